@@ -9,6 +9,7 @@
 //! checksum on whatever bytes they are given, so that what lies behind the checksum is reached.
 
 mod aws;
+mod iam_token;
 mod innodb;
 mod input;
 mod log;
@@ -66,6 +67,7 @@ pub const TARGETS: &[Target] = &[
     target_of("mariadb-messages", innodb::messages),
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),
+    target_of("iam-token", iam_token::verify),
     target_of("aws-request", |data| _ = aws::request(data)),
 ];
 

@@ -50,6 +50,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "replication" => vec![messages::walsender()],
         "tls-records" => crate::tls::seeds(),
+        "iam-token" => crate::iam_token::seeds(),
         "aws-request" => crate::aws::seeds(),
         other => unreachable!("there is no target {other}"),
     }

@@ -62,6 +62,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pg-settings", &[]),
     ("lease-deadline", &[]),
     ("load-sample", &[]),
+    ("login-messages", &[]),
+    ("sigv4", &[]),
     ("page-cache", &["units"]),
     // No crate of an engine.
     (
@@ -133,6 +135,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "pg-extension",
         &[
             "load-sample",
+            "login-messages",
             "lease-deadline",
             "io",
             "units",
@@ -150,6 +153,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "mariadb-library",
         &[
             "load-sample",
+            "login-messages",
             "innodb-log",
             "mariadb-messages",
             "file-passing",
@@ -161,7 +165,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("build-version", &[]),
     // What front ends see, and what decides. Neither knows any internals.
     ("control-api", &[]),
-    ("aws-protocol", &[]),
+    ("aws-protocol", &["sigv4"]),
     ("command-line", &["control-api", "units"]),
 ];
 

@@ -57,7 +57,7 @@ fn answer(host: &Arc<Host>, head: &Parts, body: Body) -> anyhow::Result<Response
     let is_claimed = |service: &&Service| {
         claim
             .as_ref()
-            .is_ok_and(|claim| claim.service == service.model.signing_name)
+            .is_ok_and(|claim| claim.scope.service == service.model.signing_name)
     };
     let service = services::ALL.iter().find(is_claimed);
     let encoding = Encoding::of(service.map_or(&model::RDS, |service| service.model), &request);

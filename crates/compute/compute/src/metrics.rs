@@ -83,6 +83,10 @@ telemetry::metrics! {
     pub(crate) BACKENDS: Gauge = Gauge::new("instance_backends");
     /// Backend connections that the page broker refused at its connection limit.
     pub(crate) BACKENDS_REFUSED: Counter = Counter::new("instance_backends_refused_total");
+    /// IAM authentication tokens that were checked, by result. The audit log has the reason for each refusal.
+    pub IAM_TOKENS: CounterBy<2> = CounterBy::new("instance_iam_tokens_total", &["result"], ["accepted", "refused"]);
+    /// IAM authentication tokens that were checked against the last known access keys, because the metadata store did not answer.
+    pub IAM_STALE_CHECKS: Counter = Counter::new("instance_iam_stale_checks_total");
     /// Requests of backends to the page broker, by kind.
     pub(crate) QUESTIONS: CounterBy<3> = CounterBy::new("instance_questions_total", &["kind"], [
         "fork_size", "fork_list", "page"

@@ -8,6 +8,7 @@
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
@@ -23,6 +24,7 @@ mod calls;
 mod clients;
 mod contents;
 mod handles;
+mod iam;
 mod instance;
 mod load;
 mod log;
@@ -31,6 +33,7 @@ mod maintenance;
 mod names;
 mod pages;
 mod paths;
+mod plugins;
 mod protected_settings;
 mod read_lease;
 mod symbols;
@@ -54,6 +57,7 @@ extern "C" fn begin() {
         std::env::remove_var(Setup::VARIABLE);
     }
     protected_settings::install();
+    plugins::install(&[iam::PLUGIN]);
     accounting::install();
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));

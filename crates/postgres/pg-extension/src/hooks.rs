@@ -3,6 +3,7 @@
 //! A dispatcher is the only code that installs its hook. It calls the previous hook, which another library may have installed, and the
 //! handlers of the other modules in an explicit order. `docs/internals/engine-hooks.md` lists all hooks and patches.
 
+pub mod before_authentication;
 pub mod client_authentication;
 pub mod executor_end;
 pub mod executor_start;

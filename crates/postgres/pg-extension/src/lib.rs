@@ -96,6 +96,7 @@ pub extern "C-unwind" fn _PG_init() {
 fn install_hooks() {
     hooks::shmem_request::install();
     hooks::shmem_startup::install();
+    hooks::before_authentication::install();
     hooks::client_authentication::install();
     hooks::executor_start::install();
     hooks::process_utility::install();

@@ -1,5 +1,6 @@
 //! Client sessions: authentication, the handover from the proxy, connection pooling, and what a client may learn of a commit.
 
+pub mod authentication;
 pub mod builtin_hba;
 pub mod client_address;
 pub mod client_places;
@@ -10,6 +11,7 @@ pub mod drain;
 pub mod encryption;
 pub mod endpoint;
 pub mod handover;
+pub mod iam;
 pub mod introduction;
 pub mod pooling;
 pub mod read_lease;

@@ -2,6 +2,7 @@
 
 pub mod cluster_functions;
 pub mod functions;
+pub mod iam_role;
 pub mod initial_privileges;
 pub mod physical_backups;
 pub mod relation_bytes;

@@ -4,9 +4,10 @@ use std::ffi::c_int;
 
 use pgrx::{pg_guard, pg_sys};
 
+use super::before_authentication;
 use crate::load::accounting;
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
-use crate::session::{builtin_hba, handover, pooling, send_guard, shipper_login};
+use crate::session::{authentication, builtin_hba, handover, pooling, send_guard, shipper_login};
 use crate::sql::physical_backups;
 
 static mut PREVIOUS: AuthenticationHook = None;
@@ -29,9 +30,9 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
     // SAFETY: `PREVIOUS` was set in `install`. The port is this process's, and PostgreSQL calls the hook in the transaction in which it
     // looks up the role next.
     unsafe {
-        if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
-        }
+        // If a build of PostgreSQL ever bypasses the patch, its own method must not be enough for a role that needs a token.
+        before_authentication::dispatch_once();
+        authentication::conclude(port.cast(), status, PREVIOUS);
         builtin_hba::stop_watching();
         if is_authenticated {
             handover::refuse_foreign_trust();

@@ -7,7 +7,7 @@ use pgrx::pg_sys::{self, PlannedStmt};
 
 use crate::load::accounting;
 use crate::session::pooling;
-use crate::sql::utility_statements;
+use crate::sql::{iam_role, utility_statements};
 
 static mut PREVIOUS: pg_sys::ProcessUtility_hook_type = None;
 
@@ -53,6 +53,7 @@ unsafe extern "C-unwind" fn dispatch(
         guarded(|| accounting::note_execution(query));
         let pooled = guarded(|| pooling::Utility::begin(planned, query, is_at_top));
         let prepared = guarded(|| utility_statements::prepare(planned, read_only, context));
+        guarded(|| iam_role::provide_for((*prepared.planned).utilityStmt));
         PREVIOUS.unwrap_or(standard_ProcessUtility)(
             prepared.planned,
             query,

@@ -37,7 +37,7 @@ pub struct Port {
     proto: u32,
     pub laddr: pg_sys::SockAddr,
     pub raddr: pg_sys::SockAddr,
-    remote_host: *mut c_char,
+    pub remote_host: *mut c_char,
     remote_hostname: *mut c_char,
     remote_hostname_resolv: c_int,
     remote_hostname_errcode: c_int,

@@ -65,6 +65,11 @@ pub fn ask_whether_returning() -> bool {
     is_returning
 }
 
+/// Whether the client is a session that has lost its backend, and so needs no authentication.
+pub fn is_returning() -> bool {
+    IS_RETURNING.load(Ordering::Relaxed)
+}
+
 /// Ends the login of a loopback client of another host that has shown no credentials. A rule for loopback trusts only this host.
 pub fn refuse_foreign_trust() {
     if client_address::is_foreign_loopback() && pooling::was_admitted_by_location() {
@@ -91,7 +96,7 @@ pub unsafe fn take_client(port: *mut Port) {
         None
     });
     let channel = given.as_ref().and_then(|given| given.channel.as_ref());
-    if channel.is_some_and(|channel| channel.left().has_begun()) != IS_RETURNING.load(Ordering::Relaxed) {
+    if channel.is_some_and(|channel| channel.left().has_begun()) != is_returning() {
         errors::refuse_for_now("the proxy could not attach the session to this backend".to_owned());
     }
     if channel.is_none() {
@@ -100,7 +105,7 @@ pub unsafe fn take_client(port: *mut Port) {
     let Some(given) = given else {
         return client_address::report_authenticated();
     };
-    if given.channel.is_some() && !IS_RETURNING.load(Ordering::Relaxed) {
+    if given.channel.is_some() && !is_returning() {
         pooling::keep_rules();
     }
     client_socket::take_over(given.client);

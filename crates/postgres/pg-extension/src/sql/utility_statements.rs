@@ -24,10 +24,15 @@ pub fn refuse(what: &str, hint: &str) -> ! {
 
 /// The options of a statement.
 fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
+    nodes(list)
+}
+
+/// The members of a list in a parse tree.
+pub(super) fn nodes<T>(list: *mut pg_sys::List) -> Vec<*mut T> {
     if list.is_null() {
         return Vec::new();
     }
-    // SAFETY: a list of options holds `DefElem`s, as many as it says.
+    // SAFETY: such a list holds pointers, as many as it says.
     unsafe {
         (0..(*list).length as usize)
             .map(|at| (*(*list).elements.add(at)).ptr_value.cast())

@@ -10,7 +10,7 @@
 //! (`pq_recvbuf`) of PostgreSQL 15.
 
 use std::cell::{Cell, RefCell};
-use std::ffi::{CStr, CString, OsStr, c_int, c_void};
+use std::ffi::{CStr, CString, OsStr, c_int};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -26,6 +26,7 @@ use super::{attachment, pins, session};
 use crate::server::catalog::row;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::server::{own_transaction, process};
+use crate::session::authentication::{self, HbaLine};
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 
 /// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
@@ -37,24 +38,7 @@ const USUAL_LIBRARY: &[u8] = b"/plpgsql.so";
 /// PostgreSQL counts its microseconds from 2000.
 const EPOCH_SECONDS: i64 = 946_684_800;
 
-/// The beginning of `HbaLine`.
-#[repr(C)]
-struct HbaLine {
-    number: c_int,
-    text: *const c_void,
-    kind: c_int,
-    databases_and_roles: [*const c_void; 2],
-    address: libc::sockaddr_storage,
-    address_bytes: c_int,
-    mask: libc::sockaddr_storage,
-    mask_bytes: c_int,
-    comparison: c_int,
-    host: *const c_void,
-    method: c_int,
-}
-
 unsafe extern "C-unwind" {
-    fn hba_getauthmethod(port: *mut Port);
     fn ClientAuthentication(port: *mut Port);
     fn pq_startmsgread();
     fn pq_endmsgread();
@@ -203,10 +187,9 @@ fn at_first_address<R>(first: &First, step: impl FnOnce(*mut Port) -> R) -> R {
 
 /// Another line may count by now, if the role has joined or left a group.
 fn has_repeatable_method(first: &First) -> bool {
-    // SAFETY: in a transaction, with the lines that `keep_rules` has kept. PostgreSQL always names a line, if only one that refuses.
+    // SAFETY: in a transaction, with the lines that `keep_rules` has kept.
     at_first_address(first, |port| unsafe {
-        pg_guard_ffi_boundary(|| hba_getauthmethod(port));
-        REPEATABLE_METHODS.contains(&(*(*port).hba.cast::<HbaLine>()).method)
+        REPEATABLE_METHODS.contains(&(*authentication::matching_line(port)).method)
     })
 }
 
@@ -228,16 +211,17 @@ pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
 pub(super) fn authenticate() -> Option<CancelKey> {
     let Stage::Prologue(key) = STAGE.get() else { return None };
     STAGE.set(Stage::Proof);
-    // SAFETY: as `PerformAuthentication` does it, without our hook, which has done its work for this process. PostgreSQL has begun
+    // SAFETY: as `PerformAuthentication` does it, without our dispatcher, which has done its work for this process. PostgreSQL has begun
     // to read a message, and has nothing of it yet: so it stands again in the end. Every error ends the process.
     let prove = |port: *mut Port| unsafe {
         if let Some(name) = std::mem::replace(&mut (*port).authn_id, std::ptr::null()).as_ref() {
             pg_sys::pfree(std::ptr::from_ref(name).cast_mut().cast());
         }
         (pg_sys::ExitOnAnyError, pg_sys::ClientAuthInProgress) = (true, true);
-        CLIENT_AUTHENTICATION_HOOK = None;
+        CLIENT_AUTHENTICATION_HOOK = Some(conclude);
         enable_timeout_after(timeouts::STATEMENT, AuthenticationTimeout * 1000);
         pq_endmsgread();
+        authentication::begin(port);
         pg_guard_ffi_boundary(|| ClientAuthentication(port));
         disable_timeout(timeouts::STATEMENT, false);
         CLIENT_AUTHENTICATION_HOOK = OWN_HOOK.get().copied().flatten();
@@ -254,6 +238,12 @@ pub(super) fn authenticate() -> Option<CancelKey> {
     });
     STAGE.set(Stage::Over);
     Some(key)
+}
+
+#[pgrx::pg_guard]
+unsafe extern "C-unwind" fn conclude(port: *mut pg_sys::Port, status: c_int) {
+    // SAFETY: PostgreSQL calls its authentication hook with this process's `Port`.
+    unsafe { authentication::conclude(port.cast(), status, None) }
 }
 
 /// What PostgreSQL reads within [`authenticate`]; `None` at any other time.

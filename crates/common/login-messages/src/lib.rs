@@ -1,0 +1,76 @@
+//! What the engines' libraries ask and tell their instance process about logins.
+//!
+//! A connection to the Unix socket [`SOCKET`] carries one [`Request`] as a line of JSON, and its reply.
+//!
+//! Invariant: no reply contains an access key or the reason for a refusal, because the database server is not trusted with either.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The name of the socket in the instance's folder.
+pub const SOCKET: &str = "logins";
+/// The length of an IAM authentication token.
+pub const TOKEN_BYTES_MAX: usize = 4096;
+/// The length of a request or a reply. JSON may take six bytes for each byte of a text.
+const MESSAGE_BYTES_MAX: u64 = 64 << 10;
+/// How long either side waits for the other.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A request of a library. It is not `Debug`, because it may hold a token.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    /// Asks whether the cluster has IAM authentication. The reply is a `bool`.
+    IsIamEnabled,
+    /// Asks whether a token admits its client. The reply is a `bool`.
+    VerifyToken(TokenLogin),
+}
+
+/// A login to an account that uses IAM authentication.
+#[derive(Serialize, Deserialize)]
+pub struct TokenLogin {
+    /// The database user.
+    pub user: String,
+    /// The client's address.
+    pub client: String,
+    /// The password. A client without TLS is not asked for one.
+    pub token: Option<String>,
+}
+
+impl TokenLogin {
+    /// Takes the texts as a server has them. Of an oversized password it keeps just enough to show that it is too long.
+    pub fn new(user: &[u8], client: &[u8], password: Option<&[u8]>) -> TokenLogin {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(TOKEN_BYTES_MAX + 1)]).into_owned();
+        TokenLogin {
+            user: text(user),
+            client: text(client),
+            token: password.map(|bytes| text(bytes.strip_suffix(&[0]).unwrap_or(bytes))),
+        }
+    }
+}
+
+/// Sends a request, and waits for its reply.
+pub fn ask<Reply: DeserializeOwned>(socket: &Path, request: &Request) -> io::Result<Reply> {
+    let stream = UnixStream::connect(socket)?;
+    send(&stream, request)?;
+    receive(&stream)
+}
+
+/// Writes one message.
+pub fn send(mut stream: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.write_all((serde_json::to_string(message)? + "\n").as_bytes())
+}
+
+/// Reads one message. The error does not quote it.
+pub fn receive<Message: DeserializeOwned>(stream: &UnixStream) -> io::Result<Message> {
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    let mut line = Vec::new();
+    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    serde_json::from_slice(&line).map_err(|_| io::Error::other("the message is incomplete or malformed"))
+}

@@ -1,0 +1,140 @@
+//! Chooses how a client is authenticated, in a new backend and in a pooled one.
+//!
+//! For a method of this library, the matching line of `pg_hba.conf` reads `trust` during one login of one process. PostgreSQL then
+//! checks only the client's certificate, and the method runs in the authentication hook, before the client is told anything.
+//!
+//! Invariant: once [`begin`] has chosen such a method, [`conclude`] lets a login succeed only if the client has passed it.
+//!
+//! Source: auth.c (`ClientAuthentication`, `auth_failed`), hba.h of PostgreSQL 15.
+
+use std::cell::Cell;
+use std::ffi::{CStr, c_int, c_void};
+
+use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
+use pgrx::{PgSqlErrorCode, pg_sys};
+
+use crate::session::client_socket::{AuthenticationHook, Port};
+use crate::session::iam;
+
+/// `uaTrust`.
+const TRUST: c_int = 2;
+/// `uaReject`, `uaImplicitReject`, `uaCert`: the methods that apply to every client.
+const MANDATORY_METHODS: [c_int; 3] = [0, 1, 12];
+const STATUS_OK: c_int = pg_sys::STATUS_OK as c_int;
+
+/// The beginning of `HbaLine`.
+#[repr(C)]
+pub struct HbaLine {
+    number: c_int,
+    text: *const c_void,
+    kind: c_int,
+    databases_and_roles: [*const c_void; 2],
+    address: libc::sockaddr_storage,
+    address_bytes: c_int,
+    mask: libc::sockaddr_storage,
+    mask_bytes: c_int,
+    comparison: c_int,
+    host: *const c_void,
+    pub method: c_int,
+}
+
+/// An authentication method of this library.
+#[derive(Clone, Copy)]
+enum Method {
+    /// An IAM authentication token.
+    Token,
+}
+
+/// A method that replaces that of a line.
+#[derive(Clone, Copy)]
+struct Replacement {
+    method: Method,
+    line: *mut HbaLine,
+    configured: c_int,
+}
+
+unsafe extern "C-unwind" {
+    fn hba_getauthmethod(port: *mut Port);
+}
+
+thread_local! {
+    static REPLACEMENT: Cell<Option<Replacement>> = const { Cell::new(None) };
+}
+
+/// The line of `pg_hba.conf` for a client. PostgreSQL always names one, if only an implicit `reject`.
+///
+/// # Safety
+/// `port` must be this process's, a transaction must have begun, and the process must still have the lines.
+pub unsafe fn matching_line(port: *mut Port) -> *mut HbaLine {
+    // SAFETY: see above.
+    unsafe {
+        pg_guard_ffi_boundary(|| hba_getauthmethod(port));
+        (*port).hba.cast()
+    }
+}
+
+/// Runs just before `ClientAuthentication`.
+///
+/// # Safety
+/// As for [`matching_line`]. The authentication hook must call [`conclude`].
+pub unsafe fn begin(port: *mut Port) {
+    // SAFETY: see above. The lines are this process's own copies.
+    unsafe {
+        if iam::is_required(&*port) {
+            replace(matching_line(port), Method::Token);
+        }
+    }
+}
+
+/// Runs the chosen method if PostgreSQL's own checks have passed, and reports the outcome to the hook of another library. If the
+/// method fails, the process ends as after a wrong password.
+///
+/// # Safety
+/// `port` and `status` must be the arguments of the authentication hook.
+pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: AuthenticationHook) {
+    // SAFETY: see above. A line lives at least until the end of the login.
+    unsafe {
+        let mut outcome = status;
+        if let Some(replacement) = REPLACEMENT.take() {
+            (*replacement.line).method = replacement.configured;
+            if status == STATUS_OK {
+                outcome = match replacement.method {
+                    Method::Token => iam::authenticate(port),
+                };
+            }
+        }
+        if let Some(hook) = other_hook {
+            pg_guard_ffi_boundary(|| hook(port.cast(), outcome));
+        }
+        if outcome != status {
+            fail(CStr::from_ptr((*port).user_name), outcome);
+        }
+    }
+}
+
+/// # Safety
+/// `line` must be the result of [`matching_line`].
+unsafe fn replace(line: *mut HbaLine, method: Method) {
+    // SAFETY: see above.
+    unsafe {
+        let configured = (*line).method;
+        REPLACEMENT.set(Some(Replacement {
+            method,
+            line,
+            configured,
+        }));
+        if !MANDATORY_METHODS.contains(&configured) {
+            (*line).method = TRUST;
+        }
+    }
+}
+
+fn fail(user: &CStr, outcome: c_int) -> ! {
+    // This is not logged, because psql disconnects whenever it has to prompt for a password.
+    if outcome == pg_sys::STATUS_EOF {
+        // SAFETY: a backend may exit at any time.
+        unsafe { pg_sys::proc_exit(0) };
+    }
+    let message = format!("password authentication failed for user \"{}\"", user.to_string_lossy());
+    pgrx::ereport!(FATAL, PgSqlErrorCode::ERRCODE_INVALID_PASSWORD, message);
+}

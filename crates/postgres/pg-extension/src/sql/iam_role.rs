@@ -1,0 +1,54 @@
+//! Creates the role `rds_iam` when it is first granted.
+//!
+//! A predefined role would appear in every `pg_dumpall`, and would conflict with the `CREATE ROLE rds_iam` of a dump that is loaded.
+
+use pgrx::pg_sys::{self, Node, NodeTag};
+use pgrx::{PgSqlErrorCode, Spi};
+
+use crate::server::c_string::text;
+use crate::server::errors;
+use crate::session::iam::ROLE;
+use crate::sql::utility_statements::nodes;
+
+/// Creates the role, with the privileges and in the transaction of a statement that grants it, unless it exists.
+///
+/// # Safety
+/// `statement` must be a utility statement that PostgreSQL is about to execute.
+pub unsafe fn provide_for(statement: *mut Node) {
+    let role = text(ROLE.as_ptr());
+    // SAFETY: see above. The statements that grant roles run in a transaction.
+    let is_missing =
+        unsafe { grants(statement, role) && pg_sys::get_role_oid(ROLE.as_ptr(), true) == pg_sys::InvalidOid };
+    if is_missing && let Err(error) = Spi::run(&format!("CREATE ROLE {role}")) {
+        errors::raise(
+            PgSqlErrorCode::ERRCODE_INTERNAL_ERROR,
+            format!("cannot create the role {role}: {error}"),
+            "",
+        );
+    }
+}
+
+/// Recognizes `GRANT role TO …` and `CREATE ROLE … IN ROLE role`.
+///
+/// # Safety
+/// As for [`provide_for`].
+unsafe fn grants(statement: *mut Node, role: &str) -> bool {
+    // SAFETY: each cast follows the node's tag, or the grammar of its statement (gram.y).
+    unsafe {
+        match (*statement).type_ {
+            NodeTag::T_GrantRoleStmt => {
+                let grant = &*statement.cast::<pg_sys::GrantRoleStmt>();
+                let granted = nodes::<pg_sys::AccessPriv>(grant.granted_roles);
+                grant.is_grant && granted.into_iter().any(|one| text((*one).priv_name) == role)
+            }
+            NodeTag::T_CreateRoleStmt => {
+                nodes::<pg_sys::DefElem>((*statement.cast::<pg_sys::CreateRoleStmt>()).options)
+                    .into_iter()
+                    .filter(|option| text((**option).defname) == "addroleto")
+                    .flat_map(|option| nodes::<pg_sys::RoleSpec>((*option).arg.cast()))
+                    .any(|one| text((*one).rolename) == role)
+            }
+            _ => false,
+        }
+    }
+}
