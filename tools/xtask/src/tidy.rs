@@ -39,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("archive", &["units", "timeline", "wire-format", "object-store"]),
     ("export", &[]),
     ("key-service", &["encryption", "object-store"]),
+    ("audit-log", &[]),
     ("supervision", &[]),
     ("telemetry", &[]),
     (

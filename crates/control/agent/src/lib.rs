@@ -274,6 +274,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
         locked => locked.context("take the agent's lock")?,
     }
     telemetry::log_to(&layout.log_file("agent"))?;
+    audit_log::start(cluster_config::audit::log(layout), "agent", None).context("start the audit log")?;
     let own = Process::of(std::process::id()).context("find the agent's own process")?;
     own.write_file(&layout.pid_file("agent"), layout.directory())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -284,6 +285,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
             () = upgrade::replacement_requested() => Ok(true),
         }
     })?;
+    audit_log::flush();
     if is_replaced {
         drop(local);
         runtime.shutdown_background();

@@ -159,13 +159,20 @@ impl Layout {
         self.home().directory.join("control/metadata.redb")
     }
 
-    /// The metadata store, for records. It is refused in a copy or an older format, which only `up` may change.
-    pub fn store(&self) -> Result<metadata_store::Connection> {
+    /// Refuses a copy of a directory or an older format, which only `up` may change.
+    pub(crate) fn require_started_here(&self) -> Result<()> {
         let home = self.home();
         let first = Cluster::load(&home)?;
         let here = crate::place::Place::of(&home.directory)?;
         require!(first.is_current() && first.place.is_some_and(|place| place.is_same_file(&here)),
             NotRunning, "this release has not started {} yet", home.directory.display(); "`borealis up` starts it");
+        Ok(())
+    }
+
+    /// The metadata store, for records. It is refused in a copy or an older format, which only `up` may change.
+    pub fn store(&self) -> Result<metadata_store::Connection> {
+        self.require_started_here()?;
+        let home = self.home();
         // Root opens the file itself while the control process is stopped, and must not follow a link to another user's database.
         let owner = |path: &Path| path.metadata().map(|file| file.uid()).ok();
         let is_foreign = owner(&self.metadata_file()).is_some_and(|user| Some(user) != owner(&home.directory));

@@ -5,6 +5,7 @@ pub mod admission;
 pub mod agent_protocol;
 pub mod agent_settings;
 pub mod api;
+pub mod audit;
 pub mod authority;
 pub mod backup;
 pub mod broadcast;

@@ -120,6 +120,8 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
 }
 
 fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result<ExitCode> {
+    let cluster = matches!(kind, Kind::Instance | Kind::Proxy | Kind::Backup).then(|| layout.name());
+    audit_log::start(cluster_config::audit::log(layout), name, cluster).context("start the audit log")?;
     // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
@@ -192,5 +194,6 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
         Ok(ExitCode::SUCCESS)
     });
     runtime.shutdown_background();
+    audit_log::flush();
     served
 }
