@@ -59,7 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("metadata-store", &["units", "io", "telemetry"]),
+    ("metadata-store", &["units", "encryption", "io", "telemetry"]),
     ("pg-settings", &[]),
     ("lease-deadline", &[]),
     ("load-sample", &[]),

@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use encryption::{DataKey, KeyId, KeySet};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use crate::error::StoreError;
@@ -13,6 +14,8 @@ use crate::incarnation::Incarnation;
 use crate::kv::{Outcome, Snapshot, Store, Transaction};
 use crate::message::{ControlAnswer, ControlRequest, HostRequest, WAIT_MAX};
 use crate::report::StoreStatus;
+use crate::secrets::Plaintext;
+use crate::secrets::key_cache::{KeyCache, MetadataKey};
 
 /// How long the control process may take to answer. A commit waits for a disk that the storage nodes may be keeping busy.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,14 +25,20 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting call checks the file while the control process is stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a control process that has just started is asked for a metadata key.
+const KEY_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The metadata keys that this process has used. An ID identifies a key in any store, so all connections share them.
+static KEYS: KeyCache = KeyCache::new();
 
 /// A store that asks the control process. If nothing listens on the socket and the file exists, each call opens the file
-/// instead. It never creates or migrates the file.
+/// instead. It never creates or migrates the file. It encrypts and decrypts the secrets if the store has a metadata key.
 #[derive(Clone, Debug)]
 pub struct Connection {
     socket: PathBuf,
     file: Option<PathBuf>,
     is_recent: bool,
+    is_raw: bool,
 }
 
 impl Connection {
@@ -47,6 +56,7 @@ impl Connection {
             socket: socket.to_owned(),
             file: None,
             is_recent: false,
+            is_raw: false,
         }
     }
 
@@ -55,6 +65,49 @@ impl Connection {
         Connection {
             is_recent: true,
             ..self
+        }
+    }
+
+    /// The same with secrets in their stored form, so that it needs no metadata key.
+    pub fn raw(&self) -> Connection {
+        Connection {
+            is_raw: true,
+            ..self.clone()
+        }
+    }
+
+    /// A metadata key that this process, the control process or another host has. A raw connection does not wait for the agent.
+    pub fn key(&self, id: KeyId) -> Result<DataKey, StoreError> {
+        loop {
+            if let Some(key) = KEYS.get(id) {
+                return Ok(key);
+            }
+            match self.ask_host(HostRequest::Key(id), TIMEOUT) {
+                Ok(ControlAnswer::Key(key)) if key.0.id() == id => KEYS.insert(&key.0),
+                Ok(ControlAnswer::MissingKey { is_starting: true, .. }) if !self.is_raw => {
+                    std::thread::sleep(KEY_RETRY_INTERVAL)
+                }
+                Ok(other) => return Err(failure(other)),
+                Err(error) => return Err(StoreError::MissingKey(error.to_string())),
+            }
+        }
+    }
+
+    /// Gives the control process the metadata keys, or the reason why they cannot be unwrapped.
+    pub fn provide_keys(&self, keys: Result<Option<&KeySet>, String>) -> Result<(), StoreError> {
+        let keys = keys.map(|keys| Vec::from_iter(keys.into_iter().flat_map(KeySet::keys).cloned().map(MetadataKey)));
+        keys.iter().flatten().for_each(|key| KEYS.insert(&key.0));
+        match self.ask_host(HostRequest::ProvideKeys(keys), TIMEOUT)? {
+            ControlAnswer::Done => Ok(()),
+            other => Err(failure(other)),
+        }
+    }
+
+    /// Continues to remove the values that were overwritten up to `revision` from the host's files. Returns where some remain.
+    pub fn purge(&self, revision: u64) -> Result<Option<String>, StoreError> {
+        match self.ask_host(HostRequest::Purge(revision), INSTALL_TIMEOUT)? {
+            ControlAnswer::Purged(remainder) => Ok(remainder),
+            other => Err(failure(other)),
         }
     }
 
@@ -80,6 +133,13 @@ impl Connection {
             ControlAnswer::Done => Ok(()),
             other => Err(failure(other)),
         }
+    }
+
+    fn with_plaintext<T>(&self, work: impl FnOnce(Plaintext<'_>) -> T) -> T {
+        work(Plaintext {
+            stored: &self.raw(),
+            find_key: &|id| self.key(id),
+        })
     }
 
     fn ask_host(&self, request: HostRequest, timeout: Duration) -> Result<ControlAnswer, StoreError> {
@@ -128,6 +188,9 @@ impl Connection {
 
 impl Store for Connection {
     fn read(&self, prefix: &str) -> Result<Snapshot, StoreError> {
+        if !self.is_raw {
+            return self.with_plaintext(|store| store.read(prefix));
+        }
         let request = ControlRequest::ReadPrefix {
             prefix: prefix.to_owned(),
         };
@@ -139,6 +202,9 @@ impl Store for Connection {
     }
 
     fn commit(&self, transaction: &Transaction) -> Result<Outcome, StoreError> {
+        if !self.is_raw {
+            return self.with_plaintext(|store| store.commit(transaction));
+        }
         transaction.validate()?;
         let in_file = |file: &Path| {
             RedbStore::open_existing(file)?
@@ -210,6 +276,7 @@ fn failure(answer: ControlAnswer) -> StoreError {
     match answer {
         ControlAnswer::Failed(why) => StoreError::Failed(why),
         ControlAnswer::Unavailable(why) => StoreError::Unavailable(why),
+        ControlAnswer::MissingKey { why, .. } => StoreError::MissingKey(why),
         _ => StoreError::Failed("its answer does not match the request".to_owned()),
     }
 }

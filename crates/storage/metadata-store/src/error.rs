@@ -33,6 +33,9 @@ pub enum StoreError {
     /// etcd has no majority, or the hosts that have the store are out of reach.
     #[error("the metadata store is unavailable: {0}")]
     Unavailable(String),
+    /// A secret cannot be read or written, because no process has the metadata key. Nothing was changed.
+    #[error("the secrets in the metadata store are waiting for their key: {0}")]
+    MissingKey(String),
     /// The control process reported a failure.
     #[error("the control process: {0}")]
     Failed(String),
@@ -70,7 +73,11 @@ impl StoreError {
     pub fn is_unavailable(&self) -> bool {
         matches!(
             self,
-            StoreError::Locked(_) | StoreError::Unreachable { .. } | StoreError::Unavailable(_) | StoreError::Contended
+            StoreError::Locked(_)
+                | StoreError::Unreachable { .. }
+                | StoreError::Unavailable(_)
+                | StoreError::MissingKey(_)
+                | StoreError::Contended
         )
     }
 }

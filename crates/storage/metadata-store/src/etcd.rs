@@ -17,11 +17,9 @@ use crate::changes::Changes;
 use crate::error::StoreError;
 use crate::header::Header;
 use crate::incarnation::Incarnation;
-use crate::keys;
 use crate::kv::{Entry, Outcome, Snapshot, Store, Transaction};
 use crate::message::STALENESS_MAX;
 use crate::metrics::SYNC_SECONDS;
-use crate::update::decode;
 use api::Api;
 
 /// The timeout of the first attempt to reach the leader. A request to a leader that has just died is never answered.
@@ -154,9 +152,7 @@ impl EtcdStore {
 
     fn fetch_changes(&self, known: u64) -> Result<(), StoreError> {
         let (changed, keys_count) = self.api.changed_after(known)?;
-        if let Some(header) = changed.get(keys::HEADER) {
-            decode::<Header>(&header.key, &header.value)?.require_supported()?;
-        }
+        Header::of(&changed)?.require_supported()?;
         let is_new = |entry: &&Entry| !self.cache().entries.contains_key(&entry.key);
         let added_count = changed.entries.iter().filter(is_new).count();
         let mut deleted = Vec::new();

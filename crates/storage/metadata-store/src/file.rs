@@ -24,7 +24,6 @@ use crate::keys;
 use crate::kv::{Entry, Outcome, Snapshot, Store, Transaction};
 use crate::metrics::SYNC_SECONDS;
 use crate::migration::{self, Format1};
-use crate::update::decode;
 
 /// The file's own fields. Format 1 has its version in the same place, so that every release can reject a newer file.
 const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
@@ -105,6 +104,17 @@ impl RedbStore {
         Ok(read_prefix(&transaction, prefix)?)
     }
 
+    /// Replaces the file with one that has the same entries and revisions, but no free pages with earlier values.
+    pub(crate) fn rewrite(&mut self, file: &Path) -> Result<(), StoreError> {
+        self.database = replace(file, &self.read("")?)?;
+        if let Err(error) = sync_name(file) {
+            // A power failure could bring the old file back, so no further commit may be acknowledged.
+            tracing::error!(%error, "metadata.rewrite: the process ends");
+            std::process::abort();
+        }
+        Ok(())
+    }
+
     /// A number that changes with every commit of this process.
     pub(crate) fn last_commit(&self) -> u64 {
         self.changes.revision()
@@ -178,6 +188,13 @@ pub(crate) fn io(path: &Path) -> impl FnOnce(std::io::Error) -> StoreError + '_ 
     }
 }
 
+pub(crate) fn remove_if_present(file: &Path) -> Result<(), StoreError> {
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(io(file)),
+    }
+}
+
 fn open_error(file: &Path) -> impl FnOnce(DatabaseError) -> StoreError + '_ {
     move |error| match error {
         DatabaseError::DatabaseAlreadyOpen => StoreError::Locked(file.to_owned()),
@@ -201,27 +218,45 @@ fn create(file: &Path, revision: u64, entries: &[(String, String)]) -> Result<()
     if file.try_exists().map_err(io(file))? {
         return Ok(());
     }
-    let new = file.with_extension("new");
-    match std::fs::remove_file(&new) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(io(&new)(error)),
-        _ => {}
-    }
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create_new(true).mode(OWNER_ONLY);
-    let created = Database::builder().create_file(options.open(&new).map_err(io(&new))?);
-    initialize(&created.map_err(open_error(&new))?, revision, entries)?;
-    File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
-    std::fs::rename(&new, file).map_err(io(file))
+    let entries = entries.iter().map(|(key, value)| Entry {
+        key: key.clone(),
+        value: value.clone(),
+        revision,
+    });
+    replace(
+        file,
+        &Snapshot {
+            revision,
+            entries: entries.collect(),
+        },
+    )
+    .map(drop)
 }
 
-fn initialize(database: &Database, revision: u64, content: &[(String, String)]) -> Result<(), redb::Error> {
+/// The new database is locked before it gets its name.
+fn replace(file: &Path, content: &Snapshot) -> Result<Database, StoreError> {
+    let new = file.with_extension("new");
+    remove_if_present(&new)?;
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create_new(true).mode(OWNER_ONLY);
+    let created = Database::builder()
+        .set_cache_size(CACHE_BYTES)
+        .create_file(options.open(&new).map_err(io(&new))?);
+    let database = created.map_err(open_error(&new))?;
+    initialize(&database, content)?;
+    File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
+    std::fs::rename(&new, file).map_err(io(file))?;
+    Ok(database)
+}
+
+fn initialize(database: &Database, content: &Snapshot) -> Result<(), redb::Error> {
     let write = begin_write(database)?;
     let (mut numbers, mut entries) = (write.open_table(NUMBERS)?, write.open_table(ENTRIES)?);
     numbers.insert(VERSION, FORMAT_VERSION)?;
-    numbers.insert(REVISION, revision)?;
-    numbers.insert(LAST_DELETION, revision)?;
-    for (key, value) in content {
-        entries.insert(key.as_str(), (revision, value.as_str()))?;
+    numbers.insert(REVISION, content.revision)?;
+    numbers.insert(LAST_DELETION, content.revision)?;
+    for entry in &content.entries {
+        entries.insert(entry.key.as_str(), (entry.revision, entry.value.as_str()))?;
     }
     drop((numbers, entries));
     Ok(write.commit()?)
@@ -315,10 +350,7 @@ fn require_current_format(transaction: &ReadTransaction) -> Result<(), StoreErro
         FORMAT_VERSION => {}
         other => return Err(StoreError::Version(other)),
     }
-    match read_prefix(transaction, keys::HEADER)?.get(keys::HEADER) {
-        Some(entry) => decode::<Header>(&entry.key, &entry.value)?.require_supported(),
-        None => Ok(()),
-    }
+    Header::of(&read_prefix(transaction, keys::HEADER)?)?.require_supported()
 }
 
 fn read_prefix(transaction: &ReadTransaction, prefix: &str) -> Result<Snapshot, redb::Error> {

@@ -17,6 +17,8 @@ pub(crate) const DESCRIPTOR_COUNTER: &str = "counters/descriptor";
 pub(crate) const MAIN_REMOVED: &str = "clusters/main/removed";
 /// Present once etcd has all entries of the redb file.
 pub(crate) const IMPORTED: &str = "imported";
+/// Named by the transactions that fill etcd's WAL, and never written.
+pub(crate) const PADDING: &str = "padding";
 
 pub(crate) const CLUSTERS: &str = "clusters/";
 pub(crate) const NODES: &str = "nodes/";

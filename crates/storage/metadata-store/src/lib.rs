@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`kv`], `error` | the [`Store`] interface |
 //! | `memory`, `file`, `etcd`, `connection`, `changes` | its implementations: in memory, in `metadata.redb`, in etcd, and through the socket |
+//! | [`secrets`] | the encryption of values |
 //! | `update` | read-modify-write on that interface |
 //! | `keys`, `header`, `records`, `migration` | the format, and the conversion of format 1 |
 //! | `parts`, `descriptors` | volume descriptors, split into keys of bounded size |
@@ -44,6 +45,7 @@ mod report;
 mod requests;
 mod routing;
 mod sampling;
+pub mod secrets;
 mod server;
 mod update;
 pub mod writers;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::kv::{Outcome, Snapshot, Transaction};
 pub use crate::parts::Patch;
 use crate::report::{Report, StoreStatus};
+use crate::secrets::key_cache::MetadataKey;
 pub use request::HostRequest;
 
 /// The longest that one [`ControlRequest::Wait`] occupies a connection.
@@ -445,6 +446,17 @@ pub enum ControlAnswer {
     Status(StoreStatus),
     /// The latest content of the store that the host has.
     Exported(Option<Snapshot>),
+    /// The metadata key that was requested.
+    Key(MetadataKey),
+    /// No reachable host has that key.
+    MissingKey {
+        /// The reason.
+        why: String,
+        /// The control process has just started, so the agent may provide the key in a moment.
+        is_starting: bool,
+    },
+    /// The place where overwritten values remain, if there is one.
+    Purged(Option<String>),
     /// The store is out of reach. The outcome of a change is unknown.
     Unavailable(String),
     /// Done.

@@ -13,4 +13,5 @@ pub(crate) mod host;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod peers;
+pub(crate) mod purge;
 pub(crate) mod snapshots;

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use encryption::KeyId;
 use telemetry::metrics::Scrape;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -19,12 +20,15 @@ use crate::message::{ControlAnswer, ControlRequest, HostRequest, STALENESS_MAX, 
 use crate::registry::Registry;
 use crate::replication::host::{Host, Route, Topology};
 use crate::replication::peers::Link;
-use crate::replication::snapshots;
+use crate::replication::{purge, snapshots};
+use crate::secrets::key_cache::{KeyCache, MetadataKey};
 use crate::{Store, requests, sampling};
 
 /// How long requests are held while the store moves to etcd.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long after the start of this process its clients wait for the agent to provide the metadata keys.
+const KEY_WAIT: Duration = Duration::from_secs(3);
 
 /// What all connections share.
 pub(crate) struct Router {
@@ -33,6 +37,10 @@ pub(crate) struct Router {
     links: RefCell<BTreeMap<String, Rc<Link>>>,
     /// Changes with every commit to the file.
     last_commit: watch::Sender<u64>,
+    keys: KeyCache,
+    /// Why the agent cannot unwrap the metadata key.
+    key_problem: RefCell<Option<String>>,
+    started_at: Instant,
 }
 
 impl Router {
@@ -42,6 +50,9 @@ impl Router {
             registry: Arc::new(registry),
             links: RefCell::default(),
             last_commit: watch::Sender::new(0),
+            keys: KeyCache::new(),
+            key_problem: RefCell::default(),
+            started_at: Instant::now(),
         }
     }
 
@@ -75,7 +86,23 @@ impl Router {
             ControlRequest::Host(HostRequest::Report) => {
                 ControlAnswer::Report(host.known().own.clone(), self.registry.local())
             }
-            ControlRequest::Host(HostRequest::Status) => ControlAnswer::Status(host.known().status()),
+            ControlRequest::Host(HostRequest::Status) => {
+                let (mut status, problem) = (host.known().status(), self.key_problem.borrow().clone());
+                status
+                    .problems
+                    .extend(problem.map(|why| StoreError::MissingKey(why).to_string()));
+                ControlAnswer::Status(status)
+            }
+            ControlRequest::Host(HostRequest::ProvideKeys(keys)) => {
+                keys.iter().flatten().for_each(|key| self.keys.insert(&key.0));
+                self.key_problem.replace(keys.err());
+                ControlAnswer::Done
+            }
+            ControlRequest::Host(HostRequest::Key(id)) => self.find_key(id).await,
+            ControlRequest::Host(HostRequest::LocalKey(id)) => self.local_key(id),
+            ControlRequest::Host(HostRequest::Purge(revision)) => {
+                blocking(move || purge::advance(&host, revision).map(ControlAnswer::Purged)).await
+            }
             ControlRequest::Host(HostRequest::Export) => {
                 blocking(move || snapshots::latest(&host).map(ControlAnswer::Exported)).await
             }
@@ -92,6 +119,32 @@ impl Router {
                 }
                 self.route(request, true).await
             }
+        }
+    }
+
+    /// Asks the reachable hosts for a key that this one lacks, so that a new key is usable on all of them at once.
+    async fn find_key(&self, id: KeyId) -> ControlAnswer {
+        let links = self.links.borrow().clone();
+        for (name, link) in links {
+            let is_reachable = self.host.known().reports.contains_key(&name);
+            if is_reachable && self.keys.get(id).is_none() {
+                match link.forward(&ControlRequest::Host(HostRequest::LocalKey(id))).await {
+                    Ok(ControlAnswer::Key(key)) => self.keys.insert(&key.0),
+                    answer => tracing::debug!(host = name, ?answer, "metadata_key.fetch"),
+                }
+            }
+        }
+        self.local_key(id)
+    }
+
+    fn local_key(&self, id: KeyId) -> ControlAnswer {
+        let problem = self.key_problem.borrow().clone();
+        match self.keys.get(id) {
+            Some(key) => ControlAnswer::Key(MetadataKey(key)),
+            None => ControlAnswer::MissingKey {
+                why: problem.unwrap_or_else(|| "the agent has not unwrapped it yet".to_owned()),
+                is_starting: self.started_at.elapsed() < KEY_WAIT,
+            },
         }
     }
 

@@ -6,6 +6,7 @@ mod file;
 mod hosts;
 mod membership;
 mod migration;
+mod secrets;
 mod suite;
 
 use std::path::PathBuf;

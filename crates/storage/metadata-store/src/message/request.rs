@@ -1,9 +1,11 @@
 //! The requests that exist because of several hosts, and what routing needs to know about the others.
 
+use encryption::KeyId;
 use serde::{Deserialize, Serialize};
 
 use super::ControlRequest;
 use crate::incarnation::Incarnation;
+use crate::secrets::key_cache::MetadataKey;
 
 /// A request that the receiving control process never forwards.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,6 +31,14 @@ pub enum HostRequest {
         /// Its keys and values.
         entries: Vec<(String, String)>,
     },
+    /// [`crate::Connection::provide_keys`].
+    ProvideKeys(Result<Vec<MetadataKey>, String>),
+    /// [`crate::Connection::key`].
+    Key(KeyId),
+    /// Another control process lacks this key.
+    LocalKey(KeyId),
+    /// [`crate::Connection::purge`].
+    Purge(u64),
 }
 
 impl ControlRequest {

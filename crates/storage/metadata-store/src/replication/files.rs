@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::StoreError;
 use crate::etcd::api::{Api, peer_url};
-use crate::file::io;
+use crate::file::{io, remove_if_present};
 use crate::incarnation::Incarnation;
 use crate::report::Member;
 
@@ -81,6 +81,10 @@ impl Files {
         self.redb.with_file_name("snapshot.json")
     }
 
+    pub(crate) fn purge_record(&self) -> PathBuf {
+        self.redb.with_file_name("purge.json")
+    }
+
     pub(crate) fn sealed(&self) -> PathBuf {
         self.redb.with_extension("sealed")
     }
@@ -91,21 +95,20 @@ impl Files {
 
     /// Deletes the data of all members but this one, and the client socket, which etcd does not replace. No member may be running.
     pub fn clean_up_for(&self, member: Option<&LocalMember>) -> Result<(), StoreError> {
-        let kept = member.map(LocalMember::data_directory);
-        for entry in std::fs::read_dir(&self.etcd).map_err(io(&self.etcd))? {
-            let name = entry
-                .map_err(io(&self.etcd))?
-                .file_name()
-                .to_string_lossy()
-                .into_owned();
-            let path = self.etcd.join(&name);
-            if name == CLIENT_SOCKET {
-                std::fs::remove_file(&path).map_err(io(&path))?;
-            } else if name.starts_with(DATA_PREFIX) && Some(name) != kept {
-                std::fs::remove_dir_all(&path).map_err(io(&path))?;
-            }
+        for path in self.former_data(member)? {
+            std::fs::remove_dir_all(&path).map_err(io(&path))?;
         }
-        Ok(())
+        remove_if_present(&self.client_socket())
+    }
+
+    /// The data directories of all members but this one.
+    pub(crate) fn former_data(&self, member: Option<&LocalMember>) -> Result<Vec<PathBuf>, StoreError> {
+        if !self.etcd.try_exists().map_err(io(&self.etcd))? {
+            return Ok(Vec::new());
+        }
+        let (kept, mut names) = (member.map(LocalMember::data_directory), names_in(&self.etcd)?);
+        names.retain(|name| name.starts_with(DATA_PREFIX) && Some(name) != kept.as_ref());
+        Ok(names.iter().map(|name| self.etcd.join(name)).collect())
     }
 }
 
@@ -141,6 +144,8 @@ impl LocalMember {
             "--auto-compaction-mode=revision",
             "--auto-compaction-retention=1000",
             "--snapshot-count=1000",
+            // etcd keeps the WAL files that it still needs. Older ones may have secrets from before their encryption.
+            "--max-wals=1",
             // etcd's own check refuses to add a learner while any member is down. The membership planner protects the majority.
             "--strict-reconfig-check=false",
             "--logger=zap",
@@ -165,4 +170,11 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StoreE
 /// Replaces a JSON file atomically and durably.
 pub(crate) fn save(path: &Path, value: &impl Serialize) -> Result<(), StoreError> {
     ::io::replace_file(path, crate::update::encode(value).as_bytes(), ::io::Access::OwnerOnly).map_err(io(path))
+}
+
+/// The names of a directory's entries.
+pub(crate) fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
+    let entries = std::fs::read_dir(directory).map_err(io(directory))?;
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    names.collect::<std::io::Result<_>>().map_err(io(directory))
 }

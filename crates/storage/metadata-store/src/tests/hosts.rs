@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::secrets::{MARKER, files_with_marker, reencrypt, set_key};
 use super::suite::{check, put, transaction};
 use super::{Folder, folder, heartbeat};
 use crate::etcd::EtcdStore;
@@ -359,4 +360,23 @@ fn members_that_return_after_a_recovery_join_the_new_store() {
     network.expect(1, "recovered");
     network.wait_for_voters([1, 2, 3]);
     network.expect(2, "recovered");
+}
+
+#[test]
+#[ignore = "etcd deletes WAL files only every 30 seconds"]
+fn no_member_keeps_a_value_from_before_its_encryption() {
+    let (network, keys) = (Network::new("purge"), encryption::KeySet::generate([]));
+    let hosts = [(1, "a"), (2, "b"), (3, "c")].map(|(number, zone)| network.join(number, zone));
+    network.write(1, MARKER);
+    network.wait_for_voters([1, 2, 3]);
+    let stored = network.store(1).raw();
+    stored.provide_keys(Ok(Some(&keys))).unwrap();
+    set_key(&stored, Some(keys.active.id()));
+    let revision = reencrypt(&stored, &keys);
+    assert!(3 <= files_with_marker(&network.folder.0).len());
+    wait_for(|| [1, 2, 3].map(|number| matches!(network.store(number).purge(revision), Ok(None))) == [true; 3]);
+    drop(hosts);
+    assert_eq!(files_with_marker(&network.folder.0), [] as [PathBuf; 0]);
+    let _hosts = [1, 2, 3].map(|number| network.start(number));
+    network.expect(3, MARKER);
 }

@@ -64,25 +64,26 @@ fn a_commit_needs_all_its_conditions(store: &dyn Store) {
     );
 }
 
+/// These values are not secrets, for which a connection would add a condition of its own.
 fn the_limits_of_etcd_apply(store: &dyn Store) {
     let keys: Vec<String> = (0..=TRANSACTION_OPERATIONS_MAX)
-        .map(|number| format!("l/{number}"))
+        .map(|number| format!("keys/{number}"))
         .collect();
     let puts: Vec<(&str, &str)> = keys.iter().map(|key| (key.as_str(), "")).collect();
     let absent: Vec<(&str, u64)> = keys.iter().map(|key| (key.as_str(), 0)).collect();
     let long = "x".repeat(TRANSACTION_BYTES_MAX);
     for invalid in [
-        transaction(&[], &puts[1..], &["l/0"]),
-        transaction(&absent, &[("l/a", "")], &[]),
-        transaction(&[], &[("l/a", &long)], &[]),
-        transaction(&[], &[("l/a", "")], &["l/a"]),
+        transaction(&[], &puts[1..], &["keys/0"]),
+        transaction(&absent, &[("keys/a", "")], &[]),
+        transaction(&[], &[("keys/a", &long)], &[]),
+        transaction(&[], &[("keys/a", "")], &["keys/a"]),
         transaction(&[], &[("", "")], &[]),
     ] {
         assert!(matches!(store.commit(&invalid), Err(StoreError::InvalidTransaction(_))));
     }
-    assert_eq!(store.read("l/").unwrap().entries, []);
+    assert_eq!(store.read("keys/").unwrap().entries, []);
     commit(store, &transaction(&absent[1..], &puts[1..], &[]));
-    put(store, "l/a", &long[3..]);
+    put(store, "keys/a", &long["keys/a".len()..]);
 }
 
 fn a_wait_ends_with_a_change_under_its_prefix(store: &dyn Store) {
