@@ -10,7 +10,7 @@ use crate::error::KeyErrorKind::Invalid;
 use crate::files;
 use crate::master_key::MasterKey;
 
-/// The connection settings of a key service. They contain no secret. An absent one is taken from the environment.
+/// The connection settings of a key service. They contain no secret.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyAccess {
@@ -56,7 +56,7 @@ impl KeyAccess {
     }
 
     /// Fills the absent settings from the variables that the service's own tools read.
-    pub(crate) fn with_environment(&self, master_key: &MasterKey) -> KeyAccess {
+    fn with_environment(&self, master_key: &MasterKey) -> KeyAccess {
         let first = |names: &[&str]| names.iter().find_map(|name| variable(name));
         let own = self.clone();
         match master_key {

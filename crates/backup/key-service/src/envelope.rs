@@ -29,7 +29,6 @@ pub struct KeyEnvelope {
 impl KeyEnvelope {
     /// Wraps the keys and opens them again, since credentials may permit encryption but not decryption.
     pub fn wrap(master_key: &MasterKey, access: &KeyAccess, keys: &KeySet) -> Result<KeyEnvelope, KeyError> {
-        let access = &access.with_environment(master_key);
         let wrapped = match master_key {
             MasterKey::File(path) => key_file::wrap(path, &keys.active).map(|wrapped| (wrapped, None)),
             MasterKey::AwsKms(key) => kms::wrap(key, access, &keys.active).map(|(wrapped, arn)| (wrapped, Some(arn))),
@@ -80,7 +79,7 @@ impl KeyEnvelope {
 
     /// Unwraps the keys with a master key that may have moved, such as a copy of the file or a replica in another region.
     pub fn open_with(&self, master_key: &MasterKey, access: &KeyAccess) -> Result<KeySet, KeyError> {
-        let active = self.unwrap_active_key(master_key, &access.with_environment(master_key));
+        let active = self.unwrap_active_key(master_key, access);
         self.open_with_data_key(&active.map_err(|error| error.about(master_key))?)
     }
 
