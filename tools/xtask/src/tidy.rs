@@ -41,6 +41,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("key-service", &["encryption", "object-store"]),
     ("audit-log", &[]),
     ("supervision", &[]),
+    ("server-user", &[]),
     ("telemetry", &[]),
     (
         "storage-node",
@@ -70,6 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute",
         &[
+            "server-user",
             "lease-deadline",
             "io",
             "units",
@@ -86,6 +88,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute-postgresql",
         &[
+            "server-user",
             "load-sample",
             "compute",
             "units",
@@ -106,6 +109,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute-mariadb",
         &[
+            "server-user",
             "compute",
             "units",
             "engine",
@@ -123,6 +127,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "proxy",
         &[
+            "server-user",
             "metadata-store",
             "wire-format",
             "mariadb-messages",
@@ -135,6 +140,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pg-extension",
         &[
+            "server-user",
             "load-sample",
             "login-messages",
             "lease-deadline",
@@ -153,6 +159,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "mariadb-library",
         &[
+            "server-user",
             "load-sample",
             "login-messages",
             "innodb-log",

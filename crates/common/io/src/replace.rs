@@ -5,6 +5,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use rustix::io::Errno;
+
 /// Who may read a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
@@ -12,6 +15,8 @@ pub enum Access {
     Default,
     /// Only the owner may read and write it (mode 0600). Use this for secrets.
     OwnerOnly,
+    /// The same, unless the replaced file has an ACL, which is kept. Use this for settings that a database server reads.
+    SameAcl,
 }
 
 /// Creates or replaces a file. Readers see either the old or the new contents, also after a power failure, and the new
@@ -29,18 +34,33 @@ pub fn replace_file(path: &Path, contents: &[u8], access: Access) -> io::Result<
     }
     let mode = match access {
         Access::Default => 0o666,
-        Access::OwnerOnly => 0o600,
+        Access::OwnerOnly | Access::SameAcl => 0o600,
     };
     let mut file = File::options()
         .write(true)
         .create_new(true)
         .mode(mode)
         .open(&temporary)?;
+    if access == Access::SameAcl {
+        copy_acl(path, &file)?;
+    }
     file.write_all(contents)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+fn copy_acl(from: &Path, to: &File) -> io::Result<()> {
+    const ATTRIBUTE: &str = "system.posix_acl_access";
+    let mut acl = [0; 4096];
+    match getxattr(from, ATTRIBUTE, &mut acl)
+        .and_then(|length| fsetxattr(to, ATTRIBUTE, &acl[..length], XattrFlags::empty()))
+    {
+        // There is none, or it names a user who is unknown in this user namespace.
+        Err(Errno::NOENT | Errno::NODATA | Errno::OPNOTSUPP | Errno::INVAL) => Ok(()),
+        copied => Ok(copied?),
+    }
 }
 
 #[cfg(test)]

@@ -96,7 +96,7 @@ impl Broker {
 
     /// Listens on `socket` and serves backends until the task is dropped.
     pub async fn serve(self: Rc<Broker>, socket: &Path) -> io::Result<()> {
-        let listener = listen(socket)?;
+        let listener = server_user::impersonate(|| listen(socket))?;
         loop {
             let stream = accept(&listener).await;
             if self.backends_max <= self.backends.get() {

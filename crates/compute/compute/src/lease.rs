@@ -17,6 +17,7 @@ use std::time::Duration;
 use lease_deadline::now;
 use node_link::Caller;
 use quorum::Membership;
+use server_user::acl::Permission;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use units::Epoch;
@@ -59,7 +60,10 @@ pub(crate) fn prepare(instance: &Instance) -> std::io::Result<()> {
     // Surviving processes of an earlier server keep the old file, and with it their own deadline.
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => LeaseFile::open(&path)?.write_unlimited(),
+        _ => {
+            LeaseFile::open(&path)?.write_unlimited()?;
+            server_user::allow(&path, Permission::Read)
+        }
     }
 }
 

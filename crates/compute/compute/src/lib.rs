@@ -87,6 +87,7 @@ use std::cell::{LazyCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use server_user::Isolation;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -127,6 +128,10 @@ pub async fn run(
     let status = Rc::new(RefCell::new(InstanceStatus {
         name: instance.name.clone(),
         process_pid: std::process::id(),
+        server_user: server_user::isolation().map(|isolation| match isolation {
+            Isolation::On { user, .. } => Ok(user.id()),
+            Isolation::Off(reason) => Err(reason.clone()),
+        }),
         address: instance.address.clone(),
         ..InstanceStatus::default()
     }));

@@ -14,10 +14,15 @@ pub struct SavedVolume {
 }
 
 impl SavedVolume {
-    /// The one in this instance's directory.
-    pub fn in_directory(directory: &Path) -> SavedVolume {
+    /// Where an instance of the cluster in `directory` has the file. Its server could forge one in the instance's own folder.
+    pub fn path(directory: &Path, instance: &str) -> PathBuf {
+        directory.join(format!("config/{instance}.volume"))
+    }
+
+    /// The one at that path.
+    pub fn of(directory: &Path, instance: &str) -> SavedVolume {
         SavedVolume {
-            path: directory.join("volume"),
+            path: SavedVolume::path(directory, instance),
             text: watch::Sender::default(),
         }
     }

@@ -79,6 +79,9 @@ pub struct InstanceStatus {
     pub postmaster_pid: Option<u32>,
     /// This process.
     pub process_pid: u32,
+    /// The user ID of the server, or why it runs as the daemons' user. Earlier releases report neither.
+    #[serde(default)]
+    pub server_user: Option<Result<u32, String>>,
     /// Where the server listens.
     pub address: String,
     /// The volume's durable LSN.

@@ -134,6 +134,10 @@ impl Agent {
                     &self.layout.directory().join("run"),
                     &exited.name,
                 ))?;
+                remove_file(&compute::saved_volume::SavedVolume::path(
+                    self.layout.directory(),
+                    &exited.name,
+                ))?;
                 remove_folder(&self.layout.directory().join("instances").join(&exited.name))?;
             }
         }

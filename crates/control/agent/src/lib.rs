@@ -56,6 +56,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
 use cluster_config::daemon::Kind;
 use cluster_config::hosts::Hosts;
+use cluster_config::isolation;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
@@ -273,6 +274,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
         }
         locked => locked.context("take the agent's lock")?,
     }
+    isolation::prepare_agent(layout)?;
     telemetry::log_to(&layout.log_file("agent"))?;
     audit_log::start(cluster_config::audit::log(layout), "agent", None).context("start the audit log")?;
     let own = Process::of(std::process::id()).context("find the agent's own process")?;
@@ -371,6 +373,9 @@ async fn serve(layout: &Layout) -> Result<()> {
         }
         if agent.borrow().is_done() {
             tracing::info!("agent.end");
+            if let Err(error) = isolation::reclaim_files(layout) {
+                tracing::error!("directory.reclaim: only root can start it again: {error:#}");
+            }
             if let Err(error) = mark_at_rest(layout, &agent.borrow().cluster) {
                 tracing::error!("directory.unmark: a copy will be refused: {error:#}");
             }

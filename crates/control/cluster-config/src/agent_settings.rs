@@ -25,6 +25,9 @@ pub struct AgentConfig {
     /// The region in the API's ARNs. It is here because all hosts share this file.
     #[serde(skip_serializing_if = "is_usual_region")]
     pub api_region: String,
+    /// Whether database servers run as users of their own when root starts the host.
+    #[serde(skip_serializing_if = "is_on")]
+    pub isolation: bool,
 }
 
 impl Default for AgentConfig {
@@ -33,6 +36,7 @@ impl Default for AgentConfig {
             failure_timeout_seconds: NonZeroU64::new(2),
             log_format: LogFormat::default(),
             api_region: USUAL_REGION.to_owned(),
+            isolation: true,
         }
     }
 }
@@ -63,4 +67,8 @@ fn is_default(format: &LogFormat) -> bool {
 
 fn is_usual_region(region: &str) -> bool {
     region == USUAL_REGION
+}
+
+fn is_on(value: &bool) -> bool {
+    *value
 }

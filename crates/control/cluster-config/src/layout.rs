@@ -104,6 +104,11 @@ impl Layout {
         self.home().directory.join("hosts.json")
     }
 
+    /// The folder that has a folder for each instance.
+    pub fn instances_folder(&self) -> PathBuf {
+        self.directory.join("instances")
+    }
+
     /// A daemon's settings.
     pub fn config_file(&self, name: &str) -> PathBuf {
         self.directory.join("config").join(format!("{name}.json"))

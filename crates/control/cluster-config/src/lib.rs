@@ -20,6 +20,7 @@ pub mod frozen;
 pub mod host_queries;
 pub mod hosts;
 pub mod identity;
+pub mod isolation;
 pub mod layout;
 pub mod links;
 pub mod locations;

@@ -28,13 +28,13 @@ use crate::layout::Layout;
 use crate::{broadcast, shared_files};
 
 /// A request may hold two versions of a settings file, as arrays of numbers.
-const REQUEST_BYTES_MAX: u64 = 10 << 20;
+pub(crate) const REQUEST_BYTES_MAX: u64 = 10 << 20;
 /// How long a caller may take to send its request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a caller waits for the reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a failed connection, for example when file descriptors have run out.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Calls a method of [`Maintenance`]. It is not `Debug`, because it may hold a password.
 #[derive(Serialize, Deserialize)]
@@ -123,6 +123,9 @@ fn answer(mut stream: &UnixStream, layout: &Layout, engine: &mut dyn Maintenance
 }
 
 fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) -> Result<Value> {
+    if matches!(request, Request::CheckSettings | Request::Reload) {
+        server_user::share_settings()?;
+    }
     let value = match request {
         Request::CheckSettings => engine.check_settings().map(to_value),
         Request::Reload => engine.reload().map(to_value),
@@ -139,7 +142,7 @@ fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) ->
 }
 
 /// The other hosts get the file at once, because a `pg_reload_conf()` that follows also reloads their readers.
-fn replace_auto_settings(layout: &Layout, previous: &[u8], next: &[u8]) -> Result<()> {
+pub(crate) fn replace_auto_settings(layout: &Layout, previous: &[u8], next: &[u8]) -> Result<()> {
     shared_files::replace(layout, AUTO_SETTINGS, previous, next)?;
     for (host, error) in broadcast::synchronize_others(layout)? {
         tracing::warn!(

@@ -49,7 +49,9 @@ pub fn read(layout: &Layout, engine: EngineName, instance: Option<&str>) -> Resu
 pub fn write(layout: &Layout, engine: EngineName, instance: Option<&str>, managed: Managed) -> Result<()> {
     let Some(instance) = instance else {
         let text = HEADING.to_owned() + &lines(&managed.parameters);
-        return write_atomically(&file(layout, engine), text.as_bytes());
+        let path = file(layout, engine);
+        return io::replace_file(&path, text.as_bytes(), io::Access::SameAcl)
+            .with_context(|| format!("write {}", path.display()));
     };
     let config = InstanceConfig {
         managed,

@@ -8,6 +8,7 @@
 mod collection;
 mod relocation;
 pub mod syntax;
+pub(crate) mod tls_files;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -43,6 +44,8 @@ pub struct Bundle {
     origin: Option<PathBuf>,
     /// Named as in [`Files`].
     files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The folders, and the files that have neither the certificate nor a private key.
+    kinds: BTreeMap<PathBuf, syntax::Kind>,
     /// The files that were left out, each with the reason.
     pub omitted: BTreeMap<PathBuf, String>,
 }
@@ -68,6 +71,7 @@ impl Bundle {
             purpose: Purpose::Backup,
             origin: origin.filter(|path| path.is_absolute()),
             files,
+            kinds: BTreeMap::new(),
             omitted: BTreeMap::new(),
         }
     }
@@ -75,6 +79,11 @@ impl Bundle {
     /// The names of its files, as in [`Files`].
     pub(crate) fn names(&self) -> impl Iterator<Item = &Path> {
         self.files.keys().map(PathBuf::as_path)
+    }
+
+    /// The files and folders that an isolated server opens itself. It gets copies of the others.
+    pub(crate) fn opened_by_server(&self) -> impl Iterator<Item = (&Path, syntax::Kind)> {
+        self.kinds.iter().map(|(name, kind)| (name.as_path(), *kind))
     }
 
     /// The entries that a backup stores.

@@ -245,6 +245,7 @@ pub fn add_storage(
 pub fn remove_daemon(layout: &Layout, parent: &str, name: &str) -> Result<()> {
     remove_folder(&layout.directory().join(parent).join(name))?;
     remove_file(&compute::lease::path(&layout.directory().join("run"), name))?;
+    remove_file(&compute::saved_volume::SavedVolume::path(layout.directory(), name))?;
     remove_file(&layout.config_file(name))
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
 use crate::membership::ListedHost;
-pub use daemons::{Agent, Api, Cache, Control, Instance, Proxy, Role, Scrub, Storage};
+pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
 
 operations! {

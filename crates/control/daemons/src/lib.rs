@@ -120,14 +120,16 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
 }
 
 fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result<ExitCode> {
-    let cluster = matches!(kind, Kind::Instance | Kind::Proxy | Kind::Backup).then(|| layout.name());
-    audit_log::start(cluster_config::audit::log(layout), name, cluster).context("start the audit log")?;
+    let cluster = Cluster::load(layout)?;
+    cluster_config::isolation::prepare_daemon(layout, &cluster, kind, name)?;
+    let subject = matches!(kind, Kind::Instance | Kind::Proxy | Kind::Backup).then(|| layout.name());
+    audit_log::start(cluster_config::audit::log(layout), name, subject).context("start the audit log")?;
+
     // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
     let served = local.block_on(&runtime, async {
         let mut stop = stop_signal()?;
-        let cluster = Cluster::load(layout)?;
         let metrics = metrics_address(&cluster, name)?;
         match kind {
             Kind::Storage => {

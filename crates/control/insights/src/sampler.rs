@@ -6,11 +6,13 @@ use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::isolation;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::parameters;
 use cluster_config::scrape::PendingScrape;
 use control_api::time::Time;
 use load_sample::{Counters, Sample};
+use server_user::ServerUser;
 use supervision::Process;
 
 use crate::config::TIERS;
@@ -30,6 +32,7 @@ pub(crate) type Latest = Mutex<Option<(Instant, Counters)>>;
 
 pub(crate) struct Sampler {
     layout: Layout,
+    server_user: Option<ServerUser>,
     history: History,
     appender: Appender,
     latest: Weak<Latest>,
@@ -41,6 +44,7 @@ pub(crate) struct Sampler {
 impl Sampler {
     pub fn new(layout: Layout, history: History, latest: Weak<Latest>) -> Result<Sampler> {
         Ok(Sampler {
+            server_user: isolation::user_of(&layout, &Cluster::load(&layout)?.identity.id)?,
             layout,
             appender: history.appender(&TIERS[0]),
             reading: history.last_reading(window::now())?,
@@ -111,6 +115,7 @@ impl Sampler {
     fn sample(&self) -> io::Result<Sample> {
         let socket = format!("instances/{}/sockets/{}", self.history.instance, load_sample::SOCKET);
         let (stream, mut bytes) = (UnixStream::connect(self.layout.directory().join(socket))?, Vec::new());
+        self.server_user.map_or(Ok(()), |user| user.verify_peer(&stream))?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         stream.take(SAMPLE_BYTES_MAX).read_to_end(&mut bytes)?;
         Ok(serde_json::from_slice(&bytes)?)

@@ -17,8 +17,9 @@ use compute::system::now_us;
 use compute::task::Task;
 use compute::{Ended, broken, lease};
 use innodb_log::LogFile;
-use mariadb_messages::maintenance::FIRST_REQUEST;
+use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
 use mariadb_messages::{DATA, Setup, socket};
+use server_user::impersonate;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
 use volume::{FlushParts, RecoveredVolume};
@@ -96,7 +97,8 @@ impl MariaDb {
             compares: settings.compares,
             folder: folder.clone(),
         };
-        let mut command = Command::new(programs::SERVER);
+        server_user::share_settings()?;
+        let mut command = server_user::command_with_preload(programs::SERVER, LIBRARY);
         command
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
@@ -109,7 +111,6 @@ impl MariaDb {
             .stdin(Stdio::null())
             // Seen from here the library's path has no blank, at which the loader would split it.
             .current_dir(&config.directory)
-            .env("LD_PRELOAD", LIBRARY)
             .env(Setup::VARIABLE, setup.encode())
             .env(
                 lease::VARIABLE,
@@ -126,7 +127,7 @@ impl MariaDb {
         if let Some(repair) = self.repairs.borrow().due() {
             repair.apply(&mut command, &temporary)?;
         } else if let Some(statements) = self.init_statements(settings, reset)? {
-            let file = temporary.join("first.sql");
+            let file = folder.join(INIT_FILE);
             make_file(&file)?.write_all(&statements)?;
             command.arg(path_argument("init-file", &file));
         }
@@ -149,7 +150,7 @@ impl MariaDb {
         ));
         if let Some(path) = &settings.init_file {
             let path = self.config.folder().join(DATA).join(path);
-            statements.extend(std::fs::read(&path).map_err(compute::files::at(&path))?);
+            statements.extend(impersonate(|| std::fs::read(&path)).map_err(compute::files::at(&path))?);
         }
         Ok(Some(statements))
     }
@@ -175,6 +176,7 @@ impl Database for MariaDb {
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
         self.settings.replace(Some(settings));
+        server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
         // The loader would only warn, and InnoDB would call its files damaged.
         let mut magic = [0; 4];
         match File::open(directory.join(LIBRARY)).and_then(|mut library| library.read_exact(&mut magic)) {
@@ -211,7 +213,7 @@ impl Database for MariaDb {
             kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
-        let local = Local::begin(&folder, directory.clone(), log);
+        let local = impersonate(|| Local::begin(&folder, directory.clone(), log));
         let local = local.map_err(|error| broken("write the data directory", &error))?;
         let settings = reset.prepare(&self.config, &folder.join(DATA), settings);
         let settings = settings.map_err(|error| broken("reset replication", &error))?;
@@ -239,7 +241,7 @@ impl Database for MariaDb {
         let ends = (restored.end, restored.log.first_lsn());
         let mut flushes = FlushBuilder::new((restored.directory.clone(), catalog), ends, comparison.clone());
         flushes.remove_unborn();
-        let listener = listen(&folder.join(socket::CHANGES)).map_err(failed)?;
+        let listener = impersonate(|| listen(&folder.join(socket::CHANGES))).map_err(failed)?;
         let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
         let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY)).map_err(failed)?);
         let answerer = Answerer {
@@ -249,7 +251,10 @@ impl Database for MariaDb {
             changes_count: changes.count(),
             comparison: comparison.clone(),
         };
-        let questions = questions::serve(listen(&folder.join(socket::QUESTIONS)).map_err(failed)?, answerer);
+        let questions = questions::serve(
+            impersonate(|| listen(&folder.join(socket::QUESTIONS))).map_err(failed)?,
+            answerer,
+        );
         let command = self
             .command(restored.log, &restored.settings, &restored.reset)
             .map_err(failed)?;

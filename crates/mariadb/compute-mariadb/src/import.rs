@@ -5,7 +5,6 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
 use compute::catalog::Catalog;
@@ -14,6 +13,7 @@ use compute::files;
 use innodb_log::page::{self, PAGE_BYTES};
 use innodb_redo::FileId;
 use mariadb_messages::{DATA, LOG_FILE};
+use server_user::impersonate;
 use units::Lsn;
 use wire_format::SentPage;
 
@@ -60,8 +60,8 @@ pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
     let data = scratch.join(DATA);
     kill_left_in(&data, "a first MariaDB that was left alone")?;
     files::remove(&scratch)?;
-    files::make(&data)?;
-    let contents = make(config, &scratch).and_then(|()| read(&data));
+    impersonate(|| files::make(&data))?;
+    let contents = make(config, &scratch).and_then(|()| impersonate(|| read(&data)));
     files::remove(&scratch)?;
     contents
 }
@@ -82,7 +82,7 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
         "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ACCOUNT}@'%' WITH GRANT OPTION;",
         config.account_with_password()?
     )?;
-    let output = Command::new(SERVER)
+    let output = server_user::command(SERVER)
         .args(ARGUMENTS)
         .arg(path_argument("datadir", &scratch.join(DATA)))
         .env("TMPDIR", scratch)

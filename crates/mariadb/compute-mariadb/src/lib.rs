@@ -58,7 +58,7 @@ pub fn run(
         let (folder, database) = (config.folder(), MariaDb::new(config, instance.limits.clone()));
         let ended = compute::run(instance, database, metrics_address, stop).await;
         // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
-        if let Err(error) = local::remove_all(&folder) {
+        if let Err(error) = server_user::impersonate(|| local::remove_all(&folder)) {
             tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
         }
         ended

@@ -9,7 +9,7 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -21,6 +21,7 @@ use innodb_log::{LogFile, RECORDS_OFFSET};
 use innodb_redo::FileId;
 use mariadb_messages::{Answer, DATA, LOG_FILE, Need, PAGES_MAX};
 use rustix::io::Errno;
+use server_user::impersonate;
 use tokio::sync::OnceCell;
 
 use crate::directory::Directory;
@@ -33,14 +34,16 @@ pub(crate) const SOCKETS: &str = "sockets";
 /// All that a writer epoch makes there.
 const FOLDERS: [&str; 3] = [DATA, TEMPORARY, SOCKETS];
 
-/// Makes an empty file that only its user reads.
+/// Makes an empty file that only the server's user reads.
 pub(crate) fn make_file(path: &Path) -> io::Result<File> {
-    File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)
+    impersonate(|| {
+        File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path)
+    })
 }
 
 /// Removes what writer epochs have made in an instance's folder.
@@ -81,6 +84,8 @@ impl Local {
         }
         discarded.remove()?;
         FOLDERS.iter().try_for_each(|name| files::make(&folder.join(name)))?;
+        // The instance's folder decides who reaches the sockets.
+        std::fs::set_permissions(folder.join(SOCKETS), PermissionsExt::from_mode(0o755))?;
         let (data, mut lacking) = (folder.join(DATA), BTreeMap::new());
         for (file, entry) in directory.borrow().entries() {
             match entry.is_folder {
@@ -121,7 +126,7 @@ impl Local {
         };
         let Some(file) = found else {
             return Ok(match announced {
-                _ if self.data.join(OsStr::from_bytes(path)).is_file() => Answer::Foreign,
+                _ if impersonate(|| self.data.join(OsStr::from_bytes(path)).is_file()) => Answer::Foreign,
                 Some(space) if self.directory.borrow().refused.contains(&space) => {
                     tracing::warn!(path = %path.escape_ascii(), "table.refuse: the volume keeps no compressed rows, and no older checksums");
                     Answer::Failed(Errno::PERM.raw_os_error())
@@ -150,10 +155,7 @@ impl Local {
         let fresh = self
             .log
             .fresh(&unsettled::tablespaces(&indexes, &self.directory.borrow()));
-        File::options()
-            .write(true)
-            .open(self.data.join(LOG_FILE))?
-            .write_all_at(&fresh, 0)?;
+        impersonate(|| File::options().write(true).open(self.data.join(LOG_FILE)))?.write_all_at(&fresh, 0)?;
         Ok(self.log.first_lsn() + fresh.len() as u64 - RECORDS_OFFSET)
     }
 
@@ -178,7 +180,10 @@ impl Local {
 
     async fn fill(&self, file: FileId, source: &PageSource) -> io::Result<()> {
         let (path, length) = self.place(file).ok_or(ErrorKind::NotFound)?;
-        let (local, page_bytes) = (File::options().write(true).open(path)?, PAGE_BYTES as u64);
+        let (local, page_bytes) = (
+            impersonate(|| File::options().write(true).open(path))?,
+            PAGE_BYTES as u64,
+        );
         let mut offset = self.lacking.borrow()[&file].filled_bytes;
         while offset < length {
             let count = (length - offset).div_ceil(page_bytes).min(PAGES_MAX.into()) as u32;

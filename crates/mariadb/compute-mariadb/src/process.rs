@@ -45,7 +45,7 @@ pub(crate) struct Mariadbd {
 impl Mariadbd {
     /// Call it from the main thread only.
     pub(crate) fn start(mut command: Command, folder: &Path) -> io::Result<Mariadbd> {
-        let states = UnixDatagram::bind(folder.join(STATE_SOCKET))?;
+        let states = server_user::impersonate(|| UnixDatagram::bind(folder.join(STATE_SOCKET)))?;
         command.env("NOTIFY_SOCKET", folder.join(STATE_SOCKET));
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let log = child.stderr.take().map(|log| std::thread::spawn(|| forward(log)));

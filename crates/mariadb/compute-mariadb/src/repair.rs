@@ -41,7 +41,7 @@ impl Repair {
                     make_file(&path)?,
                     "{session}\nCREATE DATABASE IF NOT EXISTS mysql;\nUSE mysql;\n{tables}"
                 )?;
-                command.stdin(File::open(path)?)
+                command.stdin(server_user::impersonate(|| File::open(path))?)
             }
         };
         Ok(())

@@ -16,6 +16,9 @@ pub const MANAGED_FILE: &str = "config/mariadb-parameters.cnf";
 /// Those from the environment of `up`.
 pub const ENVIRONMENT_FILE: &str = "config/mariadb-environment.cnf";
 
+/// The default general query log and slow query log, in the cluster's directory.
+pub const QUERY_LOGS: [&str; 2] = ["log/mariadb-general.log", "log/mariadb-slow.log"];
+
 /// Undo has files of its own, so that `innodb_undo_log_truncate` can give its room back.
 pub(crate) const UNDO_TABLESPACES: &str = "--innodb-undo-tablespaces=3";
 /// The log file is never written and never replayed, and a long one spares checkpoints.
@@ -87,7 +90,7 @@ const OWNED: &[(&str, &str, &str)] = &[
     ("pid_file", PLACES, ""),
     ("socket", PLACES, ""),
     ("log_error", "`borealis logs writer` shows it", "--skip-log-error"),
-    ("user", "it runs as the user whom the cluster belongs to", ""),
+    ("user", "each cluster has its own user", ""),
     ("port", ENDPOINT, ""),
     ("bind_address", ENDPOINT, ""),
     ("networking", ENDPOINT, ""),
@@ -270,6 +273,7 @@ impl Settings {
     /// The file that MariaDB reads. Its paths are seen from the data directory.
     pub(crate) fn file(&self, is_further: bool) -> Vec<u8> {
         let buffer_pool_mib = buffer_pool_mib(Room::spare_bytes() / sharers_count(is_further) as u64);
+        let [general_log, slow_log] = QUERY_LOGS;
         let defaults = format!(
             "[mariadbd]\n\
              # No abbreviation stands for what Borealis owns.\n\
@@ -283,8 +287,8 @@ impl Settings {
              max_binlog_size = 64M\n\
              # No name of a file follows the host's.\n\
              log_basename = mariadb\n\
-             general_log_file = ../../../log/mariadb-general.log\n\
-             log_slow_query_file = ../../../log/mariadb-slow.log\n\
+             general_log_file = ../../../{general_log}\n\
+             log_slow_query_file = ../../../{slow_log}\n\
              # A commit that returns is in the binlog, too, if there is one.\n\
              sync_binlog = 1\n\
              # With a second transactional engine MariaDB maps this file into memory, which no file of the volume allows.\n\

@@ -36,6 +36,7 @@ next! {
     fn rename(from: *const c_char, to: *const c_char) -> c_int;
     fn symlink(target: *const c_char, path: *const c_char) -> c_int;
     fn close(handle: c_int) -> c_int;
+    fn fopen64(path: *const c_char, mode: *const c_char) -> *mut FILE;
     fn fdopen(handle: c_int, mode: *const c_char) -> *mut FILE;
     fn pread64(handle: c_int, into: *mut c_void, count: usize, offset: i64) -> isize;
     fn pwrite64(handle: c_int, bytes: *const c_void, count: usize, offset: i64) -> isize;
@@ -48,6 +49,7 @@ next! {
     fn mmap64(at: *mut c_void, length: usize, rights: c_int, flags: c_int, handle: c_int, offset: i64) -> *mut c_void;
     fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize;
     fn listen(socket: c_int, backlog: c_int) -> c_int;
+    fn getsockopt(socket: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut socklen_t) -> c_int;
     fn getpeername(socket: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int;
     fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int;
 }

@@ -9,6 +9,7 @@
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
+//! | `isolation` | TLS files and root's logins, for a server that runs as a user of its own |
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
@@ -26,6 +27,7 @@ mod contents;
 mod handles;
 mod iam;
 mod instance;
+mod isolation;
 mod load;
 mod log;
 mod logins;

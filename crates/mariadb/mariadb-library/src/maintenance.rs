@@ -8,7 +8,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
 
-use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, SEPARATOR, SUCCESS};
+use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR, SUCCESS};
 
 use crate::calls;
 use crate::symbols::find;
@@ -52,6 +52,14 @@ pub(crate) fn serve(listener: &UnixListener) {
 pub(crate) fn run_first_request(folder: &Path) {
     if let Err(error) = std::fs::read(folder.join(FIRST_REQUEST)).and_then(|request| run(&request)) {
         calls::complain(format_args!("the administrator's account was not checked: {error}"));
+    }
+    // Both files contain the administrator's password.
+    for path in [FIRST_REQUEST, INIT_FILE].map(|name| folder.join(name)) {
+        if let Err(error) = std::fs::remove_file(&path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            calls::complain(format_args!("{} was not removed: {error}", path.display()));
+        }
     }
 }
 

@@ -4,6 +4,8 @@
 pub const SOCKET: &str = "sockets/maintenance";
 /// A request that the library runs before MariaDB accepts its first client, in an instance's folder.
 pub const FIRST_REQUEST: &str = "temporary/first-request";
+/// In an instance's folder: the statements that MariaDB runs while it starts, if there are any.
+pub const INIT_FILE: &str = "temporary/first.sql";
 /// Between the statements of a request.
 pub const SEPARATOR: char = '\0';
 /// Ends a reply that has a line for each row, with tabs between its fields.

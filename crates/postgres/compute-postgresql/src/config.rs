@@ -189,7 +189,7 @@ impl InstanceConfig {
             limits: self.limits.clone(),
             readers: self.readers.clone(),
             hosts: self.hosts.clone(),
-            saved_volume: SavedVolume::in_directory(&self.instance_directory()),
+            saved_volume: SavedVolume::of(&self.directory, &self.name),
             topology: Topology::new(&self.name).into(),
         })
     }

@@ -3,12 +3,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use bytes::Bytes;
 use compute::files::{DirectoryError, at, make};
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{BootstrapDirectory, ControlFile};
 use pg_wal::Marks;
+use server_user::impersonate;
 use units::{Lsn, Position, VolumeId};
 use volume::RecoveredVolume;
 use wire_format::broker::TABLESPACE_LOCATIONS;
@@ -54,6 +56,16 @@ pub(crate) fn write_for_reader<'a>(
     )
 }
 
+/// Gives an isolated server the data directories of all instances, with the files that an operator has put there.
+pub(crate) fn hand_over(config: &InstanceConfig) -> Result<(), DirectoryError> {
+    let instances = config.directory.join("instances");
+    for instance in fs::read_dir(&instances).map_err(at(&instances))? {
+        let data = instance.map_err(at(&instances))?.path().join("data");
+        server_user::hand_over(&data).map_err(at(&data))?;
+    }
+    Ok(())
+}
+
 /// Tells the library of the writer epoch that begins where the volume was opened, with these marks.
 pub(crate) fn write_writer_epoch(
     config: &InstanceConfig,
@@ -66,7 +78,7 @@ pub(crate) fn write_writer_epoch(
         first_transaction: marks.state.next_transaction,
     };
     let path = config.data_directory().join(WRITER_EPOCH_FILE);
-    fs::write(&path, writer_epoch.to_text()).map_err(at(&path))
+    impersonate(|| fs::write(&path, writer_epoch.to_text())).map_err(at(&path))
 }
 
 /// `unlogged_lsn` is known if the files of unlogged relations have stayed.
@@ -78,6 +90,21 @@ fn fill<'a>(
     memory: MemorySettings,
 ) -> Result<(), DirectoryError> {
     let data = config.data_directory();
+    impersonate(|| write_files(&data, bootstrap, locations, unlogged_lsn))?;
+    user_settings::refer(
+        &config.directory,
+        &data,
+        &default_settings(config, memory),
+        &config.latest_managed(),
+    )
+}
+
+fn write_files<'a>(
+    data: &Path,
+    bootstrap: &BootstrapDirectory,
+    locations: impl Iterator<Item = (u32, &'a Bytes)>,
+    unlogged_lsn: Option<Lsn>,
+) -> Result<(), DirectoryError> {
     for folder in &bootstrap.directories {
         make(&data.join(folder))?;
     }
@@ -105,12 +132,7 @@ fn fill<'a>(
         file.set_len(piece.file_bytes).map_err(at(&path))?;
         file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
     }
-    user_settings::refer(
-        &config.directory,
-        &data,
-        &default_settings(config, memory),
-        &config.latest_managed(),
-    )
+    Ok(())
 }
 
 /// The lines of settings that apply unless a user overrides them.

@@ -25,7 +25,7 @@ use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::first_start::Subscriptions;
 use crate::launched::KILL_LIMIT;
 use crate::server::{Restored, Running};
-use crate::settings_check::{self, SettingsError};
+use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::standby::HotStandby;
@@ -145,6 +145,7 @@ impl Database for PostgreSql {
     }
 
     async fn start_standby(&self, start: ReaderStart<'_>) -> Result<HotStandby, Ended> {
+        data_directory::hand_over(&self.config).map_err(|error| broken("hand the data directories over", &error))?;
         // What earlier builds left in data directories is the writer's to take over.
         let files = user_settings::read(&self.config.directory).map_err(|error| Ended::Refused(error.to_string()))?;
         let settings = checked(&self.config, files, None)?;
@@ -178,6 +179,7 @@ impl Database for PostgreSql {
 
 /// The settings that users made, once PostgreSQL takes them.
 fn user_settings(config: &InstanceConfig, known: Option<SettingsThatWorked>) -> Result<SettingsThatWorked, Ended> {
+    data_directory::hand_over(config).map_err(|error| broken("hand the data directories over", &error))?;
     let files = user_settings::prepare(&config.directory).map_err(|error| Ended::Refused(error.to_string()))?;
     checked(config, files, known)
 }
@@ -189,6 +191,7 @@ fn checked(
     known: Option<SettingsThatWorked>,
 ) -> Result<SettingsThatWorked, Ended> {
     let directory = &config.directory;
+    server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
     let failed = |error: &dyn std::fmt::Display| broken("PostgreSQL's settings", error);
     let worked = SettingsThatWorked::read(directory).unwrap_or_else(|error| {
         tracing::warn!(%error, "settings.read: it is not known which ones worked");
@@ -198,7 +201,7 @@ fn checked(
         return Ok(same);
     }
     let scratch = config.instance_directory().join("settings");
-    match settings_check::check(&config.postgresql_bin, directory, &files, &scratch) {
+    match settings_check::check(&config.postgresql_bin, directory, &files, &scratch, Depth::Libraries) {
         Ok(libraries) => Ok(SettingsThatWorked::new(directory, &files, libraries)),
         Err(SettingsError::Refused(why)) => Err(Ended::Refused(why)),
         Err(error) => Err(failed(&error)),

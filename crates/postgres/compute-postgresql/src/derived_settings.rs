@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::OnceLock;
 
 /// A lock takes this much of a prepared transaction's state: `TwoPhaseRecordOnDisk` and an aligned `TwoPhaseLockRecord` or
@@ -64,7 +64,7 @@ fn limits_for(
 
 /// The value of a setting, from `postgres -C`.
 fn show(postgresql_bin: &Path, data: &Path, name: &str, options: &[&str]) -> io::Result<String> {
-    let output = Command::new(postgresql_bin.join("postgres"))
+    let output = server_user::command(postgresql_bin.join("postgres"))
         .args(["-C", name, "-D"])
         .arg(data)
         .args(options)

@@ -10,6 +10,7 @@ use compute::catalog::Catalog;
 use compute::database::StartReport;
 use compute::{Ended, broken};
 use pg_datadir::blob::Blob;
+use server_user::impersonate;
 use volume::{FirstStart, ForkKind};
 use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
@@ -40,9 +41,11 @@ impl Subscriptions {
     ) -> Result<Subscriptions, Ended> {
         let is_origin = |name: &String| matches!(Blob::parse(name), Some(Blob::Origin { .. }));
         match first_start.map(|first_start| first_start.kind) {
-            Some(ForkKind::Backtrack | ForkKind::Copy) => fs::write(data.join(DISABLE_SUBSCRIPTIONS_FILE), "")
-                .map(|()| Subscriptions::Disabled)
-                .map_err(|error| broken(DISABLE_SUBSCRIPTIONS_FILE, &error)),
+            Some(ForkKind::Backtrack | ForkKind::Copy) => {
+                impersonate(|| fs::write(data.join(DISABLE_SUBSCRIPTIONS_FILE), ""))
+                    .map(|()| Subscriptions::Disabled)
+                    .map_err(|error| broken(DISABLE_SUBSCRIPTIONS_FILE, &error))
+            }
             Some(ForkKind::Takeover) if catalog.blobs().keys().any(is_origin) => Ok(Subscriptions::TakenOver),
             Some(ForkKind::Takeover) | None => Ok(Subscriptions::Unchanged),
         }
@@ -59,7 +62,7 @@ impl Subscriptions {
             ),
             Subscriptions::Disabled => {
                 let failed = |error: &dyn std::fmt::Display| broken("disable the subscriptions", error);
-                let answer = fs::read_to_string(data.join(DISABLED_SUBSCRIPTIONS_FILE)).map_err(|error| failed(&error))?;
+                let answer = impersonate(|| fs::read_to_string(data.join(DISABLED_SUBSCRIPTIONS_FILE))).map_err(|error| failed(&error))?;
                 let mut lines = answer.lines();
                 report.end = lines.next().unwrap_or_default().parse().map_err(|error| failed(&error))?;
                 let names = lines.collect::<Vec<_>>().join(", ");

@@ -91,7 +91,7 @@ pub fn clear_scratch(config: &InstanceConfig) -> Result<(), ImportError> {
 }
 
 /// Runs `initdb` in a scratch directory and adds the library's functions. Returns the data directory, which
-/// [`clear_scratch`] removes.
+/// [`clear_scratch`] removes. They run as the daemons' user: `initdb` needs a user name, and no server of the cluster has run yet.
 pub fn make_cluster(config: &InstanceConfig) -> Result<PathBuf, ImportError> {
     clear_scratch(config)?;
     let mut random = [0; 8];

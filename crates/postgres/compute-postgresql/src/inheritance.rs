@@ -20,6 +20,7 @@ use compute::discarded::{Discarded, is_discarded};
 use compute::files::{DirectoryError, at, make, remove, replace};
 use pg_datadir::fate::{self, Fate};
 use serde::{Deserialize, Serialize};
+use server_user::impersonate;
 use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
@@ -60,13 +61,13 @@ struct End {
 impl Note {
     fn read(data: &Path) -> Option<Note> {
         // One that cannot be read is none: then nothing stays that needs one.
-        serde_json::from_slice(&fs::read(data.join(NOTE)).ok()?).ok()
+        serde_json::from_slice(&impersonate(|| fs::read(data.join(NOTE))).ok()?).ok()
     }
 
     fn write(&self, data: &Path) -> Result<(), DirectoryError> {
         let note = data.join(NOTE);
         let text = serde_json::to_vec(self).map_err(|error| at(&note)(error.into()))?;
-        replace(&note, &text)
+        impersonate(|| replace(&note, &text))
     }
 
     /// How the directory ended, if the volume ends there, too.
@@ -123,18 +124,15 @@ pub(crate) fn take(
         let latest = others.iter().max_by_key(|other| epoch(other));
         if let Some(latest) = latest.filter(|latest| epoch(&data) < epoch(latest)) {
             remove(&data)?;
-            copy_strangers(latest, &data, "")?;
+            impersonate(|| copy_strangers(latest, &data, ""))?;
         }
     }
-    make(&data)?;
     let stays = |path: &str| match fate::of(path, unlogged) {
         Fate::Goes => path == NOTE && end.is_some(),
         Fate::StaysInOrder => end.is_some(),
         Fate::Stays => true,
     };
-    let mut discarded = Discarded::of(&data)?;
-    clear(&data, "", &stays, &mut discarded)?;
-    discarded.remove()?;
+    keep_only(&data, &stays)?;
     Ok(Inheritance {
         unlogged_lsn: end.map(|end| Lsn::from_raw(end.unlogged_lsn)),
     })
@@ -144,19 +142,11 @@ pub(crate) fn take(
 /// as certificates.
 pub(crate) fn take_as_reader(config: &InstanceConfig) -> Result<(), DirectoryError> {
     let (data, nothing) = (config.data_directory(), BTreeSet::new());
-    make(&data)?;
-    let mut discarded = Discarded::of(&data)?;
-    clear(
-        &data,
-        "",
-        &|path| fate::of(path, &nothing) == Fate::Stays,
-        &mut discarded,
-    )?;
-    discarded.remove()?;
+    keep_only(&data, &|path| fate::of(path, &nothing) == Fate::Stays)?;
     let writers = others(config)?
         .into_iter()
         .max_by_key(|other| Note::read(other).map(|note| note.epoch));
-    writers.map_or(Ok(()), |writers| copy_strangers(&writers, &data, ""))
+    writers.map_or(Ok(()), |writers| impersonate(|| copy_strangers(&writers, &data, "")))
 }
 
 /// Notes that the volume, which ends at `last`, will soon end at `next`, though nobody works in the directory yet.
@@ -227,7 +217,7 @@ pub(crate) fn end(
     if let Some(boot) = boot() {
         write(Some(boot))?;
     }
-    sync_what_stays(&data, "", unlogged)?;
+    impersonate(|| sync_what_stays(&data, "", unlogged))?;
     write(None)
 }
 
@@ -285,6 +275,16 @@ fn list(data: &Path, folder: &str) -> Result<Vec<(String, bool)>, DirectoryError
     Ok(found)
 }
 
+/// Leaves a data directory that contains only what stays.
+fn keep_only(data: &Path, stays: &dyn Fn(&str) -> bool) -> Result<(), DirectoryError> {
+    impersonate(|| {
+        make(data)?;
+        let mut discarded = Discarded::of(data)?;
+        clear(data, "", stays, &mut discarded)?;
+        discarded.remove()
+    })
+}
+
 /// Discards every file that does not stay, and every folder of PostgreSQL's own that is empty then.
 fn clear(
     data: &Path,
@@ -328,10 +328,23 @@ fn copy_strangers(from: &Path, to: &Path, folder: &str) -> Result<(), DirectoryE
         } else if fate::of(&path, &nothing) == Fate::Stays {
             let (source, target) = (from.join(&path), to.join(&path));
             make(target.parent().unwrap_or(to))?;
-            fs::copy(&source, &target).map_err(at(&source))?;
+            copy_file(&source, &target).map_err(at(&source))?;
         }
     }
     Ok(())
+}
+
+/// A link to a file that the server may not read, such as a private key, is copied as a link.
+fn copy_file(source: &Path, target: &Path) -> io::Result<()> {
+    match fs::copy(source, target) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && source.is_symlink() => {
+            if target.symlink_metadata().is_ok() {
+                fs::remove_file(target)?;
+            }
+            std::os::unix::fs::symlink(fs::read_link(source)?, target)
+        }
+        copied => copied.map(drop),
+    }
 }
 
 /// Syncs the files that stay, and the folders that name them.
@@ -343,7 +356,7 @@ fn sync_what_stays(data: &Path, folder: &str, unlogged: &BTreeSet<String>) -> Re
             any |= !fate::is_disposable(&path) && sync_what_stays(data, &path, unlogged)?;
         } else if fate::of(&path, unlogged) != Fate::Goes {
             let file = data.join(&path);
-            if file.is_file() {
+            if file.is_file() && !file.is_symlink() {
                 sync(&file).map_err(at(&file))?;
             }
             any = true;

@@ -15,6 +15,8 @@ use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken, lease};
 use pg_wal::{Marks, Parameters, WAL_PAGE_BYTES};
+use server_user::InheritedFile;
+use server_user::acl::Permission;
 use units::{Lsn, VolumeId};
 
 use crate::cache::Cache;
@@ -92,12 +94,20 @@ impl Launch<'_> {
             name: format!("borealis_{:016x}", u64::from_le_bytes(random_bytes()?)),
             timeline: self.marks.state.timeline,
         };
+        let cache_memory = InheritedFile::new(cache.borrow().path());
+        let cache_disk = config.cache_disk.as_ref().map(|path| {
+            if let Err(error) = server_user::allow(path, Permission::ReadWrite) {
+                tracing::debug!(%error, "cache.disk: the file has ended with its agent");
+            }
+            InheritedFile::new(path.display().to_string())
+        });
         let facts = StartFacts {
             volume: self.volume,
             start: self.marks.end,
             synchronous_name: &walsender.name,
             user_preload_libraries: self.user_preload_libraries,
-            cache_memory: cache.borrow().path(),
+            cache_memory: cache_memory.path(),
+            cache_disk: cache_disk.as_ref().map_or("", InheritedFile::path),
             followed: self.followed,
         };
         let mut command = settings::command(&config, &facts);
@@ -110,6 +120,7 @@ impl Launch<'_> {
                 .iter()
                 .map(|(name, value)| format!("--{name}={value}")),
         );
+        server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
         let (postmaster, log) = Postmaster::start(command).map_err(|error| broken("start PostgreSQL", &error))?;
         POSTGRESQL_STARTS.increment();
         tracing::info!(pid = postmaster.pid(), "postgresql.start");

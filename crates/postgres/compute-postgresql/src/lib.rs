@@ -59,6 +59,7 @@ pub mod user_settings;
 pub use server::log_needed_from;
 
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 
 use compute::InstanceError;
 use supervision::Daemon;
@@ -77,9 +78,13 @@ pub fn run(
     Box::pin(async move {
         let fatal = |what: &str, error: &dyn std::fmt::Display| InstanceError::Fatal(format!("{what}: {error}"));
         postgresql::become_reaper().map_err(|error| fatal("become the reaper of orphaned processes", &error))?;
-        for folder in [config.instance_directory(), config.socket_directory()] {
-            std::fs::create_dir_all(&folder).map_err(|error| fatal(&folder.display().to_string(), &error))?;
-        }
+        let sockets = config.socket_directory();
+        // The instance's folder decides who reaches the sockets.
+        let make = || {
+            std::fs::create_dir_all(&sockets)
+                .and_then(|()| std::fs::set_permissions(&sockets, PermissionsExt::from_mode(0o755)))
+        };
+        server_user::impersonate(make).map_err(|error| fatal(&sockets.display().to_string(), &error))?;
         let instance = config.instance().map_err(InstanceError::Fatal)?;
         let database = PostgreSql::new(config, instance.topology.clone());
         compute::run(instance, database, metrics_address, stop).await

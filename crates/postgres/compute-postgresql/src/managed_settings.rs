@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use compute::files::{DirectoryError, at, replace};
+use server_user::impersonate;
 
 use crate::config::{InstanceConfig, Managed};
 use crate::memory::MemorySettings;
@@ -24,7 +25,7 @@ pub fn lines(parameters: &BTreeMap<String, String>) -> String {
 pub(crate) fn write(directory: &Path, data: &Path, managed: &Managed) -> Result<(), DirectoryError> {
     contents(directory, managed).into_iter().try_for_each(|(name, text)| {
         let path = data.join(name);
-        fs::write(&path, text).map_err(at(&path))
+        impersonate(|| fs::write(&path, text)).map_err(at(&path))
     })
 }
 
@@ -32,8 +33,8 @@ pub(crate) fn write(directory: &Path, data: &Path, managed: &Managed) -> Result<
 pub(crate) fn refresh(config: &InstanceConfig, managed: &Managed) -> Result<(), DirectoryError> {
     for (name, text) in contents(&config.directory, managed) {
         let path = config.data_directory().join(name);
-        if fs::read(&path).map_err(at(&path))? != text.as_bytes() {
-            replace(&path, text.as_bytes())?;
+        if impersonate(|| fs::read(&path)).map_err(at(&path))? != text.as_bytes() {
+            impersonate(|| replace(&path, text.as_bytes()))?;
         }
     }
     Ok(())

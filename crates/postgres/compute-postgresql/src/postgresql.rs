@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Signal, WaitOptions, set_child_subreaper, wait};
+use server_user::impersonate;
 use supervision::{Process, descendants, kill_until_gone, working_in};
 
 use crate::shared_memory;
@@ -67,7 +68,7 @@ impl Postmaster {
 
     /// Has the standby in `data` replay what it has and then take writes, as `pg_ctl promote` does.
     pub fn promote(&self, data: &Path) -> io::Result<()> {
-        std::fs::write(data.join("promote"), "")?;
+        impersonate(|| std::fs::write(data.join("promote"), ""))?;
         self.signal(Signal::USR1)
     }
 
@@ -112,7 +113,7 @@ pub fn clear_predecessor(data: &Path, sockets: &Path, limit: Duration) -> io::Re
             .file_name()
             .is_some_and(|name| name.to_string_lossy().starts_with(".s.PGSQL."));
         if is_postgresql {
-            std::fs::remove_file(&path)?;
+            impersonate(|| std::fs::remove_file(&path))?;
         }
     }
     Ok(())

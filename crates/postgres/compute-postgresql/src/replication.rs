@@ -257,8 +257,10 @@ impl Connection {
     /// Connects, as a role that may stream.
     async fn open(walsender: &Walsender, step: Option<Drain>) -> Result<Connection, ReplicationError> {
         let Walsender { socket, name, .. } = walsender;
+        let stream = UnixStream::connect(socket).await?;
+        server_user::verify_peer(&stream)?;
         let mut connection = Connection {
-            stream: QuietStream::new(UnixStream::connect(socket).await?)?,
+            stream: QuietStream::new(stream)?,
             client: Client::new(),
         };
         let settings = [

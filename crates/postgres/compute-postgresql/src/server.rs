@@ -21,6 +21,7 @@ use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{ControlFile, tablespaces};
 use pg_wal::{Marks, PageWriter, WAL_PAGE_BYTES, encode_page_image, record_start};
 use replication_protocol::Event;
+use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
 use wire_format::broker::READER_FILE;
@@ -123,7 +124,7 @@ impl Running {
     fn note_start(&mut self) -> Result<(), Ended> {
         // Only now the endpoint brings a promoted reader its clients: their backends would take the processor from the walsender, for
         // which each commit waits.
-        match std::fs::remove_file(self.launched.config.data_directory().join(READER_FILE)) {
+        match impersonate(|| std::fs::remove_file(self.launched.config.data_directory().join(READER_FILE))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(broken(READER_FILE, &error)),
             _ => {}
         }
@@ -142,7 +143,7 @@ impl Running {
     }
 
     fn control_file(&self) -> Result<ControlFile, Ended> {
-        let bytes = std::fs::read(self.launched.config.data_directory().join(CONTROL_FILE));
+        let bytes = impersonate(|| std::fs::read(self.launched.config.data_directory().join(CONTROL_FILE)));
         let bytes = bytes.map_err(|error| broken(CONTROL_FILE, &error))?;
         ControlFile::parse(&bytes).map_err(|error| broken(CONTROL_FILE, &error))
     }
@@ -253,7 +254,7 @@ impl Server for Running {
         if !control.is_shut_down() || self.flushes.marks().last_record != control.checkpoint_start() {
             return Ok(false);
         }
-        let pages = match std::fs::read(self.launched.config.data_directory().join(final_pages::FILE)) {
+        let pages = match impersonate(|| std::fs::read(self.launched.config.data_directory().join(final_pages::FILE))) {
             Ok(file) => final_pages::decode(file.into()).map_err(|error| broken(final_pages::FILE, &error))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(broken(final_pages::FILE, &error)),

@@ -23,7 +23,9 @@ pub struct StartFacts<'a> {
     /// Libraries that users preload beside ours, as PostgreSQL names them.
     pub user_preload_libraries: &'a str,
     /// Where PostgreSQL finds the page cache's memory.
-    pub cache_memory: String,
+    pub cache_memory: &'a str,
+    /// Where it finds the page cache's file on disk.
+    pub cache_disk: &'a str,
     /// Of a standby: the parameters of the writer that it follows.
     pub followed: Option<Parameters>,
 }
@@ -89,13 +91,18 @@ fn list_entry(folder: &str) -> String {
 
 /// The command that starts PostgreSQL. Must be spawned from the main thread: the parent-death signal follows it.
 pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
-    let mut command = Command::new(config.postgresql_bin.join("postgres"));
+    let mut command = server_user::command(config.postgresql_bin.join("postgres"));
     command.arg("-D").arg(config.data_directory());
     // Otherwise the library's errors would show their stack to clients.
     command.env_remove("RUST_BACKTRACE");
     // Backends allocate as those of a stock server do.
     for (name, _) in supervision::ALLOCATOR {
         command.env_remove(name);
+    }
+    let is_isolated = server_user::user().is_some();
+    if is_isolated && std::env::var_os("PGUSER").is_none() {
+        // The default of libpq, as in dblink, is the name of the process's user, who has none.
+        command.env("PGUSER", "postgres");
     }
     let directory = config.directory.display();
     let spill = config.spill_file();
@@ -106,7 +113,11 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
             "unix_socket_directories",
             list_entry(&config.socket_directory().display().to_string()),
         ),
-        ("unix_socket_permissions", "0700".into()),
+        // The folder of an isolated server admits only that server and the daemons' user.
+        (
+            "unix_socket_permissions",
+            if is_isolated { "0777" } else { "0700" }.into(),
+        ),
         ("hba_file", format!("{directory}/pg_hba.conf")),
         ("ident_file", format!("{directory}/pg_ident.conf")),
         ("dynamic_library_path", format!("{directory}/lib:$libdir")),
@@ -138,14 +149,8 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
             config.endpoint_socket().display().to_string(),
         ),
         ("borealis.spill_file", spill.display().to_string()),
-        ("borealis.cache_memory", facts.cache_memory.clone()),
-        (
-            "borealis.cache_disk",
-            config
-                .cache_disk
-                .as_ref()
-                .map_or_else(String::new, |path| path.display().to_string()),
-        ),
+        ("borealis.cache_memory", facts.cache_memory.to_owned()),
+        ("borealis.cache_disk", facts.cache_disk.to_owned()),
         ("borealis.volume", facts.volume.to_string()),
         ("borealis.start_lsn", facts.start.to_string()),
         ("borealis.synchronous_name", facts.synchronous_name.to_owned()),

@@ -6,13 +6,15 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use compute::files::{DirectoryError, at, make, remove};
+use pg_settings::TRIAL_VARIABLE;
+use server_user::impersonate;
 
 use crate::config::Managed;
 use crate::memory::MemorySettings;
-use crate::settings::PRELOAD;
+use crate::settings::{PRELOAD, preloaded};
 use crate::settings_files::{Setting, SettingsFiles};
 use crate::user_settings;
 
@@ -43,6 +45,15 @@ pub enum SettingsError {
     Refused(String),
 }
 
+/// How much a check does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    /// It only parses the files, and so runs no code that they name.
+    Syntax,
+    /// It also loads the libraries and the TLS files.
+    Libraries,
+}
+
 /// Asks PostgreSQL whether it would start with the settings of the cluster in `directory`, and which libraries users preload. `scratch` is
 /// a folder to be made for that, and removed.
 pub fn check(
@@ -50,10 +61,11 @@ pub fn check(
     directory: &Path,
     files: &SettingsFiles,
     scratch: &Path,
+    depth: Depth,
 ) -> Result<String, SettingsError> {
     remove(scratch)?;
-    make(scratch)?;
-    let answer = ask(postgresql_bin, directory, files, scratch);
+    impersonate(|| make(scratch))?;
+    let answer = ask(postgresql_bin, directory, files, scratch, depth);
     remove(scratch)?;
     answer
 }
@@ -63,6 +75,7 @@ fn ask(
     directory: &Path,
     files: &SettingsFiles,
     scratch: &Path,
+    depth: Depth,
 ) -> Result<String, SettingsError> {
     user_settings::refer(
         directory,
@@ -70,8 +83,8 @@ fn ask(
         &MemorySettings::of_host().lines(),
         &Managed::default(),
     )?;
-    let ask = |setting: &str| -> Result<String, SettingsError> {
-        let output = Command::new(postgresql_bin.join("postgres"))
+    let ask = |setting: &str, option: Option<String>| -> Result<String, SettingsError> {
+        let output = server_user::command(postgresql_bin.join("postgres"))
             .args(["-C", setting, "-D"])
             .arg(scratch)
             .args([
@@ -90,18 +103,26 @@ fn ask(
                 "-c",
             ])
             .arg(format!("dynamic_library_path={}/lib:$libdir", directory.display()))
+            .args(option)
+            .env(TRIAL_VARIABLE, "1")
             .env("LC_ALL", "C")
             .stdin(Stdio::null())
             .output()?;
         answer(&output).map_err(|said| SettingsError::Refused(complaints(&said, directory, scratch, files)))
     };
-    let libraries = ask(PRELOAD)?;
+    let libraries = ask(PRELOAD, None)?;
     // There is none before the first start: what is wrong with libraries is reported after it.
-    if let Some(control) = control_file(directory) {
-        fs::create_dir(scratch.join("global"))?;
-        fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
-        fs::write(scratch.join("PG_VERSION"), "15\n")?;
-        ask(KNOWN_LATE)?;
+    if let Some(control) = control_file(directory).filter(|_| depth == Depth::Libraries) {
+        impersonate(|| {
+            fs::create_dir(scratch.join("global"))?;
+            fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
+            fs::write(scratch.join("PG_VERSION"), "15\n")
+        })?;
+        // An isolated server gets its TLS files through Borealis's library.
+        ask(
+            KNOWN_LATE,
+            server_user::user().map(|_| format!("--{PRELOAD}={}", preloaded(&libraries))),
+        )?;
     }
     Ok(libraries)
 }

@@ -137,6 +137,12 @@ impl SettingsFiles {
     }
 }
 
+/// Whether a settings file includes another one.
+pub fn has_include(text: &[u8]) -> bool {
+    let mut settings = text.split(|byte| *byte == b'\n').filter_map(assignment);
+    settings.any(|(name, _)| ["include", "include_if_exists", "include_dir"].contains(&name.as_str()))
+}
+
 /// Whether `include_dir` reads a file of this name.
 pub fn is_included(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().as_bytes();

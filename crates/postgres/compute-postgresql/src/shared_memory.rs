@@ -6,7 +6,6 @@
 
 use std::io;
 use std::path::Path;
-use std::process::Command;
 
 /// Who made it, and by what name, as the data directory says (miscinit.c, `LOCK_FILE_LINE_SHMEM_KEY`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,7 +45,7 @@ impl Guard {
 
 /// Removes the segment of the dead postmaster that last ran in `data`, if it is still there.
 pub(crate) fn remove_leftover(data: &Path) -> io::Result<()> {
-    let lock_file = match std::fs::read_to_string(data.join("postmaster.pid")) {
+    let lock_file = match server_user::impersonate(|| std::fs::read_to_string(data.join("postmaster.pid"))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
@@ -56,7 +55,9 @@ pub(crate) fn remove_leftover(data: &Path) -> io::Result<()> {
     if !guard.is_left_in(&std::fs::read_to_string("/proc/sysvipc/shm")?) {
         return Ok(());
     }
-    let output = Command::new("ipcrm").args(["shm", &guard.id.to_string()]).output()?;
+    let output = server_user::command("ipcrm")
+        .args(["shm", &guard.id.to_string()])
+        .output()?;
     if output.status.success() {
         return Ok(());
     }

@@ -22,6 +22,7 @@ use pg_datadir::{BootstrapDirectory, ControlFile, shutdown_checkpoint};
 use pg_wal::{
     DecodedRecord, Marks, Parameters, RecordHeader, StateChange, TransactionEnd, link_record, record_checksum,
 };
+use server_user::{InheritedFile, impersonate};
 use units::{Epoch, Lsn, Position, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
 use wire_format::CatalogEntry;
@@ -123,14 +124,16 @@ impl HotStandby {
         }
         // It is gone with the agent that started this process.
         let writers_cache = config.cache_memory.as_deref().and_then(|path| cache::open(path).ok());
-        let path = writers_cache.as_ref().map(cache::path_of).unwrap_or_default();
-        bootstrap.files.insert(0, (READER_FILE.to_owned(), path.into_bytes()));
+        let inherited = InheritedFile::new(writers_cache.as_ref().map(cache::path_of).unwrap_or_default());
+        bootstrap
+            .files
+            .insert(0, (READER_FILE.to_owned(), inherited.path().into()));
         postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
             .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
         data_directory::write_for_reader(&config, &bootstrap, tablespaces(start.catalog))
             .map_err(|error| broken("write the data directory", &error))?;
 
-        let listener = listen(&config.postgresql_socket(FEED_PORT))
+        let listener = impersonate(|| listen(&config.postgresql_socket(FEED_PORT)))
             .map_err(|error| broken("listen for the walreceiver", &error))?;
         let feed = Rc::new(StandbyFeed::new(facts, marks.end));
         let feeding = feed.clone();
@@ -263,7 +266,7 @@ impl Standby for HotStandby {
         status.postmaster_pid = Some(launched.postmaster.pid());
         if !self.has_opened.get() {
             // The file is missing until the postmaster has written it.
-            let told = std::fs::read_to_string(launched.config.data_directory().join("postmaster.pid"));
+            let told = impersonate(|| std::fs::read_to_string(launched.config.data_directory().join("postmaster.pid")));
             if told.is_ok_and(|told| told.lines().nth(STATUS_LINE - 1).map(str::trim_end) == Some("ready")) {
                 self.has_opened.set(true);
                 launched.log.has_started();
@@ -338,10 +341,10 @@ impl Standby for HotStandby {
         let order = format!("{}{}", marks.end, if own_cache.is_some() { WITH_CACHE } else { "" });
         self.feed.flushed(marks.end).await;
         let promoting = async {
-            std::fs::write(data.join(READER_FILE), order)?;
+            impersonate(|| std::fs::write(data.join(READER_FILE), order))?;
             self.launched.borrow().postmaster.promote(&data)?;
             // The file has another checksum while PostgreSQL writes it.
-            while !ControlFile::parse(&std::fs::read(data.join(CONTROL_FILE))?)
+            while !ControlFile::parse(&impersonate(|| std::fs::read(data.join(CONTROL_FILE)))?)
                 .is_ok_and(|file| file.is_in_production())
             {
                 tokio::time::sleep(PAUSE).await;

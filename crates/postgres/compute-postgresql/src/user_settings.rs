@@ -10,10 +10,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use compute::files::{DirectoryError, at, replace};
+use server_user::impersonate;
 
 use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, Managed};
 use crate::managed_settings::{self, CLASS_FILE, PARAMETERS_FILE};
-use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, MANAGED_SETTINGS, SETTINGS, SettingsFiles};
+use crate::settings_files::{
+    AUTO_SETTINGS, ENVIRONMENT_SETTINGS, MANAGED_SETTINGS, SETTINGS, SettingsFiles, has_include,
+};
 
 /// What some editors put before a text. PostgreSQL takes it for a letter of the first word.
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
@@ -87,10 +90,10 @@ pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str, managed: &Man
         text.push_str(&format!("{include} {}\n", quoted(&path)));
     }
     let path = data.join(SETTINGS);
-    fs::write(&path, text).map_err(at(&path))?;
+    impersonate(|| fs::write(&path, text)).map_err(at(&path))?;
     // `ALTER SYSTEM` puts a file into the place of this link, and PostgreSQL's library brings it where the link points.
     let link = data.join(AUTO_SETTINGS);
-    symlink(directory.join(AUTO_SETTINGS), &link).map_err(at(&link))
+    impersonate(|| symlink(directory.join(AUTO_SETTINGS), &link)).map_err(at(&link))
 }
 
 /// A path as a settings file has it.
@@ -122,11 +125,17 @@ fn adopt(directory: &Path) -> Result<(), DirectoryError> {
         }
     }
     match written {
-        Some(written) => replace(&kept, &fs::read(&written).map_err(at(&written))?)?,
+        Some(written) => match impersonate(|| fs::read(&written)).map_err(at(&written))? {
+            text if server_user::user().is_some() && has_include(&text) => {
+                tracing::warn!(file = %written.display(), "settings.adopt: it is ignored, because it includes other files");
+            }
+            text => replace(&kept, &text)?,
+        },
         None if newest.is_none() => replace(&kept, AUTO_SETTINGS_HEAD)?,
         None => {}
     }
-    seen.iter().try_for_each(|path| fs::remove_file(path).map_err(at(path)))
+    seen.iter()
+        .try_for_each(|path| impersonate(|| fs::remove_file(path)).map_err(at(path)))
 }
 
 /// When a file was changed last; `None`, which is before any time, if there is none.

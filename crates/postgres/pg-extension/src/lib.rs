@@ -51,6 +51,7 @@ pub extern "C-unwind" fn _PG_init() {
         return;
     }
     settings::define();
+    server::isolation::install();
     if trial_start::is_trial() {
         hooks::shmem_request::install();
         return hooks::shmem_startup::install();

@@ -5,6 +5,7 @@ pub mod c_string;
 pub mod catalog;
 pub mod contexts;
 pub mod errors;
+pub mod isolation;
 pub mod log_position;
 pub mod memory_access;
 pub mod own_transaction;

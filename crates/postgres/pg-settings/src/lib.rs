@@ -7,6 +7,9 @@
 
 pub mod library;
 
+/// Set in the environment of a trial start, in which the library only sizes its shared memory.
+pub const TRIAL_VARIABLE: &str = "BOREALIS_TRIAL_START";
+
 /// A setting that users cannot change, and why.
 pub struct OwnedSetting {
     /// Its name.

@@ -299,11 +299,15 @@ impl Handovers {
 
     /// Listens for backends until it is dropped.
     pub(crate) async fn serve(self: Arc<Handovers>, socket: &Path) -> io::Result<()> {
-        match std::fs::remove_file(socket) {
+        // The socket gets its name only when the server may connect to it.
+        let unfinished = socket.with_extension("next");
+        match std::fs::remove_file(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = UnixListener::bind(socket)?;
+        let listener = UnixListener::bind(&unfinished)?;
+        server_user::allow(&unfinished, server_user::acl::Permission::ReadWrite)?;
+        std::fs::rename(unfinished, socket)?;
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {

@@ -90,6 +90,7 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
     Ok(match key {
         SettingKey::FailureTimeout => Setting::FailureTimeout(values::timeout(text)?.seconds),
         SettingKey::ReplaceAfter => Setting::ReplaceAfter(values::timeout(text)?.seconds),
+        SettingKey::Isolation => Setting::Isolation(values::on_or_off(text)?),
         SettingKey::Rebalancing => Setting::Rebalancing(values::on_or_off(text)?),
         SettingKey::LogFormat => Setting::LogFormat(match text.trim().to_lowercase().as_str() {
             "text" => LogFormat::Text,
@@ -127,6 +128,7 @@ fn shown(setting: &Setting) -> String {
         ),
         Setting::Rebalancing(is_on)
         | Setting::ApiRemote(is_on)
+        | Setting::Isolation(is_on)
         | Setting::RequireTls(is_on)
         | Setting::Pooling(is_on)
         | Setting::ReaderFallback(is_on) => if *is_on { "on" } else { "off" }.to_owned(),

@@ -6,10 +6,10 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use compute_postgresql::settings_files::normal;
+use compute_postgresql::settings_files::{AUTO_SETTINGS, normal};
 
 use super::syntax::{Kind, Roots, Syntax, lines};
-use super::{Bundle, Purpose, name_in};
+use super::{Bundle, Purpose, name_in, tls_files};
 
 /// The total size of the files in a backup. They are read for every upload, and a restore sends them to the agent in one request.
 const BACKUP_BYTES_MAX: u64 = 4 << 20;
@@ -21,6 +21,8 @@ struct Collector<'a> {
     directory: &'a Path,
     aliases: &'a [(&'a str, PathBuf)],
     bytes_left: u64,
+    /// An isolated server has written the file whose references are being followed.
+    is_untrusted: bool,
     bundle: Bundle,
 }
 
@@ -33,6 +35,7 @@ impl Bundle {
             purpose,
             origin: Some(directory.to_owned()),
             files: BTreeMap::new(),
+            kinds: BTreeMap::new(),
             omitted: BTreeMap::new(),
         };
         let bytes_left = if purpose == Purpose::Backup {
@@ -44,6 +47,7 @@ impl Bundle {
             directory,
             aliases,
             bytes_left,
+            is_untrusted: false,
             bundle,
         };
         for (name, syntax) in roots {
@@ -76,6 +80,16 @@ impl Collector<'_> {
         let mut entries = self.open(folder, |folder| fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>())?;
         entries.retain(|entry| !entry.path().is_dir() && (kind == Kind::File || (syntax.is_included)(&entry.path())));
         entries.sort_by_key(fs::DirEntry::file_name);
+        if !self.is_untrusted {
+            let folder_kind = if kind == Kind::File {
+                Kind::Folder
+            } else {
+                Kind::IncludeFolder
+            };
+            self.bundle
+                .kinds
+                .insert(name_in(self.directory, folder).to_owned(), folder_kind);
+        }
         entries
             .iter()
             .for_each(|entry| self.add(&folder.join(entry.file_name()), kind, syntax));
@@ -95,13 +109,22 @@ impl Collector<'_> {
         if is_backup && name.to_str().is_none() {
             return Err(io::Error::other("its name is not UTF-8"));
         }
-        let text = self.open(path, |path| read(path, self.bytes_left))?;
-        if is_backup
-            && !kind.is_settings()
+        // Only an operator can add an include, but a server can name other files, and place links in its data directory.
+        let is_isolated = server_user::namespace::is_entered();
+        let is_chosen_by_server =
+            (self.is_untrusted && !kind.is_settings()) || (is_isolated && name.starts_with("instances"));
+        let text = self.open(path, |path| {
+            check_size(path, self.bytes_left)?;
+            match is_chosen_by_server {
+                true => Ok(tls_files::read(self.directory, path)?.0),
+                false => fs::read(path),
+            }
+        })?;
+        let has_private_key = !kind.is_settings()
             && text
                 .windows(PRIVATE_KEY_LABEL.len())
-                .any(|part| part == PRIVATE_KEY_LABEL)
-        {
+                .any(|part| part == PRIVATE_KEY_LABEL);
+        if is_backup && has_private_key {
             return Err(io::Error::other(SECRET));
         }
         let references: Vec<_> = lines(&text)
@@ -110,9 +133,15 @@ impl Collector<'_> {
             .collect();
         self.bytes_left = self.bytes_left.saturating_sub(text.len() as u64);
         self.bundle.files.insert(name.to_owned(), text);
+        if !has_private_key && !matches!(kind, Kind::Certificate | Kind::CertificateKey) {
+            self.bundle.kinds.insert(name.to_owned(), kind);
+        }
+        let was_untrusted = self.is_untrusted;
+        self.is_untrusted |= is_isolated && name == Path::new(AUTO_SETTINGS);
         for reference in references {
             self.add(&reference.resolve(self.directory, path), reference.kind, syntax);
         }
+        self.is_untrusted = was_untrusted;
         Ok(())
     }
 
@@ -128,7 +157,7 @@ impl Collector<'_> {
     }
 }
 
-fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+fn check_size(path: &Path, bytes_max: u64) -> io::Result<()> {
     match fs::metadata(path)? {
         // A pipe or a device would never end.
         file if !file.is_file() => Err(io::Error::other("it is not a regular file")),
@@ -136,6 +165,6 @@ fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
             "a backup has room for {} MiB of such files",
             BACKUP_BYTES_MAX >> 20
         ))),
-        _ => fs::read(path),
+        _ => Ok(()),
     }
 }

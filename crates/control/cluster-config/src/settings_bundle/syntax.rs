@@ -97,11 +97,11 @@ impl Reference {
 }
 
 impl Kind {
-    pub(super) fn is_folder(self) -> bool {
+    pub(crate) fn is_folder(self) -> bool {
         matches!(self, Kind::IncludeFolder | Kind::Folder)
     }
 
-    pub(super) fn is_settings(self) -> bool {
+    pub(crate) fn is_settings(self) -> bool {
         matches!(self, Kind::Include | Kind::OptionalInclude | Kind::IncludeFolder)
     }
 }

@@ -223,7 +223,14 @@ fn restore_rights(layout: &Layout) -> Result<()> {
         (layout.secret_file("password"), 0o600),
     ];
     for instance in fs::read_dir(&instances).with_context(|| format!("list {}", instances.display()))? {
-        own.push((instance?.path().join("data"), 0o700));
+        // A server may have replaced its data directory with a link, and an isolated one owns it after a crash.
+        let data = instance?.path().join("data");
+        if data
+            .symlink_metadata()
+            .is_ok_and(|found| found.is_dir() && found.permissions().mode() & 0o777 != 0o700)
+        {
+            own.push((data, 0o700));
+        }
     }
     for (path, mode) in own {
         match fs::set_permissions(&path, Permissions::from_mode(mode)) {

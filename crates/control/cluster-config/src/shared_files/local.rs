@@ -278,7 +278,7 @@ impl<'a> LocalFiles<'a> {
     }
 }
 
-/// Replaces a file that only its owner may read. If the operator has made it a link, the link stays.
+/// Replaces a file that only its owner and its server may read. If the operator has made it a link, the link stays.
 pub(super) fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
     path.parent().map_or(Ok(()), make_folder)?;
     let target = if path.is_symlink() {
@@ -286,7 +286,7 @@ pub(super) fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
     } else {
         Ok(path.to_owned())
     };
-    let written = target.and_then(|target| io::replace_file(&target, bytes, io::Access::OwnerOnly));
+    let written = target.and_then(|target| io::replace_file(&target, bytes, io::Access::SameAcl));
     written.with_context(|| format!("write {}", path.display()))
 }
 

@@ -64,6 +64,8 @@ settings! {
     "rebalancing" Rebalancing(bool), Host, Immediately;
     /// The format of the daemons' logs.
     "log-format" LogFormat(LogFormat), Host, NextStart;
+    /// Run the database servers of each cluster as a user of their own, if root starts the host.
+    "isolation" Isolation(bool), Host, NextStart;
     /// The addresses of the endpoints, in addition to 127.0.0.1.
     "listen" Listen(Vec<String>), Host, NextStart;
     /// The host names or addresses that clients use, for URLs and the certificate.

@@ -125,6 +125,19 @@ pub struct Instance {
     pub failure: Option<String>,
     /// The changed settings that only a restart applies.
     pub pending_restart: Option<Vec<String>>,
+    /// Whether its database server runs as a user of its own.
+    pub isolation: Option<Isolation>,
+}
+
+/// Whether a database server is isolated from the daemons and from other clusters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Isolation {
+    /// It runs as a user of its own.
+    pub isolated: bool,
+    /// The ID of that user.
+    pub user_id: Option<u32>,
+    /// Why it does not.
+    pub reason: Option<String>,
 }
 
 /// The role of an instance.

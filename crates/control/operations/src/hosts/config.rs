@@ -199,6 +199,7 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         Setting::FailureTimeout(seconds) => AgentConfig::update(&home, |agent| {
             agent.failure_timeout_seconds = seconds.and_then(NonZeroU64::new);
         }),
+        Setting::Isolation(is_on) => AgentConfig::update(&home, |agent| agent.isolation = is_on),
         Setting::LogFormat(format) => AgentConfig::update(&home, |agent| agent.log_format = format),
         Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
         Setting::ApiPort(port) => ApiConfig::update(&home, |api| api.port = port),
@@ -261,7 +262,7 @@ impl Stored {
         let (home, mut stored) = (layout.home(), Stored::defaults()?);
         match key {
             SettingKey::ApiPort | SettingKey::ApiRemote => stored.api = ApiConfig::load(&home)?,
-            SettingKey::ApiRegion | SettingKey::FailureTimeout | SettingKey::LogFormat => {
+            SettingKey::ApiRegion | SettingKey::FailureTimeout | SettingKey::Isolation | SettingKey::LogFormat => {
                 stored.agent = AgentConfig::load(&home)?
             }
             SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
@@ -294,6 +295,7 @@ impl Stored {
             }
             SettingKey::ReplaceAfter => Setting::ReplaceAfter(self.control.replace_after_seconds),
             SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
+            SettingKey::Isolation => Setting::Isolation(self.agent.isolation),
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
             SettingKey::ApiPort => Setting::ApiPort(self.api.port),
             SettingKey::ApiRemote => Setting::ApiRemote(self.api.remote),

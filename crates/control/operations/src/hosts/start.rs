@@ -6,6 +6,7 @@ mod directory;
 mod environment;
 mod foreground;
 pub(super) mod installation;
+mod isolation;
 mod joining;
 pub(super) mod launch;
 mod member;
@@ -18,6 +19,7 @@ use cluster_config::agent_settings::AgentConfig;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
+use cluster_config::isolation::OBSTACLE_VARIABLE;
 use cluster_config::layout::{Cluster, Layout, POSTGRESQL_BIN};
 use cluster_config::network::{Network, PENDING_FILE};
 use cluster_config::{desired, engines, setup};
@@ -226,7 +228,11 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
         config::store(home, cluster, setting)?;
     }
     // The agent could only log a mistake in its file.
-    AgentConfig::load(home)?;
+    if AgentConfig::load(home)?.isolation
+        && let Ok(obstacle) = std::env::var(OBSTACLE_VARIABLE)
+    {
+        context.warn(format!("the database servers are not isolated: {obstacle}"));
+    }
     if request.settings.iter().any(config::is_of_control)
         && let Some(control) = processes::find(home, "control")
     {

@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe;
-use compute_postgresql::settings_check::{self, SettingsError};
+use cluster_config::{isolation, maintenance};
+use compute_postgresql::settings_check::{self, Depth, SettingsError};
 use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
 use compute_postgresql::user_settings;
@@ -19,7 +20,7 @@ use control_api::instances::{
 };
 use control_api::{Error, ErrorCode, Plan, error, require};
 
-use crate::context::{Change, Context, Query};
+use crate::context::{Change, Context, Query, block_on};
 
 impl Query for CheckSettings {
     fn run(self, context: &Context<'_>) -> Result<SettingsReport> {
@@ -29,7 +30,7 @@ impl Query for CheckSettings {
             .map_err(|error| Error::from_text(ErrorCode::InvalidConfiguration, &error.to_string()))?;
         let worked = SettingsThatWorked::read(directory)?;
         Ok(SettingsReport {
-            failure: failure(&layout, &cluster, &files)?,
+            failure: failure(context, &layout, &cluster, &files)?,
             changes: worked.map(|worked| changes(directory, &worked.settings(directory), &files)),
         })
     }
@@ -78,15 +79,33 @@ fn last_working(directory: &Path) -> Result<SettingsThatWorked> {
 }
 
 /// Why PostgreSQL refuses the files, or else why the writer cannot start it.
-fn failure(layout: &Layout, cluster: &Cluster, files: &SettingsFiles) -> Result<Option<String>> {
+fn failure(context: &Context<'_>, layout: &Layout, cluster: &Cluster, files: &SettingsFiles) -> Result<Option<String>> {
     let scratch = std::env::temp_dir().join(format!("borealis-settings-{}", std::process::id()));
-    match settings_check::check(&Layout::postgresql_bin(), layout.directory(), files, &scratch) {
+    // An isolated server can name libraries and commands, which must not run as the daemons' user. Its instance checks those.
+    let depth = if isolation::was_in_effect(layout)? {
+        Depth::Syntax
+    } else {
+        Depth::Libraries
+    };
+    match settings_check::check(&Layout::postgresql_bin(), layout.directory(), files, &scratch, depth) {
         Err(SettingsError::Refused(why)) => return Ok(Some(why)),
         checked => drop(checked?),
     }
     // The files can be checked while no writer runs.
     let probe = |name| probe::instance_status_blocking(layout, name).ok();
     let failure = cluster.writer().and_then(|writer| probe(&writer.name)?.failure);
+    if let Some(writer) = cluster.writer().filter(|_| depth == Depth::Syntax && failure.is_none()) {
+        let checked = block_on(maintenance::ask::<()>(
+            layout,
+            &writer.name,
+            maintenance::Request::CheckSettings,
+        ));
+        match checked.map_err(Error::from) {
+            Err(error) if error.code == ErrorCode::InvalidConfiguration => return Ok(Some(error.message)),
+            Err(_) => context.note("libraries and TLS files were not checked, because the writer does not answer"),
+            Ok(()) => {}
+        }
+    }
     Ok(failure.map(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text).message))
 }
 

@@ -8,7 +8,7 @@ use cluster_config::layout::{Layout, USUAL_TIER};
 use cluster_config::{hosts, maintenance, probe};
 use compute::status::{self, InstanceState, InstanceStatus};
 use control_api::instances::State;
-use control_api::status::{Cache, Instance, Role};
+use control_api::status::{Cache, Instance, Isolation, Role};
 use supervision::Process;
 
 use super::survey::Survey;
@@ -138,6 +138,11 @@ fn describe(answer: InstanceStatus) -> Instance {
         }),
         activity: Some(answer.activity),
         failure: answer.failure,
+        isolation: answer.server_user.map(|user| Isolation {
+            isolated: user.is_ok(),
+            user_id: user.as_ref().ok().copied(),
+            reason: user.err(),
+        }),
         ..Instance::default()
     }
 }

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use compute::files;
 use mariadb_messages::DATA;
+use server_user::impersonate;
 
 use super::session::{Session, literal};
 use crate::local::make_file;
@@ -100,10 +101,12 @@ impl LiveSettings {
         if let Err(error) = self.session.run(&["FLUSH NO_WRITE_TO_BINLOG SSL"]) {
             tracing::warn!(%error, "certificate.reload");
         }
-        fs::write(
-            self.folder.join(APPLIED_OPTIONS),
-            applied.into_values().collect::<String>(),
-        )
+        impersonate(|| {
+            fs::write(
+                self.folder.join(APPLIED_OPTIONS),
+                applied.into_values().collect::<String>(),
+            )
+        })
     }
 
     /// The names of the changed settings that no reload applies, in alphabetical order.
@@ -123,7 +126,9 @@ impl LiveSettings {
     }
 
     fn applied(&self) -> io::Result<Options> {
-        Ok(by_name(&fs::read_to_string(self.folder.join(APPLIED_OPTIONS))?))
+        Ok(by_name(&impersonate(|| {
+            fs::read_to_string(self.folder.join(APPLIED_OPTIONS))
+        })?))
     }
 
     fn dynamic_types(&self) -> io::Result<BTreeMap<String, String>> {
@@ -140,9 +145,9 @@ impl LiveSettings {
             .session
             .run(&["SELECT CONCAT('--plugin-load-add=', name, '=', dl) FROM mysql.plugin"])?;
         let scratch = self.folder.join("trial");
-        files::make(&scratch)?;
+        impersonate(|| files::make(&scratch))?;
         make_file(&scratch.join(FILE))?.write_all(&settings.file(self.is_further))?;
-        let output = Command::new(SERVER)
+        let output = server_user::command(SERVER)
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))
             .args(plugins)

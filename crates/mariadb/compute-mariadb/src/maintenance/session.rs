@@ -29,6 +29,7 @@ impl Session {
     pub(super) fn run(&self, statements: &[&str]) -> io::Result<Vec<String>> {
         let mut stream = UnixStream::connect(&self.socket)
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, format!("connect to MariaDB: {error}")))?;
+        server_user::verify_peer(&stream)?;
         stream.write_all(request(statements).as_bytes())?;
         stream.shutdown(Shutdown::Write)?;
         let mut reply = String::new();

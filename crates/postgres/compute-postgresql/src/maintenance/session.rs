@@ -52,6 +52,7 @@ impl Session {
     pub(super) fn log_in(config: &InstanceConfig, user: &str, parameters: &[(&str, &str)]) -> io::Result<Session> {
         let mut stream = UnixStream::connect(config.postgresql_socket(config.port))
             .map_err(|error| io::Error::new(error.kind(), format!("connect to PostgreSQL: {error}")))?;
+        server_user::verify_peer(&stream)?;
         let parameters = [&[LET_IN], parameters, &SETTINGS].concat();
         stream.write_all(&request::startup(&format!("{user:_<USER_BYTES$}"), &parameters))?;
         let mut session = Session {

@@ -11,12 +11,13 @@ use std::process::{Command, Stdio};
 
 use compute::files::{at, make, remove};
 use pg_datadir::control_file::CONTROL_FILE;
+use server_user::impersonate;
 
 use crate::config::InstanceConfig;
 use crate::data_directory::default_settings;
 use crate::memory::MemorySettings;
 use crate::settings::{PRELOAD, preloaded};
-use crate::settings_check::{self, SettingsError};
+use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::user_settings;
 
@@ -55,12 +56,22 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
     );
     let control = config.data_directory().join(CONTROL_FILE);
     if !control.try_exists()? {
-        return settings_check::check(&config.postgresql_bin, &config.directory, &files, &scratch).map(drop);
+        return settings_check::check(
+            &config.postgresql_bin,
+            &config.directory,
+            &files,
+            &scratch,
+            Depth::Libraries,
+        )
+        .map(drop);
     }
     remove(&scratch)?;
-    FOLDERS.iter().try_for_each(|name| make(&scratch.join(name)))?;
-    fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
-    fs::write(scratch.join("PG_VERSION"), "15\n")?;
+    impersonate(|| {
+        FOLDERS.iter().try_for_each(|name| make(&scratch.join(name)))?;
+        fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
+        fs::write(scratch.join("PG_VERSION"), "15\n")?;
+        Ok::<(), SettingsError>(())
+    })?;
     user_settings::refer(
         &config.directory,
         &scratch,
@@ -115,7 +126,7 @@ fn command(config: &InstanceConfig, files: &SettingsFiles, scratch: &Path) -> Co
     if fs::read_to_string("/proc/meminfo").is_ok_and(|text| has_huge_pages(&text)) {
         settings.push("huge_pages=off".to_owned());
     }
-    let mut command = Command::new(config.postgresql_bin.join("postgres"));
+    let mut command = server_user::command(config.postgresql_bin.join("postgres"));
     command.arg("-D").arg(scratch).env("LC_ALL", "C").stdin(Stdio::null());
     command.args(settings.iter().flat_map(|setting| ["-c", setting]));
     command

@@ -10,6 +10,7 @@
 //! Source: guc.c (`AlterSystemSetConfigFile`) of PostgreSQL 15.
 
 use std::cell::Cell;
+use std::ffi::CString;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -19,6 +20,7 @@ use std::sync::OnceLock;
 use ::io::{Access, replace_file};
 use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, Oid};
+use server_user::requests::Request;
 
 use crate::configuration::shared_settings;
 use crate::configuration::trial_start::{self, AUTO_SETTINGS as FILE};
@@ -57,7 +59,8 @@ pub fn lock() {
         )
     };
     // PostgreSQL reports a file that cannot be read, and takes a missing one as empty.
-    PREVIOUS.set(fs::read(FILE).unwrap_or_default());
+    let name = CString::new(FILE).expect("the name has no zero");
+    PREVIOUS.set(server_user::library::with_readable(&name, |_| fs::read(FILE)).unwrap_or_default());
 }
 
 /// Keeps what `ALTER SYSTEM` just wrote. If that fails, so does the statement, and the settings are those from before.
@@ -78,6 +81,10 @@ fn check_and_keep(kept: &Path) -> io::Result<()> {
     let written = fs::read(FILE);
     link(kept)?;
     let written = written?;
+    if server_user::library::is_isolated() {
+        // A trial reads the settings files before it loads this library, so it cannot ask for them itself.
+        Request::Open(kept).send()?;
+    }
     if let Some(reason) = trial_start::refusal(&written)? {
         let message = format!("PostgreSQL would not start with these settings: {reason}");
         let is_mismatch = |reason: &str| KEY_MISMATCH.iter().any(|words| reason.contains(words));
@@ -91,10 +98,22 @@ fn check_and_keep(kept: &Path) -> io::Result<()> {
         }
         errors::warn(message);
     }
-    if !shared_settings::has_hosts(kept)? {
-        return replace_file(kept, &written, Access::OwnerOnly);
-    }
-    if let Err(error) = shared_settings::replace(kept, &PREVIOUS.take(), &written) {
+    let previous = PREVIOUS.take();
+    let delegate = || {
+        Request::ReplaceAutoSettings {
+            previous: &previous,
+            next: &written,
+        }
+        .send()
+        .map(drop)
+    };
+    let recorded = match (shared_settings::has_hosts(kept)?, server_user::library::is_isolated()) {
+        (false, false) => return replace_file(kept, &written, Access::OwnerOnly),
+        (false, true) => return delegate(),
+        (true, false) => shared_settings::replace(kept, &previous, &written),
+        (true, true) => delegate(),
+    };
+    if let Err(error) = recorded {
         errors::raise(
             PgSqlErrorCode::ERRCODE_SYSTEM_ERROR,
             format!("cannot record the settings in the metadata store: {error}"),

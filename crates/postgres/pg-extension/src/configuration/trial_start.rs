@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
+use pg_settings::TRIAL_VARIABLE;
 use pgrx::pg_sys;
 
 use crate::server::c_string::text;
@@ -19,8 +20,6 @@ use crate::server::c_string::text;
 pub const AUTO_SETTINGS: &str = "postgresql.auto.conf";
 /// The data directory of a trial. It has links to the real one's files and lies beside it, so relative paths mean the same.
 const DIRECTORY: &str = "../trial-start";
-/// Set in the environment of a trial.
-const VARIABLE: &str = "BOREALIS_TRIAL_START";
 
 /// Why a trial did not succeed.
 enum Failure {
@@ -36,7 +35,7 @@ impl From<io::Error> for Failure {
 
 /// Whether this process is a trial.
 pub fn is_trial() -> bool {
-    env::var_os(VARIABLE).is_some()
+    env::var_os(TRIAL_VARIABLE).is_some()
 }
 
 /// Why PostgreSQL would not start with this content of the file, if so. The caller runs one trial at a time.
@@ -145,7 +144,7 @@ fn show(name: &str, option: Option<&str>) -> Result<String, Failure> {
         ])
         .arg(format!("--dynamic-library-path={library_path}"))
         .args(option)
-        .env(VARIABLE, "1")
+        .env(TRIAL_VARIABLE, "1")
         .stdin(Stdio::null())
         .output()?;
     if output.status.success() {

@@ -93,7 +93,11 @@ pub extern "C-unwind" fn borealis_crash(call: FunctionCallInfo) -> Datum {
         ),
     };
     pgrx::log!("borealis: process {victim} is killed, as aurora_inject_crash asks");
-    if let Some(Err(error)) = Pid::from_raw(victim).map(|victim| kill_process(victim, Signal::KILL)) {
+    if victim != postmaster && server_user::library::is_isolated() {
+        // No reply comes from a process that has killed itself.
+        let _ = server_user::requests::Request::Crash.send();
+        crate::server::parent_death::await_kill();
+    } else if let Some(Err(error)) = Pid::from_raw(victim).map(|victim| kill_process(victim, Signal::KILL)) {
         errors::warn(format!("could not kill process {victim}: {error}"));
     }
     // SAFETY: the server ends, so nothing is left to clean up.

@@ -117,6 +117,7 @@ impl Endpoint {
                         return self.open_tunnel(&instance).await.map(Ready::Remote);
                     }
                     let mut line = UnixStream::connect(self.postmasters.folder(&instance).join(CLIENTS)).await?;
+                    server_user::verify_peer(&line)?;
                     line.read_u8().await.map(|_| Ready::Local(instance.clone(), line))
                 };
                 tokio::select! {

@@ -1,5 +1,7 @@
 //! The text form of a status: a line for each storage node and instance, and whatever needs an operator.
 
+use std::collections::BTreeSet;
+
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{
@@ -27,6 +29,7 @@ pub(super) fn of(status: &Status) -> String {
     if let Some(volume) = &status.volume {
         out += &instances(&status.instances, volume);
     }
+    out.extend(isolation(&status.instances));
     out.extend(probe_errors(status));
     out.extend(status.settings_differences.iter().map(|line| format!("{line}\n")));
     out.extend(status.endpoints.iter().map(endpoints));
@@ -65,6 +68,19 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
     out.extend(status.unfetched.iter().map(restore));
     out.extend(volume.changes.iter().flatten().map(segment_move));
     out
+}
+
+/// One line for each host that runs an instance.
+fn isolation(instances: &[Instance]) -> BTreeSet<String> {
+    let line = |instance: &Instance| {
+        let (isolation, host) = (instance.isolation.as_ref()?, instance.host.as_ref());
+        let host = host.map_or(String::new(), |host| format!(" ({host})"));
+        Some(match isolation.user_id {
+            Some(id) => format!("isolation{host}: on; database servers run as user {id}\n"),
+            None => format!("isolation{host}: off; {}\n", word(&isolation.reason)),
+        })
+    };
+    instances.iter().filter_map(line).collect()
 }
 
 fn quorums(volume: &Volume) -> String {

@@ -49,6 +49,9 @@ pub struct UpArguments {
     /// Move segments away from full and slow disks automatically [default: on]
     #[arg(long, visible_alias = "heat", value_name = "on|off", value_parser = values::on_or_off)]
     rebalancing: Option<bool>,
+    /// Run database servers as users of their own, if root starts them [default: on]
+    #[arg(long, value_name = "on|off", value_parser = values::on_or_off)]
+    isolation: Option<bool>,
     /// How far back clones and backtracks can go, from 0 to 72h [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = values::retention)]
     retention: Option<u64>,
@@ -129,6 +132,7 @@ impl UpArguments {
             self.failure_timeout
                 .map(|timeout| Setting::FailureTimeout(timeout.seconds)),
             self.rebalancing.map(Setting::Rebalancing),
+            self.isolation.map(Setting::Isolation),
             self.retention.map(Setting::Retention),
             self.cache_disk.map(Setting::CacheDisk),
             network.listen.map(values::list).map(Setting::Listen),

@@ -1,5 +1,6 @@
 //! The account that a cluster runs as when root starts it.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use control_api::hosts::ServiceAccount;
 use control_api::{error, require};
+use server_user::namespace::SETPRIV;
 
 use super::installation;
 use cluster_config::layout::Layout;
@@ -14,8 +16,6 @@ use cluster_config::setup;
 
 /// For every engine: it is the one that the package depends on.
 pub(super) const USER: &str = "postgres";
-/// Part of util-linux, which every Debian and Ubuntu system has.
-const SETPRIV: &str = "/usr/bin/setpriv";
 
 /// Root only prepares: the directory and the programs belong to `postgres`, who does the rest.
 pub(super) fn prepare(layout: &Layout, empty_disks: &[PathBuf]) -> Result<ServiceAccount> {
@@ -54,10 +54,12 @@ pub(super) fn prepare(layout: &Layout, empty_disks: &[PathBuf]) -> Result<Servic
         "{} cannot be run as the user {USER}", installed.display(); "every folder above it must let {USER} pass");
     let mut arguments = setpriv_arguments(user, group);
     arguments.push(installed.display().to_string());
+    let mut environment = BTreeMap::from([("HOME".to_owned(), directory.display().to_string())]);
+    environment.extend(super::isolation::prepare(layout, user, group)?);
     Ok(ServiceAccount {
         launcher: SETPRIV.into(),
         arguments,
-        environment: [("HOME".to_owned(), directory.display().to_string())].into(),
+        environment,
     })
 }
 
