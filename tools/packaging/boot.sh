@@ -43,6 +43,7 @@ if [ ! -e /root/enabled ]; then
 
     systemctl start borealis
     borealis psql -- -c 'CREATE TABLE t AS SELECT 42 AS n'
+    borealis status | grep '^isolation: on'
     systemctl status --no-pager --lines=0 borealis
     systemctl restart borealis
     kept

@@ -66,7 +66,7 @@ inside package root <<'EOF'
     # What systemd does on `systemctl start borealis`.
     value() { sed -n "s/^$1=//p" "$unit"; }
     install -d -o "$(value User)" -m "$(value StateDirectoryMode)" "/var/lib/$(value StateDirectory)"
-    runuser -u "$(value User)" -- $(value ExecStart) >/tmp/service.log &
+    $(value ExecStart | tr -d '!') >/tmp/service.log &
     until grep -q 'cluster endpoint' /tmp/service.log; do kill -0 $!; sleep 0.2; done
     borealis psql -- -c 'CREATE TABLE t AS SELECT 42 AS n'
 

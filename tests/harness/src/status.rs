@@ -2,6 +2,9 @@
 
 use std::time::Instant;
 
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
@@ -62,6 +65,22 @@ impl Cluster {
             let mut instances = status["instances"].as_array()?.iter();
             instances.find(|instance| instance["role"] == "writer").cloned()
         })
+    }
+
+    /// The user ID of the writer's server. If this machine cannot isolate it, the test is reported as skipped.
+    pub fn server_user(&self) -> Result<Option<u32>> {
+        let isolation = &self.writer()?["isolation"];
+        if let Some(id) = isolation["user_id"].as_u64() {
+            return Ok(Some(id.try_into()?));
+        }
+        let probe = Command::new("unshare").args(["--user", "true"]).output()?;
+        let is_root = std::fs::metadata("/proc/self")?.uid() == 0;
+        anyhow::ensure!(
+            !(is_root && probe.status.success()),
+            "the server is not isolated: {isolation}"
+        );
+        test_support::skip("it needs root and user namespaces");
+        Ok(None)
     }
 
     /// What `status` says of a storage node now.

@@ -22,8 +22,7 @@ pub const SETTINGS: [&str; 5] = [
 /// What only the cluster gets: no more than this waits in PostgreSQL's memory for the volume.
 const OVERLAY: &str = "borealis.overlay_size=2MB";
 
-/// A program that runs as `postgres` if we are root. Tests let the server write files into their folders, so both must be
-/// of one user.
+/// A program that runs as `postgres` if we are root, as the stock server does.
 pub fn as_postgres(program: &str) -> Command {
     if !is_root() {
         return Command::new(program);

@@ -126,6 +126,8 @@ impl Suite {
     pub fn run(&self, server: &Server, work: &Path) -> Result<BTreeMap<String, Outcome>> {
         let output = work.join(server.name()).join(self.name.replace(' ', "-"));
         make_folder(&output)?;
+        // Tests let the server write files there, and that of a cluster is another user.
+        make_folder(&output.join("results"))?;
         let mut command = match self.is_isolation {
             true => isolation_program(),
             false => regress_program(),

@@ -44,10 +44,11 @@ fn without_a_quorum_no_commit_is_reported_and_down_ends_in_time() -> Result<()> 
         String::from_utf8_lossy(&said).contains("is set by Borealis"),
         "{set}: not refused"
     );
-    cluster.script(
-        "COPY (SELECT $$synchronous_standby_names = ''$$) TO PROGRAM 'cat >> postgresql.auto.conf';
-         SELECT pg_reload_conf();",
+    std::fs::write(
+        cluster.directory().join("postgresql.auto.conf"),
+        "synchronous_standby_names = ''\n",
     )?;
+    cluster.sql("SELECT pg_reload_conf()")?;
     cluster.lose_quorum()?;
     let interrupted = writer(&cluster, "INSERT INTO t VALUES ('interrupted')")?;
     let terminated = writer(

@@ -33,7 +33,8 @@ fn a_value_that_would_prevent_the_next_start_is_refused() -> Result<()> {
     }
 
     // A key is accepted before its certificate, and broken settings can be repaired one at a time.
-    let other_key = cluster.directory().join("tls/ca.key");
+    let other_key = cluster.directory().join("other.key");
+    std::fs::hard_link(cluster.directory().join("tls/ca.key"), &other_key)?;
     session.sql(&format!("ALTER SYSTEM SET ssl_key_file = '{}'", other_key.display()))?;
     std::fs::write(
         &file,

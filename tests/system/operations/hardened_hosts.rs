@@ -16,8 +16,12 @@ fn a_cluster_that_root_starts_has_the_supplementary_groups_of_its_account() -> R
         test_support::skip("it needs root, and a supplementary group of the user postgres");
         return Ok(());
     }
-    expected.sort();
     let cluster = Cluster::up("groups", &[])?;
+    if cluster.writer()?["isolation"]["isolated"] == true {
+        // The servers' group takes the place of the daemons' primary group.
+        expected[0] = "2100000000";
+    }
+    expected.sort();
     let found = cluster.sql(
         "CREATE TABLE t (ids text); COPY t FROM PROGRAM 'id -G';
          SELECT string_agg(id, ' ' ORDER BY id) FROM t, string_to_table(ids, ' ') id",

@@ -10,7 +10,7 @@ use harness::Cluster;
 fn location(cluster: &Cluster, name: &str) -> Result<PathBuf> {
     let path = cluster.directory().with_file_name(name);
     std::fs::create_dir(&path)?;
-    let data = std::fs::metadata(cluster.directory().join("instances"))?;
+    let data = std::fs::metadata(cluster.directory().join("instances/instance-1"))?;
     let owner = std::os::unix::fs::MetadataExt::uid(&data);
     let group = std::os::unix::fs::MetadataExt::gid(&data);
     std::os::unix::fs::chown(&path, Some(owner), Some(group))?;

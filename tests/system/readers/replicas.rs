@@ -66,7 +66,7 @@ fn readers_with_few_buffers_show_balanced_books_and_the_writers_rows() -> Result
             }
         }
     })?;
-    let location = cluster.directory().join("elsewhere");
+    let location = cluster.directory().join("instances/instance-1/elsewhere");
     let location = location.display();
     cluster.script(&format!(
         "COPY (SELECT WHERE false) TO PROGRAM 'mkdir {location}'; CREATE TABLESPACE elsewhere LOCATION '{location}';

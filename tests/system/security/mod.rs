@@ -1,1 +1,3 @@
 //! IAM authentication, password rotation, the isolation of database servers, and the audit log.
+
+mod isolation;

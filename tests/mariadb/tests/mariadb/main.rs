@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod isolation;
 mod operations;
 mod pages;
 mod referenced_files;
