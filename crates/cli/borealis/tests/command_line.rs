@@ -291,6 +291,7 @@ fn help_teaches() {
         "ca",
         "metadata",
         "metadata recover",
+        "encryption",
         "upgrade",
     ];
     for command in commands {

@@ -37,7 +37,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Instances and storage",
-        &["reader", "instance-class", "failover", "storage"],
+        &["reader", "instance-class", "failover", "storage", "encryption"],
     ),
     ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts", &["host", "join", "metadata", "ca"]),

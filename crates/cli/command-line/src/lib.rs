@@ -148,6 +148,8 @@ enum Command {
         #[command(subcommand)]
         what: command::log::LogCommand,
     },
+    /// Show or turn on encryption at rest, or rotate its keys.
+    Encryption(command::encryption::EncryptionArguments),
     /// Show the metadata store's members, or recover a lost store.
     Metadata(command::metadata::MetadataArguments),
     /// Show or change the retention period for backtracks and clones.
@@ -305,6 +307,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Az { what } => command::daemon::zone(&session, what),
         Command::Storage { what } => command::storage::run(&session, what),
         Command::Log { what } => command::log::run(&session, what),
+        Command::Encryption(arguments) => command::encryption::run(&session, arguments),
         Command::Metadata(arguments) => command::metadata::run(&session, arguments),
         Command::Retention { time } => command::retention::run(&session, time),
         Command::Backtrack(arguments) => command::backtrack::run(&session, arguments),

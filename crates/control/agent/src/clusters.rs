@@ -48,6 +48,7 @@ pub(super) fn adopt(first: &Shared, layout: &Layout) -> Result<()> {
         layout,
         first.borrow().launcher.program.clone(),
         first.borrow().peers.clone(),
+        first.borrow().keys.clone(),
     )?;
     let agent = Rc::new(RefCell::new(agent));
     tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
@@ -94,6 +95,7 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         | AgentRequest::AzRestore { .. }
         | AgentRequest::StorageAdd { .. }
         | AgentRequest::StorageRemove { .. }
+        | AgentRequest::Keys { .. }
         | AgentRequest::Down => requests::carry_out(first, request).await,
         AgentRequest::Kill { name }
         | AgentRequest::Stop { name }
@@ -248,6 +250,7 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
     if agent.borrow().hosts.is_some() {
         desired::shared::record_removal(&layout.store()?, &id)?;
     }
+    agent.borrow().release_keys()?;
     desired::forget(&layout.store()?, &id)?;
     crash_point("agent-cluster-remove");
     if layout.is_home() {

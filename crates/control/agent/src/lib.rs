@@ -15,6 +15,7 @@ mod etcd;
 mod failover;
 mod first_start;
 mod jobs;
+mod keys;
 mod lease;
 mod membership;
 pub mod metrics;
@@ -66,6 +67,7 @@ use control_api::clusters::Event;
 use control_api::word;
 use control_api::{error, fail, require};
 use daemons::metrics_address;
+pub use keys::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};
 use peers::Peers;
 
 /// How often the daemons are observed. The agent learns of the exit of its own children at once.
@@ -107,6 +109,8 @@ pub(crate) struct Agent {
     further: Vec<Rc<RefCell<Agent>>>,
     /// The events that the metadata store does not have yet. No failover waits for it.
     unrecorded: VecDeque<Event>,
+    /// The data keys of all clusters.
+    keys: Arc<keys::Holder>,
     /// `None` on a single host, where the following fields are unused.
     pub(crate) hosts: Option<Hosts>,
     peers: Peers,
@@ -125,7 +129,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    fn new(layout: &Layout, program: PathBuf, peers: Peers) -> Result<Agent> {
+    fn new(layout: &Layout, program: PathBuf, peers: Peers, keys: Arc<keys::Holder>) -> Result<Agent> {
         let cluster = Cluster::load(layout)?;
         require!(cluster.is_current(), InvalidState, "the daemons of an earlier release have to be stopped first";
             "run `borealis down`, then `borealis up`");
@@ -143,6 +147,7 @@ impl Agent {
             switching: false,
             further: Vec::new(),
             unrecorded: VecDeque::new(),
+            keys,
             hosts: Hosts::load(layout)?,
             peers,
             instances_counts: BTreeMap::new(),
@@ -299,7 +304,12 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
 
 async fn serve(layout: &Layout) -> Result<()> {
     let program = std::env::current_exe().context("the program's own path")?;
-    let agent = Rc::new(RefCell::new(Agent::new(layout, program, Peers::default())?));
+    let agent = Rc::new(RefCell::new(Agent::new(
+        layout,
+        program,
+        Peers::default(),
+        keys::start(layout)?,
+    )?));
     clusters::adopt_all(&agent)?;
     // It may be one that is restored.
     tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
@@ -340,6 +350,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(membership::run(layout.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
+    tokio::task::spawn_local(keys::run(agent.clone()));
     tokio::task::spawn_local(etcd::follow(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
     loop {
@@ -382,6 +393,7 @@ async fn serve(layout: &Layout) -> Result<()> {
             // Answers on their way arrive before the socket is gone.
             tokio::time::sleep(Duration::from_millis(50)).await;
             std::fs::remove_file(&socket)?;
+            cluster_config::files::remove_file(&cluster_config::keys::protocol::socket(layout))?;
             std::fs::remove_file(layout.pid_file("agent"))?;
             return Ok(());
         }
@@ -447,6 +459,7 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
         .further
         .iter()
         .for_each(|further| look_up(&further.borrow(), scrape));
+    agent.sample_keys(scrape);
     for host in agent.host_names().filter(|_| agent.layout.is_home()) {
         scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
     }

@@ -22,6 +22,14 @@ telemetry::metrics! {
     pub(super) SILENT_WRITERS: Counter = Counter::new("agent_silent_writers_replaced_total");
     /// Whether the agent of this host answers (1) or not (0). A single host has no series.
     pub(super) HOST_REACHABLE: Sampled = Sampled::gauge("agent_host_reachable", &["host"]);
+    /// Whether this host has the data keys of an encrypted cluster (1), or its instances wait for them (0).
+    pub(super) DATA_KEYS_AVAILABLE: Sampled = Sampled::gauge("agent_data_keys_available", &["cluster"]);
+    /// Whether the last use of a cluster's master key has failed (1). The cluster would then not start again.
+    pub(super) MASTER_KEY_FAILING: Sampled = Sampled::gauge("agent_master_key_failing", &["cluster"]);
+    /// Whether a cluster's encryption or its latest key rotation is complete (1) or in progress (0).
+    pub(super) ENCRYPTION_COMPLETE: Sampled = Sampled::gauge("agent_encryption_complete", &["cluster"]);
+    /// Attempts to unwrap the data keys of a cluster with its master key.
+    pub(super) KEY_UNWRAPS: CounterBy<2> = CounterBy::new("agent_key_unwraps_total", &["result"], ["ok", "failed"]);
     /// Starts of the daemon by this agent. All but the first are restarts.
     pub(super) DAEMON_STARTS: Sampled = Sampled::counter("agent_daemon_starts_total", &["name", "kind"]);
 }

@@ -200,6 +200,9 @@ impl Agent {
     }
 
     fn start(&mut self, name: &str) {
+        if self.component(name).is_some_and(|one| one.kind == Kind::Instance) && self.lacks_keys() {
+            return;
+        }
         let now = self.began.elapsed();
         let Some(component) = self.components.iter_mut().find(|one| one.name == name) else {
             return;

@@ -41,6 +41,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::Restart { name } => json(restart::run(agent, &name).await?),
         AgentRequest::PasswordReset { password } => json(password::reset(agent, &password).await?),
         AgentRequest::Upgrade { request } => json(super::upgrade::carry_out(agent, request).await?),
+        AgentRequest::Keys { request } => json(super::keys::carry_out(agent, request).await?),
         AgentRequest::Pause { name } => json(pause(agent, &name).await?),
         AgentRequest::AzFail { zone: name } => json(zone(agent, &name, true)?),
         AgentRequest::AzRestore { zone: name } => json(zone(agent, &name, false)?),

@@ -22,6 +22,7 @@ use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
 use crate::network::AllowList;
 use crate::upgrade::UpgradeRequest;
+use crate::wrapped_keys::requests::HostRequest;
 
 /// Stopping everything without a quorum takes longest.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -47,6 +48,8 @@ pub enum AgentRequest {
     Restart { name: String },
     /// Takes part in a rolling upgrade: the host's inventory.
     Upgrade { request: UpgradeRequest },
+    /// Concerns the data keys on this host. The request names its result.
+    Keys { request: HostRequest },
     /// Freezes a daemon: its name.
     Pause { name: String },
     /// Kills the storage nodes of a zone and keeps them down: their names.

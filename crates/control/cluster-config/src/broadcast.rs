@@ -20,7 +20,17 @@ pub fn ask<'a, T: DeserializeOwned + Send + 'static>(
     hosts: impl IntoIterator<Item = &'a String>,
     request: &AgentRequest,
 ) -> BTreeMap<String, Result<T>> {
-    let ((sender, received), deadline) = (mpsc::channel(), Instant::now() + TIMEOUT);
+    ask_within(TIMEOUT, layout, hosts, request)
+}
+
+/// The same with another timeout.
+pub fn ask_within<'a, T: DeserializeOwned + Send + 'static>(
+    timeout: Duration,
+    layout: &Layout,
+    hosts: impl IntoIterator<Item = &'a String>,
+    request: &AgentRequest,
+) -> BTreeMap<String, Result<T>> {
+    let ((sender, received), deadline) = (mpsc::channel(), Instant::now() + timeout);
     let mut answers = BTreeMap::new();
     for host in hosts {
         answers.insert(host.clone(), Err(silent_host(host).into()));

@@ -18,6 +18,8 @@ pub use cluster::{Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Ports, S
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
 pub const FORMAT_VERSION: u32 = 6;
+/// The version in the top `cluster.json` once a cluster is encrypted. It only makes releases without encryption refuse the directory.
+pub const ENCRYPTED_FORMAT_VERSION: u32 = 7;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 
@@ -270,7 +272,7 @@ mod tests {
         let layout = Layout::new(directory.clone());
         let missing = Cluster::load(&layout).expect_err("nothing is there").to_string();
         assert!(missing.contains("no cluster") && missing.contains("hint:"), "{missing}");
-        let newer = FORMAT_VERSION + 1;
+        let newer = ENCRYPTED_FORMAT_VERSION + 1;
         std::fs::write(
             layout.cluster_file(),
             format!("{{\"format_version\": {newer}, \"moons\": 3}}"),
@@ -278,7 +280,7 @@ mod tests {
         .expect("a file");
         let refused = Cluster::load(&layout).expect_err("a newer format").to_string();
         assert!(refused.contains(&format!("version {newer}")), "{refused}");
-        assert!(refused.contains(&format!("to {FORMAT_VERSION}")), "{refused}");
+        assert!(refused.contains(&format!("to {ENCRYPTED_FORMAT_VERSION}")), "{refused}");
         std::fs::remove_dir_all(directory).expect("it is ours");
     }
 }

@@ -24,9 +24,13 @@ use crate::engines;
 use crate::files::{make_folder, remove_file, remove_folder};
 use crate::hosts::Hosts;
 use crate::identity::Identity;
-use crate::layout::{Additional, Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
+use crate::layout::{
+    Additional, Cluster, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry,
+};
 use crate::place::Place;
 use crate::validation;
+use crate::wrapped_keys::file::KeyFile;
+use crate::wrapped_keys::record::KeyVersion;
 
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
 /// What may be in a directory that is not a cluster yet.
@@ -73,7 +77,7 @@ pub fn write_secret(path: &Path, text: &str) -> Result<()> {
 }
 
 /// What a new volume is like, as far as it is not as usual.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct NewVolume {
     /// Whose log it keeps.
     pub engine: EngineName,
@@ -83,6 +87,8 @@ pub struct NewVolume {
     pub stripe_bytes: Option<u64>,
     /// Which kinds of segments its groups have.
     pub segments: SegmentKinds,
+    /// Its keys, if it is encrypted from the start.
+    pub keys: Option<KeyVersion>,
 }
 
 /// What every cluster's file begins as.
@@ -154,6 +160,15 @@ pub fn create(
     }
     for entry in &cluster.storage {
         configure_storage(layout, entry)?;
+    }
+    if let Some(version) = volume.keys.clone() {
+        let clusters = [(cluster.key_owner(layout), version.into())].into();
+        KeyFile {
+            clusters,
+            ..KeyFile::default()
+        }
+        .store(layout)?;
+        cluster.format_version = ENCRYPTED_FORMAT_VERSION;
     }
     add_instance(layout, &mut cluster, initdb_arguments, volume)?;
     configure_proxy(layout)?;

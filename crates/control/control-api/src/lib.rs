@@ -12,6 +12,7 @@ mod operation;
 pub mod access;
 pub mod backups;
 pub mod clusters;
+pub mod encryption;
 pub mod engine;
 mod error;
 pub mod hosts;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::AccessRequest;
 use crate::backups::BackupRequest;
 use crate::clusters::ClusterRequest;
+use crate::encryption::EncryptionRequest;
 use crate::error::Error;
 use crate::hosts::HostRequest;
 use crate::insights::InsightRequest;
@@ -52,6 +53,8 @@ areas! {
     Storage(StorageRequest),
     /// An operation on backups, snapshots and exports.
     Backup(BackupRequest),
+    /// An operation on encryption at rest.
+    Encryption(EncryptionRequest),
     /// An operation on a host's directory and its configuration.
     Host(HostRequest),
     /// An operation on the set of hosts.

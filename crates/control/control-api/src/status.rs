@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
+use crate::encryption::Encryption;
 use crate::membership::ListedHost;
 pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
@@ -87,6 +88,9 @@ pub struct Status {
     pub clusters: Vec<ListedCluster>,
     /// The cluster's backup, if it has one.
     pub backup: Option<Backup>,
+    /// The cluster's encryption at rest.
+    #[serde(default)]
+    pub encryption: Encryption,
     /// Restored data that is still read from a backup. It is null once the nodes that answer have everything.
     pub unfetched: Option<Unfetched>,
 }

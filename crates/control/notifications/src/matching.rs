@@ -5,7 +5,7 @@ use control_api::notifications::{Category, EventFilter};
 
 /// An event has the first category for which its kind contains one of the texts.
 const CATEGORIES: &[(Category, &[&str])] = &[
-    (Category::Failure, &["failed", "conflict"]),
+    (Category::Failure, &["failed", "conflict", "key-unavailable"]),
     (Category::Notification, &["alarm", "job-"]),
     (Category::Failover, &["fail-over", "failover", "writer-changed"]),
     (Category::Backtrack, &["backtrack"]),
@@ -20,6 +20,8 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "endpoint",
             "reader",
             "renam",
+            "encryption",
+            "key-rotation",
         ],
     ),
     (Category::Availability, &["start", "stop", "reboot", "daemon", "zone"]),

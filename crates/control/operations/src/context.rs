@@ -85,6 +85,11 @@ impl<'a> Context<'a> {
         self.observer.notify(Notice::Warning(text.into()));
     }
 
+    /// The same for several.
+    pub fn warn_all(&self, warnings: Vec<String>) {
+        warnings.into_iter().for_each(|warning| self.warn(warning));
+    }
+
     /// Reports how far a step has come.
     pub fn progress(&self, label: &str, done_bytes: u64, total_bytes: u64) {
         self.observer.notify(Notice::Progress {

@@ -5,7 +5,7 @@ pub(crate) mod config;
 mod connection;
 mod logs;
 mod network;
-mod processes;
+pub(crate) mod processes;
 mod start;
 mod stop;
 pub(crate) mod upgrade;
@@ -16,6 +16,7 @@ use control_api::hosts::HostRequest;
 use serde_json::Value;
 
 use crate::context::Context;
+pub(crate) use start::daemon_user;
 
 pub(crate) fn dispatch(context: &Context<'_>, request: HostRequest) -> Result<Value> {
     match request {

@@ -6,8 +6,10 @@ mod access;
 mod backups;
 mod clusters;
 mod context;
+mod encryption;
 mod hosts;
 mod instances;
+mod key_options;
 mod load;
 pub mod membership;
 mod metrics;
@@ -29,6 +31,7 @@ use serde_json::Value;
 
 pub use clusters::jobs;
 use context::Context;
+pub use encryption::progress::advance as advance_encryption;
 pub use hosts::upgrade::local as upgrade;
 pub use requests::expire_records;
 
@@ -65,6 +68,7 @@ impl Service for Operations {
             Request::Instance(request) => instances::dispatch(&context, request),
             Request::Storage(request) => storage::dispatch(&context, request),
             Request::Backup(request) => backups::dispatch(&context, request),
+            Request::Encryption(request) => encryption::dispatch(&context, request),
             Request::Host(request) => hosts::dispatch(&context, request),
             Request::Membership(request) => membership::dispatch(&context, request),
             Request::Access(request) => access::dispatch(&context, request),

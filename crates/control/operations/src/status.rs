@@ -29,6 +29,7 @@ use serde_json::Value;
 use volume::VolumeDescriptor;
 
 use crate::context::{Context, Query, block_on};
+use crate::encryption::description;
 use crate::membership::listing;
 use crate::membership::survival::{self, Voters};
 use survey::Survey;
@@ -47,7 +48,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: StatusRequest) -> Result<
 impl Query for GetStatus {
     fn run(self, context: &Context<'_>) -> Result<Status> {
         let survey = survey(context)?;
-        block_on(async {
+        let mut status = block_on(async {
             let mut status = collect(&survey).await?.status;
             // Without a quorum, a new session might wait for its pages.
             if status
@@ -69,7 +70,11 @@ impl Query for GetStatus {
                 });
             }
             Ok(status)
-        })
+        })?;
+        if status.encryption.master_key.is_some() && status.control.state == State::Available {
+            description::add_details(context, &survey.layout, &mut status.encryption);
+        }
+        Ok(status)
     }
 }
 
@@ -169,6 +174,10 @@ async fn collect(survey: &Survey) -> Result<Topology> {
         },
         clusters: clusters.context("list the clusters")?,
         backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
+        encryption: cluster
+            .map(|_| description::brief(layout))
+            .transpose()?
+            .unwrap_or_default(),
         unfetched: nodes.unfetched,
     };
     status.health = health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped));

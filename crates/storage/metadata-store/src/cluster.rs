@@ -131,8 +131,7 @@ impl<'a> Cluster<'a> {
             update.put(keys::cluster_state(self.key), &record);
             return Ok(false);
         }
-        let volumes = [record.volume, record.plan, record.fork].into_iter().flatten();
-        for volume in volumes.chain(record.abandoned.iter().map(|abandoned| abandoned.volume)) {
+        for volume in record.descriptors() {
             discarded::add(update, volume)?;
         }
         update.delete(keys::cluster_state(self.key));

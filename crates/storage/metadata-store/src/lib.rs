@@ -48,6 +48,7 @@ mod sampling;
 pub mod secrets;
 mod server;
 mod update;
+pub mod volumes;
 pub mod writers;
 
 pub use client::{Client, ControlError};

@@ -14,7 +14,7 @@ use crate::error::StoreError;
 /// The longest part.
 pub(crate) const PART_BYTES_MAX: usize = 64 << 10;
 /// The name of the part that holds everything except the elements of the lists.
-const HEAD: &str = "head";
+pub(crate) const HEAD: &str = "head";
 /// The top-level lists that grow with a volume, and how many of their elements share a part.
 const LISTS: [(&str, usize); 3] = [("groups", 1), ("timelines", 256), ("unmade", 256)];
 

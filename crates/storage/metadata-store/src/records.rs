@@ -35,6 +35,15 @@ pub(crate) struct ClusterRecord {
 }
 
 impl ClusterRecord {
+    /// The descriptors of all its volumes.
+    pub(crate) fn descriptors(&self) -> impl Iterator<Item = DescriptorId> {
+        let abandoned = self.abandoned.iter().map(|abandoned| abandoned.volume);
+        [self.volume, self.plan, self.fork]
+            .into_iter()
+            .flatten()
+            .chain(abandoned)
+    }
+
     /// The volume's state without the texts of its descriptor and its plan.
     pub(crate) fn summary(&self) -> StoredVolume {
         StoredVolume {

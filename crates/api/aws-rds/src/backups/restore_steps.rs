@@ -45,6 +45,7 @@ fn call(host: &Host, name: &str, port: Option<u16>, restore: &Restore) -> Call {
         ClusterOptions {
             name: name.to_owned(),
             port,
+            encryption: None,
         },
         restore.at.map(RecoveryTarget::Time),
         false,

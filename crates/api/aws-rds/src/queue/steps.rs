@@ -69,6 +69,7 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
         options: ClusterOptions {
             name: step.cluster.name.clone(),
             port: step.cluster.record.port,
+            encryption: None,
         },
         engine: step.cluster.record.engine,
         readers_count: Some(0),

@@ -457,6 +457,15 @@ fn fixed() -> String {
             "The request is refused.",
         ),
         (
+            "Time between two tests of a master key",
+            format!(
+                "{} s, or {} s after a failure",
+                agent::KEY_CHECK_INTERVAL.as_secs(),
+                agent::KEY_RETRY_PAUSE.as_secs()
+            ),
+            "Running clusters continue without the key, and starting ones wait.",
+        ),
+        (
             "Restart delay of a daemon that fails repeatedly",
             format!(
                 "{}, doubling to {}",

@@ -12,6 +12,7 @@ use control_api::engine::EngineName;
 use control_api::word;
 use units::ByteCount;
 
+use super::encryption::KeyArguments;
 use crate::session::Session;
 
 pub const HELP: &str = "\
@@ -82,6 +83,8 @@ pub struct NewClusterArguments {
     /// The port of its cluster endpoint [default: the next free one after main's]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
+    #[command(flatten)]
+    master: KeyArguments,
 }
 
 /// The same for a clone or a restore.
@@ -99,6 +102,7 @@ impl NewClusterArguments {
         ClusterOptions {
             name: self.name.clone(),
             port: self.port,
+            encryption: self.master.options(),
         }
     }
 }

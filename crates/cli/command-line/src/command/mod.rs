@@ -13,6 +13,7 @@ pub mod connection_string;
 pub mod cost;
 pub mod daemon;
 pub mod down;
+pub mod encryption;
 pub mod endpoint;
 pub mod events;
 pub mod host;

@@ -10,7 +10,7 @@ use control_api::instances::{EndpointKind, TIER_MAX};
 use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
-use super::{Additional, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
+use super::{Additional, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
 use crate::identity::Identity;
 use crate::network::{Alias, AllowList};
 use crate::place::Place;
@@ -208,8 +208,8 @@ impl Cluster {
         }
         let Version { format_version } = serde_json::from_str(&text)
             .with_context(|| error!(InvalidConfiguration, "{} cannot be understood", path.display()))?;
-        if !(FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&format_version) {
-            fail!(Unsupported, "{} has format version {format_version}, this build reads versions {FORMAT_VERSION_MIN} to {FORMAT_VERSION}", layout.directory().display();
+        if !(FORMAT_VERSION_MIN..=ENCRYPTED_FORMAT_VERSION).contains(&format_version) {
+            fail!(Unsupported, "{} has format version {format_version}, this build reads versions {FORMAT_VERSION_MIN} to {ENCRYPTED_FORMAT_VERSION}", layout.directory().display();
                 "start it with the build that made it, which can move the data with pg_dump; --dir names another directory for a new cluster");
         }
         let cluster = serde_json::from_str(&text)
@@ -225,7 +225,12 @@ impl Cluster {
 
     /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.
     pub fn is_current(&self) -> bool {
-        self.format_version == FORMAT_VERSION
+        FORMAT_VERSION <= self.format_version
+    }
+
+    /// For the top directory: whether any of its clusters is or was encrypted.
+    pub fn uses_encryption(&self) -> bool {
+        self.format_version == ENCRYPTED_FORMAT_VERSION
     }
 
     /// Whether it knows its place and marks what is being written, as it does from version 3 on.

@@ -75,7 +75,7 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
     // Version 4 names the engine in the volume's descriptor and in each segment's state. The daemons add that with their next write.
     // Version 5 may have further clusters, layers that several segments name, and images beside deltas: nothing that is there changes.
     // Version 6 has the desired state in the metadata store: `desired::adopt` completes that migration.
-    cluster.format_version = FORMAT_VERSION;
+    cluster.format_version = cluster.format_version.max(FORMAT_VERSION);
     Ok(arrival)
 }
 

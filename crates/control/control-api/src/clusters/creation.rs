@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StartedCluster;
 use crate::backups::StoreOptions;
+use crate::encryption::MasterKeyOptions;
 use crate::engine::EngineName;
 use crate::time::RecoveryTarget;
 
@@ -14,6 +15,9 @@ pub struct ClusterOptions {
     pub name: String,
     /// The port of its cluster endpoint; the next free one if none is named.
     pub port: Option<u16>,
+    /// Its master key. A copy of encrypted data is always encrypted, by default under the master key of its source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<MasterKeyOptions>,
 }
 
 /// Creates an empty cluster.

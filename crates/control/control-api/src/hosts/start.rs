@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Setting;
 use crate::clusters::RestoreSource;
+use crate::encryption::MasterKeyOptions;
 use crate::engine::EngineName;
 use crate::membership::JoinOptions;
 
@@ -62,6 +63,9 @@ pub struct CreationOptions {
     /// Three segments of a protection group remain tail segments even when there are six disks.
     #[serde(default)]
     pub keeps_tail_segments: bool,
+    /// The master key under which the cluster is encrypted from its first byte.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<MasterKeyOptions>,
 }
 
 /// A range of ports, including both ends.

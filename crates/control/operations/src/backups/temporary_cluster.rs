@@ -47,6 +47,7 @@ fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
         options: ClusterOptions {
             name: name.to_owned(),
             port: None,
+            encryption: None,
         },
         source: RestoreSource {
             url: request.from.clone(),

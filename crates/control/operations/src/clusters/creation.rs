@@ -7,6 +7,7 @@ use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::engines;
 use cluster_config::identity::new_id;
+use cluster_config::keys::{self, ClusterKeys, KeySource};
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::probe::caller;
 use cluster_config::setup::additional;
@@ -26,6 +27,7 @@ use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal};
 use super::timelines::{ForkPoint, Timelines};
 use crate::context::{Change, Context, block_on};
+use crate::key_options;
 use crate::propagation;
 use crate::stores::report_outages;
 use crate::times::shown;
@@ -44,6 +46,9 @@ pub(super) struct Creation {
     /// Completes "NAME is created as …".
     origin: String,
     content: Content,
+    /// The master key that the request has named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<KeySource>,
 }
 
 /// Where its data comes from.
@@ -127,7 +132,7 @@ fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creat
     }
     engines::of(*engine).check_programs()?;
     let content = Content::Empty { readers_count };
-    Creation::new(options, *engine, true, "an empty cluster".to_owned(), content)
+    Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)
 }
 
 async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
@@ -149,7 +154,7 @@ async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<
         is_earlier_state: request.at.is_some(),
     };
     let engine = Cluster::load(&original)?.engine;
-    let creation = Creation::new(&request.options, engine, request.with_jobs, origin, content)?;
+    let creation = Creation::new(context, &request.options, engine, request.with_jobs, origin, content)?;
     Ok((creation, Source::Timelines(timelines.into())))
 }
 
@@ -167,6 +172,7 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
         choice: state.choice.clone().into(),
     };
     let creation = Creation::new(
+        context,
         &request.options,
         state.engine,
         request.with_jobs,
@@ -178,6 +184,7 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
 
 impl Creation {
     fn new(
+        context: &Context<'_>,
         options: &ClusterOptions,
         engine: EngineName,
         with_jobs: bool,
@@ -192,6 +199,7 @@ impl Creation {
             with_jobs,
             origin,
             content,
+            key: key_options::verified(context, options.encryption.as_ref())?,
         })
     }
 
@@ -281,7 +289,7 @@ impl Creation {
     ) -> Result<()> {
         let layout = self.layout(context)?;
         let (control, caller) = (layout.control(), caller(&layout)?);
-        if control.read().await?.descriptor.is_some() {
+        if self.kind() != JobKind::Create && control.read().await?.descriptor.is_some() {
             return Ok(());
         }
         let begin = async || {
@@ -290,7 +298,7 @@ impl Creation {
         };
         match &self.content {
             // Its writer creates it.
-            Content::Empty { .. } => Ok(()),
+            Content::Empty { .. } => self.create_keys(context, &layout, None),
             Content::Clone {
                 of,
                 at,
@@ -300,15 +308,24 @@ impl Creation {
                     Some(Source::Timelines(timelines)) => *timelines,
                     _ => Timelines::of(&context.named(of)?).await?,
                 };
-                let (original, mut forking) = (timelines.containing(at)?, begin().await?);
-                if *is_earlier_state {
-                    forking.note_earlier_state();
+                let (original, placed_like) = (&timelines.containing(at)?.descriptor, &timelines.present.descriptor);
+                let original_keys = || {
+                    keys::refresh(context.home)?;
+                    keys::require(&context.named(of)?)
+                };
+                loop {
+                    let inherited = original_keys()?;
+                    self.create_keys(context, &layout, inherited.as_ref())?;
+                    let mut forking = begin().await?;
+                    if *is_earlier_state {
+                        forking.note_earlier_state();
+                    }
+                    let shared = forking.share(original, placed_like, at.position(), None).await;
+                    // The storage nodes share no layer whose key the clone lacks, as after a concurrent rotation.
+                    if shared.is_ok() || original_keys()? == inherited {
+                        return Ok(shared.map(drop)?);
+                    }
                 }
-                let placed_like = &timelines.present.descriptor;
-                forking
-                    .share(&original.descriptor, placed_like, at.position(), None)
-                    .await?;
-                Ok(())
             }
             Content::Backup { choice, .. } => {
                 let state = open_backup(choice, source)?;
@@ -326,6 +343,15 @@ impl Creation {
                 job.record_progress(progress)
             }
         }
+    }
+
+    /// Encrypts the cluster before it has a volume, if the request asks for that or its original is encrypted.
+    fn create_keys(&self, context: &Context<'_>, layout: &Layout, original: Option<&ClusterKeys>) -> Result<()> {
+        if let Some(source) = self.key.clone().or_else(|| original.map(ClusterKeys::source)) {
+            let inherited = Vec::from_iter(original.iter().flat_map(|original| original.keys.keys()).cloned());
+            context.warn_all(keys::inherit(layout, &source, &inherited)?);
+        }
+        Ok(())
     }
 
     fn start(&self, context: &Context<'_>, job: &OwnedJob) -> Result<CreatedCluster> {

@@ -7,7 +7,7 @@ use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status_blocking;
-use cluster_config::{daemon, engines};
+use cluster_config::{daemon, engines, keys};
 use compute::status::InstanceState;
 use control_api::clusters::{
     ClusterName, ClusterState, DeletionProtection, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster,
@@ -27,6 +27,8 @@ use crate::instances::wait_for_readers;
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a stop waits for the instance that maintains the volume.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a start waits for the master key. The agent goes on trying.
+const KEYS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(10);
 
 /// A cluster that is to be removed.
@@ -228,6 +230,9 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
         // Only the agent starts daemons.
         let has_agent = Process::from_file(&home.pid_file("agent"), home.directory()).is_some();
         require!(has_agent, NotRunning, "the agent has ended"; "`borealis up` starts it again");
+        if KEYS_TIMEOUT < began.elapsed() && status.process_pid == 0 {
+            keys::require(layout).with_context(|| name.to_owned())?;
+        }
         if READY_TIMEOUT < began.elapsed() || cluster.stopped.contains(&writer.name) {
             fail!(Timeout, "{name} does not answer yet"; "`borealis status --cluster {name}` shows what is missing");
         }

@@ -14,7 +14,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The daemon of this name, if it runs.
-pub(super) fn find(layout: &Layout, name: &str) -> Option<Process> {
+pub(crate) fn find(layout: &Layout, name: &str) -> Option<Process> {
     Process::from_file(&layout.pid_file(name), layout.directory())
 }
 

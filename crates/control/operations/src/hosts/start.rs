@@ -9,6 +9,7 @@ pub(super) mod installation;
 mod isolation;
 mod joining;
 pub(super) mod launch;
+mod master_key;
 mod member;
 mod owner;
 mod signals;
@@ -31,6 +32,7 @@ use control_api::hosts::{
 use super::{config, network, processes, stop};
 use crate::clusters::{self, first_restore};
 use crate::context::{Change, Context};
+pub(crate) use account::daemon_user;
 use checks::Checked;
 
 impl Change for PrepareAccount {
@@ -88,6 +90,7 @@ impl Change for StartHost {
                 )));
             }
             let (port, _) = directory::check_new(home, self, engine, &network)?;
+            master_key::first_version(context, self)?;
             let title = engine.facts().title;
             return Ok(Plan::new(format!(
                 "create a {title} cluster in {directory}, and start it on port {port}"
@@ -197,6 +200,7 @@ fn retention_seconds(request: &StartHost) -> Option<u64> {
 /// Waits for a start that an earlier call has begun. Only the engine's settings from the environment can still change.
 fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> Result<RunningHost> {
     let home = context.home;
+    launch::pass_credentials(home);
     if Hosts::load(home)?.is_some() {
         launch::wait_until_ready(context, || false)?;
         return wait_for_endpoints(context);

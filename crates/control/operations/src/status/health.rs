@@ -13,6 +13,8 @@ use crate::membership::survival;
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
     let (outages, impairments) = (outages(status), impairments(status));
+    // A missing key explains the other reasons.
+    let keys = Vec::from_iter(status.encryption.waiting_for.clone());
     let (state, reasons) = if status.is_down() {
         (HealthState::Stopped, vec!["no process is running".to_owned()])
     } else if is_stopped {
@@ -21,9 +23,9 @@ pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
             vec!["`borealis cluster stop` has stopped it".to_owned()],
         )
     } else if !outages.is_empty() {
-        (HealthState::Unavailable, [outages, impairments].concat())
-    } else if !impairments.is_empty() {
-        (HealthState::Degraded, impairments)
+        (HealthState::Unavailable, [keys, outages, impairments].concat())
+    } else if !keys.is_empty() || !impairments.is_empty() {
+        (HealthState::Degraded, [keys, impairments].concat())
     } else {
         (HealthState::Healthy, Vec::new())
     };

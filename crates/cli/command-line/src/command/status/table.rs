@@ -9,7 +9,7 @@ use control_api::status::{
 };
 use control_api::word;
 
-use crate::command::{backup, host};
+use crate::command::{backup, encryption, host};
 
 pub(super) fn of(status: &Status) -> String {
     let mut out = match &status.volume {
@@ -58,6 +58,7 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
         out += &clusters(status);
     }
     out += &format!("backup: {}", backup::lines(status.backup.as_ref()));
+    out += &encryption::summary(&status.encryption);
     if let Some(tolerance) = status
         .fault_tolerance
         .as_ref()

@@ -7,6 +7,7 @@ use control_api::hosts::{CreationOptions, PortRange, Setting, StartHost};
 use control_api::storage::ZONES;
 
 use super::restoring::RestoringArguments;
+use crate::command::encryption::KeyArguments;
 use crate::command::values::{self, Timeout};
 
 const HELP: &str = "\
@@ -68,6 +69,8 @@ pub struct UpArguments {
     network: NetworkArguments,
     #[command(flatten)]
     creation: CreationArguments,
+    #[command(flatten, next_help_heading = "Encryption of a new cluster")]
+    master: KeyArguments,
     #[command(flatten)]
     restoring: RestoringArguments,
 }
@@ -156,6 +159,7 @@ impl UpArguments {
                 stripe_bytes: creation.stripe_size,
                 has_only_full_segments: creation.segments == Some(Segments::Full),
                 keeps_tail_segments: creation.segments == Some(Segments::FullAndTail),
+                encryption: self.master.options(),
             },
             restore: self.restoring.source()?,
             with_jobs: self.restoring.with_jobs,

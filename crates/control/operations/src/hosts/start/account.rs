@@ -63,6 +63,14 @@ pub(super) fn prepare(layout: &Layout, empty_disks: &[PathBuf]) -> Result<Servic
     })
 }
 
+/// The user that the daemons of this directory run as, or will run as if root starts it.
+pub(crate) fn daemon_user(home: &Layout) -> Result<u32> {
+    match home.directory().metadata().map(|folder| folder.uid()) {
+        Ok(user @ 1..) => Ok(user),
+        _ => Ok(account(USER)?.0),
+    }
+}
+
 /// Runs its arguments as the account.
 fn command_as(user: u32, group: u32) -> Command {
     let mut command = Command::new(SETPRIV);

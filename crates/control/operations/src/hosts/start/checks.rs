@@ -42,6 +42,9 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     let cluster = (exists && !is_restore).then(|| Cluster::load(home)).transpose()?;
     let hosts = if exists { Hosts::load(home)? } else { None };
     check_membership(home, request, cluster.as_ref(), hosts.as_ref())?;
+    cluster
+        .iter()
+        .try_for_each(|cluster| super::master_key::check_existing(context, request, cluster))?;
     // The member that admits a new host compares the versions of its engines.
     let runs_instances = hosts.map_or(request.join.is_none(), |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());

@@ -52,7 +52,8 @@ pub(super) fn create(
     restoring: Option<&Restoring>,
 ) -> Result<Cluster> {
     let home = context.home;
-    let (port, volume) = check_new(home, request, engine, network)?;
+    let (port, mut volume) = check_new(home, request, engine, network)?;
+    volume.keys = super::master_key::first_version(context, request)?;
     context.step(format!("creating a cluster in {}", home.directory().display()));
     let (ports, initdb_arguments) = (request.ports.map(stored_ports), &request.creation.initdb_arguments);
     setup::create(
@@ -189,6 +190,7 @@ fn new_volume(options: &CreationOptions, engine: EngineName) -> Result<NewVolume
         engine,
         group_bytes: options.group_bytes,
         stripe_bytes: options.stripe_bytes,
+        keys: None,
         segments: match options.has_only_full_segments {
             true => SegmentKinds::Full,
             false if options.keeps_tail_segments => SegmentKinds::AlwaysFullAndTail,

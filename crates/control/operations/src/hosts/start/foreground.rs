@@ -8,7 +8,7 @@ use cluster_config::layout::Cluster;
 use control_api::hosts::HostStopped;
 
 use super::launch::{self, POLL};
-use super::{signals, systemd};
+use super::{master_key, signals, systemd};
 use crate::context::Context;
 use crate::hosts::processes;
 use crate::hosts::stop::{hand_over_writers, stop_all};
@@ -23,7 +23,10 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
     let interrupted = signals::interrupted()?;
     let is_interrupted = || interrupted.load(Ordering::Relaxed);
     let mut agent = launch::start_agent(home)?;
-    let started = launch::wait_until_ready(context, is_interrupted).and_then(|is_ready| match is_ready {
+    // Giving up would stop the other clusters too.
+    let started = master_key::wait(context, Duration::MAX, is_interrupted)
+        .and_then(|()| launch::wait_until_ready(context, is_interrupted));
+    let started = started.and_then(|is_ready| match is_ready {
         true => announce(context, retention_seconds),
         false => Ok(()),
     });

@@ -162,6 +162,7 @@ fn ask(
         secret: token.secret,
         attempt,
         format_version: FORMAT_VERSION,
+        supports_encryption: true,
         host: Host::local(network, options.roles.clone())?,
         disks: options.disks.iter().map(|disk| disk.display().to_string()).collect(),
         keys,

@@ -17,7 +17,7 @@ use control_api::storage::describe_retention;
 use control_api::{Error, ErrorCode, require};
 use supervision::Process;
 
-use super::{installation, member, systemd};
+use super::{installation, master_key, member, systemd};
 use crate::context::Context;
 use crate::hosts::processes;
 use crate::stores::SECRET_VARIABLES;
@@ -66,7 +66,15 @@ pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
         require!(Instant::now() < deadline, Timeout, "the agent does not listen"; "`borealis logs agent` shows why");
         std::thread::sleep(POLL);
     }
+    pass_credentials(home);
     Ok(child)
+}
+
+/// The agent of an earlier release takes none. If a cluster needs them, it reports that they are missing.
+pub(super) fn pass_credentials(home: &Layout) {
+    if let Err(error) = cluster_config::keys::pass_credentials(home) {
+        tracing::warn!("keys.credentials: {error:#}");
+    }
 }
 
 /// Ends the pause of a writer whose last attempt needed an operator, who has presumably corrected the cause. Its server is not running.
@@ -88,6 +96,7 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
     if Hosts::load(home)?.is_some() {
         return member::wait_until_ready(context, is_interrupted);
     }
+    master_key::wait(context, master_key::TIMEOUT, &is_interrupted)?;
     let mut deadline = Instant::now() + ACTIVITY_TIMEOUT;
     let (mut reported, mut failing_since, mut attempts) = (String::new(), None, 0);
     let mut read_only_since = None;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use cluster_config::desired::settings;
 use cluster_config::hosts::{self, Hosts};
+use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{daemon, engines, probe};
 use compute::status::InstanceState;
@@ -77,6 +78,9 @@ fn obstacle(home: &Layout, hosts: &Hosts) -> Result<Option<String>> {
     let (cluster, daemons) = (Cluster::load(home)?, daemon::list(home)?);
     if !cluster.exists() || !cluster.serves() {
         return Ok(None);
+    }
+    if let KeyState::Waiting(why) = keys::current(home)? {
+        return Ok(Some(format!("this host is {}", why.message)));
     }
     if !settings::is_complete(home, &cluster)? {
         return Ok(Some("the cluster's settings have not arrived".to_owned()));

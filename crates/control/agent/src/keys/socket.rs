@@ -1,0 +1,90 @@
+//! Serves the key socket to the daemons' user and to root, with a thread for each connection.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use cluster_config::files::remove_file;
+use cluster_config::keys::protocol::{self, KeyRequest};
+use cluster_config::keys::{self, HeldKeys};
+use control_api::Error;
+use serde_json::{Value, to_value};
+
+use super::holder::Holder;
+use super::unwrapping;
+
+/// How long a caller may take to send its request, and to read the reply.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after `accept` has failed, for example because no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) fn serve(holder: Arc<Holder>) -> Result<()> {
+    let path = protocol::socket(&holder.home);
+    remove_file(&path)?;
+    // Only the daemons' user can enter the folder, so no other connects before the mode is set.
+    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
+    std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    let thread = || std::thread::Builder::new().name("keys-socket".to_owned());
+    thread().spawn(move || {
+        for stream in listener.incoming() {
+            let holder = holder.clone();
+            if let Err(error) = stream.and_then(|stream| thread().spawn(move || converse(&holder, &stream))) {
+                tracing::warn!(%error, "keys.accept");
+                std::thread::sleep(ACCEPT_PAUSE);
+            }
+        }
+    })?;
+    Ok(())
+}
+
+fn converse(holder: &Arc<Holder>, stream: &UnixStream) {
+    let reply = protocol::receive(stream, TIMEOUT).and_then(|request| answer(holder, request));
+    if let Err(error) = protocol::send(stream, &reply.map_err(Error::from), TIMEOUT) {
+        tracing::debug!("keys.answer: {error:#}");
+    }
+}
+
+fn answer(holder: &Arc<Holder>, request: KeyRequest) -> Result<Value> {
+    Ok(match request {
+        KeyRequest::Follow {
+            scope,
+            pid,
+            applied,
+            keys,
+        } => to_value(holder.next_view(&scope, pid, applied, &keys))?,
+        KeyRequest::Wrap {
+            cluster,
+            source,
+            active,
+            keys,
+        } => {
+            let keys = keys
+                .set(active, keys.iter().map(|key| key.id()))
+                .context("the active key is missing")?;
+            to_value(source.wrap_here(&holder.home, cluster.as_deref(), &keys)?)?
+        }
+        KeyRequest::Unwrap { envelope, access } => to_value(HeldKeys::of(
+            keys::unwrap_here(&holder.home, None, &envelope, &access)?.keys(),
+        ))?,
+        KeyRequest::Merge { records } => {
+            holder.change_file(|file, _| {
+                file.merge(&records);
+                Ok(())
+            })?;
+            unwrapping::start_missing(holder);
+            // The background thread repeats it as soon as the store is available.
+            if let Err(error) = super::synchronization::once(holder) {
+                tracing::warn!("keys.synchronize: {error:#}");
+            }
+            Value::Null
+        }
+        KeyRequest::Credentials { environment } => {
+            environment.adopt();
+            holder.change(|state| state.credentials_count += 1);
+            Value::Null
+        }
+    })
+}

@@ -1,0 +1,6 @@
+//! Data keys in the form in which they are stored and sent between hosts. The module `keys` manages and exports them.
+
+pub(crate) mod file;
+pub(crate) mod record;
+pub(crate) mod requests;
+pub(crate) mod source;

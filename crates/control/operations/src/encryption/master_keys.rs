@@ -1,0 +1,117 @@
+//! Generates and relocates master keys, and keeps the default one.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use cluster_config::keys::{self, store};
+use cluster_config::setup::random_hex;
+use control_api::encryption::{
+    DefaultMasterKey, GenerateMasterKey, GeneratedMasterKey, GetDefaultMasterKey, MasterKeyOptions, RelocateMasterKey,
+    RelocatedMasterKey, SetDefaultMasterKey,
+};
+use control_api::{Plan, error, require};
+use key_service::MasterKey;
+
+use crate::context::{Change, Context, Query};
+use crate::key_options::{parse, verified};
+
+impl Change for GenerateMasterKey {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Ok(Plan::new(format!(
+            "create the master key {}",
+            new_file(context, &self.path)?
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<GeneratedMasterKey> {
+        let (master_key, path) = (new_file(context, &self.path)?.to_string(), &self.path);
+        let owner = rustix::process::geteuid()
+            .is_root()
+            .then(|| crate::hosts::daemon_user(context.home))
+            .transpose()?;
+        let text = random_hex(encryption::KEY_BYTES)?;
+        let write = || {
+            let mut file = File::options().write(true).create_new(true).mode(0o400).open(path)?;
+            writeln!(file, "{text}")?;
+            std::os::unix::fs::fchown(&file, owner, None)?;
+            file.sync_all()?;
+            File::open(path.parent().unwrap_or(path))?.sync_all()
+        };
+        write().with_context(|| format!("write {}", path.display()))?;
+        Ok(GeneratedMasterKey { master_key })
+    }
+}
+
+fn new_file(context: &Context<'_>, path: &Path) -> Result<MasterKey> {
+    let name = path
+        .to_str()
+        .context(error!(InvalidArgument, "the name of {} is not UTF-8", path.display()))?;
+    require!(path.symlink_metadata().is_err(), AlreadyExists, "{name} exists"; "name a new file; a key is never overwritten");
+    require!(path.parent().is_some_and(Path::is_dir), NotFound, "the directory of {name} does not exist"; "create or mount it");
+    let options = MasterKeyOptions {
+        key: format!("file:{name}"),
+        ..MasterKeyOptions::default()
+    };
+    Ok(parse(context, &options)?.master)
+}
+
+impl Change for RelocateMasterKey {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let RelocatedMasterKey { master_key, clusters } = relocate(context, &self.key)?;
+        Ok(Plan::new(format!("use {master_key} for {}", clusters.join(", "))))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<RelocatedMasterKey> {
+        relocate(context, &self.key)
+    }
+}
+
+fn relocate(context: &Context<'_>, options: &MasterKeyOptions) -> Result<RelocatedMasterKey> {
+    let (owners, source) = (keys::owners(context.home)?, parse(context, options)?);
+    let (before, warnings) = keys::relocate(context.home, &source, context.is_dry_run)?;
+    context.warn_all(warnings);
+    let move_default = || {
+        let store = context.home.store()?;
+        let default = store::default_key(&store)?;
+        match before.values().any(|record| Some(record.current.source()) == default) && !context.is_dry_run {
+            true => store::set_default_key(&store, Some(&source)),
+            false => Ok(()),
+        }
+    };
+    if let Err(error) = move_default() {
+        let why = control_api::Error::from(error).message;
+        context.note(format!("the default master key, if there is one, is unchanged: {why}"));
+    }
+    Ok(RelocatedMasterKey {
+        master_key: source.master.to_string(),
+        clusters: before
+            .keys()
+            .filter_map(|owner| Some(owners.get(owner)?.name().to_owned()))
+            .collect(),
+    })
+}
+
+impl Query for GetDefaultMasterKey {
+    fn run(self, context: &Context<'_>) -> Result<DefaultMasterKey> {
+        let default_key = store::default_key(&context.home.store()?)?.map(|source| source.options());
+        Ok(DefaultMasterKey { default_key })
+    }
+}
+
+impl Change for SetDefaultMasterKey {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Ok(Plan::new(match verified(context, self.key.as_ref())? {
+            Some(source) => format!("make {} the default master key", source.master),
+            None => "unset the default master key".to_owned(),
+        }))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<DefaultMasterKey> {
+        let source = verified(context, self.key.as_ref())?;
+        store::set_default_key(&context.home.store()?, source.as_ref())?;
+        GetDefaultMasterKey.run(context)
+    }
+}

@@ -1,0 +1,88 @@
+//! Collects the progress of the places that store a cluster's data, and records its completion.
+//!
+//! Invariant: a part that does not answer, or that reports on another key, is not complete.
+
+
+use anyhow::{Context as _, Result};
+use cluster_config::keys::{self, KeyFile, KeyVersion};
+use cluster_config::layout::{Cluster, Layout};
+use control_api::clusters::Event;
+use control_api::encryption::{Encryption, EncryptionPart, EncryptionState};
+
+
+const SILENT: &str = "it does not answer";
+const BEHIND: &str = "it has not reported on the active key yet";
+
+/// Returns the state and the parts of an encrypted cluster, and records the completion if there is one. Any process may call it.
+pub fn advance(layout: &Layout) -> Result<Encryption> {
+    keys::refresh(layout)?;
+    let record = KeyFile::record_of(layout)?.context("the cluster has no keys")?;
+    let mut version = record.current.clone();
+    let parts = parts(layout, &version)?;
+    if !record.divergent.is_empty() {
+        // One envelope has to hold all keys, because the backup stores only that.
+        for warning in keys::inherit(layout, &version.source(), &[])? {
+            tracing::warn!(cluster = layout.name(), "keys.merge: {warning}");
+        }
+        version.is_complete = false;
+    } else if !version.is_complete && parts.iter().all(EncryptionPart::is_complete) {
+        let (kind, what) = match version.state() {
+            EncryptionState::Rotating => ("key-rotation-completed", "the key rotation"),
+            _ => ("encryption-completed", "encryption"),
+        };
+        let event = Event::now(
+            layout.name(),
+            kind,
+            format!("{what} is complete: data key {}", version.active()),
+        );
+        let complete = KeyVersion {
+            is_complete: true,
+            ..version.clone()
+        };
+        version.is_complete = keys::store::replace(
+            &layout.store()?,
+            &keys::owner_of(layout)?,
+            Some(&record),
+            complete,
+            &event,
+        )?;
+        keys::refresh(layout)?;
+    }
+    Ok(Encryption {
+        state: version.state(),
+        parts,
+        ..Encryption::default()
+    })
+}
+
+/// The progress of each part with the active key of `version`.
+pub(super) fn parts(layout: &Layout, version: &KeyVersion) -> Result<Vec<EncryptionPart>> {
+    let (home, active) = (layout.home(), version.active().to_string());
+    let mut parts = Vec::from_iter(Cluster::load(&home)?.storage.iter().map(|node| unknown(&node.name, BEHIND)));
+    parts.extend(of_backup(layout, &active)?);
+    Ok(parts)
+}
+
+fn of_backup(layout: &Layout, active: &str) -> Result<Option<EncryptionPart>> {
+    let (name, backup) = (backup_service::NAME, crate::backups::describe(layout)?);
+    Ok(
+        backup.map(|backup| match backup.archive.map(|report| report.encryption) {
+            Some(Some(report)) if report.active_key == active => EncryptionPart {
+                name: name.to_owned(),
+                total_bytes: report.total_bytes,
+                pending_bytes: report.pending_bytes,
+                waiting_for: report.waiting_for,
+            },
+            Some(_) => unknown(name, BEHIND),
+            None => unknown(name, SILENT),
+        }),
+    )
+}
+
+fn unknown(name: &str, why: &str) -> EncryptionPart {
+    EncryptionPart {
+        name: name.to_owned(),
+        waiting_for: Some(why.to_owned()),
+        ..EncryptionPart::default()
+    }
+}
