@@ -26,9 +26,8 @@ def receiver():
 @pytest.fixture
 def read_only(borealis):
     """Creates clients that have a read-only key."""
-    key = borealis.json("key", "add", "read-only", "--read-only")
-    yield lambda service: borealis.client(service, key["access_key_id"], key["secret_access_key"])
-    borealis.run("key", "remove", "read-only")
+    with borealis.key("read-only", "--read-only") as client:
+        yield client
 
 
 def create_shared_cluster(borealis, name, engine):

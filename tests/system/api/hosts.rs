@@ -24,10 +24,14 @@ impl Client {
     }
 
     fn aws(&self, arguments: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.output(arguments)?)?)
+    }
+
+    fn output(&self, arguments: &str) -> Result<String> {
         let script = format!("{}\"$0\" -m awscli --output json {arguments}", self.0);
         let output = Command::new("sh").args(["-c", &script]).arg(super::python()).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Ok(serde_json::from_slice(&output.stdout)?)
+        Ok(String::from_utf8(output.stdout)?)
     }
 
     fn create_instance(&self, name: &str) -> Result<Value> {
@@ -129,6 +133,40 @@ fn any_host_has_the_metrics_of_all_and_an_alarm_reports_a_lost_one() -> Result<(
         })?;
         ensure!(history()?["missing_hosts"][0] == "host-1");
         ensure!(scrape()?.contains("borealis_host_up{daemon_host=\"host-1\"} 0"));
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_token_works_through_every_host_until_any_host_revokes_its_key() -> Result<()> {
+    hosts::isolated(|network| {
+        let [a, b, c] = network.three_hosts(&[])?;
+        a.borealis(&["sql", "-c", "CREATE USER app IN ROLE rds_iam"])?;
+        let client = Client::of(&b)?;
+        let port = client.aws("rds describe-db-clusters --query 'DBClusters[0].Port'")?;
+        let admits = |host: &Host| -> Result<bool> {
+            let address = host.address();
+            let token = client.output(&format!(
+                "rds generate-db-auth-token --hostname {address} --port {port} --username app"
+            ))?;
+            let mut psql = Command::new("psql");
+            psql.args([
+                "-Xwc",
+                "SELECT",
+                &format!("postgres://app@{address}:{port}/postgres?sslmode=require"),
+            ]);
+            let output = psql.env("PGPASSWORD", token.trim()).output()?;
+            let error = String::from_utf8_lossy(&output.stderr);
+            ensure!(
+                output.status.success() || error.contains("password authentication failed"),
+                "{error}"
+            );
+            Ok(output.status.success())
+        };
+        ensure!(admits(&a)? && admits(&b)? && admits(&c)?);
+        c.borealis(&["key", "remove", "admin"])?;
+        ensure!(!admits(&b)?);
         Ok(())
     })
 }

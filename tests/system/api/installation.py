@@ -122,6 +122,15 @@ class Installation:
             config=botocore.config.Config(retries={"total_max_attempts": 1}, read_timeout=SOON_SECONDS),
         )
 
+    @contextlib.contextmanager
+    def key(self, name, *options):
+        """Adds an access key, yields a function that creates its clients, and revokes it."""
+        key = self.json("key", "add", name, *options)
+        try:
+            yield lambda service: self.client(service, key["access_key_id"], key["secret_access_key"])
+        finally:
+            self.run("key", "remove", name)
+
     def aws(self, *arguments):
         """Runs aws-cli, and returns its JSON output."""
         # In this region, aws-cli 1 would send RDS requests to AWS.

@@ -220,3 +220,14 @@ fn a_new_client_gets_a_new_process_where_its_session_would_differ() -> Result<()
     })?;
     Ok(())
 }
+
+#[test]
+fn a_free_backend_refuses_the_password_of_a_new_member_of_rds_iam() -> Result<()> {
+    let (cluster, mut admin, url) = with_one_backend("logins-iam")?;
+    let _clients = two_on_one_backend(&url)?;
+    order(&mut admin, "GRANT rds_iam TO staff")?;
+    let refusal = Wire::open(&url).err().context("the password was accepted")?;
+    assert!(format!("{refusal:#}").contains("28P01"), "{refusal:#}");
+    cluster.borealis(&["config", "set", "iam-authentication", "off"])?;
+    Wire::open(&url).map(drop)
+}

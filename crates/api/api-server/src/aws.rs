@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use crate::config::BODY_BYTES_MAX;
 use crate::services::{self, Service};
-use crate::{body, metrics};
+use crate::{authorization, body, metrics};
 
 /// One request whose headers have arrived.
 struct Exchange<'a> {
@@ -112,12 +112,14 @@ impl Exchange<'_> {
         })?;
         let Invocation { operation, input } = self.encoding.decode(&HttpRequest { body, ..self.request })?;
         let action = service.action(operation.name);
-        let result = action.run(&Call {
+        let call = Call {
             host: self.host,
             key_name: &key.name,
             access: if key.is_read_only { Access::Read } else { Access::Write },
+            limits: &key.limits,
             input: Input(&input),
-        });
+        };
+        let result = authorization::check(&call, service.model.name, &action).and_then(|()| action.run(&call));
         // The statements of the Data API would displace everything else in the log.
         if action.access == Access::Write && service.model.name != model::RDS_DATA.name {
             let outcome = result.as_ref().map_or_else(|error| error.code, |_| "ok");

@@ -4,8 +4,9 @@
 //!
 //! Invariants:
 //! - No commit, read or login needs this process.
-//! - No handler runs before its request is authenticated, and no parameter of a request is logged.
+//! - No handler runs before its request is authenticated and authorized, and no parameter of a request is logged.
 
+mod authorization;
 mod aws;
 mod background;
 mod body;

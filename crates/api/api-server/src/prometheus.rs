@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use cluster_config::access_keys::{self, AccessKey};
 
-use crate::metrics;
+use crate::{authorization, metrics};
 
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -33,7 +33,9 @@ pub(crate) async fn scrape(State(host): State<Arc<Host>>, headers: HeaderMap) ->
 
 fn answer(host: &Host, headers: &HeaderMap) -> Result<Response> {
     if let Some((id, secret)) = credentials(headers)
-        && keys(host)?.iter().any(|key| key.id == id && key.has_secret(&secret))
+        && keys(host)?
+            .iter()
+            .any(|key| key.id == id && key.has_secret(&secret) && authorization::may_scrape(&key.limits))
     {
         return Ok((
             [(header::CONTENT_TYPE, TEXT_FORMAT)],
@@ -46,7 +48,7 @@ fn answer(host: &Host, headers: &HeaderMap) -> Result<Response> {
     Ok((
         StatusCode::UNAUTHORIZED,
         challenge,
-        "Use the ID and the secret of an access key.\n",
+        "Use the ID and the secret of an access key that may read all metrics.\n",
     )
         .into_response())
 }

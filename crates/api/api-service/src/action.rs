@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use aws_protocol::{ApiError, Input};
+use control_api::access::KeyLimits;
 use serde_json::Value;
 
 use crate::errors;
@@ -29,6 +30,8 @@ pub struct Call<'a> {
     pub key_name: &'a str,
     /// What that key may do.
     pub access: Access,
+    /// What that key is limited to. A handler needs it only to leave other clusters out of a list.
+    pub limits: &'a KeyLimits,
     /// Its parameters.
     pub input: Input<'a>,
 }
@@ -88,20 +91,13 @@ impl Action {
         }
     }
 
-    /// Checks the caller's access and the parameters, and runs the handler.
+    /// Checks the parameters of an authorized call, and runs the handler.
     pub fn run(&self, call: &Call<'_>) -> Result<Value, ApiError> {
         let name = self.name;
         let Some(handler) = self.handler else {
             let message = format!("Borealis does not support {name}. {}", self.note.unwrap_or_default());
             return Err(ApiError::new("UnsupportedOperation", message.trim_end()));
         };
-        if call.access < self.access {
-            let message = format!(
-                "The key {} is read-only, and is not authorized to perform {name}.",
-                call.key_name
-            );
-            return Err(ApiError::new("AccessDenied", message));
-        }
         let unhandled = self.unhandled(call.input);
         if !unhandled.is_empty() {
             let message = format!("Borealis does not support {} in {name}.", unhandled.join(", "));

@@ -38,7 +38,9 @@ fn describe(call: &Call<'_>) -> Result<Value> {
             since: Some(Time(start)),
         },
     )?;
-    events.retain(|event| event.time.0 <= end && matching::admits(&filter, event));
+    events.retain(|event| {
+        event.time.0 <= end && call.limits.permits_cluster(&event.cluster) && matching::admits(&filter, event)
+    });
     let (events, marker) = listing::page(input, events, |event| {
         format!("{:.9} {} {}", event.time.0, event.cluster, event.kind)
     })?;

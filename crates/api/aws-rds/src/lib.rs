@@ -9,12 +9,14 @@
 mod backups;
 mod configuration;
 mod events;
+mod iam;
 mod lifecycle;
 mod logs;
 pub mod lookup;
 mod master_user;
 mod model;
 mod networking;
+pub mod owners;
 mod queue;
 mod subscriptions;
 mod unsupported;

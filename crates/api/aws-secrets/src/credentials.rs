@@ -32,7 +32,7 @@ pub fn create_managed(host: &Host, cluster_resource_id: &str, cluster_arn: &str,
         "The secret associated with the primary RDS DB cluster: {cluster_arn}"
     ));
     let tags = [
-        ("aws:rds:primaryDBClusterArn", cluster_arn),
+        (crate::owners::CLUSTER_TAG, cluster_arn),
         ("aws:secretsmanager:owningService", "rds"),
     ];
     secret.tags = tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

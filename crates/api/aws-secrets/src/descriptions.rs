@@ -30,6 +30,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
 
 fn list(call: &Call<'_>) -> Result<Value> {
     let mut secrets = storage::list(call.host)?;
+    secrets.retain(|secret| call.limits.permits_owner(crate::owners::of(secret)));
     secrets.retain(|secret| secret.erase_at.is_none() || call.input.flag("IncludePlannedDeletion") == Some(true));
     for filter in call.input.list("Filters") {
         let (field, patterns) = (filtered_field(filter.required("Key")?)?, filter.texts("Values"));

@@ -8,6 +8,7 @@ mod config;
 mod credentials;
 mod descriptions;
 mod lifecycle;
+pub mod owners;
 mod secret;
 mod storage;
 mod values;

@@ -92,6 +92,7 @@ fn in_session(host: &Host, route: &str, headers: &HeaderMap, body: &[u8]) -> Res
     let Some(key) = sessions::key_of(&host.home, &secret)? else {
         return Ok(unauthorized("your session has ended"));
     };
+    key.require_console_access()?;
     match route {
         "session" => {
             let directory = host.home.directory().to_string_lossy();

@@ -91,6 +91,7 @@ pub fn read(store: &dyn Store, id: &str) -> Result<Option<Desired>> {
 /// Deletes all records of a cluster that was removed.
 pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
     settings::forget(store, id)?;
+    crate::iam::forget(store, id)?;
     let entries = records::read(store, &prefix_of(id))?;
     records::delete(store, &Vec::from_iter(entries.into_iter().map(|entry| entry.key)))
 }

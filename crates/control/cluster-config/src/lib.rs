@@ -19,6 +19,7 @@ pub mod files;
 pub mod frozen;
 pub mod host_queries;
 pub mod hosts;
+pub mod iam;
 pub mod identity;
 pub mod isolation;
 pub mod keys;

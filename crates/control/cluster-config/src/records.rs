@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 
 /// The deletions of one transaction, which stays below etcd's limit of 128 operations.
 const DELETIONS_MAX: usize = 100;
-/// How often [`update`] reads a record that others keep changing.
-const UPDATE_ATTEMPTS_MAX: usize = 32;
+/// How often [`transact`] reads records that others keep changing.
+const ATTEMPTS_MAX: usize = 64;
 
 /// The entries whose keys begin with `prefix`, in the order of their keys.
 pub fn read(store: &dyn Store, prefix: &str) -> Result<Vec<Entry>> {
@@ -34,18 +34,27 @@ pub fn update<T: Serialize + DeserializeOwned, R>(
     mut change: impl FnMut(&mut Option<T>) -> Result<R>,
 ) -> Result<R> {
     let encode = |record: &Option<T>| record.as_ref().map(serde_json::to_string).transpose();
-    for _ in 0..UPDATE_ATTEMPTS_MAX {
+    transact(store, |transaction| {
         let (mut record, revision) = get(store, key)?.unzip();
         let previous = encode(&record)?;
         let result = change(&mut record)?;
-        let mut transaction = Transaction::default();
         transaction.expect.push((key.to_owned(), revision.unwrap_or(0)));
         match encode(&record)? {
-            next if next == previous => return Ok(result),
+            next if next == previous => {}
             Some(next) => transaction.put.push((key.to_owned(), next)),
             None => transaction.delete.push(key.to_owned()),
         }
-        if try_commit(store, &transaction)?.is_some() {
+        Ok(result)
+    })
+}
+
+/// Commits the transaction that `prepare` fills, and repeats both while one of its conditions does not hold.
+pub fn transact<R>(store: &dyn Store, mut prepare: impl FnMut(&mut Transaction) -> Result<R>) -> Result<R> {
+    for _ in 0..ATTEMPTS_MAX {
+        let mut transaction = Transaction::default();
+        let result = prepare(&mut transaction)?;
+        let changes_nothing = transaction.put.is_empty() && transaction.delete.is_empty();
+        if changes_nothing || try_commit(store, &transaction)?.is_some() {
             return Ok(result);
         }
     }

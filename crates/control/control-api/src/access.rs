@@ -1,10 +1,13 @@
 //! Operations on access keys and the API process.
 
+mod limits;
+
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
+pub use limits::{KeyLimits, PATTERN_BYTES_MAX, PATTERNS_MAX, SERVICES};
 
 operations! {
     /// An operation on access keys and the API process.
@@ -30,6 +33,9 @@ pub struct ListedKey {
     pub access_key_id: String,
     /// It may only read descriptions and metrics.
     pub read_only: bool,
+    /// What it is limited to.
+    #[serde(default)]
+    pub limits: KeyLimits,
     /// When it was added.
     pub created_at: Time,
 }
@@ -51,6 +57,9 @@ pub struct AddAccessKey {
     pub name: String,
     /// It may only read descriptions and metrics.
     pub is_read_only: bool,
+    /// What it is limited to. The cluster of the call, if that names one, is added to its clusters.
+    #[serde(default)]
+    pub limits: KeyLimits,
 }
 
 /// Revokes an access key, and ends its console sessions.

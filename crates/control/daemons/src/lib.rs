@@ -2,6 +2,7 @@
 
 mod etcd;
 mod heartbeat;
+mod logins;
 pub mod members;
 mod peer_proxies;
 mod statuses;
@@ -183,6 +184,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
+                logins::serve(layout, &cluster, &config.instance_directory(), name)?;
                 match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {
                     Ok(()) => {}
                     Err(compute::InstanceError::Replaced(why)) => {

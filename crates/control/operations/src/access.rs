@@ -10,8 +10,8 @@ use cluster_config::setup::certificates::AUTHORITY_FILE;
 use cluster_config::{api, daemon};
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::access::{
-    AccessRequest, AddAccessKey, ApiCredentials, CreateSignInLink, IssueCredentials, KeyWithSecret, ListAccessKeys,
-    ListedKey, RemoveAccessKey, SignInLink,
+    AccessRequest, AddAccessKey, ApiCredentials, CreateSignInLink, IssueCredentials, KeyLimits, KeyWithSecret,
+    ListAccessKeys, ListedKey, RemoveAccessKey, SignInLink,
 };
 use control_api::{Plan, error, require};
 use serde_json::Value;
@@ -32,8 +32,8 @@ pub(crate) fn dispatch(context: &Context<'_>, request: AccessRequest) -> Result<
     );
     require!(!(returns_secret && context.idempotency_key.is_some()), InvalidArgument,
         "this result is a secret, and is not recorded under an idempotency key"; "leave out --idempotency-key");
-    require!(context.cluster.is_none(), InvalidArgument, "an access key is valid for all clusters of the directory";
-        "leave out --cluster");
+    require!(context.cluster.is_none() || matches!(request, AccessRequest::AddAccessKey(_)), InvalidArgument,
+        "access keys belong to the directory, not to one cluster"; "leave out --cluster");
     match request {
         AccessRequest::ListAccessKeys(request) => context.query(*request),
         AccessRequest::AddAccessKey(request) => context.change(*request),
@@ -54,12 +54,25 @@ impl Query for ListAccessKeys {
 
 impl Change for AddAccessKey {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        add(&mut access_keys::list(context.home)?, &self.name, self.is_read_only)?;
+        add(
+            &mut access_keys::list(context.home)?,
+            &self.name,
+            self.is_read_only,
+            &limits_of(self, context)?,
+        )?;
         Ok(Plan::new(format!("add the access key {}", self.name)))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<KeyWithSecret> {
-        access_keys::update(context.home, |keys| add(keys, &self.name, self.is_read_only)).map(shown)
+        let limits = limits_of(&self, context)?;
+        for name in limits
+            .clusters
+            .iter()
+            .filter(|name| !name.contains('*') && context.named(name).is_err())
+        {
+            context.warn(format!("there is no cluster {name:?} yet"));
+        }
+        access_keys::update(context.home, |keys| add(keys, &self.name, self.is_read_only, &limits)).map(shown)
     }
 }
 
@@ -102,6 +115,7 @@ impl Change for IssueCredentials {
 impl Change for CreateSignInLink {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let key = choose(&mut access_keys::list(context.home)?, self.key.as_deref())?;
+        key.require_console_access()?;
         Ok(Plan::new(format!(
             "create a sign-in link for the access key {}",
             key.name
@@ -111,6 +125,7 @@ impl Change for CreateSignInLink {
     fn apply(self, context: &Context<'_>) -> Result<SignInLink> {
         let url = wait_for_url(context.home)?;
         let key = access_keys::update(context.home, |keys| choose(keys, self.key.as_deref()))?;
+        key.require_console_access()?;
         let (token, expires_at) = access_keys::create_sign_in(context.home, &key)?;
         // Browsers send no fragment, so the token reaches no log of a proxy.
         let url = format!("{url}/console/#token={token}");
@@ -118,7 +133,16 @@ impl Change for CreateSignInLink {
     }
 }
 
-fn add(keys: &mut Vec<AccessKey>, name: &str, is_read_only: bool) -> Result<AccessKey> {
+fn limits_of(request: &AddAccessKey, context: &Context<'_>) -> Result<KeyLimits> {
+    let mut limits = request.limits.clone();
+    limits.clusters.extend(context.cluster.map(str::to_owned));
+    limits.validate()?;
+    require!(!request.is_read_only || limits.users.is_empty(), InvalidArgument, "a read-only key cannot log in to a database";
+        "use --action 'rds:Describe*' instead of --read-only");
+    Ok(limits)
+}
+
+fn add(keys: &mut Vec<AccessKey>, name: &str, is_read_only: bool, limits: &KeyLimits) -> Result<AccessKey> {
     let is_plain = name
         .chars()
         .all(|letter| letter.is_ascii_alphanumeric() || "-_.@+".contains(letter));
@@ -131,7 +155,7 @@ fn add(keys: &mut Vec<AccessKey>, name: &str, is_read_only: bool) -> Result<Acce
         "`borealis api environment --key {name}` prints it");
     require!(keys.len() < KEYS_MAX, LimitExceeded, "a directory has at most {KEYS_MAX} access keys";
         "`borealis key remove NAME` removes one");
-    let key = AccessKey::generate(name, is_read_only)?;
+    let key = AccessKey::generate(name, is_read_only, limits.clone())?;
     keys.push(key.clone());
     Ok(key)
 }
@@ -139,7 +163,7 @@ fn add(keys: &mut Vec<AccessKey>, name: &str, is_read_only: bool) -> Result<Acce
 /// The named key, or the default one, which is added if it is missing.
 fn choose(keys: &mut Vec<AccessKey>, name: Option<&str>) -> Result<AccessKey> {
     match position(keys, name.unwrap_or(DEFAULT_KEY)) {
-        Err(_) if name.is_none() => add(keys, DEFAULT_KEY, false),
+        Err(_) if name.is_none() => add(keys, DEFAULT_KEY, false, &KeyLimits::default()),
         index => Ok(keys[index?].clone()),
     }
 }
@@ -160,6 +184,7 @@ fn shown(key: AccessKey) -> KeyWithSecret {
             name: key.name,
             access_key_id: key.id,
             read_only: key.is_read_only,
+            limits: key.limits,
             created_at: key.created_at,
         },
     }

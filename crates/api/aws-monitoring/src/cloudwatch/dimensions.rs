@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use api_service::{Host, Input};
+use api_service::{Call, Host, Input};
 use control_api::monitoring::{Metric, Scope, Subject};
 use serde_json::{Value, json};
 
@@ -37,6 +37,13 @@ impl Resource {
                 Subject::Instance(instance.name),
             ));
         }
+        Ok(resources)
+    }
+
+    /// Those that the caller's key reaches.
+    pub(super) fn permitted(call: &Call<'_>) -> Result<Vec<Resource>> {
+        let mut resources = Resource::all(call.host)?;
+        resources.retain(|resource| call.limits.permits_owner(resource.cluster.as_deref()));
         Ok(resources)
     }
 

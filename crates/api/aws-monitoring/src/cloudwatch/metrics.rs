@@ -45,7 +45,7 @@ fn get_data(call: &Call<'_>) -> Result<Value> {
         .integer_within("MaxDatapoints", 1, usize::MAX)?
         .unwrap_or(POINTS_MAX)
         .min(POINTS_MAX);
-    let (resources, mut results, mut next) = (Resource::all(call.host)?, Vec::new(), None);
+    let (resources, mut results, mut next) = (Resource::permitted(call)?, Vec::new(), None);
     let returned = queries
         .iter()
         .enumerate()
@@ -131,7 +131,7 @@ fn get_statistics(call: &Call<'_>) -> Result<Value> {
         );
     }
     let (history, mut points) = (
-        read(call, &Resource::all(call.host)?, input, input, &statistics)?,
+        read(call, &Resource::permitted(call)?, input, input, &statistics)?,
         BTreeMap::new(),
     );
     for (word, series) in words.iter().zip(&history.series) {
@@ -175,7 +175,7 @@ fn read(
 }
 
 fn list(call: &Call<'_>) -> Result<Value> {
-    let (input, resources) = (call.input, Resource::all(call.host)?);
+    let (input, resources) = (call.input, Resource::permitted(call)?);
     let admits = |name, value| input.text(name).is_none_or(|wanted| wanted == value);
     if !admits("RecentlyActive", "PT3H") {
         refuse!("InvalidParameterValue", "RecentlyActive must be PT3H.");

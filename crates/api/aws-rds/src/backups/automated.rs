@@ -137,7 +137,8 @@ fn list(call: &Call<'_>) -> Result<Value> {
     );
     let (resource_id, name) = (input.text("DbClusterResourceId"), input.text("DBClusterIdentifier"));
     backups.retain(|(AutomatedBackup { origin, .. }, _)| {
-        resource_id.is_none_or(|id| id == origin.resource_id)
+        call.limits.permits_cluster(&origin.cluster)
+            && resource_id.is_none_or(|id| id == origin.resource_id)
             && name.is_none_or(|name| name.eq_ignore_ascii_case(&origin.cluster))
     });
     if let Some(wanted) = resource_id.or(name).filter(|_| backups.is_empty()) {

@@ -33,7 +33,7 @@ pub(super) fn load(host: &Host, only: Option<&str>) -> Result<Snapshots> {
 }
 
 /// The identifier and the state of the snapshot with this identifier or ARN.
-pub(super) fn find(host: &Host, reference: &str) -> Result<(String, SnapshotRecord)> {
+pub(crate) fn find(host: &Host, reference: &str) -> Result<(String, SnapshotRecord)> {
     let name = Kind::Snapshot.name_in(host, reference);
     let identifier = if name.contains(':') {
         name.to_owned()

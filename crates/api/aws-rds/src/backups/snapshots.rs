@@ -174,6 +174,7 @@ fn list(call: &Call<'_>) -> Result<Value> {
         .map(|reference| Kind::Cluster.name_in(host, reference));
     snapshots.retain(|identifier, SnapshotRecord { origin, .. }| {
         wants_manual
+            && call.limits.permits_cluster(&origin.cluster)
             && cluster.is_none_or(|name| name.eq_ignore_ascii_case(&origin.cluster))
             && input
                 .text("DbClusterResourceId")

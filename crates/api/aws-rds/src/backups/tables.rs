@@ -37,6 +37,8 @@ pub(crate) struct Origin {
     pub(crate) database_name: Option<String>,
     /// The master password, if the master user is Borealis's own administrator.
     pub(crate) administrator_password: Option<String>,
+    #[serde(default)]
+    pub(super) has_iam_authentication: bool,
     pub(super) owner: Owner,
     pub(super) port: Option<u16>,
     pub(super) created_at: Option<Time>,
@@ -128,6 +130,7 @@ impl Origin {
             master_username: master_user::name(record).to_owned(),
             database_name: record.database_name.clone(),
             administrator_password: layout.map(|layout| layout.password()).transpose()?,
+            has_iam_authentication: crate::iam::is_enabled(host, cluster)?,
             owner: Owner::this(host)?,
             port: cluster.port(),
             created_at: record.created_at,
@@ -145,7 +148,7 @@ impl Origin {
             "Engine": names::engine_name(self.engine),
             "EngineMode": "provisioned",
             "EngineVersion": self.engine_version,
-            "IAMDatabaseAuthenticationEnabled": false,
+            "IAMDatabaseAuthenticationEnabled": self.has_iam_authentication,
             "MasterUsername": self.master_username,
             "Port": self.port,
             "StorageEncrypted": false,

@@ -134,7 +134,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
             "SupportsPerformanceInsights": true,
             "SupportsEnhancedMonitoring": false,
             "SupportsGlobalDatabases": false,
-            "SupportsIAMDatabaseAuthentication": false,
+            "SupportsIAMDatabaseAuthentication": true,
             "SupportsStorageEncryption": false,
         })
     });

@@ -247,6 +247,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
     let admit = |filter, kind: Kind, name: &str| filters.admit(filter, &[name, &kind.arn(host, name)]);
     clusters.retain(|cluster| {
         outdated.contains_key(&cluster.name)
+            && call.limits.permits_cluster(&cluster.name)
             && admit("db-cluster-id", Kind::Cluster, &cluster.name)
             && cluster
                 .record

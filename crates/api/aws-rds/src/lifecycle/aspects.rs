@@ -10,6 +10,7 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::subscriptions::Subscriptions,
     &crate::lifecycle::options::Options,
     &crate::networking::network::Networking,
+    &crate::iam::IamAuthentication,
     &crate::master_user::MasterUser,
     &crate::configuration::maintenance::Maintenance,
     &crate::configuration::parameter_groups::attachment::ParameterGroups,

@@ -29,7 +29,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "CreateDBCluster",
         create,
         "DBClusterIdentifier Engine EngineMode Port AvailabilityZones StorageType Tags DeletionProtection EnableHttpEndpoint
-         MasterUsername MasterUserPassword ManageMasterUserPassword DatabaseName
+         MasterUsername MasterUserPassword ManageMasterUserPassword DatabaseName EnableIAMDatabaseAuthentication
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
@@ -45,7 +45,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "ModifyDBCluster",
         modify,
         "DBClusterIdentifier ApplyImmediately Port EngineMode StorageType DeletionProtection EnableHttpEndpoint
-         MasterUserPassword ManageMasterUserPassword RotateMasterUserPassword
+         MasterUserPassword ManageMasterUserPassword RotateMasterUserPassword EnableIAMDatabaseAuthentication
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion AllowMajorVersionUpgrade DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
@@ -85,7 +85,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         Some(reference) => vec![inventory.cluster(call.host, reference)?],
         None => inventory.clusters.iter().collect(),
     };
-    clusters.retain(|cluster| cluster.passes(call.host, &filters));
+    clusters.retain(|cluster| cluster.passes(call, &filters));
     let (clusters, marker) = listing::page(call.input, clusters, |cluster| cluster.name.clone())?;
     Ok(json!({"DBClusters": descriptions::clusters(call.host, &clusters)?, "Marker": marker}))
 }

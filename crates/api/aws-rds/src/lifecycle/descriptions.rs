@@ -139,7 +139,6 @@ fn shared_members(cluster: &DbCluster, instance: Option<&InstanceRecord>) -> Val
         // Aurora reports this constant, because the volume grows by itself.
         "AllocatedStorage": 1,
         "StorageEncrypted": false,
-        "IAMDatabaseAuthenticationEnabled": false,
         "AssociatedRoles": [],
         "DomainMemberships": [],
         "DatabaseInsightsMode": "standard",

@@ -129,7 +129,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
                 ..
             },
         )| {
-            cluster.passes(call.host, &filters)
+            cluster.passes(call, &filters)
                 && filters.admit(
                     "db-instance-id",
                     &[identifier, &Kind::Instance.arn(call.host, identifier)],

@@ -26,7 +26,7 @@ macro_rules! parameters {
     ($own:literal) => {
         concat!(
             "DBClusterIdentifier Port Tags DeletionProtection EngineMode StorageType DBClusterParameterGroupName
-             BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
+             BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot EnableIAMDatabaseAuthentication
              DBSubnetGroupName VpcSecurityGroupIds NetworkType EnablePerformanceInsights PerformanceInsightsRetentionPeriod ",
             $own
         )

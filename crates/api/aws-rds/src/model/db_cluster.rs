@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::listing::Filters;
-use api_service::{ApiError, Host, refuse};
+use api_service::{ApiError, Call, refuse};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
 use control_api::clusters::Resource;
@@ -203,9 +203,13 @@ impl DbCluster {
             .filter(|instance| self.instance_status(instance) != Status::Deleting)
     }
 
-    /// Whether the filters on clusters admit it.
-    pub(crate) fn passes(&self, host: &Host, filters: &Filters<'_>) -> bool {
-        filters.admit("db-cluster-id", &[&self.name, &Kind::Cluster.arn(host, &self.name)])
+    /// Whether the caller's key and its filters on clusters admit it.
+    pub(crate) fn passes(&self, call: &Call<'_>, filters: &Filters<'_>) -> bool {
+        call.limits.permits_cluster(&self.name)
+            && filters.admit(
+                "db-cluster-id",
+                &[&self.name, &Kind::Cluster.arn(call.host, &self.name)],
+            )
             && filters.admit("db-cluster-resource-id", &[&self.record.resource_id])
             && filters.admit("engine", &[names::engine_name(self.record.engine)])
             && filters.admit("domain", &[])

@@ -6,13 +6,9 @@ use std::marker::PhantomData;
 use anyhow::Result;
 use api_service::Host;
 use cluster_config::records;
-use control_api::fail;
 use metadata_store::Transaction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-/// How often a change is derived again after another one has intervened.
-const ATTEMPTS_MAX: usize = 64;
 
 /// The records of one type, by their names.
 pub(crate) struct Table<T> {
@@ -63,14 +59,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 }
 
 /// Commits the transaction that `prepare` fills, and repeats both while one of its conditions does not hold.
-pub(crate) fn transact<R>(host: &Host, mut prepare: impl FnMut(&mut Transaction) -> Result<R>) -> Result<R> {
-    for _ in 0..ATTEMPTS_MAX {
-        let mut transaction = Transaction::default();
-        let result = prepare(&mut transaction)?;
-        let changes_nothing = transaction.put.is_empty() && transaction.delete.is_empty();
-        if changes_nothing || records::try_commit(&host.home.store()?, &transaction)?.is_some() {
-            return Ok(result);
-        }
-    }
-    fail!(Busy, "other requests keep changing the same resource"; "try again")
+pub(crate) fn transact<R>(host: &Host, prepare: impl FnMut(&mut Transaction) -> Result<R>) -> Result<R> {
+    records::transact(&host.home.store()?, prepare)
 }

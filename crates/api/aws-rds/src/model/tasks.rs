@@ -61,6 +61,7 @@ pub(crate) enum Task {
         to: Option<String>,
     },
     SetDeletionProtection(bool),
+    SetIamAuthentication(bool),
     /// Creates the master user or sets its password, which by default is the one in its secret.
     SetMasterUser {
         password: Option<String>,

@@ -152,7 +152,10 @@ fn describe(call: &Call<'_>) -> Result<Value> {
                 .is_none_or(|name| name.eq_ignore_ascii_case(text(member)))
         };
         let passes = |(name, member)| filters.admit(name, &[text(member), &text(member).to_ascii_lowercase()]);
-        is_named("DBClusterIdentifier") && is_named(IDENTIFIER) && FILTERS.into_iter().all(passes)
+        call.limits.permits_cluster(text("DBClusterIdentifier"))
+            && is_named("DBClusterIdentifier")
+            && is_named(IDENTIFIER)
+            && FILTERS.into_iter().all(passes)
     });
     let key = |item: &Value| {
         let is_custom = item["EndpointType"] == "CUSTOM";

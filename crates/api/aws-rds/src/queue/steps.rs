@@ -29,6 +29,7 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::RemoveCluster if step.cluster.actual.is_none() => Ok(()),
         Task::RemoveCluster => stop_cluster(step).and_then(|()| step.run(RemoveCluster { name }).map(drop)),
         Task::FailOver { from, to } => fail_over(step, from, to.as_deref()),
+        Task::SetIamAuthentication(is_on) => crate::iam::set(step, *is_on),
         &Task::SetDeletionProtection(is_enabled) => step.run(SetDeletionProtection { name, is_enabled }).map(drop),
         Task::SetMasterUser { password } => master_user::set(step, password.as_deref()),
         Task::CreateMasterSecret => master_user::create_secret(step),

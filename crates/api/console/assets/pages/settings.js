@@ -42,6 +42,7 @@ const NETWORKS = {
 const SETTINGS = {
   retention: { meaning: "How far back clones and backtracks can go", kind: amount("Minutes", 60, period) },
   "endpoint-allow": { meaning: "The networks whose clients may log in", kind: NETWORKS },
+  "iam-authentication": { meaning: "Accept IAM tokens for the users that are marked for them", kind: SWITCH },
   "cache-disk": { meaning: "Disk space for each instance's page cache", kind: amount("MiB", MIB, (size) => `${size / MIB}MiB`) },
   pooling: { meaning: "Pool connections when there are more clients than backends", kind: SWITCH },
   "max-client-connections": { meaning: "The connections that the endpoints accept", kind: amount("Connections", 1, String) },

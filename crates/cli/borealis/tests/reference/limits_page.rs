@@ -395,6 +395,25 @@ fn fixed() -> String {
             "The request is refused.",
         ),
         (
+            "Clusters, users and actions that an access key lists",
+            format!(
+                "{}, of {} bytes each",
+                control_api::access::PATTERNS_MAX,
+                control_api::access::PATTERN_BYTES_MAX
+            ),
+            "The request is refused.",
+        ),
+        (
+            "Length of an IAM authentication token",
+            format!("{} bytes", login_messages::TOKEN_BYTES_MAX),
+            "The login is refused.",
+        ),
+        (
+            "Age of an IAM authentication token",
+            time(sigv4::token::LIFETIME_MAX.unsigned_abs()),
+            "The login is refused.",
+        ),
+        (
             "Connections to the API process",
             api_server::config::CONNECTIONS_MAX.to_string(),
             "Further connections wait.",

@@ -107,6 +107,7 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::EndpointAllow => Setting::EndpointAllow(list()),
         SettingKey::EndpointAddresses => Setting::EndpointAddresses(list()),
         SettingKey::RequireTls => Setting::RequireTls(values::on_or_off(text)?),
+        SettingKey::IamAuthentication => Setting::IamAuthentication(values::on_or_off(text)?),
         SettingKey::Retention => Setting::Retention(values::retention(text)?),
         SettingKey::CacheDisk => Setting::CacheDisk(values::size(text)?),
         SettingKey::Pooling => Setting::Pooling(values::on_or_off(text)?),
@@ -130,6 +131,7 @@ fn shown(setting: &Setting) -> String {
         | Setting::ApiRemote(is_on)
         | Setting::Isolation(is_on)
         | Setting::RequireTls(is_on)
+        | Setting::IamAuthentication(is_on)
         | Setting::Pooling(is_on)
         | Setting::ReaderFallback(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
         Setting::Listen(items)

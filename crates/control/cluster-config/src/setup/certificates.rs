@@ -90,6 +90,12 @@ pub fn required_names(network: &Network, hosts: Option<&Hosts>) -> Result<Vec<St
     Ok(names)
 }
 
+/// These names, and those that every server certificate has.
+pub fn with_loopback_names(names: &[String]) -> Vec<String> {
+    let aliases = Vec::from_iter(Alias::all().map(|alias| alias.loopback().to_string()));
+    [&NAMES.map(str::to_owned), names, &aliases].concat()
+}
+
 /// Reissues the server's certificate if it lacks one of these names. The authority and the key stay, so clients need no new file.
 /// Returns the names that are still missing because the certificate is the operator's own, or the authority's key is gone.
 pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
@@ -143,8 +149,7 @@ fn authority(name: &str) -> CertificateParams {
 
 /// A server certificate for [`NAMES`] and these, in PEM.
 fn issue(names: &[String], key: &KeyPair, authority: &CertificateParams, authority_key: &KeyPair) -> Result<String> {
-    let aliases = Vec::from_iter(Alias::all().map(|alias| alias.loopback().to_string()));
-    let mut server = CertificateParams::new([&NAMES.map(str::to_owned), names, &aliases].concat())?;
+    let mut server = CertificateParams::new(with_loopback_names(names))?;
     // The default follows from the key, and would repeat when the certificate is reissued.
     server.serial_number = Some(random_hex(8)?.into_bytes().into());
     server.distinguished_name.push(DnType::CommonName, NAMES[0]);

@@ -78,6 +78,8 @@ settings! {
     "endpoint-addresses" EndpointAddresses(Vec<String>), Host, NextStart;
     /// Require TLS of remote clients.
     "require-tls" RequireTls(bool), Host, NextStart;
+    /// Accept IAM authentication tokens for the database users that are marked for them.
+    "iam-authentication" IamAuthentication(bool), Cluster, Immediately;
     /// The port of the API and the console, or auto.
     "api-port" ApiPort(Option<u16>), Host, ApiRestart;
     /// Serve the API and the console on the endpoints' addresses, to the allowed networks.

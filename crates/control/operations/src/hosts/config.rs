@@ -16,7 +16,7 @@ use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::{AllowList, Network};
 use cluster_config::setup::{self, configuration};
-use cluster_config::{daemon, probe, validation};
+use cluster_config::{daemon, iam, probe, validation};
 use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{
     Activation, ConfigEntry, GetConfig, ListConfig, RETENTION_SECONDS_MAX, ResetConfig, Scope, SetConfig, Setting,
@@ -60,7 +60,12 @@ impl Query for ListConfig {
                 context.note("retention is not listed, because the cluster is not running");
                 continue;
             }
-            entries.push(entry(Stored::load(&layout, &cluster, key)?.setting(key)));
+            match Stored::load(&layout, &cluster, key) {
+                Err(error) if key == SettingKey::IamAuthentication => {
+                    context.note(format!("iam-authentication is not listed: {error}"))
+                }
+                stored => entries.push(entry(stored?.setting(key))),
+            }
         }
         Ok(entries)
     }
@@ -101,7 +106,11 @@ impl Change for SetConfig {
         // A host that is down publishes the change when it starts.
         let is_shared = !matches!(
             key,
-            SettingKey::Listen | SettingKey::EndpointAddresses | SettingKey::Advertise | SettingKey::Retention
+            SettingKey::Listen
+                | SettingKey::EndpointAddresses
+                | SettingKey::Advertise
+                | SettingKey::Retention
+                | SettingKey::IamAuthentication
         ) && processes::find(context.home, "agent").is_some();
         if is_shared {
             propagation::synchronize(&layout).context("the setting is unchanged")?;
@@ -109,6 +118,7 @@ impl Change for SetConfig {
         let before = Stored::load(&layout, &cluster, key)?;
         match &self.setting {
             Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
+            Setting::IamAuthentication(is_on) => iam::set_enabled(&layout.store()?, &cluster.identity.id, *is_on)?,
             Setting::EndpointAllow(values) => allow_list::set(context, &layout, &cluster, values)?,
             Setting::Listen(_)
             | Setting::Advertise(_)
@@ -192,7 +202,7 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
     Ok(())
 }
 
-/// Writes a validated setting to its daemon's file. The caller applies retention and remote access, which no daemon's file has.
+/// Writes a validated setting to its daemon's file. The caller applies those that no daemon's file has.
 pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Result<()> {
     let home = layout.home();
     match *setting {
@@ -217,6 +227,7 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         Setting::MaxClientConnections(count) => configure_proxy(layout, |proxy| proxy.connections_max = count),
         Setting::ReaderFallback(is_on) => configure_proxy(layout, |proxy| proxy.readers_fall_back = is_on),
         Setting::Retention(_)
+        | Setting::IamAuthentication(_)
         | Setting::Listen(_)
         | Setting::Advertise(_)
         | Setting::Allow(_)
@@ -241,6 +252,7 @@ struct Stored {
     proxy: ProxyConfig,
     cache_disk_bytes: u64,
     retention_seconds: u64,
+    has_iam_authentication: bool,
 }
 
 impl Stored {
@@ -254,6 +266,7 @@ impl Stored {
             proxy: serde_json::from_str("{}")?,
             cache_disk_bytes: 0,
             retention_seconds: WINDOW_USUAL.as_secs(),
+            has_iam_authentication: true,
         })
     }
 
@@ -282,6 +295,9 @@ impl Stored {
             SettingKey::CacheDisk => {
                 let writer = validation::writer(cluster)?;
                 stored.cache_disk_bytes = configuration::read::<InstanceConfig>(layout, &writer.name)?.cache_disk_bytes;
+            }
+            SettingKey::IamAuthentication => {
+                stored.has_iam_authentication = iam::is_enabled(&layout.store()?, layout.name(), &cluster.identity.id)?;
             }
             SettingKey::Retention => stored.retention_seconds = retention_seconds(layout)?,
         }
@@ -312,6 +328,7 @@ impl Stored {
                     .collect(),
             ),
             SettingKey::RequireTls => Setting::RequireTls(self.network.require_tls),
+            SettingKey::IamAuthentication => Setting::IamAuthentication(self.has_iam_authentication),
             SettingKey::Retention => Setting::Retention(self.retention_seconds),
             SettingKey::CacheDisk => Setting::CacheDisk(self.cache_disk_bytes),
             SettingKey::Pooling => Setting::Pooling(self.proxy.pooling),
