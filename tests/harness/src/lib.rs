@@ -11,6 +11,7 @@ pub mod hosts;
 mod ledger;
 mod load;
 mod logs;
+pub mod marker;
 mod object_ids;
 mod ports;
 mod programs;

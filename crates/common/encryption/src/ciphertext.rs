@@ -29,6 +29,8 @@ pub enum Purpose {
     LocalPage = 5,
     /// Other data keys.
     Keys = 6,
+    /// An empty message that authenticates the index of a layer, which is its context.
+    LayerIndex = 7,
 }
 
 /// Makes the key of one message unique. Encryption consumes it.

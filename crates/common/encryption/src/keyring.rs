@@ -99,6 +99,11 @@ impl Keyring {
         self.state().keys.get(&id).cloned()
     }
 
+    /// The assignments of all volumes.
+    pub fn assignments(&self) -> Assignments {
+        self.state().assignments.clone()
+    }
+
     /// The keys that are assigned to a volume, or `None` if it is not encrypted.
     pub fn assignment(&self, volume: VolumeId) -> Result<Option<VolumeKeys>, KeyUnavailable> {
         Ok(self.state().assignment(volume)?.cloned())

@@ -35,6 +35,7 @@ pub async fn run(layout: Layout, config: StorageConfig) {
             disk_used_bytes,
             disk_total_bytes,
             held_bytes: LOAD.held_bytes(),
+            encryption: Vec::new(),
             sync_us: sync_time.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
         };
         let delivered = control.heartbeat(heartbeat).await;

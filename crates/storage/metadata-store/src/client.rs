@@ -10,7 +10,7 @@ use tokio::net::UnixStream;
 use crate::error::StoreError;
 use crate::message::{
     Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
-    Histories, Instance, Roster, StoredVolume,
+    Histories, Instance, NodesEncryption, Roster, StoredVolume,
 };
 use crate::parts::Parts;
 
@@ -250,6 +250,14 @@ impl Client {
     pub async fn storage(&self) -> Result<Roster, ControlError> {
         match self.ask(&ControlRequest::Storage).await? {
             ControlAnswer::Storage(fleet) => Ok(fleet),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// How far each living storage node has encrypted the directory's volumes.
+    pub async fn encryption_progress(&self) -> Result<NodesEncryption, ControlError> {
+        match self.ask(&ControlRequest::EncryptionProgress).await? {
+            ControlAnswer::EncryptionProgress(progress) => Ok(progress),
             other => Err(other_answer(&other)),
         }
     }

@@ -1,5 +1,6 @@
 //! The requests and answers of the control process: one line of JSON each.
 
+mod progress;
 mod request;
 
 use std::time::Duration;
@@ -10,6 +11,7 @@ use crate::kv::{Outcome, Snapshot, Transaction};
 pub use crate::parts::Patch;
 use crate::report::{Report, StoreStatus};
 use crate::secrets::key_cache::MetadataKey;
+pub use progress::{NodesEncryption, VolumeEncryption};
 pub use request::HostRequest;
 
 /// The longest that one [`ControlRequest::Wait`] occupies a connection.
@@ -85,6 +87,8 @@ pub enum ControlRequest {
     Heartbeat(Heartbeat),
     /// How are the storage nodes?
     Storage,
+    /// How far have the living storage nodes encrypted their volumes?
+    EncryptionProgress,
     /// For how long old versions are to be kept from now on. The instance that holds the epoch puts it into the descriptor.
     SetRetention {
         /// The window.
@@ -283,6 +287,9 @@ pub struct Heartbeat {
     /// Where it runs; `None` on a single host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<NodeLocation>,
+    /// Its progress with each encrypted volume of the directory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub encryption: Vec<VolumeEncryption>,
 }
 
 /// The failure domains of a storage node in a cluster of several hosts.
@@ -430,6 +437,8 @@ pub enum ControlAnswer {
     Writer(Option<Instance>),
     /// The storage nodes.
     Storage(Roster),
+    /// The encrypted volumes of each living storage node.
+    EncryptionProgress(NodesEncryption),
     /// The cluster's volumes.
     Histories(Box<Histories>),
     /// The discarded volumes of all clusters.

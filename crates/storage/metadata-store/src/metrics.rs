@@ -42,7 +42,7 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::SetWriter { .. } => 5,
         ControlRequest::Writer => 6,
         ControlRequest::Heartbeat(_) => 7,
-        ControlRequest::Storage => 8,
+        ControlRequest::Storage | ControlRequest::EncryptionProgress => 8,
         ControlRequest::SetDesiredNodeState { .. } => 9,
         ControlRequest::ForgetStorage { .. } => 10,
         ControlRequest::SetRetention { .. } | ControlRequest::SetBackupHold(_) => 11,

@@ -11,7 +11,7 @@ use crate::config::ControlConfig;
 use crate::error::StoreError;
 use crate::keys;
 use crate::kv::Store;
-use crate::message::{DesiredNodeState, Heartbeat, Roster, StorageNode};
+use crate::message::{DesiredNodeState, Heartbeat, NodesEncryption, Roster, StorageNode};
 use crate::records::NodeRecord;
 use crate::update::{decode, update};
 
@@ -160,6 +160,16 @@ impl Registry {
             backtrack: None,
             backup_hold: None,
         })
+    }
+
+    /// What the living nodes last reported about their encrypted volumes.
+    pub(crate) fn encryption_progress(&self) -> NodesEncryption {
+        let observed = self.observed();
+        let heard = observed.heartbeats.values();
+        let living = heard.filter(|(_, at)| observed.awake - *at < ALIVE_LIMIT);
+        living
+            .map(|(heartbeat, _)| (heartbeat.name.clone(), heartbeat.encryption.clone()))
+            .collect()
     }
 
     fn describe(&self, name: &str, node: NodeRecord) -> StorageNode {

@@ -117,6 +117,9 @@ impl Handler<'_> {
                 false => ControlAnswer::Failed("there are too many storage nodes".to_owned()),
             },
             ControlRequest::Storage => ControlAnswer::Storage(self.roster()?),
+            ControlRequest::EncryptionProgress => {
+                ControlAnswer::EncryptionProgress(self.registry.encryption_progress())
+            }
             ControlRequest::SetRetention { seconds } => {
                 cluster.set_retention_seconds(seconds)?;
                 tracing::info!(seconds, "retention.set");

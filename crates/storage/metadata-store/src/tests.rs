@@ -229,6 +229,7 @@ fn heartbeat(number: u32) -> Heartbeat {
         disk_used_bytes: 1,
         disk_total_bytes: 2,
         held_bytes: 1,
+        encryption: Vec::new(),
         sync_us: Some(u64::from(number)),
         location: None,
     }

@@ -57,6 +57,7 @@ impl ControlRequest {
                 | Self::Summary
                 | Self::Writer
                 | Self::Storage
+                | Self::EncryptionProgress
                 | Self::Histories
                 | Self::Discarded
                 | Self::ReadPrefix { .. }
