@@ -61,6 +61,7 @@ pub const TARGETS: &[Target] = &[
     target_of("store-layer", store::layer),
     target_of("store-pieces", store::pieces),
     target_of("store-manifest", store::manifest),
+    target_of("store-encrypted", |data| _ = store::encrypted::gives_page(data)),
     target_of("archive-object", objects::object),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),

@@ -44,6 +44,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "store-layer" => vec![store::layer_with_image(), store::layer_with_index()],
         "store-pieces" => vec![store::piece_list(1), store::piece_list(u32::MAX)],
         "store-manifest" => store::manifest_seeds(),
+        "store-encrypted" => store::encrypted::seeds(&journal::empty_batch()),
         "archive-object" => crate::objects::seeds(),
         "innodb-redo" => crate::innodb::redo_seeds(),
         "innodb-tail" => vec![crate::innodb::tail_seed()],
@@ -77,6 +78,12 @@ mod tests {
         assert!(batches.is_some_and(|count| 1 < count), "{batches:?}");
         assert!(store::layer_gives_page(&seeds("store-layer")[0]));
         assert!(store::layer_gives_page(&seeds("store-layer")[1]));
+        for mut seed in seeds("store-encrypted") {
+            assert!(store::encrypted::gives_page(&seed), "part {}", seed[0]);
+            seed.truncate(seed.len() - 1);
+            // An unencrypted entry that cannot be decoded passes for a torn end.
+            assert!(seed[0] == 6 || !store::encrypted::gives_page(&seed), "part {}", seed[0]);
+        }
         assert!(store::pieces_give_page(&seeds("store-pieces")[0]));
         assert!(!store::pieces_give_page(&seeds("store-pieces")[1]));
     }

@@ -3,6 +3,8 @@
 //! The files are put together here after `docs/internals/formats/journal.md` and `layers.md`, with the right checksums, so that a
 //! mismatch between those pages and the code shows as targets that reach nothing (`tests/replay.rs` insists on it).
 
+pub(crate) mod encrypted;
+
 use std::sync::Arc;
 
 use io::{Disk, MemoryDisk};
@@ -55,7 +57,11 @@ fn put(disk: &MemoryDisk, file: &str, bytes: &[u8]) {
 
 /// Opens the store if it can be opened, and asks it for everything.
 fn open(disk: &MemoryDisk) -> Option<Opened> {
-    let opened = PageStore::open(Arc::new(disk.clone()), config(), Arc::new(PostgreSql)).ok()?;
+    open_with(disk, config())
+}
+
+fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Option<Opened> {
+    let opened = PageStore::open(Arc::new(disk.clone()), config, Arc::new(PostgreSql)).ok()?;
     let path = path();
     let store = &opened.store;
     store.index_arrivals();

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use io::{Disk as _, MemoryDisk};
 use node_core::{Engines, Segments};
-use page_store::{AppendError, JournalEntry, PageStore, StoreConfig};
+use page_store::{AppendError, JournalEntry, PageStore, ReadError, StoreConfig, Throttle};
 use units::{Lsn, Position, SegmentId};
 
 use crate::Broken;
+use crate::keys::NodeKeys;
 use crate::random::Random;
 use crate::toy::Toy;
 
@@ -22,6 +24,8 @@ pub(crate) struct Disk {
     memory: MemoryDisk,
     store: Option<PageStore>,
     config: StoreConfig,
+    /// It is `None` in a history without encryption.
+    pub(crate) keys: Option<NodeKeys>,
     /// Written, but a power cut may take any tail of it.
     written: Vec<(SegmentId, Position)>,
     /// For the checker: names of the batches of each segment that were synced before it lost anything.
@@ -94,6 +98,7 @@ impl Disk {
             memory: MemoryDisk::new(),
             store: None,
             config: config(random),
+            keys: None,
             written: Vec::new(),
             kept: BTreeMap::new(),
             unsound: BTreeSet::new(),
@@ -103,6 +108,33 @@ impl Disk {
             named: BTreeSet::new(),
             changes_before: 0,
         }
+    }
+
+    /// A process that is about to start has a new keyring.
+    pub(crate) fn renew_keyring(&mut self, now: Duration, is_faulty: bool) {
+        if let Some(keys) = &mut self.keys {
+            self.config.keyring = keys.start(now, is_faulty);
+        }
+    }
+
+    /// One step of re-encryption, with the keys that have arrived by now.
+    pub(crate) fn reencrypt(&mut self, now: Duration) -> Result<bool, ReadError> {
+        self.keys.iter_mut().for_each(|keys| keys.deliver(now));
+        let has_worked = self.store().reencrypt(Throttle::NONE)?;
+        if has_worked && !self.corruptions && self.pending_bytes() == 0 {
+            let outdated = self.keys.as_ref().and_then(|keys| keys.find_outdated(&self.memory));
+            assert_eq!(outdated, None, "a file has outdated data although nothing is pending");
+        }
+        Ok(has_worked)
+    }
+
+    /// The bytes of all volumes that are still to be re-encrypted.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        self.store()
+            .encryption_progress()
+            .iter()
+            .map(|volume| volume.pending_bytes)
+            .sum()
     }
 
     /// The segments that a node finds when it starts. A start may end early, after so many changes of the disk.

@@ -17,6 +17,7 @@ mod checker;
 mod disk;
 mod hosts;
 mod injected_bugs;
+mod keys;
 mod layout;
 mod metadata;
 mod names;
@@ -36,6 +37,7 @@ use std::panic;
 use std::time::Duration;
 
 pub use injected_bugs::Broken;
+pub use keys::ENCRYPTED;
 pub use outcome::{PlannerReport, Promise, Report};
 pub use tally::{Fault, State, Tally, shown_count};
 use world::World;

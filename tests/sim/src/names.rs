@@ -1,7 +1,7 @@
 //! The simulated nodes by number, name and zone.
 
 use quorum::COPIES_COUNT;
-use units::Zone;
+use units::{VolumeId, Zone};
 use volume::placement::StorageNode;
 
 /// Nodes of two in each zone; with spares there are three.
@@ -34,3 +34,12 @@ pub(crate) fn storage_node(node: usize) -> StorageNode {
 /// Which writer, in the order of their beginnings. A node is a plain number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct WriterId(pub(crate) usize);
+
+/// The volume that the writers write.
+pub(crate) const VOLUME: VolumeId = VolumeId::from_bytes([7; 16]);
+/// Forks of one history, those that are given up included.
+pub(crate) const FORKS_MAX: usize = 6;
+
+pub(crate) fn fork_volume(number: u8) -> VolumeId {
+    VolumeId::from_bytes([100 + number; 16])
+}

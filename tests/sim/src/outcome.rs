@@ -40,6 +40,8 @@ pub enum Promise {
     AssertionsHold,
     /// Once faults have stopped, the volume opens and its copies become equal.
     CopiesBecomeEqual,
+    /// Once faults have stopped, every sound node completes its re-encryption.
+    EncryptionCompletes,
     /// No restart of a storage node costs a protection group its write quorum.
     PlannedStepsKeepQuorums,
     /// No automatic failover replaces a writer that is committing.
@@ -83,6 +85,10 @@ pub struct Report {
     pub repaired: u64,
     /// Groups that were added under load.
     pub grown: u64,
+    /// Steps of re-encryption.
+    pub reencryption_steps: u64,
+    /// Requests that were refused because a key was missing.
+    pub key_refusals: u64,
     /// Full copies of forks that were found exact in the end.
     pub heirs: u64,
     /// Pages that were read as of an earlier reign within a window, and found exact.

@@ -91,6 +91,10 @@ pub(crate) struct World {
     pub(crate) repaired: u64,
     /// Groups that were added under load.
     pub(crate) grown: u64,
+    /// Steps of re-encryption.
+    pub(crate) reencryption_steps: u64,
+    /// Requests that were refused because a key was missing.
+    pub(crate) key_refusals: u64,
     pub(crate) pages_read: usize,
     /// Openings that stopped since the metadata store went back in time.
     pub(crate) outdated_stops: u64,
@@ -259,6 +263,8 @@ impl World {
             rebuilt: self.rebuilt,
             repaired: self.repaired,
             grown: self.grown,
+            reencryption_steps: self.reencryption_steps,
+            key_refusals: self.key_refusals,
             heirs,
             past_pages: self.window.map_or(0, |window| window.pages_count),
             tally: self.tally,

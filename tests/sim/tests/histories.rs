@@ -70,8 +70,21 @@ fn segments_spread_over_hosts_and_become_full_despite_faults() {
 }
 
 #[test]
+fn encrypted_stores_lose_nothing_while_keys_change_or_arrive_late() {
+    let kinds = [0, sim::WITH_FORKS, sim::WITH_WINDOW, sim::ON_HOSTS]
+        .into_iter()
+        .cycle();
+    let run = |(seed, kind): (u64, u64)| {
+        sim::run(sim::ENCRYPTED | kind | seed, None).unwrap_or_else(|failure| panic!("{failure}"))
+    };
+    let reports = Vec::from_iter((0..scaled(40, 400)).zip(kinds).map(run));
+    assert!(reports.iter().all(|report| 0 < report.reencryption_steps));
+    assert!(10 < reports.iter().filter(|report| 0 < report.key_refusals).count());
+}
+
+#[test]
 fn one_seed_is_one_history() {
-    for seed in [1, 2, 77, sim::OF_ARCHIVE | 3] {
+    for seed in [1, 2, 77, sim::OF_ARCHIVE | 3, sim::ENCRYPTED | 4] {
         assert_eq!(sim::run(seed, None), sim::run(seed, None));
     }
     let histories = [1, 2].map(|seed| sim::run(seed, None).map(|report| report.history));

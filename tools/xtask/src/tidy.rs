@@ -28,7 +28,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("volume", &["units", "timeline", "quorum", "wire-format"]),
     ("planner", &["units", "volume"]),
     ("io", &["units"]),
-    ("page-store", &["units", "engine", "timeline", "wire-format", "io"]),
+    (
+        "page-store",
+        &["units", "encryption", "engine", "timeline", "wire-format", "io"],
+    ),
     (
         "node-core",
         &["units", "engine", "timeline", "segment", "page-store", "wire-format"],
@@ -47,6 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "storage-node",
         &[
             "units",
+            "encryption",
             "engine",
             "timeline",
             "segment",

@@ -19,7 +19,7 @@ use volume::growth::GroupPlacer;
 use volume::placement::{StorageNode, spans_hosts};
 use volume::retention::WINDOW_USUAL;
 use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeDescriptor, creation};
-use wire_format::{Item, Request, Response, SentPage};
+use wire_format::{Item, Refusal, Request, Response, SentPage};
 
 use crate::config::Instance;
 use crate::copies::Copies;
@@ -148,6 +148,10 @@ async fn place_on_hosts(mut plan: VolumeDescriptor, control: &Client) -> Result<
 async fn ask(copy: &ReadCopy, request: &Request, deadline: Instant) -> Result<Response, Ended> {
     loop {
         match timeout_at(deadline, copy.link.call(request.clone())).await {
+            // In a directory with encryption, a node has to learn of the new volume and its keys first.
+            Ok(Ok(Response::Refused(Refusal::Stopped { .. }))) if Instant::now() + 2 * PAUSE < deadline => {
+                tokio::time::sleep(PAUSE).await
+            }
             Ok(Ok(Response::Refused(refusal))) => return Err(broken(&copy.node, &refusal)),
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) if deadline < Instant::now() => return Err(broken(&copy.node, &error)),

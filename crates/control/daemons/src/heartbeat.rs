@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use cluster_config::layout::Layout;
 use cluster_config::locations;
-use metadata_store::message::Heartbeat;
+use metadata_store::message::{Heartbeat, VolumeEncryption};
 use storage_node::load::{LOAD, SyncTimes};
+use storage_node::reencryption::{self, EncryptionProgress};
 use storage_node::{DiskSpace, StorageConfig};
 
 /// How often. The control process calls a node away that it has not heard of for four times as long.
@@ -35,12 +36,22 @@ pub async fn run(layout: Layout, config: StorageConfig) {
             disk_used_bytes,
             disk_total_bytes,
             held_bytes: LOAD.held_bytes(),
-            encryption: Vec::new(),
+            encryption: reencryption::progress().into_iter().map(report).collect(),
             sync_us: sync_time.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
         };
         let delivered = control.heartbeat(heartbeat).await;
         let delivered = delivered.inspect_err(|error| tracing::debug!(%error, "control.heartbeat"));
         tokio::time::sleep(delivered.map_or(RETRY_PAUSE, |()| PAUSE)).await;
+    }
+}
+
+fn report(progress: EncryptionProgress) -> VolumeEncryption {
+    VolumeEncryption {
+        volume: progress.volume.to_string(),
+        active_key: progress.active_key.to_string(),
+        total_bytes: progress.total_bytes,
+        pending_bytes: progress.pending_bytes,
+        waiting_for: progress.waiting_for,
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::Engine;
 use page_store::EngineChoice;
 use segment::SegmentState;
-use units::EngineId;
+use units::{EngineId, VolumeId};
 
 /// The engines of this build. Each segment's state names its own.
 #[derive(Clone, Default)]
@@ -23,9 +23,9 @@ impl Engines {
 }
 
 impl EngineChoice for Engines {
-    fn engine_of(&self, state: &Bytes) -> Result<Arc<dyn Engine>, String> {
+    fn owner_of(&self, state: &Bytes) -> Result<(VolumeId, Arc<dyn Engine>), String> {
         let state = SegmentState::decode(state.clone()).map_err(|error| error.to_string())?;
-        self.find(&state.engine)
+        Ok((state.volume, self.find(&state.engine)?))
     }
 }
 

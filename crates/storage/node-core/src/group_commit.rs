@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use page_store::JournalEntry;
+use page_store::{JournalEntry, PageStore};
 use segment::{Effect, PartId};
 use units::SegmentId;
 use wire_format::message::{Member, Refusal, Request, Response};
@@ -70,6 +70,28 @@ impl<R> GroupCommit<R> {
             request,
             part,
         });
+    }
+
+    /// Refuses a request for a volume whose keys are missing, unless it is a removal. Otherwise it returns `reply`, and the request
+    /// is to be decided. A batch that the store cannot encrypt would fail the group commit of all volumes.
+    pub fn admit(&mut self, store: &PageStore, reply: R, request: &Request) -> Option<R> {
+        let missing = match request {
+            Request::RemoveSegment { .. } => None,
+            Request::CreateSegment { volume, .. } => store.missing_volume_key(*volume),
+            _ => request.segment().and_then(|segment| store.missing_key(segment)),
+        };
+        let Some(what) = missing.map(|missing| missing.to_string()) else {
+            return Some(reply);
+        };
+        self.answers.push((reply, Response::Refused(Refusal::Stopped { what })));
+        None
+    }
+
+    /// Takes the questions that are to be sent. A segment whose keys are missing asks nothing, because it could not store the answer.
+    pub fn take_questions(&mut self, store: &PageStore) -> Vec<Question> {
+        self.questions
+            .retain(|question| store.missing_key(question.segment).is_none());
+        std::mem::take(&mut self.questions)
     }
 
     /// The journal did not take the entries: every answer becomes a refusal.

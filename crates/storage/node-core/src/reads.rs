@@ -93,6 +93,9 @@ pub fn refusal(error: ReadError, epoch: Epoch) -> Refusal {
         ReadError::NotFetched { .. } => Refusal::NotFetched {
             what: error.to_string(),
         },
+        ReadError::Key(missing) => Refusal::Stopped {
+            what: missing.to_string(),
+        },
         ReadError::Engine(error) => Refusal::Redo {
             what: error.to_string(),
         },

@@ -30,6 +30,10 @@ pub struct Activity {
     pub repaired_files: u64,
     /// Bytes of the layers that took the place of damaged ones.
     pub repaired_bytes_written: u64,
+    /// Bytes of the layers that re-encryption wrote.
+    pub reencrypted_bytes_written: u64,
+    /// Bytes of the batches that were copied to the end of the journal.
+    pub relocated_bytes: u64,
     /// How the cache of layers' blocks did.
     pub blocks: CacheUse,
     /// How the cache of layers' indexes did.
@@ -52,6 +56,8 @@ pub(crate) struct Counters {
     damaged_files: AtomicU64,
     repaired_files: AtomicU64,
     repaired_bytes_written: AtomicU64,
+    reencrypted_bytes_written: AtomicU64,
+    relocated_bytes: AtomicU64,
 }
 
 fn add(counter: &AtomicU64, count: u64) {
@@ -94,6 +100,14 @@ impl Counters {
         add(&self.repaired_bytes_written, bytes);
     }
 
+    pub(crate) fn reencrypted(&self, layer: &Layer) {
+        add(&self.reencrypted_bytes_written, layer.file_bytes);
+    }
+
+    pub(crate) fn relocated(&self, bytes: u64) {
+        add(&self.relocated_bytes, bytes);
+    }
+
     pub(crate) fn so_far(&self, [blocks, indexes, pages]: [CacheUse; 3]) -> Activity {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Activity {
@@ -108,6 +122,8 @@ impl Counters {
             damaged_files: read(&self.damaged_files),
             repaired_files: read(&self.repaired_files),
             repaired_bytes_written: read(&self.repaired_bytes_written),
+            reencrypted_bytes_written: read(&self.reencrypted_bytes_written),
+            relocated_bytes: read(&self.relocated_bytes),
             blocks,
             indexes,
             pages,

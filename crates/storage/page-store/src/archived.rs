@@ -10,11 +10,13 @@ use units::SegmentId;
 use wire_format::message::{Outline, VersionCursor, Versions};
 
 use crate::block::entries;
+use crate::cipher::Cipher;
 use crate::error::ReadError;
 use crate::incoming::PassPart;
 use crate::key::{Key, Version, order};
+use crate::layer::runs::{checked_runs, outlined_runs};
 use crate::layer::unpack;
-use crate::layer::writer::{LayerWriter, checked_runs, outlined_runs};
+use crate::layer::writer::LayerWriter;
 use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
@@ -35,7 +37,7 @@ impl PageStore {
         if begins
             && versions.next.is_none()
             && 1 < versions.runs.len()
-            && let Some(sorted) = sorted(versions)?
+            && let Some(sorted) = sorted(versions, &segment.keys.cipher()?)?
         {
             return self.write_sorted(&segment, sorted);
         }
@@ -53,7 +55,7 @@ impl PageStore {
     }
 
     fn write_sorted(&self, segment: &SegmentStore, sorted: BTreeMap<Key, Vec<Version>>) -> Result<(), ReadError> {
-        let mut writer = self.layer_writer();
+        let mut writer = self.layer_writer(segment)?;
         for (key, mut versions) in sorted {
             order(&mut versions);
             let pushed = versions.iter().try_for_each(|version| writer.push(&key, version));
@@ -88,11 +90,13 @@ fn in_order(
 }
 
 /// The versions of all runs, by their keys; `None`: they are too many.
-fn sorted(versions: &Versions) -> Result<Option<BTreeMap<Key, Vec<Version>>>, ReadError> {
+fn sorted(versions: &Versions, cipher: &Cipher) -> Result<Option<BTreeMap<Key, Vec<Version>>>, ReadError> {
     let (mut sorted, mut bytes) = (BTreeMap::<Key, Vec<Version>>::new(), 0);
     for (run, content) in checked_runs(versions)? {
         for block in &run.blocks {
-            let block = unpack(&content[block.offset as usize..block.end() as usize]).map_err(ReadError::Malformed)?;
+            let packed =
+                cipher.decrypt_received(&block.first_key, &content[block.offset as usize..block.end() as usize])?;
+            let block = unpack(&packed).map_err(ReadError::Malformed)?;
             bytes += block.len();
             if SORTED_BYTES_MAX < bytes {
                 return Ok(None);

@@ -1,4 +1,6 @@
-//! The limits of a store.
+//! The limits and the keys of a store.
+
+use encryption::Keyring;
 
 /// How much memory and disk a store uses. Every limit holds for the whole node, not for each segment.
 #[derive(Clone, Debug)]
@@ -26,6 +28,8 @@ pub struct StoreConfig {
     pub block_bytes: usize,
     /// Layers of about the same size before they are compacted into one.
     pub compaction_layers: usize,
+    /// The keys of the encrypted volumes. The store follows its changes.
+    pub keyring: Keyring,
 }
 
 impl Default for StoreConfig {
@@ -44,6 +48,7 @@ impl Default for StoreConfig {
             chain_bytes_max: 16 << 10,
             block_bytes: 16 << 10,
             compaction_layers: 4,
+            keyring: Keyring::default(),
         }
     }
 }

@@ -95,16 +95,13 @@ impl PageStore {
             return Ok(());
         }
         let mut manifest = self.manifest.lock();
-        let mut next = manifest.clone();
-        for segment in &holders {
-            let mut damage = segment.damage();
-            damage.journal_files.remove(&start);
-            next.segments.entry(segment.id).or_default().loss = damage.loss();
-        }
-        let saved = next.save(&*self.disk);
-        saved.map_err(|error| ReadError::io(Manifest::FILE, &error))?;
-        *manifest = next;
-        self.damage_saved.store(true, Ordering::Release);
+        self.change_manifest(&mut manifest, |next| {
+            for segment in &holders {
+                let mut damage = segment.damage();
+                damage.journal_files.remove(&start);
+                next.segments.entry(segment.id).or_default().loss = damage.loss();
+            }
+        })?;
         for segment in &holders {
             segment.change_damage(|damage| {
                 damage.journal_files.remove(&start);
@@ -115,7 +112,7 @@ impl PageStore {
     }
 
     /// Something of the segment is lost: that is written down, and it neither votes nor makes pages any more.
-    fn note_damage(&self, segment: &SegmentStore, error: &ReadError, note: impl FnOnce(&mut Damage)) {
+    pub(crate) fn note_damage(&self, segment: &SegmentStore, error: &ReadError, note: impl FnOnce(&mut Damage)) {
         let mut manifest = self.manifest.lock();
         let loss = segment.change_damage(|damage| {
             note(damage);

@@ -2,6 +2,7 @@
 
 use std::io as std_io;
 
+use encryption::KeyUnavailable;
 use engine::EngineError;
 use units::{Lsn, SegmentId};
 
@@ -25,6 +26,9 @@ pub enum ReadError {
     /// A peer asks for, or gives, something that cannot be.
     #[error("versions between peers: {0}")]
     Malformed(String),
+    /// The volume's keys have not reached the node. Nothing is lost, and the caller tries again.
+    #[error(transparent)]
+    Key(#[from] KeyUnavailable),
     /// A file is gone.
     #[error("{file} is missing")]
     Missing {
@@ -40,6 +44,9 @@ pub enum ReadError {
         /// The file.
         file: String,
     },
+    /// Re-encryption would take disk space that commits need.
+    #[error("re-encryption needs {} MiB of free disk space", .0.div_ceil(1 << 20))]
+    NeedsSpace(u64),
     /// A file would have to be read from the disk, and the caller does not wait for that (see [`io::at_once`]).
     #[error("it would have to wait for the disk")]
     WouldWait,

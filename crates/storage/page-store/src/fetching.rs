@@ -101,6 +101,8 @@ impl PageStore {
     /// Any other piece. Small layers come first, since every read looks into each layer; those that fail come last.
     pub fn next_fetch(&self) -> Option<Fetch> {
         let mut layers = self.sparse_layers();
+        // The blocks of a volume without its keys could not be verified.
+        layers.retain(|layer| layer.is_authenticated());
         layers.sort_by_cached_key(|layer| (layer.fetch_failures(), layer.file_bytes));
         layers
             .iter()

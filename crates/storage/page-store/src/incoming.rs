@@ -1,4 +1,4 @@
-//! What comes from the layers of peers: written into layers as it comes, unread but for its checksums.
+//! What comes from the layers of peers: written into layers as it comes, without decompressing it.
 //!
 //! A pass makes as many layers as peers give runs at once: the first run of every answer goes into the first, and so on. Parts of a
 //! pass are of different keys, so that the runs of one layer are, too.
@@ -13,14 +13,13 @@ use units::SegmentId;
 use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ReadError;
-use crate::layer::writer::{CheckedRun, LayerWriter, checked_runs};
+use crate::layer::runs::{CheckedRun, checked_runs};
+use crate::layer::writer::LayerWriter;
 use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
 /// Bytes in one layer, about: a layer of a long pass is finished, and another begun.
 const LAYER_BYTES: u64 = 1 << 30;
-/// Bytes written to a layer before they are made durable: the thread that syncs the journal meanwhile does not wait for more.
-const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 
 /// A part of a pass over the versions of peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +44,7 @@ impl PageStore {
     ) -> Result<bool, ReadError> {
         let push = |writer: &mut LayerWriter, run, content| {
             writer.push_run(run, content)?;
-            writer.sync_beyond(UNSYNCED_BYTES_MAX)
+            writer.sync_if_due()
         };
         self.take_part(segment, part, (from, &versions.next), checked_runs(versions), push)
     }
@@ -60,6 +59,7 @@ impl PageStore {
         push: impl Fn(&mut LayerWriter, CheckedRun, T) -> Result<(), ReadError>,
     ) -> Result<bool, ReadError> {
         let segment = self.segment(segment)?;
+        self.unlock(&segment)?;
         let mut incoming = segment.incoming.lock();
         if incoming.pass < part.pass {
             *incoming = Incoming {
@@ -75,15 +75,20 @@ impl PageStore {
             return Ok(false);
         }
         let take = || {
+            if incoming.is_cancelled {
+                return Err(ReadError::Malformed(
+                    "the volume's key was changed during the copy".to_owned(),
+                ));
+            }
             for (at, (run, blocks)) in runs?.into_iter().enumerate() {
                 if incoming.writers.len() <= at {
                     incoming.writers.push(None);
                 }
-                push(
-                    incoming.writers[at].get_or_insert_with(|| self.layer_writer()),
-                    run,
-                    blocks,
-                )?;
+                let writer = match &mut incoming.writers[at] {
+                    Some(writer) => writer,
+                    place => place.insert(self.layer_writer(&segment)?),
+                };
+                push(writer, run, blocks)?;
             }
             incoming.parts.insert(part.part, next.clone());
             self.finish_layers(&segment, &mut incoming, part)

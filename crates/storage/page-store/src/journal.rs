@@ -20,9 +20,10 @@ use io::Disk;
 use units::SegmentId;
 use wire_format::Batch;
 
-use crate::error::is_full;
+use crate::error::{ReadError, is_full};
 use crate::journal_entry::{
-    ENTRY_BYTES_MAX, ENTRY_HEADER_BYTES, EntryWriter, FileBeginning, JournalEntry, KIND_FILE, KIND_STATE, entry_header,
+    ENTRY_BYTES_MAX, ENTRY_HEADER_BYTES, EncodedEntry, EntryWriter, FileBeginning, KIND_FILE, KIND_STATE, Meaning,
+    entry_header,
 };
 use crate::journal_files::{FOLDER, JournalFile, JournalFiles, Location, file_name, has_pieces};
 use crate::lock::Ranked;
@@ -43,6 +44,25 @@ pub enum AppendError {
     /// The write failed.
     #[error("the journal cannot be written: {0}")]
     Write(String),
+}
+
+impl From<ReadError> for AppendError {
+    fn from(error: ReadError) -> AppendError {
+        match error {
+            ReadError::DiskFull { .. } => AppendError::DiskFull,
+            error => AppendError::Write(error.to_string()),
+        }
+    }
+}
+
+impl From<AppendError> for ReadError {
+    fn from(error: AppendError) -> ReadError {
+        let (file, what) = (FOLDER.to_owned(), error.to_string());
+        match error {
+            AppendError::DiskFull => ReadError::DiskFull { file },
+            _ => ReadError::Io { file, what },
+        }
+    }
 }
 
 /// A batch that was appended: whose, where, and what.
@@ -72,7 +92,7 @@ pub(crate) struct Journal {
     /// It takes nothing more: what was refused stands in it, or the next one may already name its end.
     sealed: bool,
     /// Where the next file will begin: the file that is written has room up to here.
-    next_start: u64,
+    pub(crate) next_start: u64,
     /// The next file, if it was taken from the reserve and could not be begun yet.
     next: Option<NextFile>,
     /// Where the next entry goes.
@@ -150,9 +170,9 @@ impl Journal {
     }
 
     /// Writes the entries behind each other. On an error none of them counts.
-    pub(crate) fn append(&mut self, entries: &[JournalEntry]) -> Result<(), AppendError> {
+    pub(crate) fn append(&mut self, entries: &[EncodedEntry]) -> Result<(), AppendError> {
         self.require_open()?;
-        let long = entries.iter().map(JournalEntry::journaled_bytes);
+        let long = entries.iter().map(EncodedEntry::journaled_bytes);
         if let Some(bytes) = long.clone().find(|bytes| ENTRY_BYTES_MAX < *bytes) {
             return Err(AppendError::Write(format!("an entry of {bytes} bytes is too long")));
         }
@@ -167,18 +187,28 @@ impl Journal {
         let mut offset = begin;
         for entry in entries {
             offset += entry.journaled_bytes() as u64;
-            match entry {
-                JournalEntry::Batch { segment, batch } => {
-                    let bytes = batch.bytes().len() as u32;
-                    let offset = offset - u64::from(bytes);
-                    let batch = batch.batch();
-                    let location = Location { offset, bytes };
-                    files.note_batch(*segment, batch.position(), location, has_pieces(batch));
-                    self.unsynced.push((*segment, offset, batch.clone()));
+            let (segment, payload) = (entry.segment, &entry.payload);
+            let offset = offset - payload.len() as u64;
+            let location = |arrival| Location {
+                offset,
+                bytes: payload.len() as u32,
+                kind: entry.kind,
+                arrival,
+            };
+            match entry.meaning {
+                Meaning::Batch(ref batch) => {
+                    files.note_batch(segment, batch.position(), location(offset), has_pieces(batch));
+                    self.unsynced.push((segment, offset, batch.clone()));
                 }
+                Meaning::Relocated {
+                    position,
+                    arrival,
+                    has_pieces,
+                } => files.note_batch(segment, position, location(arrival), has_pieces),
                 // As long as older files have a state of a removed segment, the file with its removal is there, too.
-                JournalEntry::State { segment, bytes } if bytes.is_empty() => drop(self.states.remove(segment)),
-                JournalEntry::State { segment, bytes } => drop(self.states.insert(*segment, bytes.clone())),
+                Meaning::State if payload.is_empty() => drop(self.states.remove(&segment)),
+                Meaning::State => drop(self.states.insert(segment, payload.clone())),
+                Meaning::Filler => {}
             }
         }
         drop(files);
@@ -199,16 +229,15 @@ impl Journal {
     }
 
     /// Writes entries from where their bytes lie.
-    fn write(&mut self, entries: &[JournalEntry]) -> Result<(), AppendError> {
+    fn write(&mut self, entries: &[EncodedEntry]) -> Result<(), AppendError> {
         let mut end = self.end;
         let headers = entries.iter().map(|entry| {
-            let (kind, segment, payload) = entry.content();
-            let header = entry_header(end, self.synced, kind, segment, payload);
+            let header = entry_header(end, self.synced, entry.kind, entry.segment, &entry.payload);
             end += entry.journaled_bytes() as u64;
             header
         });
         let headers: Vec<_> = headers.collect();
-        let payloads = entries.iter().map(|entry| entry.content().2);
+        let payloads = entries.iter().map(|entry| &entry.payload[..]);
         let parts: Vec<&[u8]> = headers
             .iter()
             .zip(payloads)
@@ -283,6 +312,14 @@ impl Journal {
             self.sync()?;
         }
         self.check();
+        Ok(())
+    }
+
+    /// Goes on with a file that starts at or above this offset.
+    pub(crate) fn leave_all_below(&mut self, offset: u64) -> Result<(), AppendError> {
+        while self.current < offset {
+            self.leave(self.current)?;
+        }
         Ok(())
     }
 

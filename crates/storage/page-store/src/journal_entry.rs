@@ -1,8 +1,10 @@
 //! One entry of the journal as bytes. Layout: `docs/internals/formats/journal.md`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use units::SegmentId;
-use wire_format::EncodedBatch;
+use units::{Position, SegmentId};
+use wire_format::{Batch, EncodedBatch};
 
 /// What an entry begins with; also what recovery looks for behind a damaged one.
 pub(crate) const ENTRY_MAGIC: [u8; 4] = 0xB04E_A117_u32.to_le_bytes();
@@ -15,6 +17,15 @@ pub(crate) const KIND_BATCH: u8 = 2;
 pub(crate) const KIND_FILE: u8 = 3;
 /// Says nothing: it stands where something was lost that nobody needs.
 pub(crate) const KIND_FILLER: u8 = 4;
+pub(crate) const KIND_ENCRYPTED: u8 = 5;
+/// A batch that was copied from an older file, so that the older file could be deleted.
+pub(crate) const KIND_RELOCATED: u8 = 6;
+pub(crate) const KIND_RELOCATED_ENCRYPTED: u8 = 7;
+
+/// Whether entries of this kind hold an encrypted batch.
+pub(crate) fn is_encrypted(kind: u8) -> bool {
+    matches!(kind, KIND_ENCRYPTED | KIND_RELOCATED_ENCRYPTED)
+}
 
 /// One thing to journal.
 #[derive(Clone, Debug)]
@@ -42,17 +53,49 @@ impl JournalEntry {
         JournalEntry::State { segment, bytes }
     }
 
-    /// What it says: its kind, whose it is, and its bytes.
-    pub(crate) fn content(&self) -> (u8, SegmentId, &[u8]) {
+    /// Bytes that it takes in the journal without encryption.
+    pub(crate) fn journaled_bytes(&self) -> usize {
         match self {
-            JournalEntry::State { segment, bytes } => (KIND_STATE, *segment, bytes),
-            JournalEntry::Batch { segment, batch } => (KIND_BATCH, *segment, batch.bytes()),
+            JournalEntry::State { bytes, .. } => ENTRY_HEADER_BYTES + bytes.len(),
+            JournalEntry::Batch { batch, .. } => ENTRY_HEADER_BYTES + batch.bytes().len(),
+        }
+    }
+}
+
+/// An entry that is ready to be written.
+pub(crate) struct EncodedEntry {
+    pub(crate) kind: u8,
+    pub(crate) segment: SegmentId,
+    pub(crate) payload: Bytes,
+    pub(crate) meaning: Meaning,
+}
+
+/// What the journal has to know about a payload.
+pub(crate) enum Meaning {
+    State,
+    Batch(Arc<Batch>),
+    /// A copy of a batch that its segment has received already.
+    Relocated {
+        position: Position,
+        arrival: u64,
+        has_pieces: bool,
+    },
+    Filler,
+}
+
+impl EncodedEntry {
+    pub(crate) fn new(segment: SegmentId, (kind, payload): (u8, Bytes), meaning: Meaning) -> EncodedEntry {
+        EncodedEntry {
+            kind,
+            segment,
+            payload,
+            meaning,
         }
     }
 
     /// Bytes that it takes in the journal.
     pub(crate) fn journaled_bytes(&self) -> usize {
-        ENTRY_HEADER_BYTES + self.content().2.len()
+        ENTRY_HEADER_BYTES + self.payload.len()
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use units::{Lsn, Position, SegmentId};
 use wire_format::{Batch, Item};
 
+use crate::journal_entry::ENTRY_HEADER_BYTES;
+
 /// The folder of the files.
 pub(crate) const FOLDER: &str = "journal";
 
@@ -13,6 +15,9 @@ pub(crate) const FOLDER: &str = "journal";
 pub(crate) fn file_name(start: u64) -> String {
     format!("{FOLDER}/{start:020}")
 }
+
+/// A repaired file before it replaces the corrupt one.
+pub(crate) const REPAIRED: &str = "journal/mended";
 
 const SPARE: &str = "spare-";
 /// No file begins as high as this: four exabytes of journal would have to be written first.
@@ -45,13 +50,25 @@ pub(crate) fn named(name: &str) -> Option<Named> {
 pub(crate) struct Location {
     pub(crate) offset: u64,
     pub(crate) bytes: u32,
+    /// The kind of its entry.
+    pub(crate) kind: u8,
+    /// The offset at which it was first written. Relocation keeps it, because it decides whether the batch is in a layer.
+    pub(crate) arrival: u64,
+}
+
+impl Location {
+    fn entry_bytes(&self) -> u64 {
+        ENTRY_HEADER_BYTES as u64 + u64::from(self.bytes)
+    }
 }
 
 /// The batches of one segment in one file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Held {
     pub(crate) highest_lsn: Lsn,
+    /// The highest [`Location::arrival`].
     pub(crate) last_offset: u64,
+    pub(crate) bytes: u64,
     /// A record reaches into it or out of it.
     pub(crate) has_pieces: bool,
 }
@@ -67,6 +84,18 @@ pub(crate) struct JournalFile {
     pub(crate) held: BTreeMap<SegmentId, Held>,
     /// Where in it each batch lies.
     pub(crate) locations: Locations,
+}
+
+impl JournalFile {
+    /// One of its batches, as if the segment had no other in the file.
+    pub(crate) fn held_alone(&self, segment: SegmentId, position: Position, location: &Location) -> Held {
+        Held {
+            highest_lsn: position.lsn,
+            last_offset: location.arrival,
+            bytes: location.entry_bytes(),
+            has_pieces: self.held.get(&segment).is_some_and(|held| held.has_pieces),
+        }
+    }
 }
 
 pub(crate) type Locations = BTreeMap<(SegmentId, Position), Location>;
@@ -103,12 +132,14 @@ impl JournalFiles {
         if let Some((_, file)) = self.files.range_mut(..=location.offset).next_back() {
             let held = file.held.entry(segment).or_insert(Held {
                 highest_lsn: position.lsn,
-                last_offset: location.offset,
+                last_offset: location.arrival,
+                bytes: 0,
                 has_pieces,
             });
             held.has_pieces |= has_pieces;
             held.highest_lsn = position.lsn.max(held.highest_lsn);
-            held.last_offset = location.offset.max(held.last_offset);
+            held.last_offset = location.arrival.max(held.last_offset);
+            held.bytes += location.entry_bytes();
             file.locations.insert((segment, position), location);
         }
     }

@@ -19,17 +19,15 @@ use units::{Position, SegmentId};
 use wire_format::EncodedBatch;
 
 use crate::error::ReadError;
-use crate::journal::{AppendError, NO_SEGMENT};
+use crate::journal::NO_SEGMENT;
+use crate::journal_batch::StoredBatch;
 use crate::journal_entry::{
-    ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, EntryWriter, FileBeginning, KIND_BATCH, KIND_FILE, KIND_FILLER,
+    ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, EntryWriter, FileBeginning, KIND_FILE, KIND_FILLER, is_encrypted,
 };
-use crate::journal_files::{FOLDER, Held, JournalFile, Location, file_name};
+use crate::journal_files::{FOLDER, JournalFile, Location, REPAIRED, file_name};
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use crate::upkeep;
-
-/// What is to take a file's place. No file of the journal has such a name.
-const NEXT: &str = "journal/mended";
 
 /// Bytes that are compared at once with what was written.
 const PIECE_BYTES: usize = 1 << 20;
@@ -89,20 +87,16 @@ impl PageStore {
     /// Reads a file of the journal again: what of it is lost? `None`: nobody needs the file any more.
     pub fn begin_journal_repair(&self, start: u64) -> Result<Option<JournalRepair>, ReadError> {
         let name = file_name(start);
-        let left = self.journal.lock().leave(start);
-        left.map_err(|error| match error {
-            AppendError::DiskFull => ReadError::DiskFull { file: name.clone() },
-            error => ReadError::Io {
-                file: name.clone(),
-                what: error.to_string(),
-            },
-        })?;
+        self.journal.lock().leave(start)?;
         let _alone = (self.compaction.lock(), self.recycling.lock());
         let Some(file) = self.journal_file(start) else {
             self.note_journal_whole(start, &self.all_segments())?;
             return Ok(None);
         };
-        let bytes = read_what_is_there(&*self.disk, &name, file.bytes as usize)?;
+        let mut bytes = read_what_is_there(&*self.disk, &name, file.bytes as usize)?;
+        for entry in self.unauthentic_entries(start, &bytes) {
+            bytes[entry].fill(0);
+        }
         let gaps = gaps(&bytes, start);
         let among = |gap: &Range<usize>| {
             let batches = file.locations.iter().filter(|(_, location)| {
@@ -128,7 +122,7 @@ impl PageStore {
     }
 
     /// What is known of a file; `None`: it was given up.
-    fn journal_file(&self, start: u64) -> Option<JournalFile> {
+    pub(crate) fn journal_file(&self, start: u64) -> Option<JournalFile> {
         self.journal_files.lock().files.get(&start).cloned()
     }
 
@@ -140,11 +134,7 @@ impl PageStore {
     ) -> Result<(BTreeSet<LostBatch>, BTreeSet<LostBatch>), ReadError> {
         let segments = self.all_segments();
         let released = upkeep::released(&segments);
-        let held = |(batch, location): &(LostBatch, Location)| Held {
-            highest_lsn: batch.position.lsn,
-            last_offset: location.offset,
-            has_pieces: file.held.get(&batch.segment).is_some_and(|held| held.has_pieces),
-        };
+        let held = |(batch, location): &(LostBatch, Location)| file.held_alone(batch.segment, batch.position, location);
         let is_wanted = |lost: &(LostBatch, Location)| {
             let released = released.get(&lost.0.segment);
             released.is_some_and(|released| !released.wants_not(&held(lost)))
@@ -231,12 +221,23 @@ impl PageStore {
             let Some(batch) = batches.get(lost) else {
                 continue;
             };
-            if batch.bytes().len() != location.bytes as usize || batch.batch().position() != lost.position {
+            // The entry keeps its kind, and so its length.
+            let mut stored = match is_encrypted(location.kind) {
+                true => StoredBatch::new(
+                    lost.segment,
+                    batch,
+                    &self.writing_cipher(&*self.segment(lost.segment)?)?,
+                ),
+                false => StoredBatch::unencrypted(batch),
+            };
+            stored.relocated_from = Some(location.arrival).filter(|arrival| *arrival != location.offset);
+            let (kind, payload) = stored.encode();
+            if payload.len() != location.bytes as usize || batch.batch().position() != lost.position {
                 let what = format!("a peer has another batch at {}", lost.position);
                 return Err(ReadError::Malformed(what));
             }
             say_nothing(&mut out, location.offset - ENTRY_HEADER_BYTES as u64, &name)?;
-            out.push(KIND_BATCH, lost.segment, batch.bytes());
+            out.push(kind, lost.segment, &payload);
         }
         say_nothing(&mut out, end, &name)?;
         Ok(out.bytes)
@@ -244,14 +245,14 @@ impl PageStore {
 
     /// What is written is read again from the disk before it takes the place of what was there.
     fn replace_file(&self, start: u64, bytes: &[u8]) -> Result<(), ReadError> {
-        let io = |error: std::io::Error| ReadError::io(NEXT, &error);
-        self.disk.remove(NEXT).map_err(io)?;
-        self.disk.write_at(NEXT, 0, bytes).map_err(io)?;
-        self.disk.sync(NEXT).map_err(io)?;
-        if !is_there(&*self.disk, NEXT, bytes)? || !gaps(bytes, start).is_empty() {
-            return Err(ReadError::corrupt(NEXT, "it is not what was written just now"));
+        let io = |error: std::io::Error| ReadError::io(REPAIRED, &error);
+        self.disk.remove(REPAIRED).map_err(io)?;
+        self.disk.write_at(REPAIRED, 0, bytes).map_err(io)?;
+        self.disk.sync(REPAIRED).map_err(io)?;
+        if !is_there(&*self.disk, REPAIRED, bytes)? || !gaps(bytes, start).is_empty() {
+            return Err(ReadError::corrupt(REPAIRED, "it is not what was written just now"));
         }
-        self.disk.rename(NEXT, &file_name(start)).map_err(io)?;
+        self.disk.rename(REPAIRED, &file_name(start)).map_err(io)?;
         self.disk.sync_names(FOLDER).map_err(io)
     }
 
@@ -277,7 +278,7 @@ fn say_nothing(out: &mut EntryWriter, until: u64, name: &str) -> Result<(), Read
 }
 
 /// Zeros stand for what is not there any more.
-fn read_what_is_there(disk: &dyn Disk, name: &str, length: usize) -> Result<Vec<u8>, ReadError> {
+pub(crate) fn read_what_is_there(disk: &dyn Disk, name: &str, length: usize) -> Result<Vec<u8>, ReadError> {
     let there = match disk.length(name) {
         Ok(there) => length.min(usize::try_from(there).unwrap_or(usize::MAX)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,

@@ -5,37 +5,15 @@ use std::io as std_io;
 
 use bytes::Bytes;
 use io::Disk;
-use units::{GroupId, Lsn, Position, SegmentId};
-use wire_format::{Batch, EncodedBatch};
+use units::SegmentId;
 
-use crate::journal_entry::{ENTRY_MAGIC, Entry, FileBeginning, KIND_BATCH, KIND_FILE, KIND_FILLER, KIND_STATE};
+use crate::journal_batch::{RecoveredBatch, StoredBatch};
+use crate::journal_entry::{
+    ENTRY_MAGIC, Entry, FileBeginning, KIND_BATCH, KIND_ENCRYPTED, KIND_FILE, KIND_FILLER, KIND_RELOCATED,
+    KIND_RELOCATED_ENCRYPTED, KIND_STATE,
+};
 use crate::journal_files::{FOLDER, Location, Named, named};
 use crate::open_error::OpenError;
-
-/// A batch that the journal holds: all that a segment has to know of it. Its bytes are read when they are asked for.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RecoveredBatch {
-    /// Its name: where its flush ends.
-    pub end: Position,
-    /// The group's batch before it.
-    pub previous: Position,
-    /// How far the durable LSN may go with it, if it has a flush header.
-    pub boundary: Option<Lsn>,
-    /// The groups that take part in the flush; empty without a flush header.
-    pub groups: Vec<GroupId>,
-}
-
-impl RecoveredBatch {
-    fn of(batch: &Batch) -> RecoveredBatch {
-        let header = batch.header.as_ref();
-        RecoveredBatch {
-            end: batch.position(),
-            previous: batch.previous,
-            boundary: header.map(|header| header.boundary),
-            groups: header.map_or(Vec::new(), |header| header.groups.clone()),
-        }
-    }
-}
 
 /// What an entry holds.
 pub(crate) enum Content {
@@ -99,13 +77,25 @@ impl FoundFile {
 
     fn take(&mut self, entry: &Entry) -> Result<(), OpenError> {
         let end = entry.offset + entry.bytes() as u64;
+        let mut arrival = entry.payload_offset();
         let content = match entry.kind {
             KIND_FILE | KIND_FILLER => None,
             KIND_STATE => Some(Content::State),
-            KIND_BATCH => {
-                let batch = EncodedBatch::decode(Bytes::copy_from_slice(entry.payload))
-                    .map_err(|error| OpenError::Version(format!("a batch in the journal cannot be read: {error}")))?;
-                Some(Content::Batch(RecoveredBatch::of(batch.batch())))
+            KIND_BATCH | KIND_ENCRYPTED | KIND_RELOCATED | KIND_RELOCATED_ENCRYPTED => {
+                let stored = StoredBatch::parse(entry.kind, Bytes::copy_from_slice(entry.payload));
+                match stored.and_then(|stored| Ok((stored.relocated_from, stored.recovered()?))) {
+                    Ok((relocated_from, batch)) if relocated_from < Some(arrival) => {
+                        arrival = relocated_from.unwrap_or(arrival);
+                        Some(Content::Batch(batch))
+                    }
+                    Err(error) if entry.kind == KIND_BATCH => {
+                        return Err(OpenError::Version(format!(
+                            "a batch in the journal cannot be read: {error}"
+                        )));
+                    }
+                    // The entry was changed together with its checksum. It counts as damage.
+                    _ => return Ok(()),
+                }
             }
             kind => {
                 return Err(OpenError::Version(format!(
@@ -125,6 +115,8 @@ impl FoundFile {
                 location: Location {
                     offset: entry.payload_offset(),
                     bytes: entry.payload.len() as u32,
+                    kind: entry.kind,
+                    arrival,
                 },
                 synced: entry.synced,
                 content,

@@ -1,7 +1,9 @@
 //! A layer: an immutable file of versions, sorted by key and position. Layout: `docs/internals/formats/layers.md`.
 
+mod authentication;
 mod blocks;
 mod check;
+pub(crate) mod runs;
 mod scan;
 mod sparse;
 pub(crate) mod writer;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use encryption::{KeyId, Keyring};
 use io::Disk;
 use units::Position;
 use wire_format::Element;
@@ -33,6 +36,7 @@ pub(crate) use sparse::Piece;
 
 pub(crate) const FOLDER: &str = "layers";
 pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
+const ENCRYPTED_MAGIC: &[u8; 8] = b"BORLAYR3";
 /// A block holds at least one version, and a record can be long.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 /// The most that LZ4 makes of a byte, about: no memory is taken for a length that cannot be.
@@ -61,6 +65,11 @@ pub(crate) struct Layer {
     pub(crate) last_key: Key,
     index_at: u64,
     footer: [u8; FOOTER_BYTES],
+    keyring: Keyring,
+    /// The data keys that its blocks may have. The first one authenticates the index. An unencrypted layer has none.
+    key_ids: Vec<KeyId>,
+    /// It is encrypted, its keys are in the keyring, and its index is authentic.
+    authenticated: AtomicBool,
     obsolete: AtomicBool,
     corrupted: AtomicBool,
     unfetched: Unfetched,
@@ -84,7 +93,12 @@ impl Drop for Layer {
 
 impl Layer {
     /// Opens a layer that the manifest names.
-    pub(crate) fn open(disk: Arc<dyn Disk>, indexes: Arc<IndexCache>, number: u64) -> Result<Layer, ReadError> {
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        indexes: Arc<IndexCache>,
+        keyring: Keyring,
+        number: u64,
+    ) -> Result<Layer, ReadError> {
         let name = file_name(number);
         let corrupt = |what: &str| ReadError::corrupt(&name, what);
         let mut file_bytes = disk.length(&name).map_err(|error| ReadError::io(&name, &error))?;
@@ -100,10 +114,11 @@ impl Layer {
             footer,
             content,
         } = last;
-        if !footer.ends_with(MAGIC) {
+        let is_encrypted = footer.ends_with(ENCRYPTED_MAGIC);
+        if !is_encrypted && !footer.ends_with(MAGIC) {
             return Err(corrupt("its footer is not one"));
         }
-        let index = Index::read(disk.clone(), indexes, index_at, content);
+        let index = Index::read(disk.clone(), indexes, index_at, content, is_encrypted);
         let index = index.map_err(|error| corrupt(&error.to_string()))?;
         if index.number != number {
             return Err(corrupt("it is another layer"));
@@ -120,6 +135,9 @@ impl Layer {
             last_key: index.last_key,
             index_at,
             footer,
+            keyring,
+            key_ids: index.key_ids,
+            authenticated: AtomicBool::new(false),
             obsolete: AtomicBool::new(false),
             corrupted: AtomicBool::new(false),
             unfetched: Unfetched::new(pieces),
@@ -165,7 +183,7 @@ impl Layer {
         if !entry.is_of(&packed) {
             return Err(self.corrupt("a block has another checksum"));
         }
-        unpack(&packed).map_err(|what| self.corrupt(&what))
+        unpack(&self.decrypt(entry, &packed)?).map_err(|what| self.corrupt(&what))
     }
 
     /// The versions of a block, read without the cache.
@@ -186,9 +204,7 @@ impl Layer {
             read_at(&*self.disk, &name, first.offset, &mut into[begin..])?;
             for block in stretch {
                 let at = begin + (block.offset - first.offset) as usize;
-                if !block.is_of(&into[at..at + block.bytes as usize]) {
-                    return Err(self.corrupt("a block has another checksum"));
-                }
+                self.verify(block, &into[at..at + block.bytes as usize])?;
             }
         }
         Ok(())

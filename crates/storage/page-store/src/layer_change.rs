@@ -99,7 +99,11 @@ impl PageStore {
             return Err(error);
         }
         // From here on the manifest on the disk may name the new layers.
-        Manifest::replace(&*self.disk).map_err(io)?;
+        if let Err(error) = Manifest::replace(&*self.disk) {
+            let unnamed = new().map(|layer| layer.number).filter(|layer| !manifest.names(*layer));
+            locked(&self.unopened_layers).extend(unnamed);
+            return Err(io(error));
+        }
         *manifest = next;
         self.damage_saved.store(true, Ordering::Release);
         self.note_shared_layers(manifest);
@@ -110,6 +114,21 @@ impl PageStore {
         if new().any(|layer| layer.is_sparse()) {
             self.sparse_arrivals.fetch_add(1, Ordering::Release);
         }
+        Ok(())
+    }
+
+    /// Makes a change of the manifest that leaves the layers as they are. After an error, `manifest` is unchanged.
+    pub(crate) fn change_manifest(
+        &self,
+        manifest: &mut Manifest,
+        change: impl FnOnce(&mut Manifest),
+    ) -> Result<(), ReadError> {
+        let mut next = manifest.clone();
+        change(&mut next);
+        next.save(&*self.disk)
+            .map_err(|error| ReadError::io(Manifest::FILE, &error))?;
+        *manifest = next;
+        self.damage_saved.store(true, Ordering::Release);
         Ok(())
     }
 

@@ -11,6 +11,7 @@
 //! - Records are materialized into images, and superseded versions dropped, only at or below the announced durable position and
 //!   the granted floor.
 //! - A journal whose sync failed is closed for ever; nothing is read from a file without its checksum.
+//! - The batches and blocks of an encrypted volume are encrypted. A missing key is never corruption, and stops no other volume.
 //! - Memory is bounded by [`StoreConfig`]: memtables, cached blocks, and one block per file while layers are compacted.
 
 mod activity;
@@ -18,6 +19,7 @@ mod archived;
 mod block;
 mod cache;
 mod catalog;
+mod cipher;
 mod compaction;
 mod config;
 mod damage;
@@ -29,8 +31,10 @@ mod horizon;
 mod incoming;
 mod index;
 mod journal;
+mod journal_batch;
 mod journal_entry;
 mod journal_files;
+mod journal_reads;
 mod journal_repair;
 mod journal_scan;
 mod key;
@@ -48,6 +52,8 @@ mod open_error;
 mod opening;
 mod read;
 mod recovery;
+mod reencryption;
+mod relocation;
 mod repair;
 mod reserve;
 mod rest;
@@ -58,6 +64,7 @@ mod settled;
 mod sharing;
 mod store;
 mod tail;
+mod unlocking;
 mod upkeep;
 mod versions;
 
@@ -70,13 +77,14 @@ pub use fetching::Fetch;
 pub use horizon::Horizon;
 pub use incoming::PassPart;
 pub use journal::AppendError;
+pub use journal_batch::RecoveredBatch;
 pub use journal_entry::JournalEntry;
 pub use journal_repair::{JournalRepair, LostBatch};
-pub use journal_scan::RecoveredBatch;
 pub use manifest::STORE_VERSION;
 pub use open_error::OpenError;
 pub use opening::Opened;
 pub use recovery::RecoveredSegment;
+pub use reencryption::{EncryptionProgress, Throttle};
 pub use repair::Repair;
 pub use scrub::Scrubbed;
 pub use store::{FlushedHeader, PageStore, StoreStatus};

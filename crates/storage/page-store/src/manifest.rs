@@ -4,18 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io as std_io;
 
 use bytes::Bytes;
+use encryption::KeyId;
 use io::Disk;
 use units::SegmentId;
 use wire_format::CodecError;
 use wire_format::Element;
 use wire_format::codec::{Reader, Writer};
 
+use crate::cipher::{read_key_ids, write_key_ids};
 use crate::loss::Loss;
 use crate::{journal_files, layer};
 
 const NEXT: &str = "manifest.next";
 /// Version of the store's files: manifest, layers and journal.
 pub const STORE_VERSION: u32 = 5;
+/// The version of a store that uses encryption. Older builds refuse it.
+const ENCRYPTED_VERSION: u32 = 6;
 const MAGIC: &[u8; 8] = b"BORMANI1";
 /// No layer has a higher number: nobody ever writes so many.
 const LAYER_NUMBER_MAX: u64 = 1 << 62;
@@ -28,6 +32,8 @@ pub(crate) struct SegmentLayers {
     pub(crate) layers: Vec<u64>,
     /// What of it is lost. Kept here, since the trace of it may be recycled.
     pub(crate) loss: Loss,
+    /// The newest key with which any of its data may be encrypted.
+    pub(crate) key: Option<KeyId>,
 }
 
 /// The manifest's content.
@@ -36,6 +42,8 @@ pub(crate) struct Manifest {
     /// The highest number that a layer was given; the next one gets the one after it.
     pub(crate) last_layer: u64,
     pub(crate) segments: BTreeMap<SegmentId, SegmentLayers>,
+    /// The active keys whose volumes have no outdated data in the journal or in unnamed files.
+    pub(crate) completed_keys: BTreeSet<KeyId>,
 }
 
 /// Why there is no manifest to go by.
@@ -45,7 +53,7 @@ pub(crate) enum ManifestError {
     Io(String),
     #[error("manifest is damaged: {0}")]
     Damaged(String),
-    #[error("its files have format version {found}, this build reads version {STORE_VERSION}")]
+    #[error("its files have format version {found}, this build reads version {STORE_VERSION} or {ENCRYPTED_VERSION}")]
     Version { found: u32 },
 }
 
@@ -80,6 +88,15 @@ impl Manifest {
         self.namers(layer).next().is_some()
     }
 
+    /// The layers that any segment names.
+    pub(crate) fn layers(&self) -> BTreeSet<u64> {
+        self.segments
+            .values()
+            .flat_map(|segment| &segment.layers)
+            .copied()
+            .collect()
+    }
+
     /// The layers that several segments name.
     pub(crate) fn shared_layers(&self) -> BTreeSet<u64> {
         let mut named = BTreeSet::new();
@@ -90,7 +107,9 @@ impl Manifest {
     fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(1024);
         out.raw(MAGIC);
-        out.varint(u64::from(STORE_VERSION));
+        let is_encrypted =
+            !self.completed_keys.is_empty() || self.segments.values().any(|segment| segment.key.is_some());
+        out.varint(u64::from(if is_encrypted { ENCRYPTED_VERSION } else { STORE_VERSION }));
         out.varint(self.last_layer);
         out.count(self.segments.len());
         for (segment, layers) in &self.segments {
@@ -99,6 +118,12 @@ impl Manifest {
             out.u8(layers.loss.code());
             out.count(layers.layers.len());
             layers.layers.iter().for_each(|layer| out.varint(*layer));
+            if is_encrypted {
+                write_key_ids(layers.key.as_slice(), &mut out);
+            }
+        }
+        if is_encrypted {
+            write_key_ids(&Vec::from_iter(self.completed_keys.clone()), &mut out);
         }
         let checksum = crc32c::crc32c(out.written());
         out.raw(&checksum.to_le_bytes());
@@ -120,7 +145,7 @@ impl Manifest {
             return Err(CodecError::Malformed("magic"));
         }
         let found = input.u32("version")?;
-        if found != STORE_VERSION {
+        if found != STORE_VERSION && found != ENCRYPTED_VERSION {
             return Ok(Err(ManifestError::Version { found }));
         }
         let mut manifest = Manifest {
@@ -130,6 +155,10 @@ impl Manifest {
         if LAYER_NUMBER_MAX < manifest.last_layer {
             return Err(CodecError::Malformed("last layer"));
         }
+        let keys = |input: &mut Reader| match found {
+            ENCRYPTED_VERSION => read_key_ids(input),
+            _ => Ok(Vec::new()),
+        };
         for _ in 0..input.count(19, "segments")? {
             let segment = SegmentId::read(&mut input, "segment")?;
             let through_offset = input.varint("offset")?;
@@ -143,9 +172,11 @@ impl Manifest {
                     through_offset,
                     layers,
                     loss,
+                    key: keys(&mut input)?.pop(),
                 },
             );
         }
+        manifest.completed_keys.extend(keys(&mut input)?);
         input.finish()?;
         if !manifest.names_each_layer_once() {
             return Err(CodecError::Malformed("layer"));
@@ -244,7 +275,14 @@ mod tests {
             ..SegmentLayers::default()
         };
         let segments = BTreeMap::from([(SegmentId::from_bytes([1; 16]), of_segment)]);
-        Manifest::decode(Manifest { last_layer, segments }.encode())
+        Manifest::decode(
+            Manifest {
+                last_layer,
+                segments,
+                ..Manifest::default()
+            }
+            .encode(),
+        )
     }
 
     #[test]

@@ -11,16 +11,19 @@ use std::io as std_io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, RwLock};
 
+use encryption::Keyring;
 use io::Disk;
 use units::SegmentId;
 use wire_format::EncodedBatch;
 
 use crate::activity::Counters;
 use crate::cache::Cache;
+use crate::cipher::SegmentKeys;
 use crate::config::StoreConfig;
 use crate::engines::EngineChoice;
 use crate::error::{ReadError, is_full};
 use crate::journal::{AppendError, Journal};
+use crate::journal_entry::KIND_BATCH;
 use crate::journal_files::{self, JournalFiles};
 use crate::journal_scan;
 use crate::layer::{self, IndexCache, Layer};
@@ -79,6 +82,8 @@ impl PageStore {
             begun => begun?,
         }
         let store = PageStore {
+            purges: Mutex::default(),
+            unopened_layers: Mutex::new(unopened_layers(&manifest, &segments)),
             blocks: Cache::new(config.cache_bytes_max),
             indexes,
             pages: Cache::new(config.page_cache_bytes_max),
@@ -121,15 +126,15 @@ fn open_segments(
     let mut opened = BTreeMap::new();
     let mut damage_is_new = false;
     for (segment, state) in &recovered.states {
-        let engine = engines
-            .engine_of(state)
+        let (volume, engine) = engines
+            .owner_of(state)
             .map_err(|why| OpenError::Engine(*segment, why))?;
         let known = manifest.segments.entry(*segment).or_default();
         let found = (known.loss, known.layers.len());
         if recovered.inject_corruption {
             known.loss = Loss::Log;
         }
-        let layers = open_layers(disk, indexes, &known.layers, &mut opened)?;
+        let layers = open_layers(disk, indexes, &config.keyring, &known.layers, &mut opened)?;
         if layers.len() < known.layers.len() {
             known.loss = known.loss.max(Loss::Layers);
         }
@@ -137,10 +142,24 @@ fn open_segments(
             tracing::error!(%segment, "store.open: something is lost, the segment has no vote and gives no pages");
         }
         damage_is_new |= (known.loss, layers.len()) != found;
-        let store = SegmentStore::new(*segment, engine, config, layers, known.through_offset, known.loss);
+        let keys = SegmentKeys::new(&config.keyring, volume, known.key);
+        let needs_keys = !keys.cipher().is_ok_and(|cipher| cipher.active().is_none())
+            || layers.iter().any(|layer| !layer.is_authenticated());
+        let store = SegmentStore::new(*segment, engine, keys, config, layers, known.through_offset, known.loss);
+        store.indexed().unread = needs_keys.then(Vec::new);
         segments.insert(*segment, Arc::new(store));
     }
     Ok((segments, damage_is_new))
+}
+
+fn unopened_layers(manifest: &Manifest, segments: &Segments) -> BTreeSet<u64> {
+    let mut named = manifest.layers();
+    for segment in segments.values() {
+        for layer in segment.layers().iter() {
+            named.remove(&layer.number);
+        }
+    }
+    named
 }
 
 /// Whether there was room for it.
@@ -153,6 +172,7 @@ fn save(disk: &dyn Disk, manifest: &Manifest) -> Result<bool, OpenError> {
 }
 
 /// Hands the batches that are in no layer to their segments. They are indexed when there is time, or by the first read.
+/// Those that may need a key are read when their segment is unlocked.
 fn hand_over(
     disk: &dyn Disk,
     files: &JournalFiles,
@@ -160,10 +180,15 @@ fn hand_over(
     manifest: &Manifest,
     segments: &Segments,
 ) -> Result<(), OpenError> {
-    for (segment, location, _) in &recovered.batches {
+    for (segment, location, batch) in &recovered.batches {
         if let Some(store) = segments.get(segment)
-            && !manifest.holds(*segment, location.offset)
+            && !manifest.holds(*segment, location.arrival)
         {
+            let unread = &mut store.indexed().unread;
+            if unread.is_some() || location.kind != KIND_BATCH {
+                unread.get_or_insert_default().push((location.arrival, batch.end));
+                continue;
+            }
             let batch = EncodedBatch::decode(recovery::read(disk, files, *location)?)
                 .map_err(|error| OpenError::Damaged(format!("a batch of the journal: {error}")))?;
             store.add_arrival(location.offset, batch.batch().clone());
@@ -176,12 +201,13 @@ fn hand_over(
 fn open_layers(
     disk: &Arc<dyn Disk>,
     indexes: &Arc<IndexCache>,
+    keyring: &Keyring,
     numbers: &[u64],
     opened: &mut BTreeMap<u64, Arc<Layer>>,
 ) -> Result<Vec<Arc<Layer>>, OpenError> {
     let mut layers = Vec::new();
     for number in numbers {
-        let open = || Layer::open(disk.clone(), indexes.clone(), *number).map(Arc::new);
+        let open = || Layer::open(disk.clone(), indexes.clone(), keyring.clone(), *number).map(Arc::new);
         match opened.get(number).cloned().map_or_else(open, Ok) {
             Ok(layer) => layers.push(opened.entry(*number).or_insert(layer).clone()),
             Err(error @ (ReadError::Corrupt { .. } | ReadError::Missing { .. })) => {
@@ -209,11 +235,7 @@ fn forget_removed(disk: &dyn Disk, manifest: &mut Manifest, recovered: &Recovere
 /// Layers that no manifest names are left from work that a crash cut off.
 fn remove_orphans(disk: &dyn Disk, manifest: &Manifest) -> Result<(), OpenError> {
     let io = |file: &str, error: std_io::Error| OpenError::io(file, &error);
-    let named: BTreeSet<String> = manifest
-        .segments
-        .values()
-        .flat_map(|segment| segment.layers.iter().map(|layer| layer::file_name(*layer)))
-        .collect();
+    let named: BTreeSet<String> = manifest.layers().into_iter().map(layer::file_name).collect();
     for name in disk.list(layer::FOLDER).map_err(|error| io(layer::FOLDER, error))? {
         let file = format!("{}/{name}", layer::FOLDER);
         if !named.contains(&file) {

@@ -1,5 +1,6 @@
 //! Opening a store: what the journal still says, and whether it can be believed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -7,8 +8,9 @@ use io::Disk;
 use units::{Position, SegmentId};
 
 use crate::journal::JournalEnd;
+use crate::journal_batch::RecoveredBatch;
 use crate::journal_files::{JournalFile, JournalFiles, Location, file_name};
-use crate::journal_scan::{Content, FoundEntry, FoundFile, RecoveredBatch, Scan};
+use crate::journal_scan::{Content, FoundEntry, FoundFile, Scan};
 use crate::manifest::Manifest;
 use crate::open_error::OpenError;
 
@@ -132,6 +134,11 @@ pub(crate) fn recover(disk: &dyn Disk, scan: &Scan) -> Result<Recovered, OpenErr
         recovered.tail.start = start;
         recovered.tail.end = file_end;
     }
+    // A crash during a relocation leaves two copies of a batch. The later one counts.
+    recovered
+        .batches
+        .sort_by_key(|(_, location, _)| (location.arrival, Reverse(location.offset)));
+    recovered.batches.dedup_by_key(|(_, location, _)| location.arrival);
     recovered.tail.next_start = scan.next_start;
     let unused = scan.files.keys().filter(|start| !recovered.files.contains_key(*start));
     recovered.unused = unused.copied().collect();

@@ -18,7 +18,8 @@ use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ReadError;
 use crate::key::Key;
-use crate::layer::writer::{LayerWriter, checked_runs};
+use crate::layer::runs::checked_runs;
+use crate::layer::writer::LayerWriter;
 use crate::layer::{Layer, Lost};
 use crate::layer_change::LayerChange;
 use crate::loss::Loss;
@@ -98,6 +99,7 @@ impl PageStore {
     /// Begins to repair the layers of a segment: all of them are read again. `None`: there is nothing that peers could repair.
     pub fn begin_repair(&self, segment: SegmentId) -> Result<Option<Repair>, ReadError> {
         let segment = self.segment(segment)?;
+        self.unlock(&segment)?;
         let damage = segment.damage();
         if damage.in_layers == Loss::Nothing || damage.at_start == Loss::Log {
             return Ok(None);
@@ -114,7 +116,9 @@ impl PageStore {
                 corrupted.push((layer.clone(), lost));
             }
         }
-        let of_everything = damage.in_layers == Loss::Layers;
+        // An index that failed authentication does not tell which keys its layer had.
+        let of_everything =
+            damage.in_layers == Loss::Layers || corrupted.iter().any(|(layer, _)| !layer.is_authenticated());
         let pieces = if of_everything {
             vec![Piece {
                 first: None,
@@ -139,7 +143,7 @@ impl PageStore {
     pub fn repair(&self, repair: &mut Repair, versions: &Versions) -> Result<(), ReadError> {
         for (at, (run, content)) in checked_runs(versions)?.into_iter().enumerate() {
             if repair.writers.len() <= at {
-                repair.writers.push(self.layer_writer());
+                repair.writers.push(self.layer_writer(&repair.segment)?);
             }
             repair.writers[at].push_run(run, content)?;
         }
@@ -170,7 +174,7 @@ impl PageStore {
         repair.close_layers()?;
         let corrupted = mem::take(&mut repair.corrupted);
         for (layer, lost) in &corrupted {
-            let mut writer = self.layer_writer();
+            let mut writer = self.layer_writer(&repair.segment)?;
             layer.copy_sound(lost, &mut writer)?;
             repair.written.extend(writer.finish()?);
         }

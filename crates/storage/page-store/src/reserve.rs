@@ -8,6 +8,7 @@
 //! - Files that are filled, renamed or removed here never hold up an append for longer than a rename and a sync of names.
 
 use std::io as std_io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
 
 use io::Disk;
@@ -53,6 +54,8 @@ pub(crate) struct Reserve {
     spares: Mutex<Vec<u64>>,
     /// Held while a file is filled.
     filling: Mutex<()>,
+    /// Files that start below this offset may hold outdated data, and do not become spares.
+    reused_from: AtomicU64,
 }
 
 impl Reserve {
@@ -84,6 +87,7 @@ impl Reserve {
             next: Mutex::default(),
             spares: Mutex::new(kept),
             filling: Mutex::default(),
+            reused_from: AtomicU64::new(0),
         })
     }
 
@@ -173,13 +177,28 @@ impl Reserve {
         let mut spares = locked(&self.spares);
         let name = file_name(start);
         let whole = self.disk.length(&name).is_ok_and(|length| length == self.file_bytes);
-        if whole && spares.len() < SPARES_MAX && !spares.contains(&start) {
+        if whole
+            && self.reused_from.load(Ordering::Relaxed) <= start
+            && spares.len() < SPARES_MAX
+            && !spares.contains(&start)
+        {
             self.disk.rename(&name, &spare_name(start))?;
             spares.push(start);
         } else {
             self.disk.remove(&name)?;
         }
         self.disk.sync_names(FOLDER)
+    }
+
+    /// Deletes the spares. From now on, files that start below `offset` are deleted when they are given back.
+    pub(crate) fn discard_below(&self, offset: u64) -> std_io::Result<()> {
+        let mut spares = locked(&self.spares);
+        self.reused_from.store(offset, Ordering::Relaxed);
+        while let Some(spare) = spares.last() {
+            self.disk.remove(&spare_name(*spare))?;
+            spares.pop();
+        }
+        Ok(())
     }
 
     /// Where the step of filling ends that covers the first `bytes` bytes.

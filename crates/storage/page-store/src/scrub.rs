@@ -51,6 +51,8 @@ impl PageStore {
         };
         let mut seen = BTreeSet::new();
         for segment in self.all_segments() {
+            // Without the key, only the checksums can be verified.
+            unreadable = self.try_unlock(&segment).err().or(unreadable);
             let is_due = |layer: &&Arc<Layer>| layer.is_whole() && seen.insert(layer.number);
             for layer in segment.layers().iter().filter(is_due) {
                 if ended.get() {
@@ -132,7 +134,13 @@ impl PageStore {
                 .ok_or_else(|| ReadError::corrupt(&name, &format!("no entry at {at}, where there was one")))?
                 .bytes();
         }
-        Ok(stretch.bytes)
+        match self.unauthentic_entries(stretch.start, &bytes).first() {
+            Some(entry) => Err(ReadError::corrupt(
+                &name,
+                &format!("the entry at {} failed authentication", entry.start),
+            )),
+            None => Ok(stretch.bytes),
+        }
     }
 
     /// Whether the manifest on the disk is the one that is in memory; if not, it is now.

@@ -11,6 +11,7 @@ use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
 use wire_format::message::VersionCursor;
 use wire_format::{Batch, Item};
 
+use crate::cipher::SegmentKeys;
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::horizon::Horizon;
@@ -33,6 +34,8 @@ pub(crate) struct Indexed {
     pub(crate) looked_through: u64,
     /// The highest position of all versions.
     newest: Position,
+    /// Until the segment is unlocked: the offsets and positions of the recovered batches that are in no layer.
+    pub(crate) unread: Option<Vec<(u64, Position)>>,
 }
 
 impl Indexed {
@@ -60,6 +63,7 @@ impl Memtables {
 pub(crate) struct SegmentStore {
     pub(crate) id: SegmentId,
     pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) keys: SegmentKeys,
     pub(crate) page_bytes: usize,
     /// Whether something that it once held is lost: it makes no pages then.
     damaged: AtomicBool,
@@ -89,6 +93,7 @@ impl SegmentStore {
     pub(crate) fn new(
         id: SegmentId,
         engine: Arc<dyn Engine>,
+        keys: SegmentKeys,
         config: &StoreConfig,
         layers: Vec<Arc<Layer>>,
         through_offset: u64,
@@ -98,6 +103,7 @@ impl SegmentStore {
             fragments: Fragments::new(config.fragment_bytes_max),
             through_offset,
             looked_through: through_offset,
+            unread: None,
             newest: layers
                 .iter()
                 .map(|layer| layer.extent.newest())
@@ -108,6 +114,7 @@ impl SegmentStore {
             id,
             page_bytes: engine.id().page_bytes(),
             engine,
+            keys,
             damaged: AtomicBool::new(loss != Loss::Nothing),
             damage: Mutex::new(Damage::at_start(loss)),
             removed: AtomicBool::new(false),
@@ -204,6 +211,9 @@ impl SegmentStore {
         if self.is_tail() {
             // What came before it was known to be one.
             self.take_arrivals(u64::MAX);
+            return;
+        }
+        if indexed.unread.is_some() {
             return;
         }
         // Before the arrivals are taken: if none is left, everything that it covers has been indexed afterwards.
@@ -474,6 +484,8 @@ pub(crate) struct Incoming {
     pub(crate) pass: u64,
     /// Something of it is lost.
     pub(crate) failed: bool,
+    /// Its unfinished layers had an outdated key and were deleted. Its next part fails.
+    pub(crate) is_cancelled: bool,
     /// What comes next of each part; `None`: it is done.
     pub(crate) parts: BTreeMap<u32, Option<VersionCursor>>,
     pub(crate) writers: Vec<Option<LayerWriter>>,

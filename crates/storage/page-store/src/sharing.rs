@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use encryption::KeyUnavailable;
 use units::{Lsn, SegmentId};
 
 use crate::error::ReadError;
@@ -27,7 +28,10 @@ impl PageStore {
     /// For each source and heir: lets the heir name layers with everything that the source has synced, durably. They may lack versions
     /// that only reads below its answer need. The manifest is written as often for dozens as for one.
     pub fn share_layers(&self, pairs: &[(SegmentId, SegmentId)]) -> Vec<Result<Lsn, ReadError>> {
-        let find = |(source, heir): &(SegmentId, SegmentId)| Ok((self.indexed_segment(*source)?, self.segment(*heir)?));
+        let find = |(source, heir): &(SegmentId, SegmentId)| {
+            let (source, heir) = (self.indexed_segment(*source)?, self.segment(*heir)?);
+            self.writing_cipher(&heir).map(|_| (source, heir))
+        };
         let mut pairs: Vec<Result<Pair, ReadError>> = pairs.iter().map(find).collect();
         let shared = self.write_sources(&pairs).and_then(|()| self.name_layers(&mut pairs));
         // After the layers were taken: they were materialized under this one or an earlier one.
@@ -89,5 +93,10 @@ fn inheritance(source: &SegmentStore, heir: &SegmentStore) -> Result<Arc<Vec<Arc
     if source.is_damaged() || shared.iter().any(|layer| layer.is_corrupted()) {
         return Err(ReadError::Lost(source.id));
     }
-    Ok(shared)
+    // The source's key may have been rotated after the heir's keys were copied.
+    let cipher = heir.keys.cipher()?;
+    match shared.iter().find_map(|layer| layer.foreign_key(&cipher)) {
+        Some(key) => Err(KeyUnavailable::MissingKey(key).into()),
+        None => Ok(shared),
+    }
 }

@@ -5,20 +5,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
+use encryption::KeyId;
 use io::Disk;
 use timeline::Path;
 use units::{Lsn, PageKey, Position, SegmentId};
-use wire_format::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
+use wire_format::{CatalogEntry, CatalogKey, SentPage};
 
 use crate::activity::{Activity, Counters};
 use crate::catalog;
+use crate::cipher::{Cipher, SegmentKeys};
 use crate::config::StoreConfig;
 use crate::engines::EngineChoice;
 use crate::error::ReadError;
 use crate::header::KeptHeader;
 use crate::horizon::Horizon;
 use crate::journal::{AppendError, Journal};
-use crate::journal_entry::JournalEntry;
+use crate::journal_batch::StoredBatch;
+use crate::journal_entry::{EncodedEntry, JournalEntry, KIND_STATE, Meaning};
 use crate::journal_files::JournalFiles;
 use crate::key::{Key, Value, Version};
 use crate::layer::writer::LayerWriter;
@@ -102,6 +105,10 @@ pub struct PageStore {
     pub(crate) compaction: Ranked<()>,
     /// Held while journal files are removed or written anew: taken after `compaction`, which takes long, or without it.
     pub(crate) recycling: Ranked<()>,
+    /// For each new key, the offset below which all journal files are to be deleted.
+    pub(crate) purges: Mutex<BTreeMap<KeyId, u64>>,
+    /// Layers that no segment has open, but that the manifest on the disk may name.
+    pub(crate) unopened_layers: Mutex<BTreeSet<u64>>,
 }
 
 impl PageStore {
@@ -114,9 +121,9 @@ impl PageStore {
     }
 
     /// For a new layer.
-    pub(crate) fn layer_writer(&self) -> LayerWriter {
-        let (disk, indexes) = (self.disk.clone(), self.indexes.clone());
-        LayerWriter::new(disk, indexes, self.next_layer(), &self.config)
+    pub(crate) fn layer_writer(&self, segment: &SegmentStore) -> Result<LayerWriter, ReadError> {
+        let (disk, indexes, cipher) = (self.disk.clone(), self.indexes.clone(), self.writing_cipher(segment)?);
+        Ok(LayerWriter::new(disk, indexes, cipher, self.next_layer(), &self.config))
     }
 
     pub(crate) fn all_segments(&self) -> Vec<Arc<SegmentStore>> {
@@ -128,8 +135,19 @@ impl PageStore {
     /// slowly than log comes in, the caller is made to help: memory stays bounded.
     pub fn append(&self, entries: &[JournalEntry]) -> Result<(), AppendError> {
         self.make_room(entries.iter().map(JournalEntry::journaled_bytes).sum())?;
-        let mut journal = self.journal.lock();
-        journal.append(entries)?;
+        let (mut journal, encoded) = loop {
+            let generation = self.config.keyring.generation();
+            let encoded: Vec<_> = entries
+                .iter()
+                .map(|entry| self.encode(entry))
+                .collect::<Result<_, _>>()?;
+            let journal = self.journal.lock();
+            // An entry with an old key must not follow the beginning of a purge.
+            if generation == self.config.keyring.generation() {
+                break (journal, encoded);
+            }
+        };
+        journal.append(&encoded)?;
         for entry in entries {
             if let JournalEntry::State { segment, bytes } = entry {
                 if bytes.is_empty() {
@@ -142,10 +160,12 @@ impl PageStore {
                     .unwrap_or_else(PoisonError::into_inner)
                     .contains_key(segment);
                 if !known {
-                    let engine = self.engines.engine_of(bytes);
+                    let owner = self.engines.owner_of(bytes);
+                    let (volume, engine) = owner.expect("the node makes segments of its own engines only");
                     let store = Arc::new(SegmentStore::new(
                         *segment,
-                        engine.expect("the node makes segments of its own engines only"),
+                        engine,
+                        SegmentKeys::new(&self.config.keyring, volume, None),
                         &self.config,
                         Vec::new(),
                         journal.synced,
@@ -157,6 +177,27 @@ impl PageStore {
             }
         }
         Ok(())
+    }
+
+    fn encode(&self, entry: &JournalEntry) -> Result<EncodedEntry, ReadError> {
+        match entry {
+            JournalEntry::State { segment, bytes } => {
+                Ok(EncodedEntry::new(*segment, (KIND_STATE, bytes.clone()), Meaning::State))
+            }
+            JournalEntry::Batch { segment, batch } => {
+                let cipher = match self.segment(*segment) {
+                    Ok(known) => self.writing_cipher(&known)?,
+                    // An earlier entry of this append creates the segment.
+                    Err(_) => Cipher::of(&self.config.keyring, batch.batch().volume)?,
+                };
+                let stored = StoredBatch::new(*segment, batch, &cipher);
+                Ok(EncodedEntry::new(
+                    *segment,
+                    stored.encode(),
+                    Meaning::Batch(batch.batch().clone()),
+                ))
+            }
+        }
     }
 
     /// Makes everything appended durable, and readable.
@@ -187,12 +228,7 @@ impl PageStore {
         }
         let memtable_bytes_limit = MEMTABLES_OVERRUN * self.config.memtable_bytes_max;
         while memtable_bytes_limit <= self.memtable_bytes(&self.all_segments()) {
-            let written = self.write_due_memtable(&|| ());
-            let written = written.map_err(|error| match error {
-                ReadError::DiskFull { .. } => AppendError::DiskFull,
-                error => AppendError::Write(error.to_string()),
-            });
-            if !written? {
+            if !self.write_due_memtable(&|| ())? {
                 break;
             }
         }
@@ -217,6 +253,7 @@ impl PageStore {
     pub(crate) fn indexed_segment(&self, segment: SegmentId) -> Result<Arc<SegmentStore>, ReadError> {
         let end = self.handed_over.load(Ordering::Acquire);
         let segment = self.segment(segment)?;
+        self.unlock(&segment)?;
         if segment.is_damaged() {
             return Err(ReadError::Lost(segment.id));
         }
@@ -229,66 +266,6 @@ impl PageStore {
             }
         }
         Ok(segment)
-    }
-
-    /// Batches in the order of `positions`, until they come to `bytes_max`. One that was recycled meanwhile ends them, too:
-    /// what follows it would leave a hole.
-    pub fn read_batches(
-        &self,
-        segment: SegmentId,
-        positions: &[Position],
-        bytes_max: usize,
-    ) -> Result<Vec<EncodedBatch>, ReadError> {
-        let mut batches = Vec::new();
-        let mut bytes = 0;
-        for position in positions {
-            if bytes_max <= bytes {
-                break;
-            }
-            let Some(batch) = self.read_batch(segment, *position)? else {
-                break;
-            };
-            bytes += batch.bytes().len();
-            batches.push(batch);
-        }
-        Ok(batches)
-    }
-
-    /// The bytes of a batch that the journal still holds.
-    pub fn read_batch(&self, segment: SegmentId, position: Position) -> Result<Option<EncodedBatch>, ReadError> {
-        let found = || {
-            let files = self.journal_files.lock();
-            let location = files.location(segment, position)?;
-            Some((files.place(location.offset)?, location.bytes))
-        };
-        let Some(((file, at), bytes)) = found() else {
-            return Ok(None);
-        };
-        let mut buffer = vec![0; bytes as usize];
-        let read = self.disk.read_at(&file, at, &mut buffer);
-        // The file may have been given up meanwhile, and begun another life.
-        if found().is_none() {
-            return Ok(None);
-        }
-        read.map_err(|error| ReadError::io(&file, &error))?;
-        match EncodedBatch::decode(buffer.into()) {
-            Ok(batch) => Ok(Some(batch)),
-            Err(error) => {
-                let error = ReadError::corrupt(&file, &error.to_string());
-                // An opener must not count on log that this copy holds, but cannot give.
-                if let Some(start) = self.journal_file_of(segment, position) {
-                    self.note_journal_loss(start, &[self.segment(segment)?], &error);
-                }
-                Err(error)
-            }
-        }
-    }
-
-    fn journal_file_of(&self, segment: SegmentId, position: Position) -> Option<u64> {
-        let files = self.journal_files.lock();
-        let location = files.location(segment, position)?;
-        let (start, _) = files.files.range(..=location.offset).next_back()?;
-        Some(*start)
     }
 
     /// `count` pages of one fork from `first` on, as of the read point. Zeros where nothing was ever written.

@@ -47,7 +47,7 @@ impl PageStore {
     pub(crate) fn index_tail(&self, tail: &SegmentStore, end: u64, bytes_max: usize) -> Result<bool, ReadError> {
         let mut indexed = tail.indexed();
         // Before it is known how far the journal was handed over: that has everything that the horizon covers.
-        let Some(horizon) = tail.horizon() else {
+        let Some(horizon) = tail.horizon().filter(|_| tail.keys.cipher().is_ok()) else {
             return Ok(true);
         };
         let handed_over = self.handed_over.load(Ordering::Acquire);
@@ -88,14 +88,16 @@ impl PageStore {
             };
             let first = (tail.id, Position::ZERO);
             let of_tail = file.locations.range(first..).take_while(|((id, _), _)| *id == tail.id);
-            let wanted = of_tail.filter(|(_, location)| part.contains(&location.offset));
+            let wanted = of_tail.filter(|(_, location)| part.contains(&location.arrival));
             journaled.extend(wanted.map(|((_, position), location)| Journaled {
-                offset: location.offset,
+                offset: location.arrival,
                 position: *position,
                 may_have_pieces: held.has_pieces,
             }));
         }
         journaled.sort_unstable_by_key(|journaled| journaled.offset);
+        // A batch is in two files while it is being relocated.
+        journaled.dedup_by_key(|journaled| journaled.offset);
         journaled
     }
 

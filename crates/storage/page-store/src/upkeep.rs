@@ -27,7 +27,7 @@ use crate::store::PageStore;
 
 /// Steps of a long piece of work between two looks at whether a memtable is due, or a journal file wanted. Few in tests, whose
 /// compacts are short.
-const STEPS_PER_CHECK: u32 = if cfg!(test) { 50 } else { 1024 };
+pub(crate) const STEPS_PER_CHECK: u32 = if cfg!(test) { 50 } else { 1024 };
 /// How often a compaction gives way at one such look: it goes on however busy the host stays.
 pub(crate) const WAYS_GIVEN_MAX: usize = 8;
 /// Compactions no longer give way once a segment has so many times the layers that one of them waits for.
@@ -110,6 +110,13 @@ impl PageStore {
         }
         let shared = self.shared_layers();
         for segment in &segments {
+            match self.try_unlock(segment) {
+                Ok(true) => {}
+                locked => {
+                    failed = locked.err().or(failed);
+                    continue;
+                }
+            }
             match self.discard_layers(segment) {
                 Ok(true) => return Ok(Progress::LayersCompacted),
                 Ok(false) => {}
@@ -124,7 +131,7 @@ impl PageStore {
         failed.map_or(Ok(Progress::Idle), Err)
     }
 
-    fn prepare_journal(&self, pace: &dyn Fn()) {
+    pub(crate) fn prepare_journal(&self, pace: &dyn Fn()) {
         if let Err(error) = self.reserve.prepare(pace) {
             // The step after this one says so, too.
             tracing::debug!(%error, "journal.prepare");
@@ -284,6 +291,9 @@ impl PageStore {
         segment: &'a SegmentStore,
         pace: &dyn Fn(),
     ) -> Result<Option<LayerChange<'a>>, ReadError> {
+        if !self.try_unlock(segment)? {
+            return Ok(None);
+        }
         let horizon = self.indexed_horizon(segment);
         let layered_through = self.manifest.lock().through_offset(segment.id);
         let Some(memtable) = segment.freeze(layered_through) else {
@@ -291,7 +301,7 @@ impl PageStore {
         };
         let materializes = horizon.as_ref().filter(|_| !segment.is_damaged());
         let mut materializer = materializes.map(|horizon| self.materializer(segment, horizon));
-        let writer = self.layer_writer();
+        let writer = self.layer_writer(segment)?;
         let mut layer = compaction::write_memtable(&memtable, materializer.as_mut(), writer, pace)?;
         layer
             .iter_mut()
@@ -324,7 +334,7 @@ impl PageStore {
         let Some((chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?))) else {
             return Ok(false);
         };
-        let writer = self.layer_writer();
+        let writer = self.layer_writer(segment)?;
         let keys = Cell::new(0u32);
         let pace = || {
             pace();
@@ -346,7 +356,7 @@ impl PageStore {
     }
 
     /// A long compaction must keep neither memtables from being written out nor journal files that nobody needs, also while it gives way.
-    fn interrupt_compaction(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
+    pub(crate) fn interrupt_compaction(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
         // The repair of a journal waits for the compaction's end.
         let can_wait = |segment: &Arc<SegmentStore>| {
             !segment.is_damaged() && segment.layers().len() < COMPACTIONS_BEHIND_MAX * self.config.compaction_layers
@@ -374,9 +384,14 @@ impl PageStore {
     /// Gives up the oldest file of the journal if nobody needs it.
     fn recycle_journal(&self, segments: &[Arc<SegmentStore>]) -> Result<bool, ReadError> {
         let _alone = self.recycling.lock();
-        let Some(start) = self.unneeded_file(segments) else {
-            return Ok(false);
-        };
+        match self.unneeded_file(segments) {
+            Some(start) => self.give_up_file(start, segments).map(|()| true),
+            None => self.relocate_locked(segments),
+        }
+    }
+
+    /// Recycles or deletes the oldest file of the journal. The caller holds the `recycling` lock.
+    pub(crate) fn give_up_file(&self, start: u64, segments: &[Arc<SegmentStore>]) -> Result<(), ReadError> {
         // The file may be all that tells of a loss.
         self.save_damage()?;
         let forgotten = self.journal_files.lock().forget_batches(start);
@@ -387,7 +402,7 @@ impl PageStore {
         self.journal_files.lock().files.remove(&start);
         self.note_journal_whole(start, segments)?;
         self.counters.journal_file_recycled();
-        Ok(true)
+        Ok(())
     }
 
     /// The oldest file of the journal, if it could go and nobody needs it.
@@ -400,7 +415,7 @@ impl PageStore {
         let unneeded = |(segment, held): (&SegmentId, &Held)| match released.get(segment) {
             // It was removed.
             None => true,
-            Some(released) => released.wants_not(held) && released.is_kept_without(held, &manifest),
+            Some(released) => !released.needs(held, &manifest),
         };
         oldest.held.iter().all(unneeded).then_some(start)
     }
@@ -414,6 +429,11 @@ pub(crate) struct Released {
 }
 
 impl Released {
+    /// Whether this has to stay in the journal.
+    pub(crate) fn needs(&self, held: &Held, manifest: &Manifest) -> bool {
+        !self.wants_not(held) || !self.is_kept_without(held, manifest)
+    }
+
     /// Whether nobody wants this any more.
     pub(crate) fn wants_not(&self, held: &Held) -> bool {
         self.through.is_some_and(|through| held.highest_lsn <= through)

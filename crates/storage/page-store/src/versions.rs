@@ -101,7 +101,7 @@ fn give(
         from,
         before: next.as_ref().map(|(key, _)| key).or(until),
     };
-    let mut runs = Runs::default();
+    let mut runs = Runs::new(segment.keys.cipher()?);
     for layer in &cut.layers {
         runs.add_layer(wanted, layer)?;
     }

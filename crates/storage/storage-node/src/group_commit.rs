@@ -110,6 +110,9 @@ fn decide(node: &Node, group_commit: &mut GroupCommit, reply: ReplyTo, request: 
         group_commit.answers.push((reply, Response::Status(node.status())));
         return;
     };
+    let Some(reply) = group_commit.admit(&node.store, reply, request) else {
+        return;
+    };
     if matches!(request, Request::Append { .. }) {
         node.note_log();
     }
@@ -235,8 +238,8 @@ fn finish(node: &Node, mut group_commit: GroupCommit, questions: &mpsc::Sender<Q
             }
         }
     }
-    send(group_commit.answers);
-    for question in group_commit.questions {
+    send(std::mem::take(&mut group_commit.answers));
+    for question in group_commit.take_questions(&node.store) {
         // A question that finds the queue full is asked again by a tick, when the segment no longer waits for its answer.
         let _ = questions.try_send(question);
     }

@@ -22,6 +22,7 @@
 //! | `archives` | the way to archives, and the reads that wait for them |
 //! | `fetching` | the threads that fetch what a restore has left in an archive |
 //! | `upkeep` | the background thread |
+//! | [`reencryption`] | that thread's steps of re-encryption, and their progress |
 //! | `scrub` | the thread that reads everything at rest again |
 //! | `repair` | the thread that takes what was lost at rest from peers |
 //! | [`metrics`] | what it tells in numbers |
@@ -47,6 +48,7 @@ mod passes;
 mod peers;
 mod read_queue;
 mod reads;
+pub mod reencryption;
 mod repair;
 mod sampling;
 mod scrub;
@@ -58,11 +60,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
+use encryption::Keyring;
 use engine::Engine;
 use io::RealDisk;
 use node_core::Engines;
 use node_link::Caller;
-use page_store::PageStore;
+use page_store::{PageStore, StoreConfig};
 use supervision::Daemon;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -85,16 +88,18 @@ pub fn run(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
     archives: Box<dyn Archives>,
+    keyring: Keyring,
     metrics_address: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Daemon<StorageError> {
-    Box::pin(serve(config, engines, archives, metrics_address, stop))
+    Box::pin(serve(config, engines, archives, keyring, metrics_address, stop))
 }
 
 async fn serve(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
     archives: Box<dyn Archives>,
+    keyring: Keyring,
     metrics_address: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), StorageError> {
@@ -108,7 +113,13 @@ async fn serve(
     let contained = |engine| Arc::new(Contained(engine)) as Arc<dyn Engine>;
     let engines = Engines(engines.into_iter().map(contained).collect());
     // The control process hears of a node that is only starting: this thread serves others meanwhile.
-    let (limits, choice) = (config.store(), engines.clone());
+    let (limits, choice) = (
+        StoreConfig {
+            keyring,
+            ..config.store()
+        },
+        engines.clone(),
+    );
     let opening = tokio::task::spawn_blocking(move || PageStore::open(disk, limits, choice));
     let opened = opening.await.map_err(|error| StorageError::Thread(error.into()))??;
     let node = Arc::new(Node::new(&config, opened, engines, archives)?);
@@ -170,9 +181,9 @@ async fn serve(
             .map_err(StorageError::Thread)?;
     }
     {
-        let (node, stop) = (node.clone(), stop.clone());
+        let (node, directory, stop) = (node.clone(), config.directory.clone(), stop.clone());
         named("upkeep")
-            .spawn(move || upkeep::run(&node, &stop))
+            .spawn(move || upkeep::run(&node, &directory, &stop))
             .map_err(StorageError::Thread)?;
     }
     {

@@ -56,6 +56,14 @@ telemetry::metrics! {
     /// Layer data written by memtable flushes (`table`), compactions (`merge`), rebuilds and catch-up from peers
     /// (`repair`), and repairs of corruption (`mend`).
     pub(crate) LAYER_BYTES_WRITTEN: Sampled = Sampled::counter("storage_layer_written_bytes_total", &["from"]);
+    /// Layer data written by re-encryption, after encryption was switched on or a key was rotated.
+    pub(crate) REENCRYPTED_BYTES: Sampled = Sampled::counter("storage_reencrypted_bytes_total", &[]);
+    /// Data of encrypted volumes that is still unencrypted or has a retired key.
+    pub(crate) REENCRYPTION_PENDING_BYTES: Sampled = Sampled::gauge("storage_reencryption_pending_bytes", &[]);
+    /// WAL copied to the end of the journal, for re-encryption or because its key is missing.
+    pub(crate) JOURNAL_RELOCATED_BYTES: Sampled = Sampled::counter("storage_journal_relocated_bytes_total", &[]);
+    /// Segments that refuse requests because their volume's keys have not reached the node.
+    pub(crate) LOCKED_SEGMENTS: Sampled = Sampled::gauge("storage_locked_segments", &[]);
     /// Stored data that scrubs have verified against its checksums.
     pub(crate) SCRUB_BYTES: Counter = Counter::new("storage_scrub_read_bytes_total");
     /// Completed scrubs.

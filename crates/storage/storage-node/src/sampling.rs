@@ -12,6 +12,7 @@ use crate::group_commit;
 use crate::metrics;
 use crate::network::Served;
 use crate::node::{LINKS_MAX, Node};
+use crate::reencryption;
 
 /// States of segments, as the metrics call them.
 const HEALTHS: [&str; 6] = ["complete", "catching_up", "copying", "stranded", "mending", "damaged"];
@@ -28,6 +29,7 @@ pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scra
     scrape.set(&metrics::REPAIR_LIMIT, &[], node.repair_bytes_per_second_busy);
     segments(node, scrape);
     store(node, scrape);
+    encryption(node, scrape);
     match DiskSpace::of(directory) {
         Ok(disk) => {
             scrape.set(&metrics::DISK_FREE_BYTES, &[], disk.free_bytes);
@@ -121,4 +123,18 @@ fn store(node: &Node, scrape: &mut Scrape) {
         scrape.set(&metrics::CACHE_HITS, &[cache], used.hits);
         scrape.set(&metrics::CACHE_MISSES, &[cache], used.misses);
     }
+}
+
+fn encryption(node: &Node, scrape: &mut Scrape) {
+    let activity = node.store.activity();
+    scrape.set(&metrics::REENCRYPTED_BYTES, &[], activity.reencrypted_bytes_written);
+    scrape.set(&metrics::JOURNAL_RELOCATED_BYTES, &[], activity.relocated_bytes);
+    let pending_bytes: u64 = reencryption::progress().iter().map(|volume| volume.pending_bytes).sum();
+    scrape.set(&metrics::REENCRYPTION_PENDING_BYTES, &[], pending_bytes);
+    let locked_count = node
+        .segments()
+        .keys()
+        .filter_map(|id| node.store.missing_key(*id))
+        .count();
+    scrape.set(&metrics::LOCKED_SEGMENTS, &[], locked_count as u64);
 }

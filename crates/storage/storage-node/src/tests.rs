@@ -125,6 +125,7 @@ impl Running {
                 config,
                 vec![its_engine, Arc::new(pg_redo::PostgreSql)],
                 Box::new(crate::archives::tests::NoArchives),
+                encryption::Keyring::default(),
                 None,
                 stopping,
             ))

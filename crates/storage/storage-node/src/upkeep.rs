@@ -1,15 +1,18 @@
 //! The background thread: memtables become layers, layers are compacted, the journal is recycled.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use page_store::{Amid, Progress};
+use page_store::{Amid, Progress, Throttle};
 use tokio::sync::watch;
 
+use crate::disk_space::DiskSpace;
 use crate::load::LOAD;
 use crate::metrics::UPKEEP_FAILED;
 use crate::node::Node;
+use crate::reencryption::Reencryption;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// While nothing is journaled, work comes only of reads and of horizons, and can wait so long. A look goes through all segments.
@@ -51,7 +54,7 @@ fn give_way() -> bool {
 }
 
 /// Runs until the node stops.
-pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
+pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
     yield_to_others();
     let keys = Cell::new(0u32);
     let pace = || {
@@ -63,6 +66,12 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
     };
     let (mut looked_at, mut offset) = (Instant::now(), node.store.journal_offset());
     let mut is_burst = false;
+    let throttle = Throttle {
+        free_bytes: &|| DiskSpace::of(directory).map(|disk| disk.free_bytes),
+        pace: &pace,
+        give_way: &|| !*stop.borrow() && give_way(),
+    };
+    let mut reencryption = Reencryption::default();
     let mut weighed_at = None::<Instant>;
     while !*stop.borrow() {
         if weighed_at.is_none_or(|at| QUIET_PAUSE <= at.elapsed()) {
@@ -78,9 +87,12 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
             (looked_at, offset) = (Instant::now(), journal_offset);
         }
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
-        let step = node.store.maintain_amid(amid, &pace, &|| !*stop.borrow() && give_way());
+        let step = node.store.maintain_amid(amid, &pace, throttle.give_way);
+        // The two alternate, so that a busy node completes its re-encryption too.
+        let has_reencrypted = reencryption.step(&node.store, throttle);
         node.note_damage();
         match step {
+            Ok(Progress::Idle) if has_reencrypted => {}
             Ok(Progress::Idle) => wait_for_work(node, journal_offset, stop),
             Ok(progress) => tracing::debug!(?progress, "store.maintain"),
             Err(error) => {

@@ -35,3 +35,12 @@ pub(super) fn journal() -> Vec<u8> {
     add(1, b"torn");
     seed
 }
+
+/// A batch that changes no page.
+pub(super) fn empty_batch() -> EncodedBatch {
+    EncodedBatch::new(Batch {
+        items: Vec::new(),
+        elsewhere: Vec::new(),
+        ..batch().batch().as_ref().clone()
+    })
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::Engine;
 use segment::Segment;
-use units::{GroupId, Lsn, Position, SegmentKind, VolumeId};
+use units::{GroupId, Lsn, Position, SegmentKind};
 use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
 use volume::placement::DesiredState;
@@ -16,8 +16,10 @@ use crate::Broken;
 use crate::checker::Checker;
 use crate::disk::Disk;
 use crate::injected_bugs::Focus;
+use crate::keys::{ENCRYPTED, NodeKeys};
 use crate::layout::Layout;
 use crate::metadata::Metadata;
+use crate::names::VOLUME;
 use crate::random::Random;
 use crate::tally::Tally;
 use crate::toy::{FLUSH_BYTES, Toy};
@@ -34,7 +36,7 @@ impl World {
         let weather = Weather::any(&mut random, focus);
         let nodes = if weather.spares { NODES + SPARES } else { NODES };
         let window = (focus == Focus::Window).then(|| Window::any(&mut random));
-        let descriptor = creation::descriptor(VolumeId::from_bytes([7; 16]), Toy.id(), Vec::new());
+        let descriptor = creation::descriptor(VOLUME, Toy.id(), Vec::new());
         let mut world = World {
             weather,
             random,
@@ -67,6 +69,8 @@ impl World {
             rebuilt: 0,
             repaired: 0,
             grown: 0,
+            reencryption_steps: 0,
+            key_refusals: 0,
             pages_read: 0,
             outdated_stops: 0,
             layered: 0,
@@ -83,6 +87,7 @@ impl World {
         );
         for at in 0..nodes {
             let mut disk = Disk::new(&mut world.random);
+            disk.keys = (seed & ENCRYPTED != 0).then(|| NodeKeys::new(seed, at));
             let here = world.on_node[at].iter();
             let births: Vec<_> = here.map(|segment| (*segment, world.births[segment].clone())).collect();
             disk.bear(&births);

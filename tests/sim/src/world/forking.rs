@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
+use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::fleet::Identities;
 use volume::fork::{Fork, Question, Step};
@@ -12,15 +12,13 @@ use wire_format::message::{Request, Response};
 
 use crate::Broken;
 use crate::checker::Violation;
-use crate::names::node_named;
+use crate::names::{FORKS_MAX, fork_volume, node_named};
 use crate::outcome::Promise;
 use crate::toy::FORK;
 use crate::world::event::Event;
 use crate::world::node::ReplyTo;
 use crate::world::{Home, World};
 
-/// Forks of one history, those that are given up included.
-const FORKS_MAX: usize = 6;
 /// A step that too few answer for so long is given up.
 const STEP_LIMIT: Duration = Duration::from_millis(300);
 /// Above every epoch of the volume, as if the one counter had given them later.
@@ -103,7 +101,7 @@ impl World {
             Some(Broken::TwoCountersOfEpochs) => cut.epoch.next(),
             _ => Epoch::from_raw(FIRST_EPOCH + u64::from(number)),
         };
-        let new = (VolumeId::from_bytes([100 + number; 16]), epoch);
+        let new = (fork_volume(number), epoch);
         let fork = Fork::of(
             source,
             source,

@@ -36,6 +36,7 @@ impl World {
         }
         self.all_are_repaired()?;
         self.all_have_the_log(end)?;
+        self.all_are_encrypted()?;
         self.all_show_the_same(&path, durable)
     }
 
@@ -124,6 +125,16 @@ impl World {
                     let what = format!("the copy of {group} on storage-{} could be mended, and is not", at + 1);
                     return Err(Promise::CopiesBecomeEqual.broken(what));
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn all_are_encrypted(&self) -> Result<(), Violation> {
+        for (at, node) in self.nodes.iter().enumerate() {
+            if node.up && !node.disk.corruptions() && 0 < node.disk.pending_bytes() {
+                let what = format!("storage-{} has {} pending bytes", at + 1, node.disk.pending_bytes());
+                return Err(Promise::EncryptionCompletes.broken(what));
             }
         }
         Ok(())

@@ -151,8 +151,9 @@ impl World {
             false => None,
         };
         let began = self.random.millis(1, 100_000);
-        let broken = self.broken;
+        let (broken, is_faulty) = (self.broken, self.faulty());
         let node = &mut self.nodes[at];
+        node.disk.renew_keyring(self.now, is_faulty);
         match node.disk.start(broken, changes) {
             Ok(segments) => node.segments = segments,
             Err(NotStarted::Damaged(what)) => {
@@ -398,10 +399,12 @@ impl World {
             let changes = self.random.below(UPKEEP_CHANGES);
             self.nodes[at].disk.stop_after(changes);
         }
-        let disk = &self.nodes[at].disk;
+        let disk = &mut self.nodes[at].disk;
         let changes_before = disk.changes();
-        let amid = [None, Some(Amid::Burst), None, Some(Amid::Fork)][(self.now().as_secs() as usize + at) % 4];
+        let amid = [None, Some(Amid::Burst), None, Some(Amid::Fork)][(self.now.as_secs() as usize + at) % 4];
         let done = disk.store().maintain_amid(amid, &|| (), &|| amid.is_some());
+        let done = done.and(disk.reencrypt(self.now));
+        self.reencryption_steps += u64::from(done == Ok(true));
         let worked = changes_before < disk.changes();
         disk.fail_syncs(false);
         if disk.stopped() {
@@ -413,6 +416,10 @@ impl World {
             done.is_ok() || excused,
             "background work on a sound disk failed: {done:?}"
         );
+        if disk.keys.is_some() && disk.store().status().closed.is_some() {
+            // The sync of a relocation has failed.
+            return self.crash_here(at, Fault::UpkeepSyncFailed);
+        }
         if sync_fails && done.is_err() {
             self.note(Fault::UpkeepSyncFailed, Some(at));
         }

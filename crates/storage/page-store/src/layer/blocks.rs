@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use encryption::{KeyId, OVERHEAD_BYTES};
 use io::Disk;
 use wire_format::codec::Reader;
 use wire_format::versions::Extent;
@@ -15,6 +16,7 @@ use wire_format::{CodecError, Element};
 
 use super::{file_name, read_at};
 use crate::cache::Cache;
+use crate::cipher::read_key_ids;
 use crate::error::ReadError;
 use crate::key::Key;
 
@@ -68,6 +70,7 @@ pub(super) struct Index {
     pub(super) blocks: Blocks,
     pub(super) last_key: Key,
     pub(super) extent: Extent,
+    pub(super) key_ids: Vec<KeyId>,
 }
 
 /// The blocks of a layer, in the order of their keys, which need not be the order in the file.
@@ -86,6 +89,7 @@ impl Index {
         cache: Arc<IndexCache>,
         index_at: u64,
         bytes: Bytes,
+        is_encrypted: bool,
     ) -> Result<Index, CodecError> {
         let mut input = Reader::new(bytes.clone());
         let number = input.varint("layer")?;
@@ -112,6 +116,12 @@ impl Index {
         }
         let last_key = Key::read(&mut input)?;
         let extent = Extent::read(&mut input, "extent")?;
+        let mut key_ids = Vec::new();
+        if is_encrypted {
+            key_ids = read_key_ids(&mut input)?;
+            key_ids.first().ok_or(CodecError::Malformed("key IDs"))?;
+            input.take(OVERHEAD_BYTES, "authentication tag")?;
+        }
         input.finish()?;
         Ok(Index {
             number,
@@ -124,6 +134,7 @@ impl Index {
             },
             last_key,
             extent,
+            key_ids,
         })
     }
 }

@@ -10,7 +10,8 @@ use io::Disk;
 use super::{BlockEntry, FOOTER_BYTES, Layer, file_name, read_error};
 use crate::error::ReadError;
 use crate::key::Key;
-use crate::layer::writer::{CheckedRun, LayerWriter};
+use crate::layer::runs::CheckedRun;
+use crate::layer::writer::LayerWriter;
 
 /// Bytes that are read at once where everything is read.
 const CHECKED_AT_ONCE: u64 = 256 << 10;
@@ -54,9 +55,7 @@ impl Layer {
                 read_at_rest(&*self.disk, &name, first.offset, &mut run)?;
                 for block in stretch {
                     let at = (block.offset - first.offset) as usize;
-                    if !block.is_of(&run[at..at + block.bytes as usize]) {
-                        return Err(self.corrupt("a block has another checksum"));
-                    }
+                    self.verify(block, &run[at..at + block.bytes as usize])?;
                 }
                 checked += run.len() as u64;
                 if !pace(run.len() as u64) {
@@ -75,6 +74,9 @@ impl Layer {
         if crc32c::crc32c(&run).to_le_bytes() != footer[16..20] {
             return Err(self.corrupt("its index has another checksum"));
         }
+        if self.is_authenticated() {
+            self.verify_index(&run)?;
+        }
         checked += self.file_bytes - self.index_at;
         pace(self.file_bytes - self.index_at);
         Ok(checked)
@@ -84,6 +86,10 @@ impl Layer {
     pub(crate) fn lost(&self) -> Result<Lost, ReadError> {
         let is_lost = |error: &ReadError| matches!(error, ReadError::Corrupt { .. } | ReadError::Missing { .. });
         let mut lost = Lost::default();
+        if !self.is_authenticated() {
+            lost.blocks.extend(0..self.blocks.count());
+            return Ok(lost);
+        }
         for (numbers, first, behind) in self.blocks.parts(&self.last_key) {
             let blocks = match self.blocks.range(numbers.clone()) {
                 Ok(blocks) => blocks,
@@ -112,9 +118,7 @@ impl Layer {
     fn sound_block(&self, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
         let mut packed = vec![0; block.bytes as usize];
         read_at_rest(&*self.disk, &file_name(self.number), block.offset, &mut packed)?;
-        if !block.is_of(&packed) {
-            return Err(self.corrupt("a block has another checksum"));
-        }
+        self.verify(block, &packed)?;
         Ok(packed)
     }
 

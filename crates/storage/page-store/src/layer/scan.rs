@@ -1,5 +1,6 @@
 //! Goes through the versions of a layer, one block after the other, without the cache.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,9 +17,9 @@ const READ_BYTES: u64 = 128 << 10;
 /// A block, and what lies behind it.
 pub(crate) struct ScannedBlock {
     pub(crate) entry: BlockEntry,
-    /// As it lies in the file.
+    /// Compressed, but not encrypted.
     pub(crate) packed: Bytes,
-    is_settled: bool,
+    pub(super) is_settled: bool,
     /// With which key the next block begins; `None`: it is the last one.
     pub(crate) next_key: Option<Key>,
 }
@@ -97,6 +98,11 @@ impl Scan {
         Ok(())
     }
 
+    /// The next block, which is not decompressed.
+    pub(super) fn next_block(&mut self) -> Result<Option<Arc<ScannedBlock>>, ReadError> {
+        self.go_on().map(|()| self.block.clone())
+    }
+
     /// Whether the next version is the first one of a block.
     pub(crate) fn is_between_blocks(&self) -> bool {
         self.entries.as_ref().is_none_or(Entries::are_over)
@@ -149,7 +155,7 @@ impl Scan {
         block.next_key.as_ref().unwrap_or(&self.layer.last_key)
     }
 
-    /// The bytes of a block, as they lie in the file.
+    /// The compressed bytes of a block.
     fn packed(&mut self, entry: &BlockEntry) -> Result<Bytes, ReadError> {
         let read_end = self.read_at + self.read.len() as u64;
         if entry.offset < self.read_at || read_end < entry.end() {
@@ -175,6 +181,9 @@ impl Scan {
         if !entry.is_of(&packed) {
             return Err(self.layer.corrupt("a block has another checksum"));
         }
-        Ok(packed)
+        Ok(match self.layer.decrypt(entry, &packed)? {
+            Cow::Owned(decrypted) => decrypted.into(),
+            Cow::Borrowed(_) => packed,
+        })
     }
 }

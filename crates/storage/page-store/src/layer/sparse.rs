@@ -164,7 +164,9 @@ impl Layer {
         let mut rest = bytes;
         for block in self.blocks.range(first..first + piece.blocks_count as usize)? {
             match rest.split_at_checked(block.bytes as usize) {
-                Some((packed, behind)) if !packed.starts_with(&[0; 4]) && block.is_of(packed) => rest = behind,
+                Some((packed, behind)) if !packed.starts_with(&[0; 4]) && self.verify(&block, packed).is_ok() => {
+                    rest = behind
+                }
                 _ => return Ok(false),
             }
         }

@@ -6,125 +6,34 @@
 use std::io as std_io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use io::Disk;
 use wire_format::Element;
 use wire_format::codec::Writer;
-use wire_format::versions::{Extent, Origin, Outline, Run, Versions};
+use wire_format::versions::{Extent, Origin};
 
+use crate::cipher::Cipher;
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
+use crate::layer::runs::CheckedRun;
 use crate::layer::{
-    BlockEntry, FOLDER, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse,
+    BlockEntry, FOLDER, IndexCache, Layer, Piece, ScannedBlock, Section, authentication, file_name, pack, sparse,
 };
 use crate::settled::{SettledBlocks, Settling};
 
-/// Runs in one answer, at most: each has a layer being written. Compacting keeps them far fewer.
-const RUNS_MAX: usize = 1024;
+/// Bytes written to a layer before they are made durable: the thread that syncs the journal meanwhile does not wait for more.
+const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 
 /// Bytes that go to the file at once.
 const GATHERED_BYTES_MAX: usize = 256 << 10;
-
-/// Blocks that a peer gave: they have their checksums, and their first keys rise. Offsets are from the first block on.
-pub(crate) struct CheckedRun {
-    pub(crate) blocks: Vec<BlockEntry>,
-    pub(crate) last_key: Key,
-    pub(crate) extent: Extent,
-}
-
-impl CheckedRun {
-    /// `run` if that is what `content` holds.
-    pub(crate) fn of(run: &Run, content: &[u8]) -> Result<CheckedRun, ReadError> {
-        let run = CheckedRun::without_content(run)?;
-        let is_there = |block: &BlockEntry| {
-            let packed = content.get(block.offset as usize..block.end() as usize);
-            packed.is_some_and(|packed| block.is_of(packed))
-        };
-        match run.blocks.iter().all(is_there) {
-            true => Ok(run),
-            false => Err(ReadError::Malformed("a block has another checksum".to_owned())),
-        }
-    }
-
-    /// `run`, whose blocks are checked when they come.
-    fn without_content(run: &Run) -> Result<CheckedRun, ReadError> {
-        let malformed = |what: &str| ReadError::Malformed(what.to_owned());
-        // A copy of its own: a key must not keep the whole message in memory.
-        let key = |bytes: &Bytes| {
-            let key = Key::decode(Bytes::copy_from_slice(bytes));
-            key.map_err(|error| malformed(&error.to_string()))
-        };
-        let last_key = key(&run.last_key)?;
-        let mut blocks: Vec<BlockEntry> = Vec::with_capacity(run.blocks.len());
-        let mut offset = 0;
-        for name in &run.blocks {
-            let block = BlockEntry {
-                first_key: key(&name.first_key)?,
-                offset,
-                bytes: name.bytes,
-                checksum: name.checksum,
-            };
-            if name.bytes == 0 {
-                return Err(malformed("a block is empty"));
-            }
-            let is_behind = blocks.last().is_none_or(|last| last.first_key <= block.first_key);
-            if !is_behind || last_key < block.first_key {
-                return Err(malformed("keys do not rise"));
-            }
-            offset = block.end();
-            blocks.push(block);
-        }
-        let extent = run.extent.clone();
-        Ok(CheckedRun {
-            blocks,
-            last_key,
-            extent,
-        })
-    }
-}
-
-/// The runs of an answer, each with the bytes of its blocks.
-pub(crate) fn checked_runs(versions: &Versions) -> Result<Vec<(CheckedRun, &[u8])>, ReadError> {
-    require_few(&versions.runs)?;
-    let mut rest = &versions.content[..];
-    let mut runs = Vec::with_capacity(versions.runs.len());
-    for run in &versions.runs {
-        let split = usize::try_from(run.bytes())
-            .ok()
-            .and_then(|bytes| rest.split_at_checked(bytes));
-        let (content, behind) = split.ok_or_else(|| ReadError::Malformed("a run is cut".to_owned()))?;
-        rest = behind;
-        runs.push((CheckedRun::of(run, content)?, content));
-    }
-    Ok(runs)
-}
-
-/// The runs of an outline, each with where its blocks begin.
-pub(crate) fn outlined_runs(outline: &Outline) -> Result<Vec<(CheckedRun, Origin)>, ReadError> {
-    require_few(&outline.runs)?;
-    let mut next = outline.origin;
-    let runs = outline.runs.iter().map(|run| {
-        let (origin, end) = (next, next.offset.checked_add(run.bytes()));
-        next.offset = end.ok_or_else(|| ReadError::Malformed("a run lies behind every object".to_owned()))?;
-        Ok((CheckedRun::without_content(run)?, origin))
-    });
-    runs.collect()
-}
-
-fn require_few(runs: &[Run]) -> Result<(), ReadError> {
-    match runs.len() <= RUNS_MAX {
-        true => Ok(()),
-        false => Err(ReadError::Malformed("too many runs at once".to_owned())),
-    }
-}
 
 /// Writes a layer, of versions or of runs. Versions must come sorted by key, then position.
 pub(crate) struct LayerWriter {
     disk: Arc<dyn Disk>,
     /// For the layer that it becomes.
     indexes: Arc<IndexCache>,
-    number: u64,
+    pub(crate) cipher: Cipher,
+    pub(crate) number: u64,
     /// Bytes of versions in a block before it is closed: twice as many if one key has them.
     block_bytes: usize,
     block: Writer,
@@ -167,10 +76,17 @@ impl LayerWriter {
         self.block_bytes
     }
 
-    pub(crate) fn new(disk: Arc<dyn Disk>, indexes: Arc<IndexCache>, number: u64, config: &StoreConfig) -> LayerWriter {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        indexes: Arc<IndexCache>,
+        cipher: Cipher,
+        number: u64,
+        config: &StoreConfig,
+    ) -> LayerWriter {
         LayerWriter {
             disk,
             indexes,
+            cipher,
             number,
             block_bytes: config.block_bytes,
             block: Writer::with_capacity(2 * config.block_bytes),
@@ -224,8 +140,7 @@ impl LayerWriter {
         }
         let packed = pack(self.block.written());
         self.block = Writer::with_capacity(2 * self.block_bytes);
-        let checksum = crc32c::crc32c(&packed);
-        self.write_block(first_key, checksum, &packed)
+        self.write_block(first_key, &packed)
     }
 
     /// Whether so many bytes of versions may be a block of their own.
@@ -266,7 +181,27 @@ impl LayerWriter {
             self.last_key.as_ref().is_none_or(|last| *last < block.entry.first_key),
             "keys of a layer rise"
         );
-        self.write_block(block.entry.first_key.clone(), block.entry.checksum, &block.packed)
+        self.write_block(block.entry.first_key.clone(), &block.packed)
+    }
+
+    /// Makes the layer a copy of another, without decompressing. `pace` gets the bytes written so far after each block.
+    pub(crate) fn copy(
+        mut self,
+        source: &Arc<Layer>,
+        mut pace: impl FnMut(u64) -> Result<(), ReadError>,
+    ) -> Result<Layer, ReadError> {
+        let mut scan = source.scan(None)?;
+        while let Some(block) = scan.next_block()? {
+            self.settled.extend(block.is_settled.then_some(self.written));
+            let written = self.write_block(block.entry.first_key.clone(), &block.packed);
+            written.map_err(|error| ReadError::io(&file_name(self.number), &error))?;
+            self.sync_if_due()?;
+            pace(self.written)?;
+        }
+        (self.last_key, self.extent) = (Some(source.last_key.clone()), source.extent.clone());
+        let mut copy = self.finish()?.expect("the layer has a last key");
+        copy.keeps_history = source.keeps_history;
+        Ok(copy)
     }
 
     /// Blocks are short: many go to the file at once.
@@ -290,12 +225,13 @@ impl LayerWriter {
 
     /// Blocks as a peer's layer has them, and all of their bytes. Runs may come in any order, if no two of them are of the same
     /// range of keys; runs of one key come in the order of their versions. [`LayerWriter::finish`] looks whether it is so.
-    pub(crate) fn push_run(&mut self, run: CheckedRun, content: &[u8]) -> Result<(), ReadError> {
+    pub(crate) fn push_run(&mut self, mut run: CheckedRun, content: &[u8]) -> Result<(), ReadError> {
+        let content = run.reencrypt(content, &self.cipher)?;
         let name = file_name(self.number);
         let begin = self.written;
         let written = self
             .write_gathered()
-            .and_then(|()| self.disk.write_at(&name, begin, content));
+            .and_then(|()| self.disk.write_at(&name, begin, &content));
         written.map_err(|error| ReadError::io(&name, &error))?;
         self.name_run(run);
         Ok(())
@@ -358,8 +294,8 @@ impl LayerWriter {
 
     /// Makes what is written so far durable once it is so much, so that the end does not have to make everything durable at
     /// once.
-    pub(crate) fn sync_beyond(&mut self, unsynced_bytes_max: u64) -> Result<(), ReadError> {
-        if self.synced + unsynced_bytes_max <= self.written {
+    pub(crate) fn sync_if_due(&mut self) -> Result<(), ReadError> {
+        if self.synced + UNSYNCED_BYTES_MAX <= self.written {
             let name = file_name(self.number);
             let synced = self.write_gathered().and_then(|()| self.disk.sync(&name));
             synced.map_err(|error| ReadError::io(&name, &error))?;
@@ -368,14 +304,15 @@ impl LayerWriter {
         Ok(())
     }
 
-    fn write_block(&mut self, first_key: Key, checksum: u32, packed: &[u8]) -> std_io::Result<()> {
+    fn write_block(&mut self, first_key: Key, packed: &[u8]) -> std_io::Result<()> {
+        let stored = self.cipher.encrypt_block(&first_key, packed);
         self.blocks.push(BlockEntry {
             first_key,
             offset: self.written,
-            bytes: packed.len() as u32,
-            checksum,
+            bytes: stored.len() as u32,
+            checksum: crc32c::crc32c(&stored),
         });
-        self.write(packed)
+        self.write(&stored)
     }
 
     fn write_section(&mut self, content: &[u8], magic: &[u8; 8]) -> std_io::Result<()> {
@@ -410,14 +347,21 @@ impl LayerWriter {
         }
         last_key.write(&mut index);
         self.extent.write(&mut index);
-        self.write_section(&index.finish(), MAGIC).map_err(io)?;
+        let magic = authentication::finish_index(&mut index, &self.cipher, !self.pieces.is_empty());
+        self.write_section(&index.finish(), magic).map_err(io)?;
         if !self.pieces.is_empty() {
             let mut pieces = Writer::default();
             self.pieces.write(&mut pieces);
             self.write_section(&pieces.finish(), sparse::MAGIC).map_err(io)?;
         }
         self.write_gathered().map_err(io)?;
-        let mut layer = Layer::open(self.disk.clone(), self.indexes.clone(), self.number)?;
+        let mut layer = Layer::open(
+            self.disk.clone(),
+            self.indexes.clone(),
+            self.cipher.keyring.clone(),
+            self.number,
+        )?;
+        layer.authenticated = self.cipher.active().is_some().into();
         let is_settled = |at: usize| self.settled.binary_search(&self.blocks[at].offset).is_ok();
         layer.settled = SettledBlocks::of(self.blocks.len(), is_settled);
         self.finished = true;

@@ -42,7 +42,7 @@ fn begin(world: &World, start: u64) -> JournalRepair {
     begun.expect("the file is there")
 }
 
-fn repair(world: &World, start: u64) {
+pub(super) fn repair(world: &World, start: u64) {
     let repair = begin(world, start);
     let lost: Vec<_> = repair.lost().collect();
     let given: BTreeMap<_, _> = lost

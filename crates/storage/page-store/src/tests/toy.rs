@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use encryption::Keyring;
+use engine::Engine;
 use io::MemoryDisk;
 pub(super) use toy_engine::{FORK, PANICKING, TRUNCATE, Toy, UNREADABLE};
 use units::{GroupId, Lsn, Position, SegmentId, VolumeId};
 use wire_format::{Batch, CatalogEntry, CatalogKey, EncodedBatch, FlushHeader, Item};
 
-use crate::{Opened, PageStore, StoreConfig};
+use crate::{EngineChoice, Opened, PageStore, StoreConfig};
 
 pub(super) const SEGMENT: SegmentId = SegmentId::from_bytes([7; 16]);
 
@@ -29,8 +31,21 @@ pub(super) fn config() -> StoreConfig {
     }
 }
 
+/// A segment belongs to the volume that is named after the first byte of its state.
+struct ToyVolumes;
+
+impl EngineChoice for ToyVolumes {
+    fn owner_of(&self, state: &Bytes) -> Result<(VolumeId, Arc<dyn Engine>), String> {
+        Ok((VolumeId::from_bytes([state[0]; 16]), Arc::new(Toy)))
+    }
+}
+
 pub(super) fn open(disk: &MemoryDisk) -> Opened {
-    PageStore::open(Arc::new(disk.clone()), config(), Arc::new(Toy)).expect("the store opens")
+    open_with(disk, Keyring::default())
+}
+
+pub(super) fn open_with(disk: &MemoryDisk, keyring: Keyring) -> Opened {
+    PageStore::open(Arc::new(disk.clone()), StoreConfig { keyring, ..config() }, ToyVolumes).expect("the store opens")
 }
 
 pub(super) fn batch(position: Position, previous: Position, records: &[Vec<u8>], catalog: u8) -> EncodedBatch {

@@ -256,7 +256,7 @@ impl World {
     }
 
     pub(super) fn reopen(&mut self) {
-        let Opened { store, segments } = open(&self.disk);
+        let Opened { store, segments } = open_with(&self.disk, self.store.config.keyring.clone());
         self.store = store;
         let held = |batch: &EncodedBatch| {
             let held = segments.iter().flat_map(|segment| &segment.batches);

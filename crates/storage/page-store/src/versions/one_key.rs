@@ -98,7 +98,7 @@ pub(super) fn give(
         let Some(position) = positions.min() else { break };
         let last = given.last().map_or(Position::ZERO, |last: &Version| last.position);
         if bytes_max <= bytes {
-            let mut runs = Runs::default();
+            let mut runs = Runs::new(segment.keys.cipher()?);
             runs.add_versions(key, &given);
             return Ok((runs, Some((key.clone(), last))));
         }
@@ -113,7 +113,7 @@ pub(super) fn give(
         bytes += same.iter().map(Version::bytes).sum::<usize>();
         given.extend(same);
     }
-    let mut runs = Runs::default();
+    let mut runs = Runs::new(segment.keys.cipher()?);
     runs.add_versions(key, &given);
     let behind = sources.into_iter().filter_map(|source| source.behind).min();
     Ok((runs, behind.map(|key| (key, Position::ZERO))))

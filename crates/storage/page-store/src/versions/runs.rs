@@ -6,6 +6,7 @@ use wire_format::message::VersionsAsked;
 use wire_format::versions::{BlockName, Run};
 
 use super::cut::{MemtableVersions, WantedLayer};
+use crate::cipher::Cipher;
 use crate::error::ReadError;
 use crate::key::{Key, Version, order};
 use crate::layer::{BlockEntry, Layer, pack};
@@ -33,20 +34,28 @@ impl Wanted<'_> {
 }
 
 /// The runs so far, and the bytes of their blocks.
-#[derive(Default)]
 pub(super) struct Runs {
+    cipher: Cipher,
     runs: Vec<Run>,
     content: Vec<u8>,
 }
 
 impl Runs {
+    pub(super) fn new(cipher: Cipher) -> Runs {
+        Runs {
+            cipher,
+            runs: Vec::new(),
+            content: Vec::new(),
+        }
+    }
+
     pub(super) fn finish(self) -> (Vec<Run>, Bytes) {
         (self.runs, self.content.into())
     }
 
     /// What is wanted of a memtable.
     pub(super) fn add_memtable(&mut self, wanted: Wanted<'_>, memtable: &MemtableVersions) {
-        let mut run = RunWriter::new(&mut self.content);
+        let mut run = RunWriter::new(&self.cipher, &mut self.content);
         for of_key in memtable.chunk_by(|one, other| one.0 == other.0) {
             let key = &of_key[0].0;
             if !wanted.has_key(key) {
@@ -68,7 +77,7 @@ impl Runs {
         let end = wanted.before.map_or(Ok(all.count()), |before| all.before(before))?;
         let mut rest = &all.range(begin..end)?[..];
         let behind = all.walk(end).next(all)?.map(|block| block.first_key);
-        let mut run = RunWriter::new(&mut self.content);
+        let mut run = RunWriter::new(&self.cipher, &mut self.content);
         if *is_all_wanted {
             if let Some((first, others)) = rest.split_first()
                 && wanted.from.is_some_and(|from| first.first_key < *from)
@@ -98,7 +107,7 @@ impl Runs {
 
     /// Versions of one key, in their order.
     pub(super) fn add_versions(&mut self, key: &Key, versions: &[Version]) {
-        let mut run = RunWriter::new(&mut self.content);
+        let mut run = RunWriter::new(&self.cipher, &mut self.content);
         versions.iter().for_each(|version| run.push(key, version));
         self.runs.extend(run.finish());
     }
@@ -106,6 +115,7 @@ impl Runs {
 
 /// One run as it is put together, at the end of the answer's bytes.
 struct RunWriter<'a> {
+    cipher: &'a Cipher,
     content: &'a mut Vec<u8>,
     run: Run,
     block: Writer,
@@ -113,9 +123,10 @@ struct RunWriter<'a> {
     last_key: Option<Key>,
 }
 
-impl RunWriter<'_> {
-    fn new(content: &mut Vec<u8>) -> RunWriter<'_> {
+impl<'a> RunWriter<'a> {
+    fn new(cipher: &'a Cipher, content: &'a mut Vec<u8>) -> RunWriter<'a> {
         RunWriter {
+            cipher,
             content,
             run: Run::default(),
             block: Writer::default(),
@@ -141,14 +152,19 @@ impl RunWriter<'_> {
 
     fn close_block(&mut self) {
         if let Some(first_key) = self.block_first_key.take() {
-            let block = pack(std::mem::take(&mut self.block).written());
-            self.run.blocks.push(BlockName {
-                first_key: first_key.encode(),
-                bytes: block.len() as u32,
-                checksum: crc32c::crc32c(&block),
-            });
-            self.content.extend_from_slice(&block);
+            let packed = pack(std::mem::take(&mut self.block).written());
+            self.push_packed(&first_key, &packed);
         }
+    }
+
+    fn push_packed(&mut self, first_key: &Key, packed: &[u8]) {
+        let block = self.cipher.encrypt_block(first_key, packed);
+        self.run.blocks.push(BlockName {
+            first_key: first_key.encode(),
+            bytes: block.len() as u32,
+            checksum: crc32c::crc32c(&block),
+        });
+        self.content.extend_from_slice(&block);
     }
 
     /// What is wanted of a block.
@@ -162,15 +178,27 @@ impl RunWriter<'_> {
         Ok(())
     }
 
-    /// Blocks as they lie in the file, with no key behind `last_key`.
+    /// Blocks as they lie in the file, unless they are outdated, with no key behind `last_key`.
     fn push_whole(&mut self, layer: &Layer, blocks: &[BlockEntry], last_key: &Key) -> Result<(), ReadError> {
         if blocks.is_empty() {
             return Ok(());
         }
         self.close_block();
-        layer.read_packed(blocks, self.content)?;
         self.last_key = Some(last_key.clone());
         self.run.extent.add_all(&layer.extent);
+        if layer.has_outdated(|key| self.cipher.is_outdated(key)) {
+            let (mut stored, mut at) = (Vec::new(), 0);
+            layer.read_packed(blocks, &mut stored)?;
+            for block in blocks {
+                self.push_packed(
+                    &block.first_key,
+                    &layer.decrypt(block, &stored[at..][..block.bytes as usize])?,
+                );
+                at += block.bytes as usize;
+            }
+            return Ok(());
+        }
+        layer.read_packed(blocks, self.content)?;
         self.run.blocks.extend(blocks.iter().map(|block| BlockName {
             first_key: block.first_key.encode(),
             bytes: block.bytes,

@@ -40,6 +40,10 @@ impl World {
         };
         let broken = self.broken;
         let node = &mut self.nodes[at];
+        let Some(from) = node.group_commit.admit(node.disk.store(), from, &request) else {
+            self.key_refusals += 1;
+            return;
+        };
         let is_known = node.has(id);
         let request = match node.segments.get(&id) {
             Some(segment) if is_known => broken::asked(broken, segment, &node.disk, request),
@@ -140,7 +144,7 @@ impl World {
     pub(super) fn ask_peers(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let boot = node.boot;
-        for question in std::mem::take(&mut node.group_commit.questions) {
+        for question in node.group_commit.take_questions(node.disk.store()) {
             let asked = match (question.part, &question.request) {
                 (Some(part), Request::FetchVersions { from, .. }) => Asked::Part(part, Box::new(from.clone())),
                 _ => Asked::Log,

@@ -64,6 +64,7 @@ impl World {
             Ok(response) => response,
             // It writes, and the heir may be gone.
             Err(error) if is_sharing => Response::Refused(refusal(error, Epoch::ZERO)),
+            Err(error @ ReadError::Key(_)) => Response::Refused(refusal(error, Epoch::ZERO)),
             Err(ReadError::NoFlush(_)) => return Ok(()),
             Err(error @ ReadError::Materialized { .. }) => {
                 let epoch = self.nodes[at].segments[&id].epoch();
