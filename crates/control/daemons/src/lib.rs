@@ -143,7 +143,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                     config,
                     engines::redo(),
                     Box::new(archives),
-                    Default::default(),
+                    cluster_config::keys::keyring(layout)?,
                     metrics,
                     stop,
                 ))
