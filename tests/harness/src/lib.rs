@@ -5,6 +5,7 @@
 
 pub mod bucket;
 mod clients;
+mod encrypted;
 pub mod exposition;
 mod footprint;
 pub mod hosts;

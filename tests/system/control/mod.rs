@@ -19,7 +19,7 @@ fn list(cluster: &Cluster, arguments: &[&str]) -> Result<Vec<Value>> {
 }
 
 /// The error code of a command that fails.
-fn code(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
+pub fn code(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
     let output = cluster.borealis_output(&[arguments, &["--json"]].concat())?;
     ensure!(!output.status.success(), "{arguments:?} has succeeded");
     let text = String::from_utf8([output.stdout, output.stderr].concat())?;
@@ -36,12 +36,12 @@ fn names(cluster: &Cluster) -> Result<Vec<String>> {
         .collect())
 }
 
-fn sql(cluster: &Cluster, name: &str, statements: &str) -> Result<String> {
+pub fn sql(cluster: &Cluster, name: &str, statements: &str) -> Result<String> {
     let url = cluster.borealis(&["connection-string", "--cluster", name])?;
     cluster.sql_at(url.trim(), statements)
 }
 
-fn pid_of(cluster: &Cluster, daemon: &str) -> Result<String> {
+pub fn pid_of(cluster: &Cluster, daemon: &str) -> Result<String> {
     let text = std::fs::read_to_string(cluster.directory().join(format!("run/{daemon}.pid")))?;
     Ok(text.split(' ').next().context("a pid")?.to_owned())
 }

@@ -1,6 +1,7 @@
 //! Whole clusters of MariaDB: real processes, the stock server, real kill -9.
 
 mod commands;
+mod encryption;
 mod faults;
 mod isolation;
 mod operations;
