@@ -102,3 +102,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.daemon }} cannot fetch the data of a restored cluster."}
+      - alert: BorealisMasterKeyFailing
+        expr: agent_master_key_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.daemon_host }} cannot use the master key of {{ $labels.cluster }}."}

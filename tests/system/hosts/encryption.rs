@@ -63,6 +63,15 @@ fn keys_reach_a_joining_host_a_returning_host_and_a_recovered_store() -> Result<
         }
         network.writer_host()?.kill()?;
         ledger.wait_for_more(20)?;
+
+        [&a, &b, &c].into_iter().try_for_each(Host::reboot)?;
+        let health = &a.status()?["health"];
+        ensure!(
+            health["state"] == "unavailable" && health["reasons"][0].to_string().contains(&key),
+            "{health}"
+        );
+        [&a, &b, &c].into_iter().try_for_each(install_key)?;
+        ledger.wait_for_more(20)?;
         ledger.settle(network)
     })
 }

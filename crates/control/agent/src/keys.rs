@@ -92,7 +92,7 @@ async fn activate(first: &Shared, holder: Arc<Holder>) -> Result<()> {
 }
 
 impl Agent {
-    /// Whether the cluster's instances have to wait for its keys.
+    /// Whether this host waits for the cluster's keys.
     pub(crate) fn lacks_keys(&self) -> bool {
         matches!(self.keys.state().view.cluster(&self.key_owner()), KeyState::Waiting(_))
     }

@@ -22,7 +22,7 @@ telemetry::metrics! {
     pub(super) SILENT_WRITERS: Counter = Counter::new("agent_silent_writers_replaced_total");
     /// Whether the agent of this host answers (1) or not (0). A single host has no series.
     pub(super) HOST_REACHABLE: Sampled = Sampled::gauge("agent_host_reachable", &["host"]);
-    /// Whether this host has the data keys of an encrypted cluster (1), or its instances wait for them (0).
+    /// Whether this host has the data keys of an encrypted cluster (1) or waits for them (0).
     pub(super) DATA_KEYS_AVAILABLE: Sampled = Sampled::gauge("agent_data_keys_available", &["cluster"]);
     /// Whether the last use of a cluster's master key has failed (1). The cluster would then not start again.
     pub(super) MASTER_KEY_FAILING: Sampled = Sampled::gauge("agent_master_key_failing", &["cluster"]);

@@ -200,7 +200,9 @@ impl Agent {
     }
 
     fn start(&mut self, name: &str) {
-        if self.component(name).is_some_and(|one| one.kind == Kind::Instance) && self.lacks_keys() {
+        // With several hosts, the storage nodes of the others may have the keys and form a quorum.
+        let is_instance = self.component(name).is_some_and(|one| one.kind == Kind::Instance);
+        if is_instance && self.hosts.is_none() && self.lacks_keys() {
             return;
         }
         let now = self.began.elapsed();

@@ -104,7 +104,7 @@ impl Holder {
         let before = self.state().view.file.clone();
         let mut file = before.clone().unwrap_or_default();
         let result = change(&mut file, &mut lister)?;
-        if before.as_ref() != Some(&file) {
+        if before.as_ref() != Some(&file) || !KeyFile::path(&self.home).exists() {
             file.store(&self.home)?;
             self.change(|state| state.view.file = Some(file));
         }

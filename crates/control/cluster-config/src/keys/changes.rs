@@ -59,7 +59,7 @@ pub fn inherit(layout: &Layout, source: &KeySource, inherited: &[DataKey]) -> Re
     }
     let mut version = record.current.clone();
     version.revision += 1;
-    version.is_complete = false;
+    version.was_encrypted |= std::mem::take(&mut version.is_complete);
     version.inherited.extend(added.iter().map(DataKey::id));
     keys.older.extend(added);
     version.envelope = version.envelope.with_keys(&keys);

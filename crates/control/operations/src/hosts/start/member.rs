@@ -39,7 +39,8 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
             if !silent.is_empty() {
                 obstacle += &format!(", and there is no answer from {}", silent.join(", "));
             }
-            if reachable.len() <= silent.len() || READY_TIMEOUT < began.elapsed() {
+            let lacks_keys = matches!(keys::current(home)?, KeyState::Waiting(_)) && keys::master_key(home)?.is_some();
+            if lacks_keys || reachable.len() <= silent.len() || READY_TIMEOUT < began.elapsed() {
                 context.warn(format!(
                     "{obstacle}; the start continues in the background, and `borealis status` shows its state"
                 ));
