@@ -327,7 +327,7 @@ fn a_newer_format_is_refused_with_both_versions() {
     for arguments in [&["status"][..], &["up"], &["down"]] {
         check_failed(
             &sandbox.run(arguments),
-            &["format version 9", "reads versions 2 to 6", "pg_dump"],
+            &["format version 9", "reads versions 2 to 7", "pg_dump"],
         );
     }
 }

@@ -2,13 +2,16 @@
 //!
 //! Invariant: a part that does not answer, or that reports on another key, is not complete.
 
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use cluster_config::keys::{self, KeyFile, KeyVersion};
 use cluster_config::layout::{Cluster, Layout};
 use control_api::clusters::Event;
 use control_api::encryption::{Encryption, EncryptionPart, EncryptionState};
+use metadata_store::message::VolumeEncryption;
 
+use crate::context::block_on;
 
 const SILENT: &str = "it does not answer";
 const BEHIND: &str = "it has not reported on the active key yet";
@@ -58,9 +61,36 @@ pub fn advance(layout: &Layout) -> Result<Encryption> {
 /// The progress of each part with the active key of `version`.
 pub(super) fn parts(layout: &Layout, version: &KeyVersion) -> Result<Vec<EncryptionPart>> {
     let (home, active) = (layout.home(), version.active().to_string());
-    let mut parts = Vec::from_iter(Cluster::load(&home)?.storage.iter().map(|node| unknown(&node.name, BEHIND)));
+    let reports = block_on(async { Ok(home.control().encryption_progress().await?) })?;
+    // The volumes are listed after the reports, so that one that a backtrack has just created counts as unreported.
+    let (owner, file) = (keys::owner_of(layout)?, KeyFile::load(layout)?.unwrap_or_default());
+    let volumes = BTreeSet::from_iter(
+        file.volumes
+            .into_iter()
+            .filter_map(|(volume, other)| (other == owner).then_some(volume)),
+    );
+    let nodes = Cluster::load(&home)?.storage.into_iter();
+    let mut parts = Vec::from_iter(nodes.map(|node| match reports.get(&node.name) {
+        Some(reported) => of_node(&node.name, reported, &volumes, &active),
+        None => unknown(&node.name, SILENT),
+    }));
     parts.extend(of_backup(layout, &active)?);
     Ok(parts)
+}
+
+fn of_node(name: &str, reported: &[VolumeEncryption], volumes: &BTreeSet<String>, active: &str) -> EncryptionPart {
+    let own = || reported.iter().filter(|report| volumes.contains(&report.volume));
+    let is_current = !volumes.is_empty() && own().filter(|report| report.active_key == active).count() == volumes.len();
+    let obstacle = own().find_map(|report| report.waiting_for.clone());
+    if !is_current {
+        return unknown(name, obstacle.as_deref().unwrap_or(BEHIND));
+    }
+    EncryptionPart {
+        name: name.to_owned(),
+        total_bytes: own().map(|report| report.total_bytes).sum(),
+        pending_bytes: own().map(|report| report.pending_bytes).sum(),
+        waiting_for: obstacle,
+    }
 }
 
 fn of_backup(layout: &Layout, active: &str) -> Result<Option<EncryptionPart>> {
