@@ -8,6 +8,7 @@
 //! Most of what we read carries a checksum, which no mutation survives. The targets *seal* such input: they put the right
 //! checksum on whatever bytes they are given, so that what lies behind the checksum is reached.
 
+mod audit;
 mod aws;
 mod iam_token;
 mod innodb;
@@ -66,6 +67,7 @@ pub const TARGETS: &[Target] = &[
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-messages", innodb::messages),
+    target_of("audit-log", audit::log),
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),
     target_of("iam-token", iam_token::verify),

@@ -49,6 +49,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "innodb-redo" => crate::innodb::redo_seeds(),
         "innodb-tail" => vec![crate::innodb::tail_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
+        "audit-log" => crate::audit::seeds(),
         "replication" => vec![messages::walsender()],
         "tls-records" => crate::tls::seeds(),
         "iam-token" => crate::iam_token::seeds(),

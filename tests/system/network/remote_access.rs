@@ -127,6 +127,7 @@ fn a_remote_pgbench_runs_through_a_restart_a_kill_and_a_frozen_writer() -> Resul
         );
         let plain = format!("{}&sslmode=disable", cluster.url());
         assert_has(log_in(&other, &cluster, &plain)?, "address 192.0.2.3 is not allowed");
+        cluster.audited(serde_json::json!({"client": "192.0.2.3", "detail": "the address is not allowed"}))?;
         assert_has(log_in(&allowed, &cluster, &plain)?, "require TLS");
         Ok(())
     })
@@ -345,6 +346,7 @@ fn mariadb_requires_tls_and_matches_accounts_against_the_real_address() -> Resul
             "Access denied for user 'near'@'192.0.2.2'",
         );
         assert_has(log_in(&allowed, HOST, "far", false)?, "ERROR 3159 (08004)");
+        cluster.audited(serde_json::json!({"client": "192.0.2.2", "detail": "remote connections require TLS"}))?;
         assert_has(
             log_in(&other, HOST, "admin", false)?,
             "address 192.0.2.3 is not allowed",

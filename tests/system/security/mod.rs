@@ -1,3 +1,4 @@
 //! IAM authentication, password rotation, the isolation of database servers, and the audit log.
 
+mod audit;
 mod isolation;

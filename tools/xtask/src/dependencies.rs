@@ -71,6 +71,11 @@ const MARIADB: &[Need] = &[
 /// What the tests need beside.
 const TESTS: &[Need] = &[
     Need {
+        what: "pgaudit, for the tests of the audit log",
+        files: &["/usr/lib/postgresql/15/lib/pgaudit.so"],
+        package: "postgresql-15-pgaudit",
+    },
+    Need {
         what: "a C++ compiler, for libFuzzer",
         files: &["/usr/bin/c++"],
         package: "g++",
@@ -291,6 +296,7 @@ pub fn install_for_mariadb_tests() -> Result<()> {
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, API])?;
+    crate::audit_plugin::install()?;
     install_python_packages()?;
     install_console_linters()?;
     install_s3_server()

@@ -42,7 +42,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("archive", &["units", "timeline", "wire-format", "object-store"]),
     ("export", &[]),
     ("key-service", &["encryption", "object-store"]),
-    ("audit-log", &[]),
+    ("audit-report", &[]),
+    ("audit-log", &["audit-report", "load-sample"]),
     ("supervision", &[]),
     ("server-user", &[]),
     ("telemetry", &[]),
@@ -132,6 +133,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "proxy",
         &[
             "server-user",
+            "audit-log",
             "metadata-store",
             "wire-format",
             "mariadb-messages",
@@ -145,6 +147,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "pg-extension",
         &[
             "server-user",
+            "audit-report",
             "load-sample",
             "login-messages",
             "lease-deadline",
@@ -164,6 +167,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "mariadb-library",
         &[
             "server-user",
+            "audit-report",
             "load-sample",
             "login-messages",
             "innodb-log",

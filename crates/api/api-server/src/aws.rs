@@ -1,5 +1,6 @@
 //! Authenticates a request to an AWS API, and runs its action. The scope of the signature names the service.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -7,7 +8,7 @@ use api_service::{Access, Call, Host, errors};
 use aws_protocol::signature::Claim;
 use aws_protocol::{ApiError, Encoding, HttpRequest, HttpResponse, Input, Invocation, Result, model};
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -18,11 +19,12 @@ use tokio::runtime::Handle;
 
 use crate::config::BODY_BYTES_MAX;
 use crate::services::{self, Service};
-use crate::{authorization, body, metrics};
+use crate::{audit, authorization, body, metrics};
 
 /// One request whose headers have arrived.
 struct Exchange<'a> {
     host: &'a Arc<Host>,
+    client: IpAddr,
     request: HttpRequest<'a>,
     /// `None` if the request is not signed for a service that Borealis has.
     service: Option<&'static Service>,
@@ -30,12 +32,16 @@ struct Exchange<'a> {
     id: String,
 }
 
-pub(crate) async fn respond(State(host): State<Arc<Host>>, request: Request) -> Response {
+pub(crate) async fn respond(
+    State(host): State<Arc<Host>>,
+    Extension(client): Extension<IpAddr>,
+    request: Request,
+) -> Response {
     if request.method() == Method::GET && request.uri() == "/" {
         return Redirect::to("/console/").into_response();
     }
     let (began, (head, body)) = (Instant::now(), request.into_parts());
-    let answered = tokio::task::spawn_blocking(move || answer(&host, &head, body)).await;
+    let answered = tokio::task::spawn_blocking(move || answer(&host, client, &head, body)).await;
     metrics::REQUEST_SECONDS.observe_duration(began.elapsed());
     answered.map_err(anyhow::Error::from).flatten().unwrap_or_else(|error| {
         tracing::error!("request.failed: {error:#}");
@@ -43,7 +49,7 @@ pub(crate) async fn respond(State(host): State<Arc<Host>>, request: Request) -> 
     })
 }
 
-fn answer(host: &Arc<Host>, head: &Parts, body: Body) -> anyhow::Result<Response> {
+fn answer(host: &Arc<Host>, client: IpAddr, head: &Parts, body: Body) -> anyhow::Result<Response> {
     let headers = head.headers.iter();
     let headers = Vec::from_iter(headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))));
     let request = HttpRequest {
@@ -63,6 +69,7 @@ fn answer(host: &Arc<Host>, head: &Parts, body: Body) -> anyhow::Result<Response
     let encoding = Encoding::of(service.map_or(&model::RDS, |service| service.model), &request);
     let exchange = Exchange {
         host,
+        client,
         request,
         service,
         encoding,
@@ -90,15 +97,18 @@ impl Exchange<'_> {
         });
         let bytes_max = if identified.is_ok() { BODY_BYTES_MAX } else { 0 };
         let body = Handle::current().block_on(body::read(body, bytes_max));
+        // An unknown key ID is not recorded, because a user may have swapped the ID and the secret.
+        let identified = identified.inspect_err(|error| audit::record_refusal(self.client, None, error.code));
         let ((claim, key), body) = (identified?, body?);
-        claim.verify(
+        let verified = claim.verify(
             &HttpRequest {
                 body: &body,
                 ..self.request
             },
             &key.secret,
             Time::now().0,
-        )?;
+        );
+        verified.inspect_err(|error| audit::record_refusal(self.client, Some(&key.name), error.code))?;
         Ok((key, body))
     }
 
@@ -120,6 +130,7 @@ impl Exchange<'_> {
             input: Input(&input),
         };
         let result = authorization::check(&call, service.model.name, &action).and_then(|()| action.run(&call));
+        audit::record_action(self.client, &key.name, &action, Input(&input), result.as_ref().err());
         // The statements of the Data API would displace everything else in the log.
         if action.access == Access::Write && service.model.name != model::RDS_DATA.name {
             let outcome = result.as_ref().map_or_else(|error| error.code, |_| "ok");

@@ -19,7 +19,7 @@ use tower_service::Service;
 
 use crate::config::{ACCEPT_PAUSE, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, REQUEST_TIMEOUT};
 use crate::sockets::Sockets;
-use crate::{certificate, metrics};
+use crate::{audit, certificate, metrics};
 
 struct Server {
     network: Network,
@@ -51,12 +51,15 @@ impl Server {
                     let server = Rc::clone(&self);
                     spawn_local(async move {
                         let _held = (slot, metrics::CONNECTIONS.hold());
-                        if let Err(error) = server.serve(stream).await {
+                        if let Err(error) = server.serve(stream, peer.ip().to_canonical()).await {
                             tracing::debug!(%peer, "connection.closed: {error:#}");
                         }
                     });
                 }
-                Ok(_) => metrics::DENIED.increment(),
+                Ok((_, peer)) => {
+                    metrics::DENIED.increment();
+                    audit::record_refusal(peer.ip().to_canonical(), None, "the address is not allowed");
+                }
                 Err(error) => {
                     tracing::warn!(%error, "connection.accept");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -69,10 +72,14 @@ impl Server {
         peer.is_loopback() || self.network.allow.iter().any(|allowed| allowed.contains(&peer))
     }
 
-    async fn serve(&self, stream: TcpStream) -> Result<()> {
+    /// Each request gets the client's address as an extension.
+    async fn serve(&self, stream: TcpStream, client: IpAddr) -> Result<()> {
         stream.set_nodelay(true)?;
         let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.tls.accept(stream)).await??;
-        let service = service_fn(|request| self.router.clone().call(request));
+        let service = service_fn(|mut request: hyper::Request<hyper::body::Incoming>| {
+            request.extensions_mut().insert(client);
+            self.router.clone().call(request)
+        });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(REQUEST_TIMEOUT)

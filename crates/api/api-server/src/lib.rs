@@ -6,6 +6,7 @@
 //! - No commit, read or login needs this process.
 //! - No handler runs before its request is authenticated and authorized, and no parameter of a request is logged.
 
+mod audit;
 mod authorization;
 mod aws;
 mod background;

@@ -1,25 +1,32 @@
 //! Refuses the requests that another web site has a browser send, directly or by rebinding its own DNS name to this host.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
-use axum::extract::{Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cluster_config::network::{Network, bracketed};
 
-use crate::{body, metrics};
+use crate::{audit, body, metrics};
 
 /// The names under which this host may be addressed. Any port will do, because tunnels and containers map ports.
 pub(crate) struct HostNames(Vec<String>);
 
-pub(crate) async fn check(State(names): State<Arc<HostNames>>, request: Request, next: Next) -> Response {
+pub(crate) async fn check(
+    State(names): State<Arc<HostNames>>,
+    Extension(client): Extension<IpAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
     let mut response = match names.admit(request.headers()) {
         Ok(()) => next.run(request).await,
         Err(reason) => {
             metrics::DENIED.increment();
+            audit::record_refusal(client, None, "the request names another host or origin");
             body::discard(request.into_body()).await;
             (StatusCode::FORBIDDEN, reason).into_response()
         }

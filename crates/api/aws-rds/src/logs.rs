@@ -3,7 +3,10 @@
 use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::{Action, ApiError, Call, listing, refuse};
+use cluster_config::hosts;
+use cluster_config::layout::Cluster;
 use control_api::ErrorCode;
+use control_api::audit::{AuditEntries, ENTRIES_MAX, ListAuditEntries};
 use control_api::engine::EngineName;
 use control_api::hosts::{ListLogFiles, LogFileStatus, LogPosition, ReadLog};
 use serde_json::{Value, json};
@@ -16,7 +19,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         describe,
         "DBInstanceIdentifier FilenameContains FileLastWritten FileSize MaxRecords Marker",
     )
-    .differs("Log files are rotated by size, and have numbers instead of dates."),
+    .differs("Log files are rotated by size, and have numbers instead of dates. The size of `audit/audit.log` is that of the host's whole audit log."),
     Action::write(
         "DownloadDBLogFilePortion",
         download,
@@ -26,9 +29,22 @@ pub(crate) const ACTIONS: &[Action] = &[
 ];
 
 const DEFAULT_LINES: usize = 10_000;
+/// The entries of the instance's cluster in the audit log of the instance's host.
+const AUDIT_FILE: &str = "audit/audit.log";
 
 fn describe(call: &Call<'_>) -> Result<Value> {
-    let ((_, mut files), input) = (files(call)?, call.input);
+    let ((instance, mut files), input) = (files(call)?, call.input);
+    let audit = audit_entries(call, &instance, None, 1)?;
+    if let Some(last) = audit.entries.last() {
+        files.push((
+            AUDIT_FILE.to_owned(),
+            LogFileStatus {
+                rotation: 0,
+                bytes: audit.log_bytes,
+                written_at: last.time,
+            },
+        ));
+    }
     let bytes_min = input.integer_within("FileSize", 0, u64::MAX)?;
     files.retain(|(name, file)| {
         input.text("FilenameContains").is_none_or(|part| name.contains(part))
@@ -38,13 +54,20 @@ fn describe(call: &Call<'_>) -> Result<Value> {
             && bytes_min.is_none_or(|bytes| bytes < file.bytes)
     });
     let count = input.integer_within("MaxRecords", 1, 1000)?.unwrap_or(files.len());
-    let (files, marker) = listing::page_after(input.text("Marker"), count, files, |(name, _)| name.clone())?;
+    // The server's own log comes first.
+    let order = |(name, _): &(String, _)| format!("{}{name}", u8::from(name == AUDIT_FILE));
+    let (files, marker) = listing::page_after(input.text("Marker"), count, files, order)?;
     let listed = files.iter().map(|(name, file)| json!({"LogFileName": name, "LastWritten": file.written_at.0.as_millisecond(), "Size": file.bytes}));
     Ok(json!({"DescribeDBLogFiles": Value::from_iter(listed), "Marker": marker}))
 }
 
 fn download(call: &Call<'_>) -> Result<Value> {
     let ((instance, files), wanted) = (files(call)?, call.input.required("LogFileName")?);
+    let lines = call.input.integer_within("NumberOfLines", 0, usize::MAX)?;
+    let lines = lines.filter(|lines| *lines != 0).unwrap_or(DEFAULT_LINES);
+    if wanted == AUDIT_FILE {
+        return download_audit(call, &instance, lines.min(ENTRIES_MAX));
+    }
     let Some((_, file)) = files.iter().find(|(name, _)| name == wanted) else {
         refuse!(
             "DBLogFileNotFoundFault",
@@ -55,10 +78,9 @@ fn download(call: &Call<'_>) -> Result<Value> {
         .input
         .text("Marker")
         .map(|marker| position(marker).ok_or_else(|| ApiError::invalid("The marker is invalid.")));
-    let lines = call.input.integer_within("NumberOfLines", 0, usize::MAX)?;
     let request = ReadLog {
         name: instance.name,
-        lines: lines.filter(|lines| *lines != 0).unwrap_or(DEFAULT_LINES),
+        lines,
         rotation: file.rotation,
         from: from.transpose()?,
     };
@@ -68,6 +90,30 @@ fn download(call: &Call<'_>) -> Result<Value> {
         .recode(ErrorCode::NotFound, "DBLogFileNotFoundFault")?;
     let marker = format!("{}:{}", portion.next.file, portion.next.offset);
     Ok(json!({"LogFileData": portion.text, "Marker": marker, "AdditionalDataPending": portion.has_more}))
+}
+
+/// The marker is the number of the last entry that was read.
+fn download_audit(call: &Call<'_>, instance: &FoundInstance, limit: usize) -> Result<Value> {
+    let after = call.input.text("Marker").map(str::parse::<u64>).transpose();
+    let after = after.map_err(|_| ApiError::invalid("The marker is invalid."))?;
+    let AuditEntries { entries, has_more, .. } = audit_entries(call, instance, after, limit)?;
+    let text: String = entries.iter().map(|entry| format!("{}\n", json!(entry))).collect();
+    let marker = entries.last().map(|entry| entry.sequence).or(after).unwrap_or(0);
+    Ok(json!({"LogFileData": text, "Marker": marker.to_string(), "AdditionalDataPending": has_more && after.is_some()}))
+}
+
+fn audit_entries(call: &Call<'_>, instance: &FoundInstance, after: Option<u64>, limit: usize) -> Result<AuditEntries> {
+    let cluster = Cluster::load(&call.host.home.named(&instance.cluster)?)?;
+    let entry = cluster.instances.iter().find(|entry| entry.name == instance.name);
+    let request = ListAuditEntries {
+        // Earlier entries belong to a removed cluster of the same name.
+        since: cluster.identity.created_at(),
+        host: entry.map(|entry| hosts::name_of(&entry.host).to_owned()),
+        after,
+        limit,
+        ..ListAuditEntries::default()
+    };
+    call.host.run(Some(&instance.cluster), request)
 }
 
 /// The request's instance, and its files under the names that Aurora uses.

@@ -9,6 +9,7 @@ import { ApiError, attempt, resumeSession, session, signIn, signOut } from "./ap
 import { byId, h, render } from "./dom.js";
 import { label } from "./format.js";
 import { alarmsPage } from "./pages/alarms.js";
+import { auditPage } from "./pages/audit.js";
 import { clusterPage } from "./pages/cluster.js";
 import { clustersPage } from "./pages/clusters.js";
 import { costPage } from "./pages/cost.js";
@@ -20,7 +21,7 @@ const REFRESH_MS = 2000;
 const THEME_KEY = "borealis-theme";
 
 /** @type {Map<string, (cluster: null) => Loaded>} */
-const SECTIONS = new Map(Object.entries({ clusters: clustersPage, alarms: alarmsPage, events: eventsPage, cost: costPage }));
+const SECTIONS = new Map(Object.entries({ clusters: clustersPage, alarms: alarmsPage, events: eventsPage, audit: auditPage, cost: costPage }));
 
 /** The page that was last loaded. @type {{ path: string, view: () => View } | null} */
 let page = null;

@@ -9,11 +9,13 @@ export interface Queries {
   GetStatus: Status;
   GetTopology: { status: Status; segments: Segment[] };
   ListAlarms: Alarm[];
+  ListAuditEntries: { entries: AuditEntry[]; has_more: boolean; missing_hosts: string[] };
   ListConfig: ConfigEntry[];
   ListEvents: ClusterEvent[];
   ListJobs: { kind: string; cluster: string; state: string; step: string }[];
   ListSnapshots: Snapshot[];
   ReadLog: { text: string };
+  VerifyAuditLog: AuditChain[];
 }
 
 /** What every tab of a cluster's page is given. */
@@ -22,6 +24,9 @@ export type Cluster = ListedCluster & Queries["GetTopology"];
 export type Session = { key_name: string; is_read_only: boolean; directory: string; time: string };
 export type Plan = { action: string; consequence: string | null };
 export type ClusterEvent = { time: string; cluster: string; kind: string; message: string };
+export type AuditChain = { host: string; state: string; head: string | null; problem: string | null };
+export type AuditEntry = Record<"time" | "action" | "outcome", string> &
+  Record<"cluster" | "user" | "database" | "client" | "method" | "object" | "detail" | "statement", string | null>;
 export type Snapshot = { name: string; at: string; bytes: number; is_damaged: boolean };
 export type Segment = { group: number; node: string; is_tail: boolean; is_voting: boolean };
 export type Host = { name: string; zone: string; reachable: boolean; draining: boolean };

@@ -19,6 +19,7 @@ static FILES: &[(&str, &str)] = embedded![
     "index.html",
     "main.js",
     "pages/alarms.js",
+    "pages/audit.js",
     "pages/cluster.js",
     "pages/clusters.js",
     "pages/cost.js",

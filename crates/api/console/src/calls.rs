@@ -5,7 +5,7 @@ use control_api::backups::{self, BackupRequest, StoreOptions};
 use control_api::clusters::{self, ClusterRequest};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
-use control_api::{insights, instances, monitoring, status};
+use control_api::{audit, insights, instances, monitoring, status};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,8 +13,8 @@ use serde_json::Value;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UncheckedCall {
-    operation: String,
-    cluster: Option<String>,
+    pub(crate) operation: String,
+    pub(crate) cluster: Option<String>,
     #[serde(default)]
     input: Value,
     #[serde(default)]
@@ -35,6 +35,7 @@ macro_rules! allow {
 }
 
 allow! {
+    audit: ListAuditEntries, VerifyAuditLog;
     backups: BackUpToDefaultStore, DisableBackup, ListSnapshots, CreateSnapshot, RemoveSnapshot;
     clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
         RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
@@ -51,7 +52,8 @@ impl UncheckedCall {
         let request = decode(&self.operation, self.input)?;
         let (operation, effect) = request.describe();
         // A server's log may quote statements and rows.
-        let is_privileged = effect != Effect::Query || matches!(request, Request::Host(HostRequest::ReadLog(_)));
+        let is_privileged =
+            effect != Effect::Query || matches!(request, Request::Host(HostRequest::ReadLog(_)) | Request::Audit(_));
         require!(!(is_read_only && is_privileged), PermissionDenied, "a read-only key may not run {operation}";
             "sign in with an administrator's key");
         require!(stays_within_cluster(&request), Unsupported,
@@ -109,6 +111,10 @@ mod tests {
     #[test]
     fn a_read_only_key_runs_only_queries() {
         assert_eq!(refusal("ListJobs", Value::Null, true), None);
+        assert_eq!(
+            refusal("ListAuditEntries", json!({}), true),
+            Some(ErrorCode::PermissionDenied)
+        );
         assert_eq!(refusal("FailOver", json!({}), false), None);
         assert_eq!(refusal("FailOver", json!({}), true), Some(ErrorCode::PermissionDenied));
     }

@@ -3,20 +3,23 @@
 //! A JSON route answers `{"result": …}` or `{"error": {"code", "message", "hint"}}`. The status is 401 without a session. Otherwise it
 //! is 200, because a refused operation, such as the dry run of a name that is taken, is an ordinary answer.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use api_service::Host;
+use audit_log::{Entry, Kind};
 use axum::Router;
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use cluster_config::access_keys;
+use cluster_config::access_keys::{self, AccessKey};
+use cluster_config::audit::operation;
 use control_api::time::Time;
-use control_api::{Effect, Error, error};
+use control_api::{Effect, Error, error, word};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -61,22 +64,33 @@ fn file(path: &str) -> Response {
     }
 }
 
-async fn api(State(host): State<Arc<Host>>, Path(route): Path<String>, headers: HeaderMap, body: Bytes) -> Response {
+async fn api(
+    State(host): State<Arc<Host>>,
+    Extension(client): Extension<IpAddr>,
+    Path(route): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response {
     // The thread completes a change even if the browser disconnects.
     let outcome = tokio::task::spawn_blocking(move || match route.as_str() {
-        "sign-in" => sign_in(&host, &headers, parse(&body)?),
-        route => in_session(&host, route, &headers, &body),
+        "sign-in" => sign_in(&host, client, &headers, parse(&body)?),
+        route => in_session(&host, client, route, &headers, &body),
     });
     let outcome = outcome.await.unwrap_or_else(|panic| Err(panic.into()));
     outcome.unwrap_or_else(|error| answer(StatusCode::OK, json!({"error": Error::from(error)})))
 }
 
-fn sign_in(host: &Host, headers: &HeaderMap, request: SignIn) -> Result<Response> {
+fn sign_in(host: &Host, client: IpAddr, headers: &HeaderMap, request: SignIn) -> Result<Response> {
     let Some(key) = access_keys::redeem(&host.home, &request.token)? else {
+        record(
+            client,
+            Entry::new(Kind::Operation, "SignIn").refused("the link is invalid, expired or used"),
+        );
         return Ok(unauthorized("this link has expired, or has been used already"));
     };
     let secret = sessions::begin(&host.home.store()?, key.id, Time::now())?;
     tracing::info!(key = key.name, "console.sign_in");
+    record(client, Entry::new(Kind::Operation, "SignIn").user(&key.name));
     with_cookie(
         success(json!({"proof": secret.proof})),
         headers,
@@ -85,11 +99,15 @@ fn sign_in(host: &Host, headers: &HeaderMap, request: SignIn) -> Result<Response
     )
 }
 
-fn in_session(host: &Host, route: &str, headers: &HeaderMap, body: &[u8]) -> Result<Response> {
+fn in_session(host: &Host, client: IpAddr, route: &str, headers: &HeaderMap, body: &[u8]) -> Result<Response> {
     let Some(secret) = secret_of(headers) else {
         return Ok(unauthorized("you are not signed in"));
     };
     let Some(key) = sessions::key_of(&host.home, &secret)? else {
+        record(
+            client,
+            Entry::new(Kind::Operation, "Authenticate").refused("the session is unknown or has ended"),
+        );
         return Ok(unauthorized("your session has ended"));
     };
     key.require_console_access()?;
@@ -104,16 +122,30 @@ fn in_session(host: &Host, route: &str, headers: &HeaderMap, body: &[u8]) -> Res
             sessions::end(&host.home.store()?, &secret)?;
             with_cookie(success(Value::Null), headers, "", Duration::ZERO)
         }
-        "call" => {
-            let call = parse::<UncheckedCall>(body)?.admit(key.is_read_only)?;
-            let (operation, effect) = call.request.describe();
-            if effect != Effect::Query && !call.is_dry_run {
-                tracing::info!(key = key.name, operation, cluster = call.cluster, "console.change");
-            }
-            host.call(call).map(success)
-        }
+        "call" => Ok(success(call(host, client, &key, parse(body)?)?)),
         _ => Ok(not_found()),
     }
+}
+
+/// Runs an operation, and records it if it is refused or is a change.
+fn call(host: &Host, client: IpAddr, key: &AccessKey, call: UncheckedCall) -> Result<Value, Error> {
+    let attempt = Entry::new(Kind::Operation, &call.operation).cluster(call.cluster.as_deref().unwrap_or_default());
+    let admitted = call.admit(key.is_read_only).map_err(Error::from);
+    let call = admitted.inspect_err(|error| record(client, attempt.user(&key.name).refused(word(&error.code))))?;
+    let (operation, effect) = call.request.describe();
+    if effect == Effect::Query || call.is_dry_run {
+        return Ok(host.call(call)?);
+    }
+    tracing::info!(key = key.name, operation, cluster = call.cluster, "console.change");
+    let entry = operation::entry(call.cluster.as_deref(), &call.request).user(&key.name);
+    record(client, entry.clone().started());
+    let result = host.call(call).map_err(Error::from);
+    record(client, operation::ended(entry, result.as_ref().err()));
+    result
+}
+
+fn record(client: IpAddr, entry: Entry) {
+    audit_log::record(entry.method("console").client(client));
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {

@@ -29,6 +29,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "alarm",
             "logs",
             "events",
+            "audit",
             "subscription",
             "jobs",
             "insights",

@@ -177,6 +177,8 @@ enum Command {
     Cost(command::cost::CostArguments),
     /// Show the event log: changes, jobs and failovers.
     Events(command::events::EventsArguments),
+    /// Show or verify the audit log, or choose the statements that it records.
+    Audit(command::audit::AuditArguments),
     /// Send events to a URL: add, list or remove event subscriptions.
     #[command(after_help = command::subscription::HELP)]
     Subscription {
@@ -317,6 +319,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Insights(arguments) => command::insights::run(&session, arguments),
         Command::Cost(arguments) => command::cost::run(&session, arguments),
         Command::Events(arguments) => command::events::run(&session, arguments),
+        Command::Audit(arguments) => command::audit::run(&session, arguments),
         Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),
         Command::Parameter(command) => command::parameter::run(&session, command),

@@ -20,6 +20,7 @@ pub fn continue_as_owner(directory: &Path) -> Result<()> {
     // This path works even if the owner may not enter the program's folder.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("borealis").args(arguments_with_directory(directory));
+    command.env(control_api::hosts::STARTED_BY_ROOT, "1");
     let error = command.current_dir("/").uid(owner.uid()).gid(owner.gid()).exec();
     Err(error).with_context(|| format!("continue as the owner of {}", directory.display()))
 }

@@ -18,6 +18,8 @@ pub const FIELD_BYTES_MAX: usize = 512;
 pub const QUEUE_ENTRIES_MAX: usize = 8192;
 /// The refusals that a daemon records in a burst. After that it records one each second, and counts the others.
 pub const REFUSALS_BURST_MAX: u32 = 1000;
+/// How often the agent syncs and anchors the log, and deletes expired files.
+pub const ANCHOR_INTERVAL: Duration = Duration::from_secs(5);
 
 /// No valid line is longer, even if JSON escapes every byte.
 pub(crate) const LINE_BYTES_MAX: u64 = 128 << 10;

@@ -114,6 +114,11 @@ entry! {
 }
 
 impl Entry {
+    /// Decodes a line of the log.
+    pub fn decode(line: &str) -> Option<Entry> {
+        serde_json::from_str(line).ok()
+    }
+
     /// The same action, which has not ended yet.
     pub fn started(mut self) -> Entry {
         self.outcome = Outcome::Started;

@@ -31,7 +31,22 @@ impl Default for Head {
     }
 }
 
+impl std::fmt::Display for Head {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}:{}", self.sequence, self.hash)
+    }
+}
+
 impl Head {
+    /// Parses `NUMBER:HASH`.
+    pub fn parse(text: &str) -> Option<Head> {
+        let (sequence, hash) = text.split_once(':').filter(|(_, hash)| is_hash(hash))?;
+        Some(Head {
+            sequence: sequence.parse().ok()?,
+            hash: hash.to_ascii_lowercase(),
+        })
+    }
+
     /// Returns the line that appends `entry` to this chain, and moves to that line.
     pub fn extend(&mut self, entry: &Entry) -> String {
         let object = serde_json::to_string(entry).expect("an entry consists of texts and numbers");
@@ -74,7 +89,7 @@ impl<'a> Line<'a> {
 
     /// Decodes the entry.
     pub fn entry(&self) -> Option<Entry> {
-        serde_json::from_str(self.text).ok()
+        Entry::decode(self.text)
     }
 
     pub(crate) fn head(&self) -> Head {
@@ -93,8 +108,11 @@ impl<'a> Line<'a> {
 fn split_hash<'a>(text: &'a str, field: &str) -> Option<(&'a str, &'a str)> {
     let text = text.strip_suffix('"')?;
     let (rest, hash) = text.split_at_checked(text.len().checked_sub(HASH_DIGITS)?)?;
-    let is_hash = hash.bytes().all(|digit| digit.is_ascii_hexdigit());
-    Some((rest.strip_suffix(field).filter(|_| is_hash)?, hash))
+    Some((rest.strip_suffix(field).filter(|_| is_hash(hash))?, hash))
+}
+
+fn is_hash(text: &str) -> bool {
+    text.len() == HASH_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 fn hash_of(text: &str) -> String {

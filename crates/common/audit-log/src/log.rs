@@ -39,7 +39,12 @@ impl Log {
 
     /// The total size of its files.
     pub fn bytes(&self) -> io::Result<u64> {
-        self.files()?.iter().map(|file| Ok(file.path.metadata()?.len())).sum()
+        let bytes = |file: &LogFile| match file.path.metadata() {
+            // It has just expired.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
+            metadata => Ok(metadata?.len()),
+        };
+        self.files()?.iter().map(bytes).sum()
     }
 
     /// Its counters.

@@ -14,7 +14,7 @@ use crate::retention;
 const ATTEMPTS_MAX: usize = 5;
 
 /// What is known of a chain from outside its files.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct Anchors {
     /// Earlier heads, all of which the chain must contain.
     pub heads: Vec<Head>,
@@ -63,7 +63,7 @@ pub struct Fault {
 }
 
 /// An intact chain.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Verified {
     /// The number of its oldest entry.
     pub first_sequence: u64,

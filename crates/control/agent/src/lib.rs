@@ -4,6 +4,7 @@
 
 mod abandoned;
 mod assignment;
+mod audit;
 mod backup;
 mod blocking;
 mod certificates;
@@ -323,6 +324,7 @@ async fn serve(layout: &Layout) -> Result<()> {
         _ => {}
     }
     let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
+    audit::start(layout.clone())?;
     tracing::info!("agent.start");
     // A terminal that closes is no reason to end.
     let mut hangup = signal(SignalKind::hangup())?;

@@ -1,6 +1,6 @@
 //! The agent's metrics.
 
-use telemetry::metrics::{Counter, CounterBy, Sampled};
+use telemetry::metrics::{Counter, CounterBy, Gauge, Sampled};
 
 telemetry::metrics! {
     /// The metrics of the agent.
@@ -14,6 +14,16 @@ telemetry::metrics! {
     /// Daemons that the agent has killed because they had failed without exiting.
     pub(super) FAILURES_DETECTED: CounterBy<3> =
         CounterBy::new("agent_failures_detected_total", &["failure"], ["frozen", "deadlocked", "spinning"]);
+    /// The size of this host's audit log.
+    pub(super) AUDIT_BYTES: Gauge = Gauge::new("agent_audit_log_bytes");
+    /// Whether the agent has found that the audit log does not match its anchor (1) or not (0).
+    pub(super) AUDIT_DAMAGED: Gauge = Gauge::new("agent_audit_log_damaged");
+    /// Audit entries that the processes of this host could not write.
+    pub(super) AUDIT_LOST: Counter = Counter::new("agent_audit_entries_lost_total");
+    /// Refusals that the audit log has only counted, because there were too many.
+    pub(super) AUDIT_SUPPRESSED: Counter = Counter::new("agent_audit_refusals_suppressed_total");
+    /// Times that audit entries were deleted within their retention period, because the log exceeded its size.
+    pub(super) AUDIT_OVERFLOWS: Counter = Counter::new("agent_audit_log_overflows_total");
     /// Readers promoted to writer, in switchovers and failovers.
     pub(super) PROMOTIONS: Counter = Counter::new("agent_promotions_total");
     /// Writer failures after which no reader was promoted, because no write quorum could be confirmed.

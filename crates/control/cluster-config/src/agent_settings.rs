@@ -4,6 +4,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::Result;
+use audit_log::Retention;
+use audit_log::config::{LOG_BYTES_DEFAULT, LOG_BYTES_MIN, RETENTION_DEFAULT};
 use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,12 @@ pub struct AgentConfig {
     /// Whether database servers run as users of their own when root starts the host.
     #[serde(skip_serializing_if = "is_on")]
     pub isolation: bool,
+    /// How long the audit log keeps its entries.
+    #[serde(skip_serializing_if = "equals::<{ RETENTION_DEFAULT.as_secs() }>")]
+    pub audit_retention_seconds: u64,
+    /// The size beyond which the audit log deletes entries early.
+    #[serde(skip_serializing_if = "equals::<LOG_BYTES_DEFAULT>")]
+    pub audit_bytes_max: u64,
 }
 
 impl Default for AgentConfig {
@@ -37,6 +45,8 @@ impl Default for AgentConfig {
             log_format: LogFormat::default(),
             api_region: USUAL_REGION.to_owned(),
             isolation: true,
+            audit_retention_seconds: RETENTION_DEFAULT.as_secs(),
+            audit_bytes_max: LOG_BYTES_DEFAULT,
         }
     }
 }
@@ -54,11 +64,23 @@ impl AgentConfig {
         configuration::store(layout, NAME, &settings)
     }
 
+    /// The retention policy of the audit log.
+    pub fn audit_retention(&self) -> Retention {
+        Retention {
+            period: Duration::from_secs(self.audit_retention_seconds),
+            bytes_max: self.audit_bytes_max.max(LOG_BYTES_MIN),
+        }
+    }
+
     /// How long an instance may be frozen, or `None` if it is never replaced.
     pub fn failure_timeout(&self) -> Option<Duration> {
         self.failure_timeout_seconds
             .map(|seconds| Duration::from_secs(seconds.get()))
     }
+}
+
+fn equals<const DEFAULT: u64>(value: &u64) -> bool {
+    *value == DEFAULT
 }
 
 fn is_default(format: &LogFormat) -> bool {

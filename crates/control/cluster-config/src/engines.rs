@@ -3,6 +3,7 @@
 mod mariadb;
 pub mod postgresql;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
+use control_api::audit::SqlClass;
 use control_api::fail;
 use control_api::hosts::ClientCommand;
 use control_api::instances::SetMasterUser;
@@ -138,6 +140,12 @@ pub trait Maintenance: Send {
 pub trait ParameterRules: Sync {
     /// The file with a cluster's managed parameters, relative to its directory.
     fn file(&self) -> &'static str;
+
+    /// Whether this host has the engine's audit extension, whose parameters are then among the definitions.
+    fn has_audit_extension(&self) -> bool;
+
+    /// The parameters that make a cluster record exactly these classes of statements.
+    fn audit_parameters(&self, layout: &Layout, classes: &BTreeSet<SqlClass>) -> Result<Parameters>;
 
     /// Asks the server for its parameters.
     fn definitions(&self, scratch: &Path, cache: &Path) -> Result<Vec<Definition>>;

@@ -20,6 +20,8 @@ use crate::layout::Layout;
 
 /// How long either side waits for the other.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for an answer about the audit log, which may take a pass over all of its files.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGE_BYTES_MAX: u64 = 16 << 20;
 /// The pause after `accept` has failed, for example because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
@@ -33,11 +35,13 @@ pub enum Topic {
     Insights,
     /// Log files.
     Logs,
+    /// The audit log.
+    Audit,
 }
 
 impl Topic {
     /// All topics.
-    pub const ALL: [Topic; 3] = [Topic::Metrics, Topic::Insights, Topic::Logs];
+    pub const ALL: [Topic; 4] = [Topic::Metrics, Topic::Insights, Topic::Logs, Topic::Audit];
 
     /// The name under which the gateway forwards its socket.
     pub fn name(self) -> &'static str {
@@ -45,6 +49,7 @@ impl Topic {
             Topic::Metrics => "metrics",
             Topic::Insights => "insights",
             Topic::Logs => "logs",
+            Topic::Audit => "audit",
         }
     }
 
@@ -63,7 +68,12 @@ pub fn serve<Q: DeserializeOwned, A: Serialize>(
     let path = topic.socket(home);
     remove_file(&path)?;
     let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
-    let respond = move |stream: UnixStream| send(&stream, &receive(&stream).and_then(&answer).map_err(Error::from));
+    let respond = move |stream: UnixStream| {
+        send(
+            &stream,
+            &receive(&stream, TIMEOUT).and_then(&answer).map_err(Error::from),
+        )
+    };
     let thread = std::thread::Builder::new().name(format!("{}-queries", topic.name()));
     thread.spawn(move || {
         for stream in listener.incoming() {
@@ -85,7 +95,14 @@ pub fn ask<Q: Serialize, A: DeserializeOwned>(home: &Layout, host: &str, topic: 
     let exchange = || -> Result<Result<A, Error>> {
         let stream = UnixStream::connect(remote_socket(home, host, topic.name()))?;
         send(&stream, query)?;
-        receive(&stream)
+        receive(
+            &stream,
+            if matches!(topic, Topic::Audit) {
+                AUDIT_TIMEOUT
+            } else {
+                TIMEOUT
+            },
+        )
     };
     let silent =
         || error!(Unavailable, "the API process of {host} does not answer"; "`borealis host list` shows the hosts");
@@ -118,9 +135,9 @@ fn send(mut stream: &UnixStream, message: &impl Serialize) -> Result<()> {
     Ok(stream.write_all(&line)?)
 }
 
-fn receive<T: DeserializeOwned>(stream: &UnixStream) -> Result<T> {
+fn receive<T: DeserializeOwned>(stream: &UnixStream, timeout: Duration) -> Result<T> {
     let mut line = Vec::new();
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(timeout))?;
     BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
     Ok(serde_json::from_slice(&line)?)
 }

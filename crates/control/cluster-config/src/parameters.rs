@@ -150,7 +150,10 @@ impl Trials {
     }
 
     fn definitions(&self) -> Result<Vec<Definition>> {
-        let path = self.cache.join("definitions.json");
+        let path = self.cache.join(match self.rules.has_audit_extension() {
+            true => "definitions-with-audit.json",
+            false => "definitions.json",
+        });
         if !path.try_exists()? {
             let mut definitions = self.run(|scratch| self.rules.definitions(scratch, &self.cache))?;
             definitions.sort_by(|left, right| left.name.cmp(&right.name));

@@ -16,6 +16,9 @@ pub use settings::*;
 pub use start::*;
 pub use upgrade::*;
 
+/// Root sets this environment variable when it repeats a command as the directory's owner, so that the audit log names root.
+pub const STARTED_BY_ROOT: &str = "BOREALIS_STARTED_BY_ROOT";
+
 operations! {
     /// An operation on a host's directory and its configuration.
     HostRequest {

@@ -10,6 +10,7 @@
 mod operation;
 
 pub mod access;
+pub mod audit;
 pub mod backups;
 pub mod clusters;
 pub mod encryption;

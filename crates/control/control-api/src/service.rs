@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessRequest;
+use crate::audit::AuditRequest;
 use crate::backups::BackupRequest;
 use crate::clusters::ClusterRequest;
 use crate::encryption::EncryptionRequest;
@@ -61,6 +62,8 @@ areas! {
     Membership(MembershipRequest),
     /// An operation on access keys and the API process.
     Access(AccessRequest),
+    /// An operation on the audit log.
+    Audit(AuditRequest),
     /// An operation on managed parameters, instance classes and maintenance.
     Parameter(ParameterRequest),
     /// An operation on metric history and alarms.
@@ -77,6 +80,13 @@ impl Request {
     /// The request for an operation.
     pub fn of<O: Operation<Area: Into<Request>>>(operation: O) -> Request {
         O::Area::from(operation).into()
+    }
+
+    /// The operation's fields as JSON, or null if it has none. They may contain secrets.
+    pub fn fields(&self) -> serde_json::Value {
+        let encoded = serde_json::to_value(self).unwrap_or_default();
+        let area = encoded.as_object().and_then(|areas| areas.values().next());
+        area.map(|area| area[self.describe().0].clone()).unwrap_or_default()
     }
 }
 

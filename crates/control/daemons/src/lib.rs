@@ -5,6 +5,7 @@ mod heartbeat;
 mod logins;
 pub mod members;
 mod peer_proxies;
+mod server_audit;
 mod statuses;
 
 use std::convert::Infallible;
@@ -184,6 +185,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
             Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
+                server_audit::serve(&config.instance_directory())?;
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
                 match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {

@@ -3,6 +3,7 @@
 //! Invariant: nothing here prints, prompts or reads standard input. Progress goes to the caller's observer.
 
 mod access;
+mod audit;
 mod backups;
 mod clusters;
 mod context;
@@ -26,6 +27,7 @@ use std::path::PathBuf;
 
 use cluster_config::engines::Libraries;
 use cluster_config::layout::Layout;
+use control_api::audit::AuditRequest;
 use control_api::{Call, Error, Observer, Request, Service};
 use serde_json::Value;
 
@@ -59,24 +61,34 @@ impl Service for Operations {
             is_dry_run: call.is_dry_run,
             observer,
         };
-        if let Some(name) = context.cluster {
-            // An unknown cluster is refused even by an operation that concerns the whole directory.
+        // An unknown cluster is refused even by an operation that concerns the whole directory. Only its audit entries outlive it.
+        let lists_entries = matches!(call.request, Request::Audit(AuditRequest::ListAuditEntries(_)));
+        if let Some(name) = context.cluster.filter(|_| !lists_entries) {
             self.home.named(name)?;
         }
-        Ok(requests::carry_out(&context, call.request, |request| match request {
-            Request::Cluster(request) => clusters::dispatch(&context, request),
-            Request::Instance(request) => instances::dispatch(&context, request),
-            Request::Storage(request) => storage::dispatch(&context, request),
-            Request::Backup(request) => backups::dispatch(&context, request),
-            Request::Encryption(request) => encryption::dispatch(&context, request),
-            Request::Host(request) => hosts::dispatch(&context, request),
-            Request::Membership(request) => membership::dispatch(&context, request),
-            Request::Access(request) => access::dispatch(&context, request),
-            Request::Parameter(request) => parameters::dispatch(&context, request),
-            Request::Monitoring(request) => metrics::dispatch(&context, request),
-            Request::Insight(request) => load::dispatch(&context, request),
-            Request::Notification(request) => subscriptions::dispatch(&context, request),
-            Request::Status(request) => status::dispatch(&context, request),
-        })?)
+        audit::recording::around(&context, call.request, |request| {
+            Ok(requests::carry_out(&context, request, |request| {
+                dispatch(&context, request)
+            })?)
+        })
+    }
+}
+
+fn dispatch(context: &Context<'_>, request: Request) -> anyhow::Result<Value> {
+    match request {
+        Request::Cluster(request) => clusters::dispatch(context, request),
+        Request::Instance(request) => instances::dispatch(context, request),
+        Request::Storage(request) => storage::dispatch(context, request),
+        Request::Backup(request) => backups::dispatch(context, request),
+        Request::Encryption(request) => encryption::dispatch(context, request),
+        Request::Host(request) => hosts::dispatch(context, request),
+        Request::Membership(request) => membership::dispatch(context, request),
+        Request::Access(request) => access::dispatch(context, request),
+        Request::Audit(request) => audit::dispatch(context, request),
+        Request::Parameter(request) => parameters::dispatch(context, request),
+        Request::Monitoring(request) => metrics::dispatch(context, request),
+        Request::Insight(request) => load::dispatch(context, request),
+        Request::Notification(request) => subscriptions::dispatch(context, request),
+        Request::Status(request) => status::dispatch(context, request),
     }
 }

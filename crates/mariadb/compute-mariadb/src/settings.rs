@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use compute::memory::{Room, sharers_count};
+use mariadb_messages::AUDIT_FILE;
 
 use crate::programs::SETTINGS_READER;
 
@@ -15,6 +16,8 @@ pub const FILE: &str = "mariadb.cnf";
 pub const MANAGED_FILE: &str = "config/mariadb-parameters.cnf";
 /// Those from the environment of `up`.
 pub const ENVIRONMENT_FILE: &str = "config/mariadb-environment.cnf";
+/// A managed parameter with this prefix loads the server_audit plugin, and directs its output to the audit log.
+pub const AUDIT_PREFIX: &str = "server_audit_";
 
 /// The default general query log and slow query log, in the cluster's directory.
 pub const QUERY_LOGS: [&str; 2] = ["log/mariadb-general.log", "log/mariadb-slow.log"];
@@ -177,6 +180,7 @@ fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSetti
     if let Some(mib) = instance.memory_bytes.map(buffer_pool_mib) {
         text.extend(format!("[mariadbd]\ninnodb_buffer_pool_size = {mib}M\n").bytes());
     }
+    let mut has_audit = false;
     let own = (!instance.lines.is_empty()).then_some((MANAGED_FILE, Some(instance.lines.as_str())));
     let parts = [(FILE, None), (MANAGED_FILE, None)].into_iter().chain(own);
     for (name, given) in parts.chain([(ENVIRONMENT_FILE, environment)]) {
@@ -190,6 +194,19 @@ fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSetti
         }
         let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file);
         text.extend([b"[mariadbd]\n", file, b"\n"].concat());
+        let mut lines = file.split(|byte| *byte == b'\n');
+        has_audit |= name == MANAGED_FILE && lines.any(|line| line.starts_with(AUDIT_PREFIX.as_bytes()));
+    }
+    if has_audit {
+        let plugin = format!(
+            "[mariadbd]\n\
+             plugin_load_add = server_audit\n\
+             server_audit = FORCE_PLUS_PERMANENT\n\
+             server_audit_output_type = file\n\
+             server_audit_file_path = ../{AUDIT_FILE}\n\
+             server_audit_query_log_limit = 8192\n"
+        );
+        text.extend(plugin.bytes());
     }
     Ok(text)
 }

@@ -8,6 +8,7 @@ use std::os::fd::BorrowedFd;
 use mariadb_messages::Change;
 use rustix::io::{Errno, Result};
 
+use crate::audit;
 use crate::calls::{self, checked, told};
 use crate::handles::Handle;
 use crate::instance::{Instance, instance};
@@ -128,6 +129,11 @@ unsafe extern "C" fn write(handle: c_int, bytes: *const c_void, count: usize) ->
             let bytes = unsafe { std::slice::from_raw_parts(bytes.cast(), count) };
             told(write_plain(instance, handle, bytes, None, call), -1)
         }
+        Some((_, Handle::Audit)) if count != 0 => {
+            // SAFETY: the caller lends so many bytes.
+            audit::report_line(unsafe { std::slice::from_raw_parts(bytes.cast(), count) });
+            count.cast_signed()
+        }
         _ => call(),
     }
 }
@@ -171,7 +177,7 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
         Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
-        Some((_, Handle::Client(..) | Handle::DirectClient)) | None => return call(),
+        Some((_, Handle::Client(..) | Handle::DirectClient | Handle::Audit)) | None => return call(),
     }
     0
 }

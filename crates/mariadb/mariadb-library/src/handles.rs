@@ -26,6 +26,8 @@ pub(crate) enum Handle {
     Client(c_int, Login),
     /// A client of the instance's own port.
     DirectClient,
+    /// The log file of the server_audit plugin.
+    Audit,
 }
 
 /// How far a client's login is.
@@ -64,6 +66,7 @@ impl Handle {
             Handle::Read => (4, 0),
             Handle::Client(line, login) => (5 + login as u64, line.cast_unsigned()),
             Handle::DirectClient => (9, 0),
+            Handle::Audit => (10, 0),
         };
         slot(handle)
             .ok_or(Errno::MFILE)?
@@ -82,6 +85,7 @@ impl Handle {
             7 => Some(Handle::Client(word as c_int, Login::GreetingBeforeTls)),
             8 => Some(Handle::Client(word as c_int, Login::PendingInTls)),
             9 => Some(Handle::DirectClient),
+            10 => Some(Handle::Audit),
             _ => None,
         }
     }

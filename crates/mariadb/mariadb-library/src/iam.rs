@@ -11,6 +11,7 @@ use std::ptr::null;
 
 use login_messages::{Request, TokenLogin};
 
+use crate::audit;
 use crate::calls;
 use crate::plugins::{self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED, bytes, is_named};
 use crate::symbols::find;
@@ -43,6 +44,7 @@ struct StatusVariable {
 }
 
 unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginInfo) -> c_int {
+    audit::METHOD.set(Some("iam"));
     // SAFETY: MariaDB passes this thread's login. A packet is valid until the next read.
     let login = unsafe {
         (*info).password_used = PASSWORD_USED;

@@ -13,6 +13,7 @@
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
+//! | `audit` | logins and statements for the audit log |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
@@ -21,6 +22,7 @@
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 
 mod accounting;
+mod audit;
 mod calls;
 mod clients;
 mod contents;
@@ -59,7 +61,7 @@ extern "C" fn begin() {
         std::env::remove_var(Setup::VARIABLE);
     }
     protected_settings::install();
-    plugins::install(&[iam::PLUGIN]);
+    plugins::install(&[iam::PLUGIN, audit::PLUGIN]);
     accounting::install();
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));

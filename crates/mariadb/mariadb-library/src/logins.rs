@@ -13,6 +13,7 @@ use std::mem::transmute;
 use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT};
 use rustix::io::{Errno, Result};
 
+use crate::audit;
 use crate::calls::{self, told};
 use crate::handles::{Handle, Login};
 use crate::read_lease;
@@ -61,6 +62,7 @@ pub(crate) fn before_output(handle: c_int) -> Result<()> {
 }
 
 fn refuse(socket: c_int) -> Errno {
+    audit::REFUSAL.set(Some("remote connections require TLS"));
     let payload = [&[0xff], &TLS_REQUIRED.to_le_bytes()[..], TLS_REQUIRED_TEXT].concat();
     notify(
         socket,

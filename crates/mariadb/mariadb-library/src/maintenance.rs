@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR, SUCCESS};
 
+use crate::audit;
 use crate::calls;
 use crate::symbols::find;
 
@@ -89,6 +90,7 @@ pub(crate) fn is_open() -> bool {
 
 /// Runs statements in one session, up to the first error. It needs a thread that is not MariaDB's.
 pub(crate) fn rows<'a>(statements: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<Row>> {
+    audit::IS_INTERNAL.set(true);
     if !is_open() {
         return Err(io::Error::other("MariaDB is starting or stopping"));
     }

@@ -3,11 +3,11 @@
 //!
 //! Each function has the contract of the one that it replaces, and passes its caller's pointers on as they are.
 
-use std::ffi::{c_char, c_int};
+use std::ffi::{CStr, c_char, c_int};
 use std::ptr::null_mut;
 
-use libc::{AT_FDCWD, DIR, O_ACCMODE, O_CREAT, O_PATH, O_RDONLY, O_TRUNC, mode_t};
-use mariadb_messages::{Answer, Change, Need};
+use libc::{AT_FDCWD, DIR, O_ACCMODE, O_APPEND, O_CREAT, O_PATH, O_RDONLY, O_TRUNC, mode_t};
+use mariadb_messages::{AUDIT_FILE, Answer, Change, Need};
 use rustix::io::{Errno, Result};
 
 use crate::calls::{self, checked, complain, told};
@@ -57,7 +57,17 @@ unsafe extern "C" fn openat64(folder: c_int, path: *const c_char, flags: c_int, 
     let opened = match unsafe { within(folder, path) } {
         // Folders are all there from the start.
         Some((instance, path)) if flags & O_PATH == 0 => open(instance, &path, flags, call),
-        _ => call(flags),
+        _ => call(flags).and_then(|handle| {
+            // SAFETY: the kernel has accepted the path as a C string.
+            if flags & O_APPEND != 0
+                && unsafe { CStr::from_ptr(path) }
+                    .to_bytes()
+                    .ends_with(AUDIT_FILE.as_bytes())
+            {
+                Handle::Audit.note(handle)?;
+            }
+            Ok(handle)
+        }),
     };
     told(opened, -1)
 }

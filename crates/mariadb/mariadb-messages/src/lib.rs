@@ -36,6 +36,8 @@ pub mod socket {
     pub const REMOTE_TLS_CLIENT: u8 = 2;
 }
 
+/// The log file of the server_audit plugin, in an instance's folder. It stays empty, because the library reports its lines instead.
+pub const AUDIT_FILE: &str = "temporary/borealis-audit";
 /// MariaDB's data directory, in an instance's folder.
 pub const DATA: &str = "data";
 /// InnoDB's log in that.

@@ -68,6 +68,7 @@ pub extern "C-unwind" fn _PG_init() {
     overlay::create_spill_file();
     huge_pages::install();
     read_lease::install();
+    session::audit::install();
     install_hooks();
     storage_manager::install(table);
     relation_bytes::install();
@@ -99,6 +100,7 @@ fn install_hooks() {
     hooks::shmem_startup::install();
     hooks::before_authentication::install();
     hooks::client_authentication::install();
+    hooks::emit_log::install();
     hooks::executor_start::install();
     hooks::process_utility::install();
     hooks::object_access::install();

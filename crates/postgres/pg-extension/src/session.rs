@@ -1,5 +1,6 @@
 //! Client sessions: authentication, the handover from the proxy, connection pooling, and what a client may learn of a commit.
 
+pub mod audit;
 pub mod authentication;
 pub mod builtin_hba;
 pub mod client_address;

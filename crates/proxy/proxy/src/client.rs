@@ -34,12 +34,13 @@ use crate::hosts::peers::Peers;
 use crate::hosts::relay::Relayed;
 use crate::lock::locked;
 use crate::logins::Logins;
-use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS, refused};
+use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS};
 use crate::origin::Origin;
 use crate::passage::OneWay;
 use crate::pool::{PoolSlot, Pools};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::postmaster::Postmasters;
+use crate::refusals;
 use crate::shared_state_file::SharedStateFile;
 use crate::shutdown::Shutdown;
 use crate::spread::Spread;
@@ -349,7 +350,8 @@ impl Endpoint {
             .as_ref()
             .is_some_and(|(startup, _)| !self.has_room(startup, &routed.instance, &wanted.handover))
         {
-            refused(Reason::NoBackend);
+            // The backend reports this refusal to the audit log.
+            crate::metrics::refused(Reason::NoBackend);
             // Only the backend can tell a client with TLS.
             wanted.reject(client.as_fd()).await;
             return Ok(None);
@@ -426,7 +428,7 @@ impl Endpoint {
         startup: &Startup,
         refusal: Refusal,
     ) -> Result<Admission, StartupError> {
-        refused(refusal.reason);
+        refusals::record(refusal.reason, startup);
         if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
             decline(&mut client, startup).await?;
         }

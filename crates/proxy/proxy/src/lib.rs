@@ -22,6 +22,7 @@ mod passage;
 mod pool;
 mod pooled_session;
 mod postmaster;
+mod refusals;
 mod sessions;
 mod shared_state_file;
 mod shutdown;
@@ -64,7 +65,7 @@ use handover::Handovers;
 use hosts::health;
 use hosts::peers::{Arrival, Peers};
 use logins::Logins;
-use metrics::{ACCEPTED, OPEN, PINNED, PROXY, READY, Reason, SILENT_PEERS, refused};
+use metrics::{ACCEPTED, OPEN, PINNED, PROXY, READY, Reason, SILENT_PEERS};
 use pool::Pools;
 use postmaster::Postmasters;
 use sessions::Sessions;
@@ -394,14 +395,14 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
             let refusing = |endpoint: Arc<Endpoint>| async move { endpoint.refuse_address(stream, address).await };
             match not_allowed.clone().try_acquire_owned() {
                 Ok(place) => attend(&endpoint, Some(place), refusing),
-                Err(_) => refused(Reason::NotAllowed),
+                Err(_) => refusals::record_address(Reason::NotAllowed, address),
             }
             continue;
         }
         let place = places.clone().try_acquire_owned().ok();
         let has_place = place.is_some();
         match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {
-            None => refused(Reason::Overrun),
+            None => refusals::record_address(Reason::Overrun, address),
             Some(place) if has_place => admit(&endpoint, stream, place),
             place => attend(&endpoint, place, |endpoint| async move {
                 endpoint.serve(stream, false).await

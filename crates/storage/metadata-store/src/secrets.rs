@@ -18,8 +18,9 @@ use value::StoredValue;
 
 /// The keys whose values stay unencrypted, with everything below them. `*` matches one segment. Starting, supervising and failing
 /// over a cluster needs no others.
-const UNENCRYPTED: [&str; 17] = [
+const UNENCRYPTED: [&str; 18] = [
     "api-coordinator",
+    "audit",
     "clusters",
     "counters",
     "descriptors",

@@ -1,5 +1,6 @@
 //! Whole clusters of MariaDB: real processes, the stock server, real kill -9.
 
+mod audit;
 mod commands;
 mod encryption;
 mod faults;

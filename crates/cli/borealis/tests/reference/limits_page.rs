@@ -516,6 +516,26 @@ fn fixed() -> String {
             "Starting another daemon fails with an error.",
         ),
         (
+            "Audit log of a host (`audit-max-size`)",
+            size(audit_log::config::LOG_BYTES_DEFAULT),
+            "The oldest entries are deleted early, with an event.",
+        ),
+        (
+            "Audit entries that a daemon queues",
+            audit_log::config::QUEUE_ENTRIES_MAX.to_string(),
+            "Further entries are lost and counted.",
+        ),
+        (
+            "Refusals that a daemon audits in a burst",
+            audit_log::config::REFUSALS_BURST_MAX.to_string(),
+            "One refusal is recorded each second, and the others are counted.",
+        ),
+        (
+            "Statement in the audit log",
+            size(audit_log::config::STATEMENT_BYTES_MAX as u64),
+            "The statement is truncated.",
+        ),
+        (
             "Path length of the cluster directory",
             format!("{} bytes", DIRECTORY_BYTES_MAX),
             "`up` refuses the directory, because Unix socket paths are limited.",

@@ -101,6 +101,8 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::ApiPort => Setting::ApiPort(Some(text.trim().parse().map_err(|_| "a port, or auto")?)),
         SettingKey::ApiRemote => Setting::ApiRemote(values::on_or_off(text)?),
         SettingKey::ApiRegion => Setting::ApiRegion(text.trim().to_lowercase()),
+        SettingKey::AuditRetention => Setting::AuditRetention(values::seconds(text).ok_or("a duration such as 90d")?),
+        SettingKey::AuditMaxSize => Setting::AuditMaxSize(values::size(text)?),
         SettingKey::Listen => Setting::Listen(list()),
         SettingKey::Advertise => Setting::Advertise(list()),
         SettingKey::Allow => Setting::Allow(list()),
@@ -123,7 +125,8 @@ fn shown(setting: &Setting) -> String {
         Setting::FailureTimeout(Some(seconds)) | Setting::ReplaceAfter(Some(seconds)) | Setting::Retention(seconds) => {
             in_largest_unit(*seconds, &[(3600, "h"), (60, "m"), (1, "s")])
         }
-        Setting::CacheDisk(bytes) => in_largest_unit(
+        Setting::AuditRetention(seconds) => in_largest_unit(*seconds, &[(24 * 3600, "d"), (3600, "h"), (1, "s")]),
+        Setting::CacheDisk(bytes) | Setting::AuditMaxSize(bytes) => in_largest_unit(
             *bytes,
             &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
         ),

@@ -2,6 +2,7 @@
 
 pub mod alarm;
 pub mod api;
+pub mod audit;
 pub mod backtrack;
 pub mod backup;
 pub mod ca;

@@ -38,6 +38,7 @@ fn become_service_account(session: &Session, start: &StartHost) -> Result<()> {
         return Ok(());
     };
     let mut command = Command::new(&account.launcher);
+    command.env(control_api::hosts::STARTED_BY_ROOT, "1");
     command
         .args(account.arguments)
         .args(options::arguments_with_directory(&session.directory));

@@ -1,5 +1,6 @@
 //! MariaDB, as commands and the agent see it.
 
+mod audit;
 mod maintenance;
 mod parameters;
 mod references;

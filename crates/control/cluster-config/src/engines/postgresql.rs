@@ -1,5 +1,6 @@
 //! PostgreSQL, as commands and the agent see it.
 
+mod audit;
 mod greeting;
 mod inheritance;
 mod maintenance;

@@ -13,7 +13,8 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 19] = [
+const RESERVED: [&str; 20] = [
+    "audit",
     "backups",
     "bin",
     "cluster.json",

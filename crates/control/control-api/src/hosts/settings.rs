@@ -86,6 +86,10 @@ settings! {
     "api-remote" ApiRemote(bool), Host, ApiRestart;
     /// The region in the API's ARNs and zone names.
     "api-region" ApiRegion(String), Host, ApiRestart;
+    /// How long the audit log keeps its entries.
+    "audit-retention" AuditRetention(u64), Host, Immediately;
+    /// The size of a host's audit log beyond which the oldest entries are deleted early.
+    "audit-max-size" AuditMaxSize(u64), Host, Immediately;
     /// How far back clones and backtracks can go.
     "retention" Retention(u64), Cluster, Immediately;
     /// The disk space for each instance's page cache, in addition to its memory.

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;
@@ -43,6 +44,7 @@ const CONTROL_START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 /// What a shorter retention period costs.
 pub(super) const RETENTION_LOSS: &str = "History older than the new retention period is discarded permanently; clones and backtracks can no longer reach it.";
+const AUDIT_LOSS: &str = "Audit entries beyond the new limit are deleted permanently.";
 
 impl Query for ListConfig {
     fn run(self, context: &Context<'_>) -> Result<Vec<ConfigEntry>> {
@@ -93,6 +95,10 @@ impl Change for SetConfig {
         let plan = Plan::new(format!("set {}", key.definition().key));
         Ok(match self.setting {
             Setting::Retention(seconds) if seconds < stored.retention_seconds => plan.with_consequence(RETENTION_LOSS),
+            Setting::AuditRetention(seconds) if seconds < stored.agent.audit_retention_seconds => {
+                plan.with_consequence(AUDIT_LOSS)
+            }
+            Setting::AuditMaxSize(bytes) if bytes < stored.agent.audit_bytes_max => plan.with_consequence(AUDIT_LOSS),
             Setting::EndpointAllow(_) => daemon::list(&layout).map(|_| plan)?,
             _ => plan,
         })
@@ -172,6 +178,12 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
         Setting::Retention(seconds) => {
             require!(seconds <= RETENTION_SECONDS_MAX, InvalidArgument, "{key}: at most 72h")
         }
+        Setting::AuditRetention(seconds) => require!(24 * 3600 <= seconds, InvalidArgument, "{key}: at least 1d"),
+        Setting::AuditMaxSize(bytes) => require!(
+            (LOG_BYTES_MIN..=LOG_BYTES_MAX).contains(&bytes),
+            InvalidArgument,
+            "{key}: from 1MiB to 64GiB"
+        ),
         Setting::CacheDisk(bytes @ 1..) => {
             require!(bytes <= CACHE_DISK_BYTES_MAX, InvalidArgument, "{key}: at most 64TiB");
             engine.require(Feature::CacheDisk)?;
@@ -212,6 +224,8 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         Setting::Isolation(is_on) => AgentConfig::update(&home, |agent| agent.isolation = is_on),
         Setting::LogFormat(format) => AgentConfig::update(&home, |agent| agent.log_format = format),
         Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
+        Setting::AuditRetention(seconds) => AgentConfig::update(&home, |agent| agent.audit_retention_seconds = seconds),
+        Setting::AuditMaxSize(bytes) => AgentConfig::update(&home, |agent| agent.audit_bytes_max = bytes),
         Setting::ApiPort(port) => ApiConfig::update(&home, |api| api.port = port),
         Setting::ApiRemote(is_on) => ApiConfig::update(&home, |api| api.remote = is_on),
         Setting::ReplaceAfter(seconds) => {
@@ -275,9 +289,12 @@ impl Stored {
         let (home, mut stored) = (layout.home(), Stored::defaults()?);
         match key {
             SettingKey::ApiPort | SettingKey::ApiRemote => stored.api = ApiConfig::load(&home)?,
-            SettingKey::ApiRegion | SettingKey::FailureTimeout | SettingKey::Isolation | SettingKey::LogFormat => {
-                stored.agent = AgentConfig::load(&home)?
-            }
+            SettingKey::ApiRegion
+            | SettingKey::AuditRetention
+            | SettingKey::AuditMaxSize
+            | SettingKey::FailureTimeout
+            | SettingKey::Isolation
+            | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
             SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
                 stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
             }
@@ -313,6 +330,8 @@ impl Stored {
             SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
             SettingKey::Isolation => Setting::Isolation(self.agent.isolation),
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
+            SettingKey::AuditRetention => Setting::AuditRetention(self.agent.audit_retention_seconds),
+            SettingKey::AuditMaxSize => Setting::AuditMaxSize(self.agent.audit_bytes_max),
             SettingKey::ApiPort => Setting::ApiPort(self.api.port),
             SettingKey::ApiRemote => Setting::ApiRemote(self.api.remote),
             SettingKey::ApiRegion => Setting::ApiRegion(self.agent.api_region.clone()),

@@ -8,7 +8,7 @@ use pgrx::pg_guard;
 use pgrx::pg_sys::{self, XactEvent};
 
 use crate::load::accounting;
-use crate::session::{commit_guard, pooling};
+use crate::session::{audit, commit_guard, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, logged_later};
 
@@ -29,4 +29,5 @@ unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_v
     commit_guard::on_transaction_event(event);
     file_numbers::on_transaction_event(event);
     accounting::on_transaction_event(event);
+    audit::on_transaction_event(event);
 }

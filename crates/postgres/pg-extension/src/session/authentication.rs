@@ -14,7 +14,7 @@ use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
 use pgrx::{PgSqlErrorCode, pg_sys};
 
 use crate::session::client_socket::{AuthenticationHook, Port};
-use crate::session::iam;
+use crate::session::{audit, iam};
 
 /// `uaTrust`.
 const TRUST: c_int = 2;
@@ -94,12 +94,16 @@ pub unsafe fn begin(port: *mut Port) {
 pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: AuthenticationHook) {
     // SAFETY: see above. A line lives at least until the end of the login.
     unsafe {
+        audit::note_configured_method((*(*port).hba.cast::<HbaLine>()).method);
         let mut outcome = status;
         if let Some(replacement) = REPLACEMENT.take() {
             (*replacement.line).method = replacement.configured;
             if status == STATUS_OK {
                 outcome = match replacement.method {
-                    Method::Token => iam::authenticate(port),
+                    Method::Token => {
+                        audit::note_method("iam");
+                        iam::authenticate(port)
+                    }
                 };
             }
         }

@@ -20,7 +20,8 @@ use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
 use crate::hosts::mirror::Portable;
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
-use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
+use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason};
+use crate::refusals;
 
 /// MySQL's errors: `ER_CON_COUNT_ERROR`, `ER_SERVER_SHUTDOWN` and `ER_HOST_NOT_PRIVILEGED`.
 const TOO_MANY_CONNECTIONS: u16 = 1040;
@@ -41,19 +42,19 @@ impl Endpoint {
         has_place: bool,
         relayed: Option<&Relayed>,
     ) -> io::Result<()> {
-        if !has_place {
-            return refuse(client, Refusal::without_place()).await;
-        }
         let (address, requires_tls) = match relayed {
             Some(relayed) => (relayed.connection.client.ip(), relayed.connection.requires_tls),
             None => (client.peer_addr()?.ip(), !self.access.allows_plaintext),
         };
+        if !has_place {
+            return refuse(client, address, Refusal::without_place()).await;
+        }
         let login = if address.is_loopback() {
             None
         } else {
             match self.logins.register(address) {
                 Some(login) if self.start_login(&login, &client).await => Some(login),
-                _ => return refuse(client, Refusal::too_many_logins()).await,
+                _ => return refuse(client, address, Refusal::too_many_logins()).await,
             }
         };
         let kind = match login {
@@ -81,7 +82,7 @@ impl Endpoint {
                         None => return Ok(()),
                     }
                 }
-                Err(_) => return refuse(client, self.without_server()).await,
+                Err(_) => return refuse(client, address, self.without_server()).await,
             };
             // What the client sends from now on wakes nobody here.
             let handed = client.into_std()?;
@@ -157,8 +158,12 @@ async fn hand_over(
 }
 
 /// Sends an error in the place of the server's greeting.
-pub(super) async fn refuse(mut client: tokio::net::TcpStream, Refusal { reason, text }: Refusal) -> io::Result<()> {
-    refused(reason);
+pub(super) async fn refuse(
+    mut client: tokio::net::TcpStream,
+    address: std::net::IpAddr,
+    Refusal { reason, text }: Refusal,
+) -> io::Result<()> {
+    refusals::record_address(reason, address);
     let code = match reason {
         Reason::NoWriter => NO_SERVER,
         Reason::NotAllowed => HOST_NOT_ALLOWED,

@@ -10,8 +10,9 @@ use tokio::time::timeout;
 use super::routing::Refusal;
 use super::{Endpoint, Protocol, mysql, next_message};
 use crate::hosts::relay::Relayed;
-use crate::metrics::{Reason, refused};
+use crate::metrics::Reason;
 use crate::origin::Origin;
+use crate::refusals;
 use crate::startup::{self, Startup, StartupError};
 
 /// How long a client that is refused may take for its first message.
@@ -25,8 +26,8 @@ impl Endpoint {
             text: format!("borealis: address {address} is not allowed to connect (see `borealis up --allow`)"),
         };
         match self.protocol {
-            Protocol::Mysql => Ok(mysql::refuse(client, refusal).await?),
-            Protocol::Postgresql => refuse_unread(&mut client, refusal).await,
+            Protocol::Mysql => Ok(mysql::refuse(client, address, refusal).await?),
+            Protocol::Postgresql => refuse_unread(&mut client, address, refusal).await,
         }
     }
 
@@ -40,7 +41,11 @@ impl Endpoint {
         match &mut origin {
             Some(remote) if !remote.client.ip().is_loopback() => match self.logins.register(remote.client.ip()) {
                 Some(login) => remote.login = Some(Arc::new(login)),
-                None => return refuse_unread(client, Refusal::too_many_logins()).await.map(|()| None),
+                None => {
+                    return refuse_unread(client, remote.client.ip(), Refusal::too_many_logins())
+                        .await
+                        .map(|()| None);
+                }
             },
             // Without the handover socket no backend could ask for the address.
             _ if self.pools.is_none() => origin = None,
@@ -51,7 +56,7 @@ impl Endpoint {
             && !self.start_login(login, client).await
         {
             let Refusal { reason, text } = Refusal::too_many_logins();
-            refused(reason);
+            refusals::record(reason, &startup);
             return startup::refuse(client, reason.code(), &text).await.map(|()| None);
         }
         Ok(Some(startup))
@@ -72,8 +77,12 @@ impl Endpoint {
     }
 }
 
-async fn refuse_unread(client: &mut TcpStream, Refusal { reason, text }: Refusal) -> Result<(), StartupError> {
-    refused(reason);
+async fn refuse_unread(
+    client: &mut TcpStream,
+    address: IpAddr,
+    Refusal { reason, text }: Refusal,
+) -> Result<(), StartupError> {
+    refusals::record_address(reason, address);
     // Closing a socket with unread input resets the connection, and the client would lose the error.
     timeout(REFUSAL_LIMIT, Startup::read(client))
         .await

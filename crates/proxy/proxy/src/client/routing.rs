@@ -13,9 +13,10 @@ use crate::backend::{Backend, First};
 use crate::handover::{Introduced, PooledBackend};
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
-use crate::metrics::{HELD, Reason, WAITING, refused};
+use crate::metrics::{HELD, Reason, WAITING};
 use crate::pool::{Granted, GroupSender, PoolSlot, Ticket};
 use crate::pooled_session::Notes;
+use crate::refusals;
 use crate::slots::{Grant, PoolKey};
 use crate::startup::{Startup, StartupError, fatal};
 
@@ -185,7 +186,7 @@ impl Endpoint {
             .await
         else {
             let refusal = self.without_backend(&ticket);
-            refused(refusal.reason);
+            refusals::record(refusal.reason, &client.startup);
             client.refuse(&fatal(refusal.reason.code(), &refusal.text)).await?;
             return Ok(None);
         };

@@ -1,5 +1,6 @@
 //! Describes and validates MariaDB's parameters without a cluster, by a bootstrap run on an empty data directory.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -9,13 +10,16 @@ use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::SERVER;
-use compute_mariadb::settings::{InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
+use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::managed_settings::lines;
+use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
+use super::audit;
 use crate::engines::{OF_HOST, ParameterRules, run_trial};
+use crate::layout::Layout;
 
 /// A bootstrap run crashes if it reads the variables of replication. The second pattern lists those that have an option, although
 /// the table shows none.
@@ -64,19 +68,32 @@ impl ParameterRules for Rules {
         MANAGED_FILE
     }
 
+    fn has_audit_extension(&self) -> bool {
+        audit::is_installed()
+    }
+
+    fn audit_parameters(&self, _: &Layout, classes: &BTreeSet<SqlClass>) -> Result<Parameters> {
+        Ok(audit::parameters(classes))
+    }
+
     fn definitions(&self, scratch: &Path, _: &Path) -> Result<Vec<Definition>> {
         let (output, log) = bootstrap(scratch, &Parameters::new(), DEFINITIONS)?;
         ensure!(output.is_some(), "mariadbd has failed: {log}");
         let mut definitions: Vec<Definition> = serde_json::from_slice(&fs::read(scratch.join("definitions.json"))?)?;
         for one in &mut definitions {
             one.name = option_name(&one.name).to_owned();
-            let reason = refusal(&one.name).or(is_of_host(one).then_some(OF_HOST));
+            let reason = refusal(&one.name)
+                .or(audit::refusal(&one.name))
+                .or(is_of_host(one).then_some(OF_HOST));
             one.refusal = reason.map(str::to_owned).or(one.refusal.take());
         }
         Ok(definitions)
     }
 
     fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()> {
+        if name.starts_with(AUDIT_PREFIX) {
+            audit::require_installed()?;
+        }
         let Some(definition) = definition else {
             fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
         };
@@ -122,6 +139,10 @@ fn bootstrap(scratch: &Path, parameters: &Parameters, statements: &str) -> Resul
     let mut command = Command::new(SERVER);
     command.arg(format!("--defaults-file={}", file.display()));
     command.arg(format!("--datadir={}", scratch.display()));
+    if audit::is_installed() {
+        // A plugin that is not forced ignores an invalid value, and stays off.
+        command.args(["--plugin-load-add=server_audit", "--server-audit=FORCE"]);
+    }
     run_trial(command.args(ARGUMENTS).env("TMPDIR", scratch), scratch, statements)
 }
 

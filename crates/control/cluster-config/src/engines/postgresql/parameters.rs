@@ -1,5 +1,6 @@
 //! Describes and validates PostgreSQL's parameters without a cluster.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -9,14 +10,15 @@ use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::refusal;
 use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
+use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
+use super::audit::{self, PRELOAD};
 use crate::engines::{OF_HOST, ParameterRules, run_trial};
 use crate::files::make_folder;
 use crate::layout::{Layout, write_atomically};
 
-const PRELOAD: &str = "shared_preload_libraries";
 /// These modules come with PostgreSQL, and define their parameters only when they are loaded.
 const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];
 /// The server needs these files of a data directory before it loads libraries.
@@ -40,8 +42,16 @@ impl ParameterRules for Rules {
         MANAGED_SETTINGS
     }
 
+    fn has_audit_extension(&self) -> bool {
+        audit::is_installed()
+    }
+
+    fn audit_parameters(&self, layout: &Layout, classes: &BTreeSet<SqlClass>) -> Result<Parameters> {
+        audit::parameters(layout, classes)
+    }
+
     fn definitions(&self, scratch: &Path, cache: &Path) -> Result<Vec<Definition>> {
-        let preload = format!("--{PRELOAD}={}", MODULES.join(","));
+        let preload = format!("--{PRELOAD}={}", modules().join(","));
         for (name, arguments) in [
             (
                 "initdb",
@@ -103,7 +113,7 @@ impl ParameterRules for Rules {
         }
         fs::write(scratch.join(SETTINGS), lines(parameters))?;
         fs::write(scratch.join(AUTO_SETTINGS), "")?;
-        let mut libraries = Vec::from(MODULES);
+        let mut libraries = modules();
         libraries.extend(
             parameters
                 .get(PRELOAD)
@@ -137,6 +147,14 @@ impl ParameterRules for Rules {
             line.starts_with("WARNING:") && line.contains("parameter")
         }))
     }
+}
+
+/// The libraries whose parameters are described and validated.
+fn modules() -> Vec<&'static str> {
+    MODULES
+        .into_iter()
+        .chain(audit::is_installed().then_some(audit::LIBRARY))
+        .collect()
 }
 
 /// The chosen lines of a log, without their severity.

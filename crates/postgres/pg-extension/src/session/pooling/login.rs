@@ -26,6 +26,7 @@ use super::{attachment, pins, session};
 use crate::server::catalog::row;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::server::{own_transaction, process};
+use crate::session::audit;
 use crate::session::authentication::{self, HbaLine};
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 
@@ -211,6 +212,7 @@ pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
 pub(super) fn authenticate() -> Option<CancelKey> {
     let Stage::Prologue(key) = STAGE.get() else { return None };
     STAGE.set(Stage::Proof);
+    audit::begin_login();
     // SAFETY: as `PerformAuthentication` does it, without our dispatcher, which has done its work for this process. PostgreSQL has begun
     // to read a message, and has nothing of it yet: so it stands again in the end. Every error ends the process.
     let prove = |port: *mut Port| unsafe {
@@ -236,6 +238,7 @@ pub(super) fn authenticate() -> Option<CancelKey> {
         let first = first.as_ref().expect("it has offered the login");
         own_transaction::run(|| at_first_address(first, prove));
     });
+    audit::report_login(None);
     STAGE.set(Stage::Over);
     Some(key)
 }

@@ -1,0 +1,47 @@
+//! SQL auditing with the server_audit plugin.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Result;
+use compute_mariadb::settings::AUDIT_PREFIX;
+use control_api::audit::SqlClass;
+use control_api::parameters::Parameters;
+use control_api::require;
+
+const LIBRARY: &str = "/usr/lib/mysql/plugin/server_audit.so";
+/// The parameters that Aurora has, without their prefix.
+const MANAGED: [&str; 4] = ["logging", "events", "incl_users", "excl_users"];
+
+pub(super) fn is_installed() -> bool {
+    Path::new(LIBRARY).exists()
+}
+
+pub(super) fn require_installed() -> Result<()> {
+    require!(is_installed(), Unsupported, "MariaDB's audit plugin is not installed ({LIBRARY} is missing)";
+        "every host needs that file of the package mariadb-server; the manual's page on the audit log shows how to extract it");
+    Ok(())
+}
+
+/// Why a parameter of the plugin cannot be managed.
+pub(super) fn refusal(name: &str) -> Option<&'static str> {
+    (!MANAGED.contains(&name.strip_prefix(AUDIT_PREFIX)?)).then_some("the plugin writes to the audit log of Borealis")
+}
+
+pub(super) fn parameters(classes: &BTreeSet<SqlClass>) -> Parameters {
+    let events = classes.iter().map(|class| match class {
+        SqlClass::Ddl => "QUERY_DDL",
+        SqlClass::Role => "QUERY_DCL",
+        SqlClass::Write => "QUERY_DML_NO_SELECT",
+        SqlClass::Read => "QUERY_DML",
+        SqlClass::All => "QUERY",
+    });
+    let mut parameters = Parameters::from([(
+        format!("{AUDIT_PREFIX}logging"),
+        u8::from(!classes.is_empty()).to_string(),
+    )]);
+    if !classes.is_empty() {
+        parameters.insert(format!("{AUDIT_PREFIX}events"), Vec::from_iter(events).join(","));
+    }
+    parameters
+}

@@ -1,0 +1,113 @@
+//! Reports logins, refusals and the lines of the server_audit plugin to the instance process, which writes the audit log.
+//!
+//! Logins come from a built-in audit plugin, which subscribes to no event of statements. server_audit writes each line with one call
+//! on the thread of its session, so the session's names are known without parsing the line.
+//!
+//! Source: include/mysql/plugin_audit.h, sql_connect.cc (`thd_prepare_connection`), server_audit.c (`write_log`) of MariaDB 10.11.
+
+use std::cell::Cell;
+use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+use std::mem::transmute;
+use std::ops::RangeInclusive;
+use std::sync::atomic::AtomicU64;
+
+use audit_report::{Event, NAME_BYTES_MAX, RECORD_BYTES_MAX, Report};
+
+use crate::instance::instance;
+use crate::plugins::Plugin;
+use crate::symbols::find;
+
+pub(crate) const PLUGIN: Plugin = Plugin::new(
+    AUDIT_PLUGIN,
+    &Descriptor {
+        interface_version: 0x0302,
+        release_session: 0,
+        notify,
+        classes: 1 << CONNECTION_CLASS,
+    },
+    c"borealis_logins",
+    c"Records logins in the audit log of Borealis",
+);
+/// `MYSQL_AUDIT_PLUGIN`.
+const AUDIT_PLUGIN: c_int = 5;
+/// `MYSQL_AUDIT_CONNECTION_CLASS`.
+const CONNECTION_CLASS: c_uint = 1;
+/// `MYSQL_AUDIT_CONNECTION_DISCONNECT`. The other events of its class end a login or a `COM_CHANGE_USER`.
+const DISCONNECT: c_uint = 1;
+/// From `ER_NET_READ_ERROR` to `ER_NET_WRITE_INTERRUPTED`.
+const NETWORK_ERRORS: RangeInclusive<c_int> = 1158..=1161;
+
+/// `st_mysql_audit`.
+#[repr(C)]
+struct Descriptor {
+    interface_version: c_int,
+    release_session: usize,
+    notify: unsafe extern "C" fn(*mut c_void, c_uint, *const ConnectionEvent),
+    classes: c_ulong,
+}
+
+/// The beginning of `mysql_event_connection`.
+#[repr(C)]
+struct ConnectionEvent {
+    kind: c_uint,
+    error: c_int,
+}
+
+static LOST_COUNT: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// This thread runs Borealis's own statements.
+    pub(crate) static IS_INTERNAL: Cell<bool> = const { Cell::new(false) };
+    /// The method of this thread's login, unless it is a password.
+    pub(crate) static METHOD: Cell<Option<&'static str>> = const { Cell::new(None) };
+    /// Why the library has refused this thread's login, which MariaDB may consider successful.
+    pub(crate) static REFUSAL: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
+
+unsafe extern "C" fn notify(_session: *mut c_void, _class: c_uint, event: *const ConnectionEvent) {
+    // SAFETY: the plugin subscribes only to the class that has such events.
+    let ConnectionEvent { kind, error } = unsafe { event.read() };
+    let (method, own_refusal) = (METHOD.take(), REFUSAL.take());
+    // A health check connects, and leaves without naming a user.
+    if kind == DISCONNECT || (NETWORK_ERRORS.contains(&error) && session_text(c"thd_user_name").is_empty()) {
+        return;
+    }
+    let refusal = own_refusal.map(str::to_owned);
+    send(Event::Login {
+        method: method.unwrap_or("password").to_owned(),
+        refusal: refusal.or_else(|| (error != 0).then(|| session_text(c"thd_get_error_message"))),
+    });
+}
+
+/// Reports a line that server_audit writes.
+pub(crate) fn report_line(line: &[u8]) {
+    let line = String::from_utf8_lossy(&line[..line.len().min(RECORD_BYTES_MAX)]);
+    send(Event::ServerAudit(line.into_owned()));
+}
+
+fn send(event: Event) {
+    if let Some(instance) = instance().filter(|_| !IS_INTERNAL.get()) {
+        let [user, database, client] = [c"thd_user_name", c"thd_current_db", c"thd_client_ip"].map(session_text);
+        Report {
+            user,
+            database,
+            client,
+            event,
+        }
+        .send(&instance.setup.folder.join(audit_report::SOCKET), &LOST_COUNT);
+    }
+}
+
+/// Calls one of the functions that return a text of a session, for the session of this thread.
+fn session_text(function: &CStr) -> String {
+    type Accessor = unsafe extern "C" fn(*mut c_void) -> *const c_char;
+    // SAFETY: the symbols have these types in sql_class.cc. The result is null or a C string, which only this thread changes.
+    let text = unsafe {
+        let session = transmute::<*mut c_void, extern "C" fn() -> *mut c_void>(find(c"_current_thd"))();
+        let text = (!session.is_null()).then(|| transmute::<*mut c_void, Accessor>(find(function))(session));
+        text.filter(|text| !text.is_null())
+            .map_or(c"", |text| CStr::from_ptr(text))
+            .to_bytes()
+    };
+    String::from_utf8_lossy(&text[..text.len().min(NAME_BYTES_MAX)]).into_owned()
+}
