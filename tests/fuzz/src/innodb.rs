@@ -54,6 +54,7 @@ pub(crate) fn tail(data: &[u8]) {
 
 /// Frames of any of the three kinds. What reads back is what was written.
 pub(crate) fn messages(mut data: &[u8]) {
+    mariadb_messages::accounts::OtherPasswords::parse(&String::from_utf8_lossy(data));
     while let Ok(Some((frame, rest))) = split_frame(data) {
         let mut again = Vec::new();
         if let Ok(change) = Change::decode(frame) {

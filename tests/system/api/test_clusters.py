@@ -231,9 +231,10 @@ def test_the_master_password_changes_with_and_without_instances(borealis, rds):
     earlier = managed_password()
     assert sql(described, "select user", earlier) == "app"
     modify(RotateMasterUserPassword=True)
-    assert "authentication failed" in sql(described, "select", earlier)
+    assert managed_password() != earlier and sql(described, "select user", earlier) == "app"
     assert sql(described, "select user", managed_password()) == "app"
     described = modify(ManageMasterUserPassword=False, MasterUserPassword=PASSWORD)
+    assert "authentication failed" in sql(described, "select", earlier)
     assert not {"MasterUserSecret", "PendingModifiedValues"} & described.keys()
     assert sql(described, "select user") == "app"
     with refused("ResourceNotFoundException"):

@@ -193,7 +193,9 @@ def test_bad_requests_change_nothing(cluster, database, read_only):
 def test_a_secret_logs_in_as_its_own_user(borealis, cluster):
     master, secrets = Database.of(borealis, cluster), borealis.client("secretsmanager")
     passwords = ["first 'hush' \\é", "second-hush"]
-    command = borealis.command("password", "set-master", "Second", "--cluster", cluster["DBClusterIdentifier"])
+    command = borealis.command(
+        "password", "set-master", "Second", "--restricted", "--cluster", cluster["DBClusterIdentifier"]
+    )
     checked(command, input=passwords[0])
     database = master.using(secretArn=secrets.create_secret(Name="second", SecretString="hush")["ARN"])
     with refused("InvalidSecretException"):

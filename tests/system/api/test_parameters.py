@@ -94,6 +94,7 @@ def test_an_invalid_parameter_changes_nothing(rds):
             ("pg_stat_statements.track", "some", "invalid value"),
             ("fsync", "1", "cannot be modified"),
             ("ssl_passphrase_command", "true", "cannot be modified"),
+            ("plperl.on_init", "1", "cannot be modified"),
             ("include", "other.conf", "no parameter"),
             ("rds.force_ssl", "1", "Amazon"),
             ("app.note", "a'\nfsync = on", "one line"),

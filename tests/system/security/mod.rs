@@ -2,3 +2,4 @@
 
 mod audit;
 mod isolation;
+mod password_rotation;

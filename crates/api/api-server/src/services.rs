@@ -10,13 +10,18 @@ pub struct Service {
     /// Its operations and shapes.
     pub model: &'static Model,
     tables: &'static [&'static [Action]],
+    /// Actions that another service's crate implements.
+    delegated: &'static [Action],
 }
 
 /// Every service.
 pub static ALL: [Service; 8] = [
     Service::new(&model::RDS, aws_rds::ACTIONS),
     Service::new(&model::RDS_DATA, aws_data::ACTIONS),
-    Service::new(&model::SECRETS_MANAGER, aws_secrets::ACTIONS),
+    Service {
+        delegated: aws_rds::SECRET_ACTIONS,
+        ..Service::new(&model::SECRETS_MANAGER, aws_secrets::ACTIONS)
+    },
     Service::new(&model::CLOUDWATCH, aws_monitoring::cloudwatch::ACTIONS),
     Service::new(
         &model::PERFORMANCE_INSIGHTS,
@@ -29,7 +34,11 @@ pub static ALL: [Service; 8] = [
 
 impl Service {
     const fn new(model: &'static Model, tables: &'static [&'static [Action]]) -> Service {
-        Service { model, tables }
+        Service {
+            model,
+            tables,
+            delegated: &[],
+        }
     }
 
     /// The action for an operation of the model. One that no table lists is refused.
@@ -40,7 +49,7 @@ impl Service {
     }
 
     fn actions(&self) -> impl Iterator<Item = Action> {
-        self.tables.iter().copied().flatten().copied()
+        self.tables.iter().copied().flatten().chain(self.delegated).copied()
     }
 }
 

@@ -18,6 +18,7 @@ mod model;
 mod networking;
 pub mod owners;
 mod queue;
+mod secret_rotation;
 mod subscriptions;
 mod unsupported;
 
@@ -25,6 +26,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use api_service::{Action, Host};
+
+pub use secret_rotation::SECRET_ACTIONS;
 
 /// The actions of RDS.
 pub const ACTIONS: &[&[Action]] = &[
@@ -51,6 +54,7 @@ pub const ACTIONS: &[&[Action]] = &[
 /// Starts the background work.
 pub fn start(host: &Arc<Host>) -> Result<()> {
     configuration::maintenance::start(host)?;
+    secret_rotation::start(host)?;
     subscriptions::start(host)?;
     backups::upkeep::start(host)?;
     queue::worker::start(host)

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result};
 use api_service::{Call, Host, Input, refuse};
-use control_api::instances::SetMasterUser;
+use control_api::instances::{MasterPrivileges, SetMasterUser};
 use serde_json::{Value, json};
 
 use crate::model::aspect::{Aspect, Occasion, Step};
@@ -46,7 +46,14 @@ impl Aspect for MasterUser {
                 description["PendingModifiedValues"]["MasterUserPassword"] = "****".into();
             }
             if let Some(arn) = &record.master_secret {
-                let status = if is_changing { "creating" } else { "active" };
+                let is_rotating = record
+                    .pending(None)
+                    .any(|task| matches!(task, Task::CompleteSecretRotation));
+                let status = match (is_changing, is_rotating) {
+                    (true, _) => "creating",
+                    (false, true) => "rotating",
+                    (false, false) => "active",
+                };
                 description["MasterUserSecret"] = json!({"SecretArn": arn, "SecretStatus": status});
             }
         }
@@ -86,10 +93,6 @@ pub(crate) fn create_secret(step: &Step<'_>) -> Result<()> {
     )
 }
 
-pub(crate) fn rotate_secret(step: &Step<'_>) -> Result<()> {
-    aws_secrets::rotate_managed(step.host, secret(step)?)
-}
-
 pub(crate) fn delete_secret(step: &Step<'_>) -> Result<()> {
     let Some(arn) = &step.cluster.record.master_secret else {
         return Ok(());
@@ -106,7 +109,7 @@ fn record_secret(step: &Step<'_>, arn: Option<&str>) -> Result<()> {
     updated.map(drop)
 }
 
-fn secret<'a>(step: &Step<'a>) -> Result<&'a str> {
+pub(crate) fn secret<'a>(step: &Step<'a>) -> Result<&'a str> {
     step.cluster
         .record
         .master_secret
@@ -114,11 +117,16 @@ fn secret<'a>(step: &Step<'a>) -> Result<&'a str> {
         .context("the master password is not managed")
 }
 
-fn request(record: &ClusterRecord, password: String, with_database: bool) -> SetMasterUser {
+fn request(record: &ClusterRecord, password: String, is_new: bool) -> SetMasterUser {
     SetMasterUser {
         name: name(record).to_owned(),
         password,
-        database: record.database_name.clone().filter(|_| with_database),
+        database: record.database_name.clone().filter(|_| is_new),
+        privileges: if is_new {
+            MasterPrivileges::Restricted
+        } else {
+            MasterPrivileges::Unchanged
+        },
     }
 }
 
@@ -157,7 +165,7 @@ fn password_tasks(input: Input<'_>, was_managed: bool) -> Result<Vec<Task>> {
             "MasterUserPassword is required to turn off ManageMasterUserPassword."
         ),
         (false, true, None) => vec![Task::CreateMasterSecret, set],
-        (true, true, None) if rotates => vec![Task::RotateMasterSecret, set],
+        (true, true, None) if rotates => vec![Task::RotateMasterSecret, Task::CompleteSecretRotation],
         (true, false, Some(_)) => vec![set, Task::DeleteMasterSecret],
         (false, false, Some(_)) => vec![set],
         (true, true, None) | (false, false, None) => Vec::new(),

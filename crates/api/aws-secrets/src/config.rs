@@ -11,6 +11,8 @@ pub(crate) const STAGES_MAX: usize = 5;
 
 pub(crate) const NAME_BYTES_MAX: usize = 512;
 pub(crate) const DESCRIPTION_BYTES_MAX: usize = 2048;
-/// The length of a version's ID and of a staging label.
+/// The length of a version's ID, a staging label and a schedule expression.
 pub(crate) const LABEL_BYTES_MAX: usize = 256;
 pub(crate) const ERASURE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The time until a failed rotation is tried again.
+pub(crate) const ROTATION_RETRY_PAUSE: Duration = Duration::from_secs(600);

@@ -36,16 +36,8 @@ pub fn create_managed(host: &Host, cluster_resource_id: &str, cluster_arn: &str,
         ("aws:secretsmanager:owningService", "rds"),
     ];
     secret.tags = tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    secret.put(&random_version(username.to_owned())?, &[])?;
+    secret.put(&random_version(None, username.to_owned())?, &[])?;
     Ok(storage::insert(host, &secret)?.arn)
-}
-
-/// Gives a master user's secret a new random password, which the caller then sets in the database.
-pub fn rotate_managed(host: &Host, arn: &str) -> Result<()> {
-    storage::change(host, arn, &|secret| {
-        secret.put(&random_version(current(secret)?.username)?, &[])
-    })
-    .map(drop)
 }
 
 /// Deletes a master user's secret, if it exists.
@@ -53,10 +45,14 @@ pub fn delete_managed(host: &Host, arn: &str) -> Result<()> {
     storage::find(host, arn)?.map_or(Ok(()), |secret| storage::erase(host, &secret))
 }
 
-fn current(secret: &Secret) -> Result<Credentials> {
+pub(crate) fn current(secret: &Secret) -> Result<Credentials> {
     secret.require_active()?;
+    parse(secret.version(None, None)?)
+}
+
+pub(crate) fn parse(version: &Version) -> Result<Credentials> {
     // The parser's error is not reported, because it can quote the value.
-    if let Content::Text(text) = &secret.version(None, None)?.content
+    if let Content::Text(text) = &version.content
         && let Ok(credentials) = serde_json::from_str(text)
     {
         return Ok(credentials);
@@ -67,10 +63,11 @@ fn current(secret: &Secret) -> Result<Credentials> {
     )
 }
 
-fn random_version(username: String) -> Result<Version> {
+pub(crate) fn random_version(id: Option<&str>, username: String) -> Result<Version> {
     let password = random_password()?;
-    Version::new(
-        None,
-        Content::Text(serde_json::to_string(&Credentials { username, password })?),
-    )
+    version_of(id, &Credentials { username, password })
+}
+
+pub(crate) fn version_of(id: Option<&str>, login: &Credentials) -> Result<Version> {
+    Version::new(id, Content::Text(serde_json::to_string(login)?))
 }

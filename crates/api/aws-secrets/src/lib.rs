@@ -6,9 +6,12 @@
 
 mod config;
 mod credentials;
+mod cron;
 mod descriptions;
 mod lifecycle;
 pub mod owners;
+mod rotation;
+mod rules;
 mod secret;
 mod storage;
 mod values;
@@ -18,10 +21,16 @@ use std::sync::Arc;
 use anyhow::Result;
 use api_service::{Action, Host};
 
-pub use credentials::{Credentials, create_managed, credentials, delete_managed, rotate_managed};
+pub use credentials::{Credentials, create_managed, credentials, delete_managed};
+pub use rotation::ManagedSecret;
 
 /// The actions of Secrets Manager.
-pub const ACTIONS: &[&[Action]] = &[lifecycle::ACTIONS, values::ACTIONS, descriptions::ACTIONS];
+pub const ACTIONS: &[&[Action]] = &[
+    lifecycle::ACTIONS,
+    values::ACTIONS,
+    descriptions::ACTIONS,
+    rotation::ACTIONS,
+];
 
 /// Starts the thread that erases secrets after their recovery window.
 pub fn start(host: &Arc<Host>) -> Result<()> {

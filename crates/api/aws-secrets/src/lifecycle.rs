@@ -31,10 +31,6 @@ pub(crate) const ACTIONS: &[Action] = &[
     Action::write("TagResource", change_tags, "SecretId Tags"),
     Action::write("UntagResource", change_tags, "SecretId TagKeys"),
     Action::refused(
-        "RotateSecret",
-        "Secrets are not rotated automatically. ModifyDBCluster changes a master user's password.",
-    ),
-    Action::refused(
         "PutResourcePolicy",
         "There is no IAM. Every administrator's key can read every secret.",
     ),

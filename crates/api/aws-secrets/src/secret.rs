@@ -11,8 +11,10 @@ use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{LABEL_BYTES_MAX, STAGES_MAX, VALUE_BYTES_MAX};
+use crate::rules::Rules;
 
 pub(crate) const CURRENT: &str = "AWSCURRENT";
+pub(crate) const PENDING: &str = "AWSPENDING";
 const PREVIOUS: &str = "AWSPREVIOUS";
 /// What the names of master users' secrets begin with. Users cannot choose a name with `!`.
 pub(crate) const MANAGED_PREFIX: &str = "rds!";
@@ -31,6 +33,19 @@ pub(crate) struct Secret {
     pub(crate) versions: Vec<Version>,
     /// The version ID of each staging label.
     pub(crate) stages: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(crate) rotation: Rotation,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Rotation {
+    /// They are kept when the schedule is turned off.
+    pub(crate) rules: Option<Rules>,
+    /// `None` while the schedule is off.
+    pub(crate) next_at: Option<Time>,
+    pub(crate) rotated_at: Option<Time>,
+    /// When the pending rotation was last begun.
+    pub(crate) attempted_at: Option<Time>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -59,6 +74,7 @@ impl Secret {
             erase_at: None,
             versions: Vec::new(),
             stages: BTreeMap::new(),
+            rotation: Rotation::default(),
         })
     }
 
@@ -153,6 +169,12 @@ impl Secret {
         self.versions
             .retain(|version| self.stages.values().any(|id| *id == version.id));
         Ok(())
+    }
+}
+
+impl Rotation {
+    pub(crate) fn schedule(&mut self, now: Time) {
+        self.next_at = self.rules.as_ref().and_then(|rules| rules.next_after(now));
     }
 }
 

@@ -5,12 +5,16 @@ use api_service::{ApiError, Host};
 use cluster_config::records;
 use control_api::time::Time;
 
-use crate::secret::Secret;
+use crate::secret::{MANAGED_PREFIX, Secret};
 
 const PREFIX: &str = "api/secrets/";
 
 pub(crate) fn list(host: &Host) -> Result<Vec<Secret>> {
     records::list(&host.home.store()?, PREFIX)
+}
+
+pub(crate) fn list_managed(host: &Host) -> Result<Vec<Secret>> {
+    records::list(&host.home.store()?, &format!("{PREFIX}{MANAGED_PREFIX}"))
 }
 
 /// The secret with this name, ARN, or ARN without its suffix.

@@ -5,7 +5,9 @@ use anyhow::Result;
 use crate::columns::{Column, Kind};
 
 /// Every session begins with these statements. They give the same rows in the same order, whatever the server's settings are.
-pub const SESSION_SETTINGS: &str = "SET statement_timeout = 0; SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0; \
+/// With this search path, no query calls a function or an operator that a user has defined.
+pub const SESSION_SETTINGS: &str = "SET search_path = pg_catalog; SET ROLE NONE; \
+    SET statement_timeout = 0; SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0; \
     SET client_encoding = 'UTF8'; SET DateStyle = 'ISO'; SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET row_security = off";
 const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY 1";
 /// The OID, schema, name and `FROM` item of each table. A partition is a table of its own.

@@ -113,7 +113,7 @@ enum Command {
         #[command(subcommand)]
         what: command::key::KeyCommand,
     },
-    /// Reset the administrator's password.
+    /// Reset or rotate the administrator's password.
     Password {
         #[command(subcommand)]
         what: command::password::PasswordCommand,

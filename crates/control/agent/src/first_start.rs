@@ -12,7 +12,7 @@ use compute::status::InstanceState;
 use supervision::Process;
 
 use super::requests::Shared;
-use super::{Agent, settings};
+use super::{Agent, password, settings};
 use cluster_config::engines::postgresql::inherited_hba;
 use cluster_config::layout::{Cluster, Stage};
 use cluster_config::maintenance::{self, Request};
@@ -49,6 +49,9 @@ async fn finish(agent: &Shared) -> Result<()> {
         return Ok(());
     };
     settings::exchange(agent).await?;
+    if !cluster.is_created_empty() {
+        password::record_administrator(agent).await?;
+    }
     let mut has_old_password = false;
     if inherited_hba(&layout).try_exists()? {
         let request = Request::SetPassword(layout.password()?);

@@ -21,6 +21,7 @@ mod lease;
 mod membership;
 pub mod metrics;
 mod password;
+mod password_rotation;
 mod peers;
 mod placement;
 mod planning;
@@ -344,6 +345,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(certificates::run(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
+    tokio::task::spawn_local(password_rotation::run(agent.clone()));
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
     tokio::task::spawn_local(rendering::run(agent.clone()));
     tokio::task::spawn_local(silence::run(agent.clone()));
@@ -465,6 +467,7 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
     for host in agent.host_names().filter(|_| agent.layout.is_home()) {
         scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
     }
+    password_rotation::look_up(&agent.layout, scrape);
     for component in &agent.components {
         let name = match agent.layout.is_home() {
             true => component.name.clone(),

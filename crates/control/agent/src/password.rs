@@ -16,24 +16,22 @@ use super::requests::Shared;
 use super::{blocking, settings};
 use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
+use cluster_config::passwords::{self, Schedule};
 use cluster_config::probe::instance_status;
-use cluster_config::shared_files::{self, PENDING_PASSWORD};
+use cluster_config::shared_files::{ADMINISTRATOR, PASSWORD_ROTATION, PENDING_PASSWORD};
+use cluster_config::validation;
 use control_api::{Error, error, require};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Held while a pending file is written or applied.
-static RESETTING: Mutex<()> = Mutex::const_new(());
+/// Held while a password is reset or rotated.
+pub(super) static CHANGING: Mutex<()> = Mutex::const_new(());
 
 pub(super) async fn reset(agent: &Shared, password: &str) -> Result<()> {
-    let _resetting = RESETTING.lock().await;
+    let _changing = CHANGING.lock().await;
     let layout = agent.borrow().layout.clone();
     let writer = available_writer(agent).await.context("the password is unchanged")?;
-    let (own, text) = (layout.clone(), format!("{password}\n").into_bytes());
-    match layout.hosts_file().try_exists()? {
-        true => blocking::run(move || shared_files::update(&own, PENDING_PASSWORD, |_| Ok(Some(text.clone())))).await?,
-        false => compute::files::replace(&pending_file(&layout), &text)?,
-    }
+    write(&layout, PENDING_PASSWORD, password.to_owned()).await?;
     let hint = "the reset is retried until it succeeds; `borealis connection-string` then shows the new password";
     let applied = apply(agent, &writer).await;
     Ok(applied.map_err(|error| Error::from(error).with_hint(hint))?)
@@ -43,7 +41,7 @@ pub(super) async fn reset(agent: &Shared, password: &str) -> Result<()> {
 pub(super) async fn complete_interrupted(first: Shared) {
     loop {
         for agent in super::all(&first) {
-            let (_resetting, layout) = (RESETTING.lock().await, agent.borrow().layout.clone());
+            let (_changing, layout) = (CHANGING.lock().await, agent.borrow().layout.clone());
             let has_local_writer = agent.borrow().has_local_writer();
             if pending_file(&layout).exists()
                 && has_local_writer
@@ -57,7 +55,38 @@ pub(super) async fn complete_interrupted(first: Shared) {
     }
 }
 
-async fn available_writer(agent: &Shared) -> Result<String> {
+/// Records the name that the administrator has in the database.
+pub(super) async fn record_administrator(agent: &Shared) -> Result<()> {
+    let (layout, writer) = (
+        agent.borrow().layout.clone(),
+        validation::writer(&agent.borrow().cluster)?.name.clone(),
+    );
+    let name: String = maintenance::ask(&layout, &writer, Request::Administrator).await?;
+    if name != layout.administrator()? {
+        write(&layout, ADMINISTRATOR, name).await?;
+    }
+    Ok(())
+}
+
+/// Changes the rotation schedule. The caller holds [`CHANGING`].
+pub(super) async fn update_schedule(agent: &Shared, change: impl FnOnce(&mut Schedule) -> Result<()>) -> Result<()> {
+    settings::exchange(agent).await?;
+    let layout = agent.borrow().layout.clone();
+    let before = passwords::schedule(&layout)?;
+    let mut schedule = before.clone();
+    change(&mut schedule)?;
+    if schedule != before {
+        write(&layout, PASSWORD_ROTATION, serde_json::to_string(&schedule)?).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn write(layout: &Layout, name: &'static str, line: String) -> Result<()> {
+    let layout = layout.clone();
+    blocking::run(move || passwords::write(&layout, name, &line)).await
+}
+
+pub(super) async fn available_writer(agent: &Shared) -> Result<String> {
     let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
     let writer = writer.context(error!(InvalidState, "no instance is the writer"))?.name;
     let status = instance_status(&layout, &writer).await.unwrap_or_default();
@@ -66,7 +95,8 @@ async fn available_writer(agent: &Shared) -> Result<String> {
     Ok(writer)
 }
 
-async fn apply(agent: &Shared, writer: &str) -> Result<()> {
+/// Completes the pending reset, if there is one.
+pub(super) async fn apply(agent: &Shared, writer: &str) -> Result<()> {
     let layout = &agent.borrow().layout.clone();
     // Another host may have completed this reset, and a later one.
     settings::exchange(agent).await?;
@@ -75,7 +105,19 @@ async fn apply(agent: &Shared, writer: &str) -> Result<()> {
     }
     let (pending, current) = (pending_file(layout), layout.secret_file("password"));
     let password = fs::read_to_string(&pending).with_context(|| format!("read {}", pending.display()))?;
+    update_schedule(agent, |schedule| {
+        schedule.note_reset();
+        Ok(())
+    })
+    .await?;
     maintenance::ask::<()>(layout, writer, Request::RestoreAccount(password.trim().to_owned())).await?;
+    // A backtrack may have changed the name. During an upgrade, the instance may not know this request yet.
+    if let Err(error) = record_administrator(agent).await {
+        tracing::warn!(
+            cluster = layout.name(),
+            "password.reset: the administrator's name was not checked: {error:#}"
+        );
+    }
     fs::rename(&pending, &current).with_context(|| format!("rename {}", pending.display()))?;
     File::open(current.parent().context("a file has a folder")?)?.sync_all()?;
     tracing::info!(cluster = layout.name(), "password.reset");

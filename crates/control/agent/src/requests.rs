@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;
 
-use super::{Agent, backup, failover, password, readers, restart, storage};
+use super::{Agent, backup, failover, password, password_rotation, readers, restart, storage};
 use cluster_config::agent_protocol::{AgentRequest, Killed, Started};
 use cluster_config::daemon::{Kind, Listed};
 use cluster_config::engine_name::Facts;
@@ -40,6 +40,10 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::Start { name } => json(start(agent, &name)?),
         AgentRequest::Restart { name } => json(restart::run(agent, &name).await?),
         AgentRequest::PasswordReset { password } => json(password::reset(agent, &password).await?),
+        AgentRequest::PasswordRotate { request } => json(password_rotation::rotate(agent, request).await?),
+        AgentRequest::PasswordSchedule { change } => json(password_rotation::set_schedule(agent, change).await?),
+        AgentRequest::MasterPasswordRotate { request } => json(password_rotation::rotate_master(agent, request).await?),
+        AgentRequest::AdministratorRecord => json(password::record_administrator(agent).await?),
         AgentRequest::Upgrade { request } => json(super::upgrade::carry_out(agent, request).await?),
         AgentRequest::Keys { request } => json(super::keys::carry_out(agent, request).await?),
         AgentRequest::Pause { name } => json(pause(agent, &name).await?),

@@ -68,9 +68,13 @@ fn destination(first: &Shared, agent: &Shared, request: &AgentRequest) -> Result
         | AgentRequest::Pause { name }
         | AgentRequest::ReaderRemove { name }
         | AgentRequest::StorageRemove { name } => host_of(name),
-        AgentRequest::BackupTo { .. } | AgentRequest::BackupOff | AgentRequest::PasswordReset { .. } => {
-            writers_host(agent)
-        }
+        AgentRequest::BackupTo { .. }
+        | AgentRequest::BackupOff
+        | AgentRequest::PasswordReset { .. }
+        | AgentRequest::PasswordRotate { .. }
+        | AgentRequest::PasswordSchedule { .. }
+        | AgentRequest::MasterPasswordRotate { .. }
+        | AgentRequest::AdministratorRecord => writers_host(agent),
         AgentRequest::Failover { .. } => if_up(writers_host(agent)),
         AgentRequest::ClusterStart { name }
         | AgentRequest::ClusterStop { name }

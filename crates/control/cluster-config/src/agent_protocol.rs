@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use control_api::clusters::ChangeTags;
 use control_api::engine::EngineName;
-use control_api::instances::EndpointKind;
+use control_api::instances::{EndpointKind, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
 use control_api::{Error, ErrorCode, error, fail, require};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -111,6 +111,14 @@ pub enum AgentRequest {
     Restore { way: Box<RestoreSource> },
     /// Resets the administrator's password: `()`.
     PasswordReset { password: String },
+    /// Rotates the administrator's password: `()`.
+    PasswordRotate { request: RotatePassword },
+    /// Changes when it is rotated: `()`.
+    PasswordSchedule { change: SetPasswordSchedule },
+    /// Takes one step in the rotation of a master user's password: `()`.
+    MasterPasswordRotate { request: RotateMasterPassword },
+    /// Records the name that the administrator has in the database: `()`.
+    AdministratorRecord,
     /// Stops everything. The result is to be ignored, because it differs between releases.
     Down,
 }

@@ -41,7 +41,7 @@ pub struct Facts {
     pub usual_port: u16,
     /// The protocol of its clients.
     pub protocol: proxy::Protocol,
-    /// A URL is the first of these, a password, a host and the second.
+    /// A URL is the first of these, a user, a password, a host and the second.
     url: [&'static str; 2],
     /// The option in the URL of an endpoint that requires TLS.
     verified_tls: &'static str,
@@ -63,7 +63,7 @@ static POSTGRESQL: Facts = Facts {
     process: "postmaster",
     usual_port: 5433,
     protocol: proxy::Protocol::Postgresql,
-    url: ["postgres://postgres", "/postgres"],
+    url: ["postgres://", "/postgres"],
     verified_tls: "sslmode=verify-full",
     timeouts: &[
         "connect_timeout=2",
@@ -83,7 +83,7 @@ static MARIADB: Facts = Facts {
     process: "mariadbd",
     usual_port: 3307,
     protocol: proxy::Protocol::Mysql,
-    url: ["mysql://admin", "/"],
+    url: ["mysql://", "/"],
     verified_tls: "ssl-mode=VERIFY_IDENTITY",
     // Its drivers have no options in common.
     timeouts: &[],
@@ -139,8 +139,8 @@ pub trait EngineFacts {
     /// Fails with a hint if the engine lacks the feature.
     fn require(self, feature: Feature) -> Result<()>;
 
-    /// The URL of an endpoint, for the account that every new cluster has. `hosts` has the addresses of those that serve it, if there are several.
-    fn url(self, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String>;
+    /// The URL of an endpoint. `hosts` has the addresses of those that serve it, if there are several.
+    fn url(self, user: &str, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String>;
 }
 
 impl EngineFacts for EngineName {
@@ -159,7 +159,7 @@ impl EngineFacts for EngineName {
         }
     }
 
-    fn url(self, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String> {
+    fn url(self, user: &str, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String> {
         let Facts {
             url: [start, end],
             verified_tls,
@@ -174,7 +174,10 @@ impl EngineFacts for EngineName {
             false => Vec::from_iter(hosts.iter().map(|host| format!("{}:{port}", bracketed(host)))).join(","),
         };
         let mark = if options.is_empty() { "" } else { "?" };
-        Ok(format!("{start}{password}@{addresses}{end}{mark}{}", options.join("&")))
+        Ok(format!(
+            "{start}{user}{password}@{addresses}{end}{mark}{}",
+            options.join("&")
+        ))
     }
 }
 
@@ -194,7 +197,11 @@ mod tests {
     #[test]
     fn a_url_names_all_hosts_unless_they_share_a_name() {
         let (hosts, mut network) = (["db", "2001:db8::1"].map(str::to_owned), Network::default());
-        let url = |network: &Network| EngineName::Postgresql.url(None, network, &hosts, 1).unwrap();
+        let url = |network: &Network| {
+            EngineName::Postgresql
+                .url("postgres", None, network, &hosts, 1)
+                .unwrap()
+        };
         assert!(url(&network).starts_with("postgres://postgres@db:1,[2001:db8::1]:1/postgres?connect_timeout=2&"));
         network.endpoint_name = Some("all".to_owned());
         assert!(url(&network).starts_with("postgres://postgres@all:1/postgres?connect_timeout=2&"));
@@ -202,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_url_escapes_its_password() {
-        let url = EngineName::Mariadb.url(Some("a@b/%ü"), &Network::default(), &[], 1);
+        let url = EngineName::Mariadb.url("admin", Some("a@b/%ü"), &Network::default(), &[], 1);
         assert_eq!(url.unwrap(), "mysql://admin:a%40b%2F%25%C3%BC@127.0.0.1:1/");
     }
 }

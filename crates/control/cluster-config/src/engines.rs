@@ -16,7 +16,7 @@ use compute_postgresql::config::InstanceConfig;
 use control_api::audit::SqlClass;
 use control_api::fail;
 use control_api::hosts::ClientCommand;
-use control_api::instances::SetMasterUser;
+use control_api::instances::{RotateMasterPassword, SetMasterUser};
 use control_api::parameters::{Definition, Parameters};
 use supervision::Daemon;
 use tokio::sync::watch;
@@ -106,7 +106,7 @@ pub trait Engine: Sync {
     fn answers(&self, port: u16) -> Result<bool>;
 
     /// How to run its client on this port, as the administrator.
-    fn client(&self, remote: Option<&RemoteEndpoint>, port: u16, password: &str) -> ClientCommand;
+    fn client(&self, remote: Option<&RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand;
 
     /// A hint for a user whose client has exited with this code, if it could not connect.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
@@ -131,6 +131,16 @@ pub trait Maintenance: Send {
 
     /// Creates or updates a master user, and its database. It can be interrupted anywhere and repeated.
     fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()>;
+
+    /// The name of the administrator's account.
+    fn administrator(&mut self) -> Result<&'static str>;
+
+    /// Takes one step of a rotation. Returns the LSN from which it holds on readers, if the engine has any.
+    fn rotate_password(&mut self, request: &RotateMasterPassword, grace: std::time::Duration)
+    -> Result<Option<String>>;
+
+    /// Waits briefly until a reader has replayed the log up to this LSN, and returns whether it has.
+    fn has_replayed(&mut self, lsn: &str) -> Result<bool>;
 
     /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
     fn restore_account(&mut self, password: &str) -> Result<()>;

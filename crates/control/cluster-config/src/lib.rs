@@ -31,6 +31,7 @@ pub mod maintenance;
 pub mod metadata;
 pub mod network;
 pub mod parameters;
+pub mod passwords;
 pub mod place;
 pub mod probe;
 pub mod programs;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use compute_postgresql::settings_files::AUTO_SETTINGS;
-use control_api::instances::SetMasterUser;
+use control_api::instances::{RotateMasterPassword, SetMasterUser};
 use control_api::{Error, ErrorCode, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,17 @@ pub enum Request {
     RestoreAccount(String),
     /// [`Maintenance::set_master_user`].
     SetMasterUser(SetMasterUser),
+    /// [`Maintenance::administrator`].
+    Administrator,
+    /// [`Maintenance::rotate_password`].
+    RotatePassword {
+        /// The account, its new password and the step.
+        request: RotateMasterPassword,
+        /// How long the previous password works after the commit.
+        grace_seconds: u64,
+    },
+    /// [`Maintenance::has_replayed`].
+    HasReplayed(String),
     /// PostgreSQL's library sends this for `ALTER SYSTEM` on several hosts.
     ReplaceAutoSettings {
         /// The file that the statement has read.
@@ -134,6 +145,11 @@ fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) ->
         Request::SetPassword(password) => engine.set_password(&password).map(to_value),
         Request::RestoreAccount(password) => engine.restore_account(&password).map(to_value),
         Request::SetMasterUser(user) => engine.set_master_user(&user).map(to_value),
+        Request::Administrator => engine.administrator().map(to_value),
+        Request::RotatePassword { request, grace_seconds } => engine
+            .rotate_password(&request, Duration::from_secs(grace_seconds))
+            .map(to_value),
+        Request::HasReplayed(lsn) => engine.has_replayed(&lsn).map(to_value),
         Request::ReplaceAutoSettings { previous, next } => {
             replace_auto_settings(layout, &previous, &next).map(to_value)
         }

@@ -21,16 +21,17 @@ impl Layout {
     /// The same with this password, or without one. An instance's own port listens on loopback only.
     pub fn url_with(&self, password: Option<&str>, port: u16) -> Result<String> {
         let (cluster, hosts) = (Cluster::load(self)?, Hosts::load(self)?);
+        let user = &self.administrator()?;
         let mut local = cluster
             .instances
             .iter()
             .filter(|one| hosts::is_local(hosts.as_ref(), &one.host));
         if local.any(|one| one.port == port && !one.retired) {
-            return cluster.engine.url(password, &Network::default(), &[], port);
+            return cluster.engine.url(user, password, &Network::default(), &[], port);
         }
         let serving = hosts.iter().flat_map(|hosts| hosts.members.values());
         let serving = serving.filter(|host| host.roles.contains(&HostRole::Endpoint));
         let addresses = Vec::from_iter(serving.map(|host| host.address.clone()));
-        cluster.engine.url(password, &self.network()?, &addresses, port)
+        cluster.engine.url(user, password, &self.network()?, &addresses, port)
     }
 }

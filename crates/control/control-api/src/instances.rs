@@ -5,6 +5,7 @@ mod daemons;
 mod endpoints;
 mod master_user;
 mod readers;
+mod rotation;
 mod settings;
 
 use crate::hosts::ConnectionString;
@@ -14,10 +15,14 @@ pub use daemons::{
     State, StopDaemon, ZoneChanged,
 };
 pub use endpoints::{AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEndpoints, RemoveEndpoint};
-pub use master_user::SetMasterUser;
+pub use master_user::{MasterPrivileges, SetMasterUser};
 pub use readers::{
     AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
     TIER_MAX,
+};
+pub use rotation::{
+    GRACE_SECONDS_MAX, GetPasswordSchedule, PREVIOUS_PASSWORDS_MAX, PasswordRotated, PasswordSchedule,
+    ROTATION_INTERVAL_SECONDS_MAX, RotateMasterPassword, RotatePassword, RotationStep, SetPasswordSchedule,
 };
 pub use settings::{
     CheckSettings, NewPassword, PASSWORD_BYTES_MAX, ReloadSettings, Reloaded, ResetPassword, RestoreSettings,
@@ -43,6 +48,10 @@ operations! {
         Change ReloadSettings -> Reloaded;
         Change ResetPassword -> ConnectionString;
         Change SetMasterUser -> Named;
+        Change RotatePassword -> PasswordRotated;
+        Change RotateMasterPassword -> Named;
+        Query GetPasswordSchedule -> PasswordSchedule;
+        Change SetPasswordSchedule -> PasswordSchedule;
         Change RestartDaemons -> Restarted;
         Change KillDaemon -> Killed;
         Change StopDaemon -> Named;

@@ -22,6 +22,7 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "renam",
             "encryption",
             "key-rotation",
+            "password",
         ],
     ),
     (Category::Availability, &["start", "stop", "reboot", "daemon", "zone"]),

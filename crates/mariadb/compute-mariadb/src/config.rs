@@ -3,10 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
+use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
+
 use crate::settings::InstanceSource;
 
-/// The account in a cluster's URL.
-pub const ACCOUNT: &str = "admin";
 /// Where in the cluster's directory the library is that MariaDB loads.
 pub const LIBRARY: &str = "lib/borealis-mariadb.so";
 
@@ -25,7 +25,7 @@ pub struct Config {
     pub listen_address: String,
     /// and a port.
     pub port: u16,
-    /// The file with the password of [`ACCOUNT`].
+    /// The file with the administrator's password.
     pub password_file: PathBuf,
     /// The volume has the password of the cluster that it was made from: the account gets its own before any client is let in.
     pub renews_password: bool,
@@ -43,18 +43,23 @@ impl Config {
         self.directory.join("instances").join(&self.name)
     }
 
-    /// The end of a statement that gives [`ACCOUNT`] its password.
+    /// The end of a statement that gives a new cluster's administrator its password.
     pub(crate) fn account_with_password(&self) -> io::Result<String> {
-        Ok(format!("{ACCOUNT}@'%' IDENTIFIED BY {}", self.password_literal()?))
+        Ok(format!(
+            "{ADMINISTRATOR}@'%' IDENTIFIED BY {}",
+            self.password_literal()?
+        ))
     }
 
-    /// Statements that give an existing [`ACCOUNT`] its password. They set its hash, which no validation plugin can refuse.
+    /// Statements that give an existing administrator its password. They set its hash, which no validation plugin can refuse.
     pub(crate) fn password_renewal(&self) -> io::Result<String> {
         Ok(format!(
-            "SET @strict = @@strict_password_validation, GLOBAL strict_password_validation = OFF;\n\
+            "{};\n\
+             SET @strict = @@strict_password_validation, GLOBAL strict_password_validation = OFF;\n\
              SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1({})))));\n\
-             EXECUTE IMMEDIATE CONCAT('ALTER USER IF EXISTS {ACCOUNT}@''%'' IDENTIFIED BY PASSWORD ', QUOTE(@hash));\n\
+             EXECUTE IMMEDIATE CONCAT('ALTER USER IF EXISTS ', @administrator, '@''%'' IDENTIFIED BY PASSWORD ', QUOTE(@hash));\n\
              SET GLOBAL strict_password_validation = @strict;\n",
+            find_administrator(),
             self.password_literal()?
         ))
     }
@@ -66,4 +71,19 @@ impl Config {
             password.trim().replace('\\', "\\\\").replace('\'', "''")
         ))
     }
+}
+
+/// A statement that sets `@administrator` to the administrator's name.
+pub(crate) fn find_administrator() -> String {
+    let is_renamed = is_reserved(RENAMED_ADMINISTRATOR);
+    format!(
+        "SET @administrator = CONVERT(IF({is_renamed}, '{RENAMED_ADMINISTRATOR}', '{ADMINISTRATOR}') USING utf8mb3) COLLATE utf8mb3_bin"
+    )
+}
+
+/// The condition that the cluster has a restricted master user, and has reserved this name for its administrator.
+pub(crate) fn is_reserved(account: &str) -> String {
+    format!(
+        "EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = 'mysql' AND table_name = '{RESERVATION_PREFIX}{account}')"
+    )
 }

@@ -12,12 +12,13 @@ use compute::database::FirstContents;
 use compute::files;
 use innodb_log::page::{self, PAGE_BYTES};
 use innodb_redo::FileId;
+use mariadb_messages::accounts::ADMINISTRATOR;
 use mariadb_messages::{DATA, LOG_FILE};
 use server_user::impersonate;
 use units::Lsn;
 use wire_format::SentPage;
 
-use crate::config::{ACCOUNT, Config};
+use crate::config::Config;
 use crate::directory::{Entry, value_name};
 use crate::flush::{blocks_of, encode_marks};
 use crate::local::make_file;
@@ -79,7 +80,7 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     }
     writeln!(
         statements,
-        "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ACCOUNT}@'%' WITH GRANT OPTION;",
+        "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ADMINISTRATOR}@'%' WITH GRANT OPTION;",
         config.account_with_password()?
     )?;
     let output = server_user::command(SERVER)

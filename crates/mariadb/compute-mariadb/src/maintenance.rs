@@ -2,6 +2,8 @@
 
 pub mod account;
 mod live_settings;
+pub mod master_user;
+pub mod rotation;
 mod session;
 
 use std::io;

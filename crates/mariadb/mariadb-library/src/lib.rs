@@ -12,6 +12,7 @@
 //! | `isolation` | TLS files and root's logins, for a server that runs as a user of its own |
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
+//! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `audit` | logins and statements for the audit log |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
@@ -40,6 +41,8 @@ mod paths;
 mod plugins;
 mod protected_settings;
 mod read_lease;
+mod restrictions;
+mod rotated_passwords;
 mod symbols;
 
 use mariadb_messages::Setup;
@@ -63,6 +66,8 @@ extern "C" fn begin() {
     protected_settings::install();
     plugins::install(&[iam::PLUGIN, audit::PLUGIN]);
     accounting::install();
+    restrictions::install();
+    rotated_passwords::install();
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));
     }

@@ -6,6 +6,7 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR, SUCCESS};
@@ -16,6 +17,8 @@ use crate::symbols::find;
 
 /// The pause after a failed connection, for example when file descriptors have run out.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+static REQUESTS_COUNT: AtomicU64 = AtomicU64::new(0);
 
 /// The fields of a row. A null value is the text `NULL`.
 pub(crate) type Row = Vec<String>;
@@ -64,6 +67,11 @@ pub(crate) fn run_first_request(folder: &Path) {
     }
 }
 
+/// How many requests have been carried out.
+pub(crate) fn requests_count() -> u64 {
+    REQUESTS_COUNT.load(Ordering::SeqCst)
+}
+
 fn answer(mut stream: UnixStream) -> io::Result<()> {
     let mut request = Vec::new();
     stream.read_to_end(&mut request)?;
@@ -71,6 +79,7 @@ fn answer(mut stream: UnixStream) -> io::Result<()> {
         Ok(rows) => format!("{rows}{SUCCESS}"),
         Err(error) => format!("{error}{FAILURE}"),
     };
+    REQUESTS_COUNT.fetch_add(1, Ordering::SeqCst);
     stream.write_all(reply.as_bytes())
 }
 

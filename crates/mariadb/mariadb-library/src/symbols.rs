@@ -13,3 +13,12 @@ pub(crate) fn find<T>(name: &CStr) -> *mut T {
     }
     address.cast()
 }
+
+/// The same for a function.
+///
+/// # Safety
+/// `F` must be the type of a pointer to that function.
+pub(crate) unsafe fn function<F: Copy>(name: &CStr) -> F {
+    // SAFETY: see above.
+    unsafe { std::mem::transmute_copy(&find::<()>(name)) }
+}

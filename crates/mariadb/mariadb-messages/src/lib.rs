@@ -5,6 +5,7 @@
 //!
 //! Invariant: decoders are total.
 
+pub mod accounts;
 mod frame;
 pub mod maintenance;
 mod setup;

@@ -1,9 +1,12 @@
 //! What an operator asks of a running PostgreSQL. Everything here blocks, and works only within the instance process.
 
 pub mod account;
+pub mod master_user;
 mod pending_restart;
+pub mod rotation;
 mod session;
 mod trial_start;
+mod verifier;
 
 use std::io;
 

@@ -77,6 +77,8 @@ pub extern "C-unwind" fn _PG_init() {
     builtin_hba::install();
     physical_backups::install();
     protected_settings::install();
+    session::rotated_passwords::install();
+    sql::master_extensions::install();
     auto_settings::install();
     final_pages::install();
     cluster_functions::install();

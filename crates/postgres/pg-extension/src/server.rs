@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod contexts;
 pub mod errors;
 pub mod isolation;
+pub mod lists;
 pub mod log_position;
 pub mod memory_access;
 pub mod own_transaction;

@@ -16,5 +16,6 @@ pub mod iam;
 pub mod introduction;
 pub mod pooling;
 pub mod read_lease;
+pub mod rotated_passwords;
 pub mod send_guard;
 pub mod shipper_login;

@@ -7,6 +7,7 @@ mod faults;
 mod isolation;
 mod operations;
 mod pages;
+mod password_rotation;
 mod referenced_files;
 mod replication;
 mod starts;

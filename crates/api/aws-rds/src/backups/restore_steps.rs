@@ -4,7 +4,7 @@ use anyhow::Result;
 use api_service::Host;
 use control_api::backups::StoreOptions;
 use control_api::clusters::{CloneCluster, ClusterOptions, RestoreCluster, RestoreSource};
-use control_api::instances::SetMasterUser;
+use control_api::instances::{MasterPrivileges, SetMasterUser};
 use control_api::time::RecoveryTarget;
 use control_api::{Call, Request};
 
@@ -34,6 +34,7 @@ pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
                 name,
                 password,
                 database: None,
+                privileges: MasterPrivileges::Unchanged,
             },
         )?;
     }

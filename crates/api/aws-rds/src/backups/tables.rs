@@ -120,7 +120,11 @@ impl Owner {
 impl Origin {
     pub(crate) fn of(host: &Host, cluster: &DbCluster) -> Result<Origin> {
         let record = &cluster.record;
-        let is_administrator = master_user::name(record) == record.engine.administrator();
+        let administrator = cluster
+            .ready_layout()
+            .map(|layout| layout.administrator())
+            .transpose()?;
+        let is_administrator = administrator.as_deref() == Some(master_user::name(record));
         let layout = cluster.ready_layout().filter(|_| is_administrator);
         Ok(Origin {
             cluster: cluster.name.clone(),

@@ -111,7 +111,11 @@ fn modify(call: &Call<'_>) -> Result<Value> {
         }
         let status = match &tasks[..] {
             [Task::SetDeletionProtection(_)] => Status::Available,
-            tasks if tasks.iter().any(|task| matches!(task, Task::SetMasterUser { .. })) => {
+            tasks
+                if tasks
+                    .iter()
+                    .any(|task| matches!(task, Task::SetMasterUser { .. } | Task::RotateMasterSecret)) =>
+            {
                 Status::ResettingMasterCredentials
             }
             _ => Status::Modifying,

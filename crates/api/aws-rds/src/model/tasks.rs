@@ -67,7 +67,9 @@ pub(crate) enum Task {
         password: Option<String>,
     },
     CreateMasterSecret,
+    /// Adds a pending version to the secret.
     RotateMasterSecret,
+    CompleteSecretRotation,
     DeleteMasterSecret,
     ChangeTags(TagChange),
 

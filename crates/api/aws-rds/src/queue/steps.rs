@@ -12,12 +12,12 @@ use control_api::{ErrorCode, error, fail, require};
 use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps};
 use crate::configuration::parameter_groups::attachment;
 use crate::configuration::{instance_classes, maintenance};
-use crate::master_user;
 use crate::model::aspect::Step;
 use crate::model::tag_sets::{TagChange, Tags};
 use crate::model::tasks::{Status, Task};
 use crate::model::{health, inventory};
 use crate::networking::network;
+use crate::{master_user, secret_rotation};
 
 pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
     let name = step.cluster.name.clone();
@@ -33,7 +33,8 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         &Task::SetDeletionProtection(is_enabled) => step.run(SetDeletionProtection { name, is_enabled }).map(drop),
         Task::SetMasterUser { password } => master_user::set(step, password.as_deref()),
         Task::CreateMasterSecret => master_user::create_secret(step),
-        Task::RotateMasterSecret => master_user::rotate_secret(step),
+        Task::RotateMasterSecret => secret_rotation::begin(step),
+        Task::CompleteSecretRotation => secret_rotation::complete(step),
         Task::DeleteMasterSecret => master_user::delete_secret(step),
         Task::ChangeTags(change) => change_tags(step, change),
 

@@ -363,6 +363,24 @@ fn fixed() -> String {
             metadata_store::ABANDONED_VOLUMES_MAX.to_string(),
             "The oldest is deleted.",
         ),
+        (
+            "Previous passwords of an account in their grace period",
+            control_api::instances::PREVIOUS_PASSWORDS_MAX.to_string(),
+            "The oldest is refused.",
+        ),
+        (
+            "Grace period of a password",
+            format!("{} days", control_api::instances::GRACE_SECONDS_MAX / 86_400),
+            "The request is refused.",
+        ),
+        (
+            "Time between scheduled password rotations",
+            format!(
+                "{} days",
+                control_api::instances::ROTATION_INTERVAL_SECONDS_MAX / 86_400
+            ),
+            "The request is refused.",
+        ),
         ("Custom endpoints", ENDPOINTS_MAX.to_string(), "The request is refused."),
         (
             "Replica lag of a failover target, in WAL",

@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use anyhow::Result;
 use compute::InstanceError;
-use compute_mariadb::config::{ACCOUNT, Config, LIBRARY};
+use compute_mariadb::config::{Config, LIBRARY};
 use compute_mariadb::programs;
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
@@ -155,7 +155,7 @@ impl Engine for MariaDb {
         Ok(server.read_exact(&mut [0]).is_ok())
     }
 
-    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, password: &str) -> ClientCommand {
+    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand {
         let password = quoted(password);
         let server = match remote {
             Some(remote) => format!(
@@ -169,7 +169,7 @@ impl Engine for MariaDb {
             program: programs::CLIENT.into(),
             environment: BTreeMap::new(),
             default_environment: BTreeMap::new(),
-            credentials: format!("[client]\n{server}\nport = {port}\nuser = {ACCOUNT}\npassword = {password}"),
+            credentials: format!("[client]\n{server}\nport = {port}\nuser = {user}\npassword = {password}"),
             credentials_path: CredentialsPath::Option("--defaults-file".to_owned()),
         }
     }

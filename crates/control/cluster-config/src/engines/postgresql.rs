@@ -123,10 +123,10 @@ impl Engine for PostgreSql {
         Ok(greeting::answers(port))
     }
 
-    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, password: &str) -> ClientCommand {
+    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand {
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
         let host = remote.map_or("127.0.0.1", |remote| &remote.address);
-        let mut defaults = vec![("PGUSER", USUAL_NAME), ("PGDATABASE", USUAL_NAME)];
+        let mut defaults = vec![("PGUSER", user), ("PGDATABASE", USUAL_NAME)];
         if let Some(remote) = remote {
             defaults.extend([("PGSSLMODE", "verify-full"), ("PGSSLROOTCERT", &remote.authority)]);
         }
@@ -145,7 +145,7 @@ impl Engine for PostgreSql {
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
             // With this line, psql sends the password to no other host and for no other role.
-            credentials: format!("{}:*:*:{USUAL_NAME}:{password}", host.replace(':', "\\:")),
+            credentials: format!("{}:*:*:{user}:{password}", host.replace(':', "\\:")),
             credentials_path: CredentialsPath::Variable("PGPASSFILE".to_owned()),
         }
     }

@@ -24,15 +24,28 @@ use crate::settings_bundle::{Purpose, is_free};
 pub const BACKUP_SETTINGS: &str = "secrets/backup.json";
 /// The name of the tokens by which a cluster recognizes its backup repositories, which have the same form.
 pub const BACKUP_TOKENS: &str = "secrets/backup-tokens.json";
+/// The name of the administrator's password.
+pub const PASSWORD: &str = "secrets/password";
+/// The name of the schedule by which that is rotated.
+pub const PASSWORD_ROTATION: &str = "secrets/password-rotation.json";
+/// The file that names the administrator's account, unless that is the engine's usual one.
+pub const ADMINISTRATOR: &str = "secrets/administrator";
 /// The name of the password that a reset is applying.
 pub const PENDING_PASSWORD: &str = "secrets/password.pending";
 /// Takes the place of a cluster's id for the files that belong to no cluster.
 pub(super) const HOSTS_SCOPE: &str = "hosts";
 pub(super) const RESTORE_PREFIX: &str = "secrets/restore-";
 
-const PASSWORD: &str = "secrets/password";
 const PROXY: &str = "config/proxy.json";
-const CLUSTER_FILES: [&str; 5] = [PROXY, PASSWORD, PENDING_PASSWORD, BACKUP_SETTINGS, BACKUP_TOKENS];
+const CLUSTER_FILES: [&str; 7] = [
+    PROXY,
+    ADMINISTRATOR,
+    PASSWORD,
+    PASSWORD_ROTATION,
+    PENDING_PASSWORD,
+    BACKUP_SETTINGS,
+    BACKUP_TOKENS,
+];
 const HOSTS_FILES: [&str; 3] = ["config/agent.json", "config/control.json", network::FILE];
 /// The other fields of the network settings describe one host.
 const NETWORK_FIELDS: [&str; 3] = ["allow", "endpoint_name", "require_tls"];

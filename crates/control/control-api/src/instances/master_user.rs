@@ -1,4 +1,4 @@
-//! Master users: accounts with all privileges, whose names the operator chooses.
+//! Master users: accounts that manage a cluster in SQL, whose names the operator chooses.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,16 +9,34 @@ use crate::require;
 
 /// PostgreSQL truncates longer names.
 const NAME_BYTES_MAX: usize = 63;
+/// A restricted master user cannot have one of these names.
+const RESERVED_NAMES: [&str; 3] = ["rdsadmin", "rds_iam", "rds_superuser"];
 
-/// Creates an account with all privileges, or sets its password and restores its privileges. It can be repeated.
+/// Creates a master user, or sets its password and restores its privileges. It can be repeated.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SetMasterUser {
-    /// The account. If it is the administrator's, the stored password changes too.
+    /// The account. If it is the administrator's and is not restricted, the stored password changes too.
     pub name: String,
     /// Its password.
     pub password: String,
     /// A database to create unless it exists.
     pub database: Option<String>,
+    /// What the account may do.
+    #[serde(default)]
+    pub privileges: MasterPrivileges,
+}
+
+/// What a master user may do.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MasterPrivileges {
+    /// Everything, which includes the server's files and programs.
+    #[default]
+    All,
+    /// What Aurora's master user may do. If the administrator has the same name, the administrator becomes `rdsadmin`.
+    Restricted,
+    /// `Restricted` if the cluster has had such a master user and this account is no superuser, and otherwise `All`.
+    Unchanged,
 }
 
 impl SetMasterUser {
@@ -29,6 +47,8 @@ impl SetMasterUser {
             EngineName::Postgresql => (name.starts_with("pg_"), &["template0", "template1"]),
             EngineName::Mariadb => (false, &["information_schema", "mysql", "performance_schema", "sys"]),
         };
+        let is_reserved =
+            is_reserved || (self.privileges == MasterPrivileges::Restricted && RESERVED_NAMES.contains(&&*name));
         check_name(
             "master user",
             &self.name,
@@ -71,13 +91,14 @@ mod tests {
                 name,
                 password,
                 database,
+                privileges: MasterPrivileges::Restricted,
             };
             EngineName::ALL.map(|engine| user.check(engine).is_ok())
         };
         assert_eq!(accepts("App_1", "postgres"), [true, true]);
         assert_eq!(accepts("pg_app", "shop"), [false, true]);
         assert_eq!(accepts("app", "MySQL"), [true, false]);
-        for name in ["", "1a", "a\"b", "PUBLIC", &"a".repeat(NAME_BYTES_MAX + 1)] {
+        for name in ["", "1a", "a\"b", "PUBLIC", "rdsadmin", &"a".repeat(NAME_BYTES_MAX + 1)] {
             assert_eq!(accepts(name, "shop"), [false, false], "{name}");
         }
     }

@@ -1,4 +1,4 @@
-//! Runs the statements of an export with `psql`, as the role `postgres`.
+//! Runs the statements of an export with `psql`, as the administrator.
 
 use std::fs::{File, Permissions};
 use std::io::{BufRead, BufReader, Write};
@@ -42,7 +42,7 @@ impl Psql<'_> {
             (Err(error), messages) if messages.is_empty() || error.is::<Error>() => Err(error),
             (_, messages) if ended.status.code() == Some(NO_CONNECTION) => {
                 fail!(Unavailable, "the database {database} cannot be read: {messages}";
-                    "the snapshot's pg_hba.conf must admit the role postgres from 127.0.0.1")
+                    "the snapshot's pg_hba.conf must admit the role postgres (or rdsadmin) from 127.0.0.1")
             }
             (_, messages) => Err(
                 error!(Internal, "the database {database} cannot be read ({}): {messages}", ended.status;
@@ -66,7 +66,10 @@ impl Psql<'_> {
         passwords.set_permissions(Permissions::from_mode(0o600))?;
         passwords.write_all(client.credentials.as_bytes())?;
         command.env("PGPASSFILE", "/proc/self/fd/0").stdin(passwords);
-        command.envs([("PGUSER", "postgres"), ("PGDATABASE", database)]);
+        command.envs([
+            ("PGUSER", &*self.0.layout()?.administrator()?),
+            ("PGDATABASE", database),
+        ]);
         command.args(["-XqAtwz0", "-v", "ON_ERROR_STOP=1"]);
         command.args(["-c", export::SESSION_SETTINGS, "-c", statement]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::passwords;
 use cluster_config::probe::instance_status;
 use compute::pin::Pin;
 use compute::status::{InstanceState, InstanceStatus};
@@ -193,7 +195,14 @@ impl BacktrackTask {
                     return Err(Error::from_text(ErrorCode::InvalidConfiguration, &text).into());
                 }
                 Some(failure) => context.warn(format!("the writer still does not start: {failure}")),
-                None if status.state == InstanceState::Available => notices = status.notices,
+                None if status.state == InstanceState::Available => {
+                    notices = status.notices;
+                    if let Err(error) = self.keep_rotated_password(&layout) {
+                        context.warn(format!(
+                            "the stored password may not work until you run `borealis password reset --keep`: {error:#}"
+                        ));
+                    }
+                }
                 None => {}
             }
         }
@@ -205,6 +214,19 @@ impl BacktrackTask {
             notices,
         };
         Ok(Progress::Done(serde_json::to_value(backtracked)?))
+    }
+
+    /// A backtrack must not undo a rotation, because the earlier password is no longer stored.
+    fn keep_rotated_password(&self, layout: &Layout) -> Result<()> {
+        if Some(self.time) < passwords::schedule(layout)?.rotated_at {
+            ask::<()>(
+                layout,
+                AgentRequest::PasswordReset {
+                    password: layout.password()?,
+                },
+            )?;
+        }
+        Ok(())
     }
 
     /// Records the request, unless an earlier attempt has. A resumed job makes no new one: the cluster may have been in use since.

@@ -51,7 +51,12 @@ impl Query for GetClientCommand {
         if remote.is_none() {
             refuse_unknown_listener(&layout, cluster.port)?;
         }
-        Ok(engines::of(cluster.engine).client(remote.as_ref(), cluster.port, &layout.password()?))
+        Ok(engines::of(cluster.engine).client(
+            remote.as_ref(),
+            cluster.port,
+            &layout.administrator()?,
+            &layout.password()?,
+        ))
     }
 }
 

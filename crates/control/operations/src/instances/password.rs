@@ -1,15 +1,19 @@
-//! Sets the passwords of the administrator and of master users.
+//! Sets and rotates the passwords of the administrator and of master users.
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, maintenance, probe, setup, validation};
+use cluster_config::{daemon, maintenance, passwords, probe, setup, validation};
 use compute::status::InstanceState;
 use control_api::hosts::ConnectionString;
-use control_api::instances::{Named, NewPassword, ResetPassword, SetMasterUser, check_password};
+use control_api::instances::{
+    GetPasswordSchedule, MasterPrivileges, Named, NewPassword, PasswordRotated, PasswordSchedule, ResetPassword,
+    RotateMasterPassword, RotatePassword, SetMasterUser, SetPasswordSchedule, check_password,
+};
+use control_api::time::Time;
 use control_api::{Plan, require};
 
-use crate::context::{Change, Context, block_on};
+use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;
 
 impl Change for ResetPassword {
@@ -55,8 +59,13 @@ impl Change for SetMasterUser {
             .database
             .as_ref()
             .map(|name| format!(", and create the database {name} if it is missing"));
+        let privileges = match self.privileges {
+            MasterPrivileges::All => "all privileges",
+            MasterPrivileges::Restricted => "the privileges of Aurora's master user",
+            MasterPrivileges::Unchanged => "its original privileges",
+        };
         Ok(Plan::new(format!(
-            "give {} all privileges and the given password{}",
+            "give {} {privileges} and the given password{}",
             self.name,
             database.unwrap_or_default()
         )))
@@ -67,17 +76,88 @@ impl Change for SetMasterUser {
         let cluster = Cluster::load(&layout)?;
         self.check(cluster.engine)?;
         let (writer, name) = (available_writer(&layout, &cluster)?, self.name.clone());
-        // The stored password must follow, or `borealis sql` could no longer log in.
-        if name == cluster.engine.administrator() {
+        let is_restricted = self.privileges == MasterPrivileges::Restricted;
+        propagation::synchronize(&layout)?;
+        if is_restricted {
+            // An instance of an earlier release would create a superuser. It refuses this request.
+            agent_protocol::ask::<()>(&layout, AgentRequest::AdministratorRecord)?;
+        } else if name == layout.administrator()? {
+            // The stored password must follow, or `borealis sql` could no longer log in.
             let password = NewPassword::Given(self.password.clone());
             ResetPassword { password }.apply(context)?;
         }
-        block_on(maintenance::ask::<()>(
+        let outcome = block_on(maintenance::ask::<()>(
             &layout,
             writer,
             maintenance::Request::SetMasterUser(self),
-        ))?;
+        ));
+        // Even a request that has failed may have renamed the administrator.
+        if is_restricted && name == cluster.engine.administrator() {
+            agent_protocol::ask::<()>(&layout, AgentRequest::AdministratorRecord)?;
+            propagation::distribute(context, &layout)?;
+        }
+        outcome.map(|()| Named { name })
+    }
+}
+
+impl Change for RotatePassword {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        passwords::schedule(&layout)?.begin(*self, String::new(), Time::now())?;
+        available_writer(&layout, &Cluster::load(&layout)?)?;
+        Ok(Plan::new(format!("rotate the password of {}", layout.administrator()?)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<PasswordRotated> {
+        let layout = context.layout()?;
+        agent_protocol::ask::<()>(&layout, AgentRequest::PasswordRotate { request: self })?;
+        propagation::distribute(context, &layout)?;
+        Ok(PasswordRotated {
+            url: layout.url(Cluster::load(&layout)?.port)?,
+            schedule: GetPasswordSchedule.run(context)?,
+        })
+    }
+}
+
+impl Change for RotateMasterPassword {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        self.check()?;
+        available_writer(&layout, &Cluster::load(&layout)?)?;
+        Ok(Plan::new(format!("rotate the password of {}", self.name)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Named> {
+        self.plan(context)?;
+        let name = self.name.clone();
+        agent_protocol::ask::<()>(&context.layout()?, AgentRequest::MasterPasswordRotate { request: self })?;
         Ok(Named { name })
+    }
+}
+
+impl Query for GetPasswordSchedule {
+    fn run(self, context: &Context<'_>) -> Result<PasswordSchedule> {
+        let layout = context.layout()?;
+        Ok(passwords::schedule(&layout)?.describe(layout.administrator()?, Time::now()))
+    }
+}
+
+impl Change for SetPasswordSchedule {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        passwords::schedule(&layout)?.change(*self, Time::now())?;
+        daemon::list(&layout)?;
+        Ok(Plan::new(format!(
+            "change when the password of {} is rotated",
+            layout.administrator()?
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<PasswordSchedule> {
+        let layout = context.layout()?;
+        agent_protocol::ask::<()>(&layout, AgentRequest::PasswordSchedule { change: self })?;
+        propagation::distribute(context, &layout)?;
+        GetPasswordSchedule.run(context)
     }
 }
 

@@ -25,6 +25,11 @@ impl Session {
         }
     }
 
+    /// Whether a condition is true.
+    pub(super) fn holds(&self, condition: &str) -> io::Result<bool> {
+        Ok(self.run(&[&format!("SELECT {condition}")])? == ["1"])
+    }
+
     /// Runs statements up to the first error. Returns their rows, with tabs between the fields.
     pub(super) fn run(&self, statements: &[&str]) -> io::Result<Vec<String>> {
         let mut stream = UnixStream::connect(&self.socket)

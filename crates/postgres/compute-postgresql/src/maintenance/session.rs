@@ -74,6 +74,15 @@ impl Session {
         rows.ok_or_else(|| io::Error::other("PostgreSQL sent an unexpected row"))
     }
 
+    /// The only field of a query's only row.
+    pub(super) fn value(&mut self, query: &str) -> io::Result<String> {
+        let [value] = self
+            .query(query)?
+            .pop()
+            .ok_or_else(|| io::Error::other("PostgreSQL sent no row"))?;
+        Ok(value)
+    }
+
     /// Returns the bodies of the `DataRow` messages.
     fn read_until_ready(&mut self) -> io::Result<Vec<Vec<u8>>> {
         let (mut rows, mut failure) = (Vec::new(), None);

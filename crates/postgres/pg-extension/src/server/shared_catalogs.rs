@@ -33,10 +33,15 @@ pub fn databases(mut see: impl FnMut(&pg_sys::FormData_pg_database)) {
     );
 }
 
+/// Shows every role.
+pub fn roles(see: impl FnMut(&pg_sys::FormData_pg_authid)) {
+    scan(pg_sys::AuthIdRelationId.to_u32(), see);
+}
+
 /// Shows every row of a shared catalog.
 fn scan<Row>(catalog: u32, mut see: impl FnMut(&Row)) {
     // SAFETY: in a transaction, of a process that has no database: it may read those shared catalogs only that PostgreSQL knows by heart
-    // (relcache.c). Both callers name one, with the type of the columns that its rows begin with. A row stays where it is until the
+    // (relcache.c). All callers name one, with the type of the columns that its rows begin with. A row stays where it is until the
     // next one is asked for.
     unsafe {
         let relation = pg_sys::table_open(Oid::from_u32(catalog), pg_sys::AccessShareLock as pg_sys::LOCKMODE);

@@ -48,7 +48,7 @@ fn refuse(message: String, hint: &str) -> ! {
 fn require_superuser() {
     require_shared_memory();
     // SAFETY: in a transaction.
-    if !unsafe { pg_sys::superuser() } {
+    if !unsafe { pg_sys::superuser() } && !super::protected_roles::is_master_user() {
         let code = PgSqlErrorCode::ERRCODE_INSUFFICIENT_PRIVILEGE;
         errors::raise(code, "only a superuser may inject faults".to_owned(), "");
     }

@@ -7,8 +7,8 @@ use pgrx::{PgSqlErrorCode, Spi};
 
 use crate::server::c_string::text;
 use crate::server::errors;
+use crate::server::lists::pointers;
 use crate::session::iam::ROLE;
-use crate::sql::utility_statements::nodes;
 
 /// Creates the role, with the privileges and in the transaction of a statement that grants it, unless it exists.
 ///
@@ -38,14 +38,14 @@ unsafe fn grants(statement: *mut Node, role: &str) -> bool {
         match (*statement).type_ {
             NodeTag::T_GrantRoleStmt => {
                 let grant = &*statement.cast::<pg_sys::GrantRoleStmt>();
-                let granted = nodes::<pg_sys::AccessPriv>(grant.granted_roles);
+                let granted = pointers::<pg_sys::AccessPriv>(grant.granted_roles);
                 grant.is_grant && granted.into_iter().any(|one| text((*one).priv_name) == role)
             }
             NodeTag::T_CreateRoleStmt => {
-                nodes::<pg_sys::DefElem>((*statement.cast::<pg_sys::CreateRoleStmt>()).options)
+                pointers::<pg_sys::DefElem>((*statement.cast::<pg_sys::CreateRoleStmt>()).options)
                     .into_iter()
                     .filter(|option| text((**option).defname) == "addroleto")
-                    .flat_map(|option| nodes::<pg_sys::RoleSpec>((*option).arg.cast()))
+                    .flat_map(|option| pointers::<pg_sys::RoleSpec>((*option).arg.cast()))
                     .any(|one| text((*one).rolename) == role)
             }
             _ => false,

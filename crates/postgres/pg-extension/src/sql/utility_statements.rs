@@ -8,9 +8,10 @@ use pgrx::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
 
 use crate::configuration::{auto_settings, protected_settings};
 use crate::server::c_string::text;
-use crate::server::errors;
+use crate::server::{errors, lists};
 use crate::session::pooling::connected::{self, ExclusiveUse};
 use crate::session::{commit_guard, drain, read_lease};
+use crate::sql::{master_extensions, protected_roles};
 use crate::storage::{databases, range_maps, tablespaces};
 
 /// Raises the error that says what does not work yet, and what does.
@@ -24,20 +25,8 @@ pub fn refuse(what: &str, hint: &str) -> ! {
 
 /// The options of a statement.
 fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
-    nodes(list)
-}
-
-/// The members of a list in a parse tree.
-pub(super) fn nodes<T>(list: *mut pg_sys::List) -> Vec<*mut T> {
-    if list.is_null() {
-        return Vec::new();
-    }
-    // SAFETY: such a list holds pointers, as many as it says.
-    unsafe {
-        (0..(*list).length as usize)
-            .map(|at| (*(*list).elements.add(at)).ptr_value.cast())
-            .collect()
-    }
+    // SAFETY: a list of options holds pointers.
+    unsafe { lists::pointers(list) }
 }
 
 /// A statement, ready for its execution.
@@ -58,6 +47,7 @@ impl Prepared {
                 databases::forget(database);
                 connected::note_dropped(database);
             }
+            Afterwards::ExtensionInstalled => master_extensions::grant_usage(),
             Afterwards::SettingsWritten => auto_settings::keep(),
             Afterwards::TablespaceCreated => tablespaces::created(),
             Afterwards::TablespaceGone(tablespace) => tablespaces::dropped(tablespace),
@@ -74,6 +64,8 @@ enum Afterwards {
     DatabaseCopied,
     /// This database is gone.
     DatabaseGone(u32),
+    /// An extension was installed or updated.
+    ExtensionInstalled,
     /// `ALTER SYSTEM` wrote its file.
     SettingsWritten,
     /// A tablespace was made.
@@ -98,7 +90,11 @@ pub unsafe fn prepare(
     // SAFETY: see above; each cast below follows the node's tag.
     unsafe {
         connected::expect(exclusive_use((*planned).utilityStmt));
+        protected_roles::check((*planned).utilityStmt);
         match (*(*planned).utilityStmt).type_ {
+            NodeTag::T_CreateExtensionStmt | NodeTag::T_AlterExtensionStmt => {
+                afterwards = Afterwards::ExtensionInstalled
+            }
             NodeTag::T_CreateTableSpaceStmt => afterwards = Afterwards::TablespaceCreated,
             NodeTag::T_DropTableSpaceStmt => {
                 let statement = (*planned).utilityStmt.cast::<pg_sys::DropTableSpaceStmt>();

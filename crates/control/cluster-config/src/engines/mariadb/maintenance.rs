@@ -1,9 +1,11 @@
 //! Maintenance requests to a MariaDB instance.
 
+use std::time::Duration;
+
 use anyhow::Result;
-use compute_mariadb::maintenance::{self, LiveSettings, Session, account};
+use compute_mariadb::maintenance::{self, LiveSettings, Session, account, master_user, rotation};
 use compute_postgresql::config::InstanceConfig;
-use control_api::instances::SetMasterUser;
+use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
 
 use crate::engines::Maintenance;
 
@@ -49,12 +51,34 @@ impl Maintenance for Instance {
     }
 
     fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
-        Ok(account::set_master_user(
-            &self.session,
-            &user.name,
-            &user.password,
-            user.database.as_deref(),
-        )?)
+        let set = match user.privileges {
+            MasterPrivileges::Restricted => master_user::set_restricted,
+            MasterPrivileges::Unchanged if master_user::is_restricted(&self.session, &user.name)? => {
+                master_user::set_restricted
+            }
+            MasterPrivileges::All | MasterPrivileges::Unchanged => master_user::set_superuser,
+        };
+        set(&self.session, &user.name, &user.password)?;
+        if let Some(database) = &user.database {
+            master_user::create_database(&self.session, database)?;
+        }
+        Ok(())
+    }
+
+    fn administrator(&mut self) -> Result<&'static str> {
+        Ok(account::administrator(&self.session)?)
+    }
+
+    fn rotate_password(&mut self, request: &RotateMasterPassword, grace: Duration) -> Result<Option<String>> {
+        match request.step {
+            RotationStep::Stage => rotation::stage(&self.session, &request.name, &request.password)?,
+            RotationStep::Commit => rotation::commit(&self.session, &request.name, &request.password, grace)?,
+        }
+        Ok(None)
+    }
+
+    fn has_replayed(&mut self, _: &str) -> Result<bool> {
+        anyhow::bail!("MariaDB has no readers")
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

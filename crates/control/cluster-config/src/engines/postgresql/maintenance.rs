@@ -1,11 +1,13 @@
 //! Maintenance requests to a PostgreSQL instance.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
-use compute_postgresql::maintenance::{self, PendingRestart, account, trial_start};
+use compute_postgresql::maintenance::{self, PendingRestart, account, master_user, rotation, trial_start};
 use compute_postgresql::settings_check::SettingsError;
 use control_api::error;
-use control_api::instances::SetMasterUser;
+use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
 use postgres_protocol::password::scram_sha_256;
 
 use crate::engines::Maintenance;
@@ -47,13 +49,33 @@ impl Maintenance for Instance {
     }
 
     fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
-        let verifier = scram_sha_256(user.password.as_bytes());
-        Ok(account::set_master_user(
-            &self.config,
-            &user.name,
-            &verifier,
-            user.database.as_deref(),
-        )?)
+        let set = match user.privileges {
+            MasterPrivileges::Restricted => master_user::set_restricted,
+            MasterPrivileges::Unchanged if master_user::is_restricted(&self.config, &user.name)? => {
+                master_user::set_restricted
+            }
+            MasterPrivileges::All | MasterPrivileges::Unchanged => master_user::set_superuser,
+        };
+        set(&self.config, &user.name, &scram_sha_256(user.password.as_bytes()))?;
+        if let Some(database) = &user.database {
+            master_user::create_database(&self.config, database, &user.name)?;
+        }
+        Ok(())
+    }
+
+    fn administrator(&mut self) -> Result<&'static str> {
+        Ok(account::administrator(&self.config)?)
+    }
+
+    fn rotate_password(&mut self, request: &RotateMasterPassword, grace: Duration) -> Result<Option<String>> {
+        Ok(Some(match request.step {
+            RotationStep::Stage => rotation::stage(&self.config, &request.name, &request.password)?,
+            RotationStep::Commit => rotation::commit(&self.config, &request.name, &request.password, grace)?,
+        }))
+    }
+
+    fn has_replayed(&mut self, lsn: &str) -> Result<bool> {
+        Ok(rotation::has_replayed(&self.config, lsn)?)
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

@@ -21,6 +21,15 @@ use crate::layout::{Layout, write_atomically};
 
 /// These modules come with PostgreSQL, and define their parameters only when they are loaded.
 const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];
+/// These parameters of extensions name code, programs or files.
+const HOST_PREFIXES: [&str; 6] = [
+    "basebackup_to_shell.",
+    "basic_archive.",
+    "pljava.",
+    "plperl.on_",
+    "pltcl.",
+    "pltclu.",
+];
 /// The server needs these files of a data directory before it loads libraries.
 const CACHED_FILES: [&str; 2] = ["PG_VERSION", "global/pg_control"];
 /// Unlike `COPY`, `lo_export` escapes nothing.
@@ -81,7 +90,8 @@ impl ParameterRules for Rules {
     }
 
     fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()> {
-        if let Some(reason) = refusal(name) {
+        let is_of_host = HOST_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if let Some(reason) = refusal(name).or(is_of_host.then_some(OF_HOST)) {
             fail!(InvalidArgument, "{name} cannot be modified: {reason}");
         }
         // A name with a dot belongs to an extension or to the application.

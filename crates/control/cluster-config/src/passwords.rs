@@ -1,0 +1,57 @@
+//! The files in a cluster's `secrets` folder that describe its administrator.
+
+mod schedule;
+
+use std::io::ErrorKind;
+
+use anyhow::{Context, Result};
+use control_api::error;
+use control_api::instances::PREVIOUS_PASSWORDS_MAX;
+
+use crate::layout::{Cluster, Layout};
+use crate::setup::write_secret;
+use crate::shared_files::{self, ADMINISTRATOR, PASSWORD_ROTATION};
+pub use schedule::{PendingRotation, Schedule};
+
+const _: () = {
+    assert!(PREVIOUS_PASSWORDS_MAX == compute_postgresql::maintenance::rotation::PREVIOUS_PASSWORDS_MAX);
+    assert!(PREVIOUS_PASSWORDS_MAX == compute_mariadb::maintenance::rotation::PREVIOUS_PASSWORDS_MAX);
+};
+
+impl Layout {
+    /// The account that has the stored password. The database decides its name, and the agent records an unusual one.
+    pub fn administrator(&self) -> Result<String> {
+        match read(self, ADMINISTRATOR)? {
+            Some(name) => Ok(name.trim().to_owned()),
+            None => Ok(Cluster::load(self)?.engine.administrator().to_owned()),
+        }
+    }
+}
+
+/// The cluster's rotation schedule.
+pub fn schedule(layout: &Layout) -> Result<Schedule> {
+    let Some(text) = read(layout, PASSWORD_ROTATION)? else {
+        return Ok(Schedule::default());
+    };
+    // The parser's message may quote a password.
+    serde_json::from_str(&text).ok().with_context(|| {
+        error!(Corruption, "{} cannot be decoded", layout.directory().join(PASSWORD_ROTATION).display();
+            "delete it, and set the schedule again")
+    })
+}
+
+/// Replaces one of the files durably. With several hosts the metadata store gets it first.
+pub fn write(layout: &Layout, name: &str, line: &str) -> Result<()> {
+    match layout.hosts_file().try_exists()? {
+        true => shared_files::update(layout, name, |_| Ok(Some(format!("{line}\n").into_bytes()))),
+        false => write_secret(&layout.directory().join(name), line),
+    }
+}
+
+fn read(layout: &Layout, name: &str) -> Result<Option<String>> {
+    let path = layout.directory().join(name);
+    match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => text.map(Some).with_context(|| format!("read {}", path.display())),
+    }
+}

@@ -1,0 +1,73 @@
+//! Master users, which have either all privileges or those of Aurora's master user.
+//!
+//! `mariadb-library/src/restrictions.rs` keeps the latter from gaining more.
+
+use std::io;
+
+use mariadb_messages::accounts::{ADMINISTRATOR, MASTER_PRIVILEGES, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
+
+use super::account::{ALL_PRIVILEGES, FLUSH, administrator, replacement};
+use super::session::{Session, literal};
+use crate::config::is_reserved;
+
+/// Without a version, MariaDB reads the bits of the privileges as those of 10.4.
+const VERSION_ID: u32 = 101_100;
+
+/// Whether the cluster has a restricted master user, and this user lacks `SUPER`.
+pub fn is_restricted(session: &Session, user: &str) -> io::Result<bool> {
+    session.holds(&format!(
+        "({} OR {}) AND NOT EXISTS (SELECT 1 FROM mysql.global_priv
+                                    WHERE user = {} AND CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) & {SUPER})",
+        is_reserved(ADMINISTRATOR),
+        is_reserved(RENAMED_ADMINISTRATOR),
+        literal(user)
+    ))
+}
+
+/// Creates or updates an account with all privileges.
+pub fn set_superuser(session: &Session, user: &str, password: &str) -> io::Result<()> {
+    session
+        .run(&[&replacement(&literal(user), ALL_PRIVILEGES, password), FLUSH])
+        .map(drop)
+}
+
+/// Creates or updates an account with Aurora's privileges. If the administrator has its name, the administrator is renamed.
+pub fn set_restricted(session: &Session, user: &str, password: &str) -> io::Result<()> {
+    let mut administrator = administrator(session)?;
+    if user == administrator {
+        copy_administrator(session)?;
+        administrator = RENAMED_ADMINISTRATOR;
+    }
+    let reservation = format!(
+        "CREATE TABLE IF NOT EXISTS mysql.{RESERVATION_PREFIX}{administrator} (unused int PRIMARY KEY) ENGINE = Aria
+         COMMENT 'While this table exists, Borealis restricts accounts without SUPER'"
+    );
+    let privileges = format!("'access', {MASTER_PRIVILEGES}, 'version_id', {VERSION_ID}");
+    session
+        .run(&[&reservation, &replacement(&literal(user), &privileges, password), FLUSH])
+        .map(drop)
+}
+
+/// Creates a database unless it exists.
+pub fn create_database(session: &Session, database: &str) -> io::Result<()> {
+    session
+        .run(&[&format!(
+            "CREATE DATABASE IF NOT EXISTS `{}`",
+            database.replace('`', "``")
+        )])
+        .map(drop)
+}
+
+fn copy_administrator(session: &Session) -> io::Result<()> {
+    let copies =
+        format!("SELECT host, '{RENAMED_ADMINISTRATOR}', priv FROM mysql.global_priv WHERE user = '{ADMINISTRATOR}'");
+    let existing = format!("SELECT host, user, priv FROM mysql.global_priv WHERE user = '{RENAMED_ADMINISTRATOR}'");
+    if !session.run(&[&format!("{existing} EXCEPT {copies}")])?.is_empty() {
+        return Err(io::Error::other(format!(
+            "an account named {RENAMED_ADMINISTRATOR} exists already\nhint:  rename it, and try again"
+        )));
+    }
+    session
+        .run(&[&format!("REPLACE INTO mysql.global_priv (host, user, priv) {copies}")])
+        .map(drop)
+}

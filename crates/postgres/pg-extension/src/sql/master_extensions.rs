@@ -1,0 +1,116 @@
+//! Lets members of `rds_superuser` install some extensions that PostgreSQL reserves for superusers.
+//!
+//! For them, the control file of such an extension reads as if it ended with `trusted = true`. So PostgreSQL's own rules for trusted
+//! extensions decide about ownership, updates and the privileges with which a script runs.
+//!
+//! Source: extension.c (`parse_extension_control_file`, `execute_extension_script`) of PostgreSQL 15.
+
+use std::ffi::{CStr, c_char, c_int};
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::os::fd::{AsRawFd, IntoRawFd};
+
+use pgrx::Spi;
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use crate::server::self_check;
+use crate::sql::protected_roles::is_master_user;
+
+/// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. None requires another
+/// extension, whose objects its script would look up in a user's schema. `dblink` and `postgres_fdw` refuse to connect without a password.
+const PERMITTED: [&str; 18] = [
+    "amcheck",
+    "autoinc",
+    "bloom",
+    "dblink",
+    "dict_xsyn",
+    "insert_username",
+    "intagg",
+    "moddatetime",
+    "pg_buffercache",
+    "pg_freespacemap",
+    "pg_prewarm",
+    "pg_stat_statements",
+    "pg_visibility",
+    "pgaudit",
+    "pgrowlocks",
+    "pgstattuple",
+    "postgres_fdw",
+    "sslinfo",
+];
+const GRANTS: &str = include_str!("master_extension_grants.sql");
+
+/// Runs in the postmaster.
+pub fn install() {
+    self_check::replace_import("fopen", libc::fopen as _, open as _);
+}
+
+/// After an extension was installed or updated: grants to `rds_superuser` what the script has left to superusers.
+pub fn grant_usage() {
+    if !is_master_user() {
+        return;
+    }
+    let (mut user, mut context) = (Oid::INVALID, 0);
+    // SAFETY: this is how PostgreSQL runs an extension's script. After an error, the abort restores the user and the setting.
+    unsafe {
+        pg_sys::CommandCounterIncrement();
+        pg_sys::GetUserIdAndSecContext(&raw mut user, &raw mut context);
+        pg_sys::SetUserIdAndSecContext(
+            Oid::from_u32(pg_sys::BOOTSTRAP_SUPERUSERID),
+            context | pg_sys::SECURITY_LOCAL_USERID_CHANGE as c_int,
+        );
+        let level = pg_sys::NewGUCNestLevel();
+        pg_sys::set_config_option(
+            c"search_path".as_ptr(),
+            c"pg_catalog, pg_temp".as_ptr(),
+            GucContext::PGC_USERSET,
+            GucSource::PGC_S_SESSION,
+            GucAction::GUC_ACTION_SAVE,
+            true,
+            0,
+            false,
+        );
+        Spi::run(GRANTS).expect("the statement is valid");
+        pg_sys::AtEOXact_GUC(true, level);
+        pg_sys::SetUserIdAndSecContext(user, context);
+    }
+}
+
+/// If the copy cannot be made, PostgreSQL gets the original file or its error.
+unsafe extern "C-unwind" fn open(path: *const c_char, mode: *const c_char) -> *mut libc::FILE {
+    // SAFETY: the arguments are those of `fopen`. The stream takes the descriptor over.
+    unsafe {
+        if let Some(path) = CStr::from_ptr(path)
+            .to_str()
+            .ok()
+            .filter(|path| is_permitted_control_file(path))
+            && CStr::from_ptr(mode) == c"r"
+            && guarded(is_master_user)
+            && let Ok(copy) = trusted_copy(path)
+        {
+            let stream = libc::fdopen(copy.as_raw_fd(), mode);
+            if !stream.is_null() {
+                let _owned_by_stream = copy.into_raw_fd();
+            }
+            return stream;
+        }
+        libc::fopen(path, mode)
+    }
+}
+
+fn is_permitted_control_file(path: &str) -> bool {
+    let parts = path
+        .strip_suffix(".control")
+        .and_then(|path| path.rsplit_once("/extension/"));
+    parts.is_some_and(|(_, name)| PERMITTED.contains(&name))
+}
+
+fn trusted_copy(path: &str) -> io::Result<File> {
+    let mut copy = File::from(memfd_create("extension.control", MemfdFlags::CLOEXEC)?);
+    copy.write_all(&std::fs::read(path)?)?;
+    copy.write_all(b"\ntrusted = true\n")?;
+    copy.rewind()?;
+    Ok(copy)
+}

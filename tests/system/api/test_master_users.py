@@ -1,0 +1,239 @@
+"""The privileges of master users, and the rotation of their secrets."""
+
+import json
+import os
+import subprocess
+from datetime import timedelta
+
+import pytest
+from installation import refused, until
+
+
+class Master:
+    """Runs SQL as the master user of a cluster with a managed password."""
+
+    def __init__(self, borealis, cluster):
+        self.borealis, self.cluster = borealis, cluster
+        self.is_postgresql = cluster["Engine"] == "aurora-postgresql"
+        self.secrets = borealis.client("secretsmanager")
+        self.secret = {"SecretId": cluster["MasterUserSecret"]["SecretArn"]}
+        self.password = self.stored()
+
+    def stored(self, stage="AWSCURRENT"):
+        return json.loads(self.secrets.get_secret_value(**self.secret, VersionStage=stage)["SecretString"])["password"]
+
+    def attempt(self, statements, user=None, password=None):
+        host, port = self.cluster["Endpoint"], str(self.cluster["Port"])
+        user, password = user or self.cluster["MasterUsername"], password or self.password
+        if self.is_postgresql:
+            command = ["psql", "-XAtqw", "-h", host, "-p", port, "-U", user, "-c", statements, "postgres"]
+        else:
+            command = ["mariadb", "--no-defaults", "-BN", "-h", host, "-P", port, "-u", user, "-e", statements]
+        environment = os.environ | {"PGPASSWORD": password, "MYSQL_PWD": password}
+        return subprocess.run(command, env=environment, capture_output=True, text=True)
+
+    def run(self, statements, **login):
+        done = self.attempt(statements, **login)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
+
+    def is_denied(self, statements, **login):
+        error = self.attempt(statements, **login).stderr
+        return any(
+            text in error for text in ["denied", "must be superuser", "password is required", "authentication failed"]
+        )
+
+    def as_administrator(self, statements, cluster=None):
+        option = "-XAtqc" if self.is_postgresql else "-BNe"
+        return self.borealis.run(
+            "sql", "--cluster", cluster or self.cluster["DBClusterIdentifier"], "--", option, statements
+        ).strip()
+
+    def rotate(self, **parameters):
+        """Returns the secret's description after the rotation."""
+        version = self.secrets.rotate_secret(**self.secret, **parameters)["VersionId"]
+        until("the secret is rotated", lambda: self.describe()["VersionIdsToStages"][version] == ["AWSCURRENT"])
+        return self.describe()
+
+    def describe(self):
+        return self.secrets.describe_secret(**self.secret)
+
+
+def test_a_postgresql_master_user_has_no_way_to_the_host(borealis, postgresql):
+    master = Master(borealis, postgresql)
+    assert master.run("SHOW is_superuser") == "off"
+    master.run("CREATE DATABASE own")
+    master.run("DROP DATABASE own")
+    master.run("""
+        BEGIN; CREATE TABLE own (n int); CREATE ROLE member IN ROLE rds_superuser; GRANT rds_iam TO member;
+        CREATE EXTENSION pg_stat_statements; CREATE EXTENSION postgres_fdw; CREATE EXTENSION hstore;
+        CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw; DROP EXTENSION pg_stat_statements;
+        SET session_replication_role = replica; SHOW data_directory; ROLLBACK""")
+    master.as_administrator("CREATE ROLE loader IN ROLE pg_read_server_files; CREATE ROLE deputy IN ROLE postgres")
+    sockets = master.run("SHOW unix_socket_directories").strip('"')
+    trusted = f"host={sockets} port={master.run('SHOW port')} user=postgres password=unused"
+    forbidden = [
+        "COPY (SELECT) TO PROGRAM 'true'",
+        "SELECT pg_read_file('PG_VERSION')",
+        "SELECT lo_import('PG_VERSION')",
+        "ALTER ROLE app SUPERUSER",
+        "UPDATE pg_authid SET rolsuper = true",
+        "GRANT pg_monitor, pg_execute_server_program TO app",
+        "DO $$ BEGIN EXECUTE 'GRANT pg_write_server_files TO CURRENT_USER'; END $$",
+        "CREATE USER helper IN GROUP pg_read_server_files",
+        "CREATE ROLE helper CREATEROLE ROLE app; SET ROLE helper; GRANT pg_read_server_files TO app",
+        "ALTER GROUP loader ADD USER app",
+        "GRANT deputy TO app",
+        "ALTER ROLE loader LOGIN PASSWORD 'taken'",
+        "ALTER ROLE deputy SET search_path = own",
+        "ALTER ROLE loader RENAME TO taken",
+        "DROP ROLE loader",
+        "GRANT rds_iam TO postgres",
+        "ALTER ROLE rds_superuser RENAME TO taken",
+        "CREATE EXTENSION file_fdw",
+        "CREATE EXTENSION adminpack",
+        "CREATE ROLE low ROLE app; GRANT CREATE ON DATABASE postgres TO low; SET ROLE low; CREATE EXTENSION bloom",
+        "CREATE FUNCTION own(text) RETURNS text LANGUAGE internal AS 'pg_read_file_all'",
+        "ALTER DATABASE postgres SET session_preload_libraries = auto_explain",
+        f"CREATE EXTENSION dblink; SELECT dblink_connect('{trusted}')",
+        f"CREATE EXTENSION dblink; SELECT dblink_connect_u('{trusted}')",
+    ]
+    assert [one for one in forbidden if not master.is_denied(f"BEGIN; {one}; ROLLBACK")] == []
+    master.as_administrator("DROP ROLE loader, deputy")
+
+    stock = "BEGIN; CREATE ROLE own CREATEROLE; SET ROLE own; GRANT pg_read_server_files TO own; ROLLBACK"
+    borealis.psql("main", stock)
+
+
+def test_a_mariadb_master_user_has_no_way_to_the_host(borealis, mysql):
+    master = Master(borealis, mysql)
+    master.run("""
+        CREATE DATABASE own; USE own; CREATE TABLE t (n int); ANALYZE TABLE t PERSISTENT FOR ALL;
+        CREATE PROCEDURE p() UPDATE mysql.global_priv SET priv = '{}' WHERE user = 'member';
+        CREATE EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1; SELECT count(*) FROM mysql.user;
+        CREATE VIEW joined AS SELECT n, host, user, priv FROM t, mysql.global_priv;
+        CREATE USER former IDENTIFIED BY 'first'; RENAME USER former TO member;
+        ALTER USER member IDENTIFIED BY 'second'; CREATE USER spare;
+        GRANT ALL ON own.* TO member IDENTIFIED BY 'third'; GRANT ALL ON `mysq_`.* TO member;
+        CREATE ROLE team; GRANT team TO member; SET DEFAULT ROLE team FOR member; FLUSH PRIVILEGES""")
+    master.run("SET PASSWORD = PASSWORD('fourth')", user="member", password="third")
+    assert master.is_denied("DELETE FROM mysql.db", user="member", password="fourth")
+    assert master.run("SELECT LOAD_FILE(concat(@@datadir, 'mysql/db.frm')) IS NULL") == "1"
+    master.as_administrator("GRANT FILE ON *.* TO loader IDENTIFIED BY 'loader'; CREATE ROLE operators")
+    listing = "SELECT * FROM mysql.global_priv; SELECT * FROM mysql.roles_mapping"
+    accounts = master.run(listing)
+    forbidden = [
+        "SELECT 1 INTO OUTFILE 'written'",
+        "SET GLOBAL general_log_file = 'written'",
+        "INSTALL SONAME 'absent'",
+        "CREATE FUNCTION f RETURNS STRING SONAME 'absent.so'",
+        "GRANT FILE ON *.* TO member",
+        "UPDATE mysql.proc SET definer = 'admin@%'",
+        "CALL own.p()",
+        "INSERT INTO own.joined (host, user, priv) VALUES ('%', 'taken', '{}')",
+        "RENAME TABLE own.t TO mysql.t",
+        "ALTER TABLE own.t RENAME mysql.t",
+        "CREATE OR REPLACE TABLE mysql.func (n int)",
+        "DROP TABLE mysql.reserved_account_admin",
+        "DROP TABLE `#mysql50#mysql`.reserved_account_admin",
+        "DROP DATABASE sys",
+        "CREATE DEFINER = admin PROCEDURE own.q() DO 1",
+        "ALTER USER admin IDENTIFIED BY 'taken'",
+        "EXECUTE IMMEDIATE 'ALTER USER loader IDENTIFIED BY ''taken'''",
+        "SET PASSWORD FOR admin = PASSWORD('taken')",
+        "SET DEFAULT ROLE NONE FOR member, PASSWORD FOR admin = PASSWORD('taken')",
+        "GRANT USAGE ON *.* TO loader IDENTIFIED BY 'taken'",
+        "GRANT SELECT ON own.t TO admin IDENTIFIED BY 'taken'",
+        "GRANT PROXY ON admin TO member",
+        "CREATE OR REPLACE USER loader IDENTIFIED BY 'taken'",
+        "CREATE USER admin@localhost IDENTIFIED BY 'taken'",
+        "RENAME USER spare TO admin@localhost",
+        "RENAME USER admin TO taken",
+        "RENAME USER root@localhost TO taken",
+        "DROP USER admin",
+    ]
+    assert [one for one in forbidden if not master.is_denied(one)] == []
+    assert all(master.is_denied("DO 1", user=user, password="taken") for user in ["admin", "loader"])
+    assert master.run(listing) == accounts
+    master.run("DROP DATABASE own; DROP USER member, spare; DROP ROLE team")
+    master.as_administrator("DROP USER loader; DROP ROLE operators")
+
+
+@pytest.mark.parametrize("engine", ["postgresql", "mysql"])
+def test_a_secret_is_rotated_with_a_grace_period(borealis, request, engine):
+    master = Master(borealis, request.getfixturevalue(engine))
+    rotate, secret = master.secrets.rotate_secret, master.secret
+    for rules in [{}, {"ScheduleExpression": "rate(1 hour)"}, {"AutomaticallyAfterDays": 1, "Duration": "25h"}]:
+        with refused("InvalidParameterException"):
+            rotate(**secret, RotationRules=rules)
+    parameters = {"RotationRules": {"AutomaticallyAfterDays": 30}, "ClientRequestToken": "7" * 32}
+    described = master.rotate(**parameters)
+    assert described["RotationEnabled"] and described["RotationRules"] == parameters["RotationRules"]
+    assert round((described["NextRotationDate"] - described["LastRotatedDate"]) / timedelta(days=1)) == 30
+    assert master.rotate(**parameters)["LastRotatedDate"] == described["LastRotatedDate"]
+    assert master.stored("AWSPREVIOUS") == master.password != master.stored()
+    assert master.run("SELECT 1") == master.run("SELECT 1", password=master.stored()) == "1"
+
+    rotate(**secret, RotationRules={"ScheduleExpression": "cron(0 8 1 * ? *)"}, RotateImmediately=False)
+    assert master.describe()["NextRotationDate"].utctimetuple()[2:4] == (1, 8)
+    master.secrets.cancel_rotate_secret(**secret)
+    assert not master.describe()["RotationEnabled"]
+    assert master.describe()["VersionIdsToStages"] == described["VersionIdsToStages"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("engine, user", [("aurora-postgresql", "postgres"), ("aurora-mysql", "admin")])
+def test_a_master_user_with_the_administrators_name_is_restricted(borealis, rds, engine, user):
+    name = {"DBClusterIdentifier": "named"}
+    rds.create_db_cluster(**name, Engine=engine, MasterUsername=user, ManageMasterUserPassword=True)
+    rds.create_db_instance(**name, DBInstanceIdentifier="named-1", Engine=engine, DBInstanceClass="db.t4g.medium")
+    borealis.wait("db_instance_available", DBInstanceIdentifier="named-1")
+    master = Master(borealis, rds.describe_db_clusters(**name)["DBClusters"][0])
+    privileged = "SELECT pg_read_file('PG_VERSION')" if master.is_postgresql else "SET GLOBAL general_log = 0"
+    borealis.run("password", "reset", "--cluster", "named")
+    borealis.run("password", "rotate", "--cluster", "named")
+    borealis.run("clone", "copy", "--from", "named")
+    for cluster in ["named", "copy"]:
+        assert "rdsadmin" in master.as_administrator(f"{privileged}; SELECT current_user", cluster)
+    borealis.run("cluster", "stop", "copy")
+    borealis.run("--yes", "cluster", "remove", "copy")
+
+    if master.is_postgresql:
+        # An export that searched the schema `public` would call this function as a superuser, and fail.
+        master.run("CREATE TABLE t (n int); CREATE FUNCTION format(text, name, name) RETURNS text RETURN 'absent'")
+        borealis.run("snapshot", "create", "one", "--cluster", "named")
+        target = f"file://{borealis.directory}/backups/exported"
+        assert len(borealis.json("snapshot", "export", "one", "--to", target, "--cluster", "named")["tables"]) == 1
+        borealis.run("parameter", "set", "shared_preload_libraries=pgaudit", "--cluster", "named")
+        borealis.run("restart", "--cluster", "named")
+        master.run("CREATE EXTENSION pgaudit")
+        assert master.is_denied("SET pgaudit.log = 'none'")
+
+    borealis.run("password", "schedule", "--grace", "0", "--cluster", "named")
+    master.secrets.rotate_secret(**master.secret)
+    borealis.kill_api()
+    until("the previous password is refused", lambda: master.is_denied("SELECT 1"))
+    master.run("SELECT 1", password=master.stored())
+    master.password = "chosen by hand"
+    rds.modify_db_cluster(**name, ManageMasterUserPassword=False, MasterUserPassword=master.password)
+    borealis.wait("db_cluster_available", **name)
+    assert master.run("SELECT 1") == "1" and master.is_denied(privileged) and master.is_denied("DROP USER rdsadmin")
+    rds.delete_db_cluster(**name, SkipFinalSnapshot=True, DeleteDBInstances=True)
+    borealis.wait("db_cluster_deleted", **name)
+
+
+@pytest.mark.long
+def test_the_secret_of_an_administrator_and_its_stored_password_follow_each_other(borealis, rds):
+    name = {"DBClusterIdentifier": "adopted"}
+    borealis.run("cluster", "create", "adopted", "--readers", 0)
+    master = Master(borealis, rds.modify_db_cluster(**name, ManageMasterUserPassword=True)["DBCluster"])
+
+    def agree():
+        return borealis.json("connection-string", "--cluster", "adopted")["password"] == master.stored()
+
+    master.rotate()
+    assert agree() and master.run("SHOW is_superuser") == "on"
+    borealis.run("password", "rotate", "--cluster", "adopted")
+    until("the secret follows", agree)
+    rds.delete_db_cluster(**name, SkipFinalSnapshot=True, DeleteDBInstances=True)
+    borealis.wait("db_cluster_deleted", **name)
