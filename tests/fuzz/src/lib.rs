@@ -10,6 +10,7 @@
 
 mod audit;
 mod aws;
+mod envelope;
 mod iam_token;
 mod innodb;
 mod input;
@@ -58,6 +59,7 @@ pub const TARGETS: &[Target] = &[
     target_of("wire-broker", wire::broker),
     target_of("segment-state", wire::segment_state),
     target_of("volume-record", wire::volume_record),
+    target_of("key-envelope", |data| _ = envelope::open(data)),
     target_of("store-journal", store::journal),
     target_of("store-layer", store::layer),
     target_of("store-pieces", store::pieces),

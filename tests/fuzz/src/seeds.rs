@@ -39,6 +39,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "wire-batch" => vec![unsealed(values::batch().bytes())],
         "wire-broker" => messages::broker(),
         "segment-state" => vec![values::segment_state()],
+        "key-envelope" => vec![crate::envelope::SEED.to_vec()],
         "volume-record" => vec![values::volume_descriptor()],
         "store-journal" => vec![journal::journal()],
         "store-layer" => vec![store::layer_with_image(), store::layer_with_index()],

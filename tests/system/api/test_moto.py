@@ -10,15 +10,17 @@ VERSION = "5.2.7"
 # Beside the clients, in their virtual environment. Only moto's source package has its tests.
 FOLDER = Path(sys.prefix, "moto")
 SOURCE = FOLDER / f"moto-{VERSION}"
+# moto's tests need freezegun, and its server needs Flask.
+EXTRAS = ["freezegun", "flask", "flask-cors"]
 FILES = ["rds_clusters", "rds_clusters_with_instances", "db_cluster_param_group", "db_cluster_params"]
 
 
 def install():
-    marker = SOURCE / "installed"
+    marker = SOURCE / "-".join(["installed", *EXTRAS])
     if marker.exists():
         return
     pip, moto = [sys.executable, "-m", "pip", "--quiet"], f"moto=={VERSION}"
-    subprocess.check_call([*pip, "install", "--no-compile", "--upgrade", "--target", FOLDER / "lib", moto, "freezegun"])
+    subprocess.check_call([*pip, "install", "--no-compile", "--upgrade", "--target", FOLDER / "lib", moto, *EXTRAS])
     subprocess.check_call([*pip, "download", "--no-binary=moto", "--no-deps", "--dest", FOLDER, moto])
     subprocess.check_call(["tar", "-xf", f"{SOURCE}.tar.gz", "-C", FOLDER, f"{SOURCE.name}/tests"])
     marker.touch()

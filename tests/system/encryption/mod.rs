@@ -1,3 +1,5 @@
 //! Encryption at rest: of the volume, the caches, the metadata store and the backups.
 
+mod key_service;
 mod lifecycle;
+mod metadata;

@@ -251,7 +251,7 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
         desired::shared::record_removal(&layout.store()?, &id)?;
     }
     agent.borrow().release_keys()?;
-    desired::forget(&layout.store()?, &id)?;
+    desired::forget(&layout.store()?.raw(), &id)?;
     crash_point("agent-cluster-remove");
     if layout.is_home() {
         let first = &mut *first.borrow_mut();

@@ -127,11 +127,11 @@ pub(super) async fn keep_synchronized(first: Shared) {
                 settings::stamps(&agent.layout, &agent.cluster),
             );
             let outcome = match previous.remove(&id).as_ref() == Some(&stamps) {
-                true => Ok(()),
+                true => Ok(true),
                 false => (agent.synchronize()).and_then(|()| settings::publish(&agent.layout, &agent.cluster)),
             };
-            match outcome.and_then(|()| agent.record_events()) {
-                Ok(()) => drop(published.insert(id, stamps)),
+            match outcome.and_then(|is_published| agent.record_events().map(|()| is_published)) {
+                Ok(is_published) => published.extend(is_published.then_some((id, stamps))),
                 Err(error) => tracing::warn!(cluster = agent.layout.name(), "desired.synchronize: {error:#}"),
             }
         }

@@ -355,6 +355,8 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(membership::run(layout.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(keys::run(agent.clone()));
+    let home = layout.clone();
+    std::thread::spawn(move || cluster_config::metadata_key::maintain(&home));
     tokio::task::spawn_local(etcd::follow(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
     loop {

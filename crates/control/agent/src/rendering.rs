@@ -55,7 +55,8 @@ async fn follow(first: &Shared, watcher: &mut Option<Watcher>) -> Result<Duratio
         return Ok(INTERVAL);
     };
     set_hosts(first, &hosts);
-    let (store, previous) = (home.store()?, watcher.take());
+    // A view contains no secret, so it does not wait for the metadata key.
+    let (store, previous) = (home.store()?.raw(), watcher.take());
     let (view, next) = blocking::run(move || {
         previous.iter().try_for_each(|watcher| watcher.wait(&store, INTERVAL))?;
         let mut watcher = previous.unwrap_or_default();

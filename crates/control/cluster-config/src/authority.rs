@@ -87,8 +87,13 @@ pub fn renew(layout: &Layout, host: &str, now: SystemTime) -> Result<()> {
 
 /// Installs what the store's record demands of this host, and confirms that. The next call repeats a write that has lost a race.
 pub fn synchronize(layout: &Layout, host: &str, store: &dyn Store) -> Result<()> {
-    let (stored, revision) = read(store)?;
-    match installed(layout)?.map(|copy| copy.record) {
+    let copy = installed(layout)?.map(|copy| copy.record);
+    let (stored, revision) = match (records::get::<AuthorityRecord>(store, KEY)?, &copy) {
+        // The store's secrets were discarded.
+        (None, Some(copy)) => return replace(store, 0, copy),
+        (stored, _) => stored.context("the metadata store has no certificate authority")?,
+    };
+    match copy {
         // The store was recovered from older data. A replaced authority must not return.
         Some(copy) if stored.generation < copy.generation => return replace(store, revision, &copy),
         Some(copy) if copy.signer == stored.signer && copy.also_trusted() == stored.also_trusted() => {}

@@ -29,6 +29,7 @@ pub mod locations;
 pub mod log_files;
 pub mod maintenance;
 pub mod metadata;
+pub mod metadata_key;
 pub mod network;
 pub mod parameters;
 pub mod passwords;

@@ -100,6 +100,9 @@ pub fn delete(store: &dyn Store, keys: &[String]) -> Result<()> {
 /// Gives an error of the store its code and its hint.
 pub fn explain(error: StoreError) -> control_api::Error {
     match error.is_unavailable() {
+        true if matches!(error, StoreError::MissingKey(_)) => {
+            error!(Unavailable, "{error}"; "make the master key available, and run `borealis up`")
+        }
         true if matches!(error, StoreError::Unavailable(_)) => {
             error!(Unavailable, "{error}"; "`borealis metadata` shows its members")
         }

@@ -111,6 +111,16 @@ pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
     records::delete(store, &record::keys(id))
 }
 
+/// The key of a record, together with that of its index if it holds the contents of shared files.
+pub(crate) fn with_index(key: &str) -> Vec<String> {
+    let both = record::keys(key.split('/').nth(1).unwrap_or_default());
+    if both[1] == key {
+        both.into()
+    } else {
+        vec![key.to_owned()]
+    }
+}
+
 fn lock(layout: &Layout) -> Result<File> {
     let path = layout.directory().join("run/settings.lock");
     let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;

@@ -5,7 +5,10 @@ mod nodes;
 mod retention;
 mod scrub;
 
-pub use metadata::{DescribeMetadata, MetadataMember, MetadataRecovery, MetadataStore, RecoverMetadata};
+pub use metadata::{
+    DescribeMetadata, DiscardSecrets, DiscardedSecrets, MetadataMember, MetadataRecovery, MetadataStore,
+    RecoverMetadata,
+};
 pub use nodes::{
     AddStorageNode, DesiredState, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, Rebalancing,
     Relocation, RelocationState, RemoveStorageNode, ReplaceStorageNode, StorageList, StorageNode, ZONES,
@@ -25,6 +28,7 @@ operations! {
         Change ScrubStorage -> ScrubReport;
         Query DescribeMetadata -> MetadataStore;
         Change RecoverMetadata -> MetadataRecovery;
+        Change DiscardSecrets -> DiscardedSecrets;
         Query GetRetention -> Retention;
         Change SetRetention -> Retention;
     }

@@ -24,6 +24,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: StorageRequest) -> Result
         StorageRequest::RemoveStorageNode(request) => context.change(*request),
         StorageRequest::ScrubStorage(request) => context.change(*request),
         StorageRequest::DescribeMetadata(request) => context.query(*request),
+        StorageRequest::DiscardSecrets(request) => context.change(*request),
         StorageRequest::RecoverMetadata(request) => context.change(*request),
         StorageRequest::GetRetention(request) => context.query(*request),
         StorageRequest::SetRetention(request) => context.change(*request),

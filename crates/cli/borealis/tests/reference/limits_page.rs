@@ -403,6 +403,26 @@ fn fixed() -> String {
             "Further connections wait.",
         ),
         (
+            "A request to AWS KMS or Vault",
+            time(key_service::config::REQUEST_TIMEOUT),
+            "The master key counts as unavailable.",
+        ),
+        (
+            "A response of AWS KMS or Vault",
+            size(key_service::config::RESPONSE_BYTES_MAX),
+            "It is refused.",
+        ),
+        (
+            "A master key's file or credentials file",
+            size(key_service::config::FILE_BYTES_MAX),
+            "It is refused.",
+        ),
+        (
+            "A master key's name",
+            size(key_service::config::NAME_BYTES_MAX as u64),
+            "It is refused.",
+        ),
+        (
             "Silence of another host's gateway",
             time(gateway::config::SILENCE_MAX),
             "Forwarded connections to that host are closed.",

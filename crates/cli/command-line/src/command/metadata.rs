@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control_api::storage::{DescribeMetadata, MetadataRecovery, MetadataStore, RecoverMetadata};
+use control_api::storage::{DescribeMetadata, DiscardSecrets, MetadataRecovery, MetadataStore, RecoverMetadata};
 
 use crate::session::Session;
 
@@ -23,6 +23,13 @@ host has, corrects the volume descriptors from the segments, and serves the resu
 Examples:
   borealis metadata recover
   borealis metadata recover --force     the store is available, but older than the volumes";
+
+const DISCARD_HELP: &str = "\
+While a directory has an encrypted cluster, the secrets in its metadata store need one of the clusters' master keys. If all of
+them are permanently lost, this command makes the directory usable again. It is refused while the secrets are readable.
+
+Examples:
+  borealis metadata discard-secrets --dry-run";
 
 /// Arguments of `borealis metadata`.
 #[derive(Args)]
@@ -44,12 +51,21 @@ enum MetadataCommand {
         #[arg(long)]
         allow_unverified: bool,
     },
+    /// Delete the encrypted secrets after their master keys were lost.
+    #[command(after_help = DISCARD_HELP)]
+    DiscardSecrets,
 }
 
 /// Runs the command.
 pub fn run(session: &Session, arguments: MetadataArguments) -> Result<ExitCode> {
     match arguments.what {
         None => session.run(DescribeMetadata, print_store),
+        Some(MetadataCommand::DiscardSecrets) => {
+            session.refuse_idempotency_key("metadata discard-secrets")?;
+            session.run(DiscardSecrets, |discarded| {
+                discarded.records.iter().for_each(|name| println!("deleted {name}"))
+            })
+        }
         Some(MetadataCommand::Recover {
             force,
             allow_unverified,

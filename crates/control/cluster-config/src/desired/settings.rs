@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 use control_api::clusters::BackupPolicy;
-use metadata_store::{Store, Transaction};
+use metadata_store::{Store, StoreError, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::prefix_of;
@@ -58,13 +58,16 @@ pub fn stamps(layout: &Layout, cluster: &Cluster) -> Vec<Option<SystemTime>> {
         .collect()
 }
 
-/// Gives the store the files and the backup policy that have changed.
-pub fn publish(layout: &Layout, cluster: &Cluster) -> Result<()> {
+/// Gives the store the files and the backup policy that have changed. Returns `false` if that has to wait for the metadata key.
+pub fn publish(layout: &Layout, cluster: &Cluster) -> Result<bool> {
     if Hosts::load(layout)?.is_some() {
-        return Ok(());
+        return Ok(true);
     }
     let (store, prefix) = (layout.store()?, prefix_of(&cluster.identity.id) + "settings/");
-    let entries = records::read(&store, &prefix)?.into_iter();
+    let entries = match store.read(&prefix) {
+        Err(StoreError::MissingKey(_)) => return Ok(false),
+        snapshot => snapshot.map_err(records::explain)?.entries.into_iter(),
+    };
     let mut stored = BTreeMap::from_iter(entries.map(|entry| (entry.key.clone(), entry)));
     let mut transaction = Transaction::default();
     for name in files(cluster) {
@@ -99,7 +102,7 @@ pub fn publish(layout: &Layout, cluster: &Cluster) -> Result<()> {
     if !transaction.put.is_empty() || !transaction.delete.is_empty() {
         records::commit(&store, &transaction)?;
     }
-    records::delete(&store, &Vec::from_iter(stored.into_keys()))
+    records::delete(&store, &Vec::from_iter(stored.into_keys())).map(|()| true)
 }
 
 /// The version of each settings file in the store, by its name.

@@ -98,6 +98,18 @@ pub fn read(store: &dyn Store) -> Result<BTreeMap<String, KeyRecord>> {
         .collect()
 }
 
+/// The current keys of the clusters that were not removed, by their owners.
+pub(crate) fn of_existing_clusters(store: &dyn Store) -> Result<BTreeMap<String, KeyVersion>> {
+    let mut stored = read(store)?;
+    for removal in records::read(store, REMOVED)? {
+        stored.remove(&removal.key[REMOVED.len()..]);
+    }
+    Ok(stored
+        .into_iter()
+        .map(|(owner, record)| (owner, record.current))
+        .collect())
+}
+
 /// A volume never changes its owner. One that is merely absent stays, because the store may have gone back in time.
 fn note_volumes(file: &mut KeyFile, listed: &BTreeMap<String, Option<String>>, main: &str, removed: &BTreeSet<&str>) {
     let discarded = std::mem::take(&mut file.discarded);

@@ -15,6 +15,17 @@ pub struct RecoverMetadata {
     pub allow_unverified: bool,
 }
 
+/// Deletes the secrets in the metadata store, after all master keys that could decrypt them were lost.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DiscardSecrets;
+
+/// The result of [`DiscardSecrets`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DiscardedSecrets {
+    /// The names of the deleted records.
+    pub records: Vec<String>,
+}
+
 /// The metadata store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MetadataStore {

@@ -97,7 +97,15 @@ impl Change for RemoveCluster {
 
     fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
         let task = Task::Removal(Removal::of(context, &self.name)?);
-        block_on(jobs::submit(context, task, None))
+        let removed = block_on(jobs::submit(context, task, None))?;
+        if let Err(error) = cluster_config::metadata_key::wait_for_release(context.home) {
+            let why = control_api::Error::from(error).message;
+            context.warn(format!(
+                "if {} was encrypted, keep its master key for now: {why}",
+                self.name
+            ));
+        }
+        Ok(removed)
     }
 }
 

@@ -75,6 +75,7 @@ pub(super) fn parts(layout: &Layout, version: &KeyVersion) -> Result<Vec<Encrypt
         None => unknown(&node.name, SILENT),
     }));
     parts.extend(of_backup(layout, &active)?);
+    parts.push(cluster_config::metadata_key::progress(&home, version.active()));
     Ok(parts)
 }
 

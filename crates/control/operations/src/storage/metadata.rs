@@ -13,8 +13,12 @@ use cluster_config::desired::shared;
 use cluster_config::hosts::{self, ADMISSIONS, Hosts, TOKENS};
 use cluster_config::layout::{Layout, Stage};
 use cluster_config::metadata;
+use cluster_config::metadata_key::UnreadableSecrets;
 use cluster_config::records::{self, explain};
-use control_api::storage::{DescribeMetadata, MetadataMember, MetadataRecovery, MetadataStore, RecoverMetadata};
+use control_api::storage::{
+    DescribeMetadata, DiscardSecrets, DiscardedSecrets, MetadataMember, MetadataRecovery, MetadataStore,
+    RecoverMetadata,
+};
 use control_api::{ErrorCode, Plan, error, require};
 use metadata_store::recovery::{Draft, SKIPPED_COUNT, Volume};
 use metadata_store::{Connection, Incarnation, Snapshot, Store, Transaction};
@@ -56,6 +60,22 @@ impl Query for DescribeMetadata {
             recoveries: status.incarnation.recoveries_count(),
             problems: status.problems,
         })
+    }
+}
+
+impl Change for DiscardSecrets {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let secrets = UnreadableSecrets::find(context.home)?;
+        context.note(secrets.reason);
+        Ok(Plan::new(format!("delete {} encrypted records from the metadata store", secrets.names.len())).with_consequence(
+            "Access keys, the AWS API's resources, stored credentials, alarms, subscriptions and jobs are lost. The databases are not changed.",
+        ))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<DiscardedSecrets> {
+        let secrets = UnreadableSecrets::find(context.home)?;
+        secrets.discard(context.home)?;
+        Ok(DiscardedSecrets { records: secrets.names })
     }
 }
 

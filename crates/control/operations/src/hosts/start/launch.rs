@@ -50,6 +50,7 @@ pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
         .current_dir(home.directory())
         .env_remove(systemd::SOCKET)
         .env_remove(TOKEN_VARIABLE)
+        .env_remove(key_service::VAULT_TOKEN_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(errors)
