@@ -78,7 +78,7 @@ fn whoever_takes_over_on_the_same_host_has_the_pages_too() -> Result<()> {
 }
 
 #[test]
-fn pages_that_memory_has_no_place_for_are_on_disk_and_damage_is_noticed() -> Result<()> {
+fn the_disk_cache_is_encrypted_and_detects_damage() -> Result<()> {
     const READ: &str = "SELECT count(*), sum(n) FROM rows";
     let settings = ["shared_buffers=1MB", "borealis.cache_size=1MB"];
     let mut cluster = Cluster::prepare("cache-disk", &settings)?.without_reader();
@@ -103,9 +103,12 @@ fn pages_that_memory_has_no_place_for_are_on_disk_and_damage_is_noticed() -> Res
             target => target?,
         };
         if target.starts_with(cluster.directory()) && target.to_string_lossy().ends_with("(deleted)") {
-            let bytes = std::fs::metadata(&path)?.len();
-            std::fs::write(&path, vec![7; bytes as usize])?;
-            damaged += bytes;
+            let bytes = std::fs::read(&path)?;
+            // Every row has an MD5 hash in hexadecimal digits.
+            let mut hexadecimal_runs = bytes.split(|byte| !byte.is_ascii_hexdigit());
+            ensure!(hexadecimal_runs.all(|run| run.len() < 32), "a row is not encrypted");
+            std::fs::write(&path, vec![7; bytes.len()])?;
+            damaged += bytes.len();
         }
     }
     ensure!(8 << 20 < damaged, "only {damaged} bytes were there");

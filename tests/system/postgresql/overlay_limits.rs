@@ -48,10 +48,14 @@ fn a_transaction_that_needs_more_than_the_spill_file_fails_and_the_cluster_goes_
         cluster.sql("SELECT count(*) FROM t")? == "2001",
         "rows that went through the spill file"
     );
-    let spilled = std::fs::metadata(&spill_file)?.len();
+    let spilled = std::fs::read(&spill_file)?;
     ensure!(
-        0 < spilled,
+        !spilled.is_empty(),
         "nothing was spilled: the transaction was too small to show anything"
+    );
+    ensure!(
+        !spilled.chunks(64).any(|bytes| bytes == [b'x'; 64]),
+        "a row is not encrypted"
     );
 
     for _ in 0..2 {

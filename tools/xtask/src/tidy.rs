@@ -71,7 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("load-sample", &[]),
     ("login-messages", &[]),
     ("sigv4", &[]),
-    ("page-cache", &["units"]),
+    ("page-cache", &["units", "encryption"]),
     // No crate of an engine.
     (
         "compute",
@@ -157,6 +157,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire-format",
             "pg-settings",
             "page-cache",
+            "encryption",
             "pg-session",
             "file-passing",
             "supervision",

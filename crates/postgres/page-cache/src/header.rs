@@ -1,8 +1,10 @@
 //! What the instance process tells PostgreSQL's library about the cache: whose pages these are, and what of them still counts.
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use encryption::{DataKey, KEY_BYTES};
 use units::Lsn;
 
 use crate::hash::WAYS;
@@ -13,7 +15,7 @@ use crate::memory::Memory;
 const OTHER_ERROR: i32 = 5;
 
 /// What lies in the memory: "borcache" and the version of its layout.
-pub(crate) const MAGIC: u64 = u64::from_le_bytes(*b"borcach2");
+pub(crate) const MAGIC: u64 = u64::from_le_bytes(*b"borcach3");
 
 /// The header's words, by what they say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +58,8 @@ pub(crate) enum Word {
 
 /// How many words [`Word`] names.
 pub(crate) const WORDS: usize = Word::Error as usize + 1;
+/// The words that hold the key of the disk tier. Only the server reads and writes them.
+const DISK_KEY: Range<usize> = WORDS..WORDS + KEY_BYTES / 8;
 
 /// What a life of PostgreSQL begins with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,7 +95,7 @@ pub struct Header<'a>(&'a [AtomicU64]);
 impl<'a> Header<'a> {
     /// The header in this memory, of [`crate::HEADER_WORDS`] words.
     pub fn new(words: &'a [AtomicU64]) -> Header<'a> {
-        assert!(WORDS <= words.len());
+        assert!(DISK_KEY.end <= words.len());
         Header(words)
     }
 
@@ -117,6 +121,12 @@ impl<'a> Header<'a> {
         let was_sound = self.word(Word::DiskError).swap(0, Ordering::AcqRel) == 0;
         self.word(Word::DiskTakesOver)
             .store(u64::from(was_sound), Ordering::Release);
+        if self.disk_life().before.is_none() {
+            let key = DataKey::generate();
+            for (word, bytes) in self.0[DISK_KEY].iter().zip(key.secret().as_chunks().0) {
+                word.store(u64::from_le_bytes(*bytes), Ordering::Release);
+            }
+        }
         self.word(Word::Started).store(self.get(Word::Life), Ordering::Release);
         self.life()
     }
@@ -137,6 +147,16 @@ impl<'a> Header<'a> {
         let life = self.life();
         let before = life.before.filter(|_| self.get(Word::DiskTakesOver) == 1);
         Life { before, ..life }
+    }
+
+    /// The key of the pages on disk. A server that keeps none of them starts with a new random key.
+    pub fn disk_key(self) -> DataKey {
+        let mut secret = [0; KEY_BYTES];
+        for (bytes, word) in secret.as_chunks_mut().0.iter_mut().zip(&self.0[DISK_KEY]) {
+            *bytes = word.load(Ordering::Acquire).to_le_bytes();
+        }
+        assert!(secret != [0; KEY_BYTES], "a server has started in this memory");
+        DataKey::from_secret(&secret)
     }
 
     /// How many ways of each set may be used.

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use units::{PAGE_BYTES, PageKey};
 
+use crate::disk::Authenticator;
 use crate::entry::{Entry, PartitionHeader};
 use crate::hash::{Hashed, NEIGHBOURS, NEIGHBOURS_BYTES, WAYS};
 
@@ -135,24 +136,26 @@ impl Layout {
     }
 
     /// Where what is known of the pages begins: in memory, on disk; the pages themselves come last.
-    fn starts(&self) -> [usize; 5] {
+    fn starts(&self) -> [usize; 6] {
         let tags = PARTITIONS_AT + 2 * self.partitions * size_of::<PartitionHeader>();
         let disk_tags = tags + self.pages() * size_of::<u32>();
         let entries = (disk_tags + self.disk_pages() * size_of::<u32>()).next_multiple_of(64);
         let disk_entries = entries + self.pages() * size_of::<Entry>();
-        let pages = (disk_entries + self.disk_pages() * size_of::<Entry>()).next_multiple_of(NEIGHBOURS_BYTES);
-        [tags, disk_tags, entries, disk_entries, pages]
+        let authenticators = disk_entries + self.disk_pages() * size_of::<Entry>();
+        let end = authenticators + self.disk_pages() * size_of::<Authenticator>();
+        let pages = end.next_multiple_of(NEIGHBOURS_BYTES);
+        [tags, disk_tags, entries, disk_entries, authenticators, pages]
     }
 
     /// What a partition has in memory.
     pub fn memory(&self, partition: usize) -> PartitionParts {
-        let [tags, _, entries, _, _] = self.starts();
+        let [tags, _, entries, ..] = self.starts();
         self.parts(self.headers(), [tags, entries], partition, self.sets)
     }
 
     /// What is known in memory of what a partition has on disk; `None`: it has nothing there.
     pub fn disk(&self, partition: usize) -> Option<PartitionParts> {
-        let [_, tags, _, entries, _] = self.starts();
+        let [_, tags, _, entries, ..] = self.starts();
         (self.disk_sets != 0).then(|| self.parts(self.disk_headers(), [tags, entries], partition, self.disk_sets))
     }
 
@@ -178,6 +181,16 @@ impl Layout {
         let count = self.sets * WAYS;
         Part {
             offset: pages + partition * count * PAGE_BYTES,
+            count,
+        }
+    }
+
+    /// The authenticators of a partition's pages on disk.
+    pub fn authenticators_of(&self, partition: usize) -> Part {
+        let [.., authenticators, _] = self.starts();
+        let count = self.disk_sets * WAYS;
+        Part {
+            offset: authenticators + partition * count * size_of::<Authenticator>(),
             count,
         }
     }

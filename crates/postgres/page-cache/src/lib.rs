@@ -20,6 +20,7 @@
 
 mod choice;
 mod cuts;
+mod disk;
 mod entry;
 mod hash;
 mod header;
@@ -31,6 +32,7 @@ mod tiers;
 
 pub use choice::choose;
 pub use cuts::Cuts;
+pub use disk::{Authenticator, DiskPages};
 pub use entry::{Entry, Facts, PartitionHeader, Usage};
 pub use hash::WAYS;
 pub use hash::{Hashed, NEIGHBOURS_BYTES, mix};
@@ -39,4 +41,4 @@ pub use history::{History, Noted};
 pub use layout::{HEADER_WORDS, Layout, Part, PartitionParts};
 pub use memory::Memory;
 pub use partition::{PageBytes, Pages, Partition};
-pub use tiers::{DiskPages, Tiers};
+pub use tiers::Tiers;

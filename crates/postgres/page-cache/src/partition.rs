@@ -31,7 +31,7 @@ pub type PageBytes = [u8; PAGE_BYTES];
 pub trait Pages {
     /// Whether another program could damage them.
     const ARE_CHECKED: bool;
-    /// Copies one out.
+    /// Copies one out. The error `InvalidData` means that only this page is damaged.
     fn read(&self, at: usize, page: &mut PageBytes) -> io::Result<()>;
     /// Puts one in.
     fn write(&mut self, at: usize, page: &PageBytes) -> io::Result<()>;
@@ -203,8 +203,12 @@ impl<P: Pages> Partition<'_, P> {
             self.header.misses += 1;
             return Ok(None);
         };
-        self.pages.read(self.page_of(place), page)?;
-        if P::ARE_CHECKED && self.entries[place].checksum != checksum(key, page) {
+        let is_damaged = match self.pages.read(self.page_of(place), page) {
+            Ok(()) => P::ARE_CHECKED && self.entries[place].checksum != checksum(key, page),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => true,
+            Err(error) => return Err(error),
+        };
+        if is_damaged {
             self.free(place);
             self.header.misses += 1;
             return Ok(None);

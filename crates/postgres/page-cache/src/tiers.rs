@@ -3,10 +3,8 @@
 //! Invariant: the disk has the latest version of a page, or none. So the process that stores a page removes what the disk has of it, and what
 //! memory evicts may be forgotten at any time.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 
 use units::{PAGE_BYTES, PageKey};
 
@@ -16,32 +14,6 @@ use crate::hash::WAYS;
 use crate::header::Header;
 use crate::history::Noted;
 use crate::partition::{PageBytes, Pages, Partition};
-
-/// A partition's pages in a file.
-pub struct DiskPages<'a> {
-    /// The file that all partitions share.
-    pub file: &'a File,
-    /// Where this partition's begin.
-    pub offset: u64,
-}
-
-impl DiskPages<'_> {
-    fn offset_of(&self, at: usize) -> u64 {
-        self.offset + (at * PAGE_BYTES) as u64
-    }
-}
-
-impl Pages for DiskPages<'_> {
-    const ARE_CHECKED: bool = true;
-
-    fn read(&self, at: usize, page: &mut PageBytes) -> io::Result<()> {
-        self.file.read_exact_at(page, self.offset_of(at))
-    }
-
-    fn write(&mut self, at: usize, page: &PageBytes) -> io::Result<()> {
-        self.file.write_all_at(page, self.offset_of(at))
-    }
-}
 
 /// Both tiers of a partition.
 pub struct Tiers<'a, P> {

@@ -37,7 +37,7 @@ use replica::{promotion, replay};
 use server::{errors, parent_death, self_check};
 use session::{builtin_hba, client_address, handover, pooling, read_lease};
 use sql::{cluster_functions, initial_privileges, physical_backups, relation_bytes, subscriptions};
-use storage::{file_numbers, final_pages, overlay, storage_manager, tablespaces};
+use storage::{file_numbers, final_pages, spill_file, storage_manager, tablespaces};
 
 pgrx::pg_module_magic!();
 
@@ -65,7 +65,7 @@ pub extern "C-unwind" fn _PG_init() {
     }
     parent_death::end_with_instance_process();
     let table = self_check::find_storage_manager();
-    overlay::create_spill_file();
+    spill_file::create();
     huge_pages::install();
     read_lease::install();
     session::audit::install();

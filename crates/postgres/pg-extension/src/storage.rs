@@ -21,6 +21,7 @@ pub mod range_maps;
 pub mod readahead;
 pub mod size_entry;
 pub mod sizes;
+pub mod spill_file;
 pub mod storage_manager;
 pub mod tablespaces;
 pub mod warm_start;

@@ -318,10 +318,13 @@ pub fn overlay_pages() -> usize {
     unsafe { OVERLAY_KIB as usize * 1024 / units::PAGE_BYTES }
 }
 
+/// The size of an encrypted page in the spill file.
+pub const SPILLED_PAGE_BYTES: usize = units::PAGE_BYTES + encryption::OVERHEAD_BYTES;
+
 /// Pages the spill file may grow to.
 pub fn spill_pages_max() -> usize {
     // SAFETY: see `broker_socket`; never negative, by the limits above.
-    unsafe { SPILL_MIB_MAX as usize * 1024 * 1024 / units::PAGE_BYTES }
+    unsafe { SPILL_MIB_MAX as usize * 1024 * 1024 / SPILLED_PAGE_BYTES }
 }
 
 /// Forks the size table holds.

@@ -12,6 +12,7 @@ use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use encryption::DataKey;
 use page_cache::{Cuts, DiskPages, Header, Layout, Noted, Part, Partition, PartitionHeader, PartitionParts};
 use units::{Lsn, PageKey};
 
@@ -37,6 +38,8 @@ struct Mapped {
     start: *mut u8,
     layout: Layout,
     disk: Option<io::Result<File>>,
+    /// Each process reads it from the header when it first uses the disk.
+    disk_key: OnceLock<DataKey>,
 }
 
 type Tiers<'a> = page_cache::Tiers<'a, DiskPages<'a>>;
@@ -132,6 +135,7 @@ impl Mapped {
             start: map(file, layout.bytes())?,
             layout,
             disk: (layout.disk_pages() != 0).then(|| open(settings::cache_disk())),
+            disk_key: OnceLock::new(),
         })
     }
 
@@ -188,8 +192,7 @@ fn with<R>(index: usize, body: impl FnOnce(&mut Tiers<'_>) -> R) -> R {
         // Chosen under the lock: see `adopt_writers`.
         let mapped = mapped().expect("the caller has seen one");
         let on_disk = mapped.layout.disk(index).zip(mapped.disk.iter().flatten().next());
-        let disk_offset = mapped.layout.disk_offset(index);
-        // SAFETY: the lock is held while `tiers` lives; pages are any bytes.
+        // SAFETY: the lock is held while `tiers` lives; pages and authenticators are any bytes.
         let mut tiers = unsafe {
             Tiers {
                 memory: mapped.partition(
@@ -197,8 +200,13 @@ fn with<R>(index: usize, body: impl FnOnce(&mut Tiers<'_>) -> R) -> R {
                     &mut *mapped.part::<PageBytes>(mapped.layout.pages_of(index)),
                 ),
                 disk: on_disk.map(|(parts, file)| {
-                    let offset = disk_offset;
-                    mapped.partition(parts, DiskPages { file, offset })
+                    let pages = DiskPages {
+                        file,
+                        offset: mapped.layout.disk_offset(index),
+                        key: mapped.disk_key.get_or_init(|| mapped.header().disk_key()),
+                        authenticators: &mut *mapped.part(mapped.layout.authenticators_of(index)),
+                    };
+                    mapped.partition(parts, pages)
                 }),
                 header: mapped.header(),
                 cuts: mapped.cuts(),

@@ -4,15 +4,11 @@
 //! all: command ids of running transactions, cycle ids of a running VACUUM, the free space map, pages of an index that
 //! is being built. Such pages stay here until that no longer matters: see `overlay_retention`.
 
-use std::fs::{File, OpenOptions};
-use std::io;
-use std::os::unix::fs::FileExt;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use page_cache::Hashed;
 use pgrx::PgSqlErrorCode;
-use units::{ByteCount, ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey};
+use units::{ByteCount, ForkKey, Lsn, PageKey, RelationKey};
 
 use crate::configuration::settings;
 use crate::memory::counters::count;
@@ -22,6 +18,7 @@ use crate::storage::overlay_partition::{Keep, Spill, StoreError, Usage};
 use crate::storage::overlay_retention::Retention;
 use crate::storage::overlay_space::{self, WaitForRoom};
 use crate::storage::page::PageBytes;
+use crate::storage::spill_file::SpillFile;
 
 /// A writer that finds no memory waits this often for the volume before it uses the spill file, this long each time.
 const WAITS_MAX: u32 = 10;
@@ -31,62 +28,9 @@ const LAG_WITHOUT_WAITS_MAX: ByteCount = ByteCount(16 << 20);
 /// A fork with more blocks than this is purged by looking at every entry instead of every block.
 const BLOCKS_PURGED_SINGLY_MAX: u32 = 256;
 
-static SPILL: OnceLock<io::Result<SpillFile>> = OnceLock::new();
-
-struct SpillFile(File);
-
-impl Spill for SpillFile {
-    fn read(&self, block: u32, page: &mut PageBytes) -> io::Result<()> {
-        self.0.read_exact_at(page, u64::from(block) * PAGE_BYTES as u64)
-    }
-
-    fn write(&self, block: u32, page: &PageBytes) -> io::Result<()> {
-        self.0.write_all_at(page, u64::from(block) * PAGE_BYTES as u64)
-    }
-}
-
-/// Creates an empty spill file. What an earlier server left there is worthless.
-pub fn create_spill_file() {
-    if let Err(error) = File::create(settings::spill_file()) {
-        errors::die(
-            format!("cannot create {}: {error}", settings::spill_file()),
-            "Check borealis.spill_file.",
-        );
-    }
-}
-
-/// The spill file, opened by each process for itself when it first needs it.
-fn spill_file() -> Result<&'static SpillFile, &'static io::Error> {
-    let open = || {
-        OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(settings::spill_file())
-            .map(SpillFile)
-    };
-    SPILL.get_or_init(open).as_ref()
-}
-
-/// A spill file that failed to open answers every use with that.
-struct OpenedSpill;
-
-impl Spill for OpenedSpill {
-    fn read(&self, block: u32, page: &mut PageBytes) -> io::Result<()> {
-        spill_file().map_err(again)?.read(block, page)
-    }
-
-    fn write(&self, block: u32, page: &PageBytes) -> io::Result<()> {
-        spill_file().map_err(again)?.write(block, page)
-    }
-}
-
-fn again(error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), error.to_string())
-}
-
 /// Copies the page out, if it is kept.
 pub fn read(key: &PageKey, page: &mut PageBytes) -> bool {
-    match shared_memory::with_overlay(key.hashed(), |partition| partition.read(key, page, &OpenedSpill)) {
+    match shared_memory::with_overlay(key.hashed(), |partition| partition.read(key, page, &SpillFile)) {
         Ok(found) => found,
         Err(error) => errors::raise(
             PgSqlErrorCode::ERRCODE_IO_ERROR,
@@ -118,7 +62,7 @@ pub fn insist(key: PageKey, page: &PageBytes, keep: Keep) {
     let mut room = WaitForRoom::new();
     let mut at_last = false;
     loop {
-        let spill: Option<&dyn Spill> = if waits == WAITS_MAX { Some(&OpenedSpill) } else { None };
+        let spill: Option<&dyn Spill> = if waits == WAITS_MAX { Some(&SpillFile) } else { None };
         let mut retention = Retention::new();
         let stored = shared_memory::with_overlay(key.hashed(), |partition| {
             partition.store(key, page, keep, spill, &mut |keep| match at_last {
