@@ -10,6 +10,7 @@
 
 mod clients;
 mod cpu;
+mod disk;
 mod failovers;
 mod hosts;
 mod latency;
@@ -23,6 +24,7 @@ mod repair;
 mod report;
 mod results;
 mod rounds;
+mod security;
 mod segments;
 mod soak;
 mod spread;
@@ -93,6 +95,8 @@ enum Command {
     Time(time::Sizes),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
+    /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
+    Security(security::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -111,6 +115,7 @@ fn main() -> Result<()> {
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
+        Some(Command::Security(sizes)) => return security::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

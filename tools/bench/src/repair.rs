@@ -5,15 +5,16 @@
 //! of a transaction without a repair and during one, in turn.
 
 use std::fmt::Write;
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use harness::Cluster;
 use harness::exposition::scrape;
-use harness::{Cluster, new_directory};
 use serde_json::Value;
 
+use crate::disk::{drop_caches, folder_bytes, time_plain_copy};
 use crate::latency;
 use crate::machine::Machine;
 use crate::spread::median;
@@ -72,14 +73,12 @@ impl Repair {
         Ok(repair)
     }
 
+    fn layers(&self, name: &str) -> PathBuf {
+        self.cluster.directory().join("storage").join(name).join("layers")
+    }
+
     fn layer_bytes(&self, name: &str) -> Result<u64> {
-        let folder = self.cluster.directory().join("storage").join(name).join("layers");
-        let mut bytes = 0;
-        for file in std::fs::read_dir(folder)? {
-            // One that was merged meanwhile is gone.
-            bytes += file?.metadata().map_or(0, |file| file.len());
-        }
-        Ok(bytes)
+        folder_bytes(&self.layers(name))
     }
 
     /// Waits until layers are no longer merged.
@@ -137,22 +136,7 @@ impl Repair {
 
     /// Megabytes a second of `cp` and `sync`.
     fn plain_copy(&self) -> Result<f64> {
-        let from = self.cluster.directory().join("storage").join(PEER).join("layers");
-        let to = new_directory("bench-repair-copy");
-        let bytes = self.layer_bytes(PEER)?;
-        drop_caches();
-        let began = Instant::now();
-        for (program, operand) in [("cp", Some(from.as_path())), ("sync", None)] {
-            let mut command = Command::new(program);
-            match operand {
-                Some(from) => command.arg("-r").arg(from).arg(to.join("copy")),
-                None => command.arg("-f").arg(&to),
-            };
-            ensure!(command.status()?.success(), "{program} failed");
-        }
-        let took = began.elapsed();
-        std::fs::remove_dir_all(&to)?;
-        Ok(rate(bytes, took))
+        Ok(rate(self.layer_bytes(PEER)?, time_plain_copy(&[self.layers(PEER)])?))
     }
 
     /// Megabytes a second of a repair while nobody writes.
@@ -182,13 +166,6 @@ impl Repair {
     /// The median latency in milliseconds at so many transactions a second.
     fn latency(&self, rate: f64, seconds: u32) -> Result<f64> {
         latency::median_of(|log| self.pgbench(&[&["-R", &rate.to_string()], log].concat(), seconds))
-    }
-}
-
-fn drop_caches() {
-    let synced = Command::new("sync").status();
-    if !synced.is_ok_and(|status| status.success()) || std::fs::write("/proc/sys/vm/drop_caches", "3").is_err() {
-        println!("caches cannot be dropped by this user: they are warm");
     }
 }
 
