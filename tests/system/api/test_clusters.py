@@ -141,9 +141,11 @@ def test_a_refused_action_changes_nothing(borealis, rds):
     ]:
         with refused("InvalidParameterValue"):
             create_cluster(rds, "refused", **parameters)
-    for feature in ["StorageEncrypted", "ManageMasterUserPassword"]:
-        with refused("InvalidParameterCombination", feature):
-            create_cluster(rds, "refused", **{feature: True})
+    for parameter, value in {"KmsKeyId": "alias/shop", "ManageMasterUserPassword": True}.items():
+        with refused("InvalidParameterCombination", parameter):
+            create_cluster(rds, "refused", **{parameter: value})
+    with refused("KMSKeyNotAccessibleFault", "no default master key"):
+        create_cluster(rds, "refused", StorageEncrypted=True)
     with refused("InvalidParameterValue", "not a valid identifier"):
         create_cluster(rds, "x" * 64)
     with refused("DBClusterAlreadyExistsFault"):

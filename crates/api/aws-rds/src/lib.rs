@@ -8,6 +8,7 @@
 
 mod backups;
 mod configuration;
+mod encryption;
 mod events;
 mod iam;
 mod lifecycle;

@@ -10,19 +10,20 @@ use control_api::{Call, Request};
 
 use crate::model::aspect::Step;
 use crate::model::backup_tasks::Restore;
+use crate::model::records::ClusterRecord;
 
 /// Refuses a state that cannot be restored.
 pub(crate) fn check(host: &Host, name: &str, restore: &Restore) -> Result<()> {
     host.call(Call {
         is_dry_run: true,
-        ..call(host, name, None, restore)
+        ..call(host, name, &ClusterRecord::default(), restore)
     })
     .map(drop)
 }
 
 pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
     let (cluster, record) = (&step.cluster.name, &step.cluster.record);
-    step.create_with(|| step.host.call(call(step.host, cluster, record.port, restore)))?;
+    step.create_with(|| step.host.call(call(step.host, cluster, record, restore)))?;
     if let Some((name, password)) = record
         .master_username
         .clone()
@@ -41,12 +42,12 @@ pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
     Ok(())
 }
 
-fn call(host: &Host, name: &str, port: Option<u16>, restore: &Restore) -> Call {
+fn call(host: &Host, name: &str, record: &ClusterRecord, restore: &Restore) -> Call {
     let (options, at, with_jobs) = (
         ClusterOptions {
             name: name.to_owned(),
-            port,
-            encryption: None,
+            port: record.port,
+            encryption: record.requested_key.clone(),
         },
         restore.at.map(RecoveryTarget::Time),
         false,

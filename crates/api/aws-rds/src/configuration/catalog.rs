@@ -135,7 +135,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
             "SupportsEnhancedMonitoring": false,
             "SupportsGlobalDatabases": false,
             "SupportsIAMDatabaseAuthentication": true,
-            "SupportsStorageEncryption": false,
+            "SupportsStorageEncryption": true,
         })
     });
     page(

@@ -9,6 +9,7 @@ use crate::model::tasks::Task;
 pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::subscriptions::Subscriptions,
     &crate::lifecycle::options::Options,
+    &crate::encryption::Encryption,
     &crate::networking::network::Networking,
     &crate::iam::IamAuthentication,
     &crate::master_user::MasterUser,

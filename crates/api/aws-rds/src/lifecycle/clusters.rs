@@ -33,7 +33,7 @@ pub(crate) const ACTIONS: &[Action] = &[
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds DBSubnetGroupName NetworkType",
+         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId",
     )
     .differs(
         "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \

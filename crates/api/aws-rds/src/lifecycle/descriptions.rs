@@ -138,7 +138,6 @@ fn shared_members(cluster: &DbCluster, instance: Option<&InstanceRecord>) -> Val
         "StatusInfos": failure,
         // Aurora reports this constant, because the volume grows by itself.
         "AllocatedStorage": 1,
-        "StorageEncrypted": false,
         "AssociatedRoles": [],
         "DomainMemberships": [],
         "DatabaseInsightsMode": "standard",

@@ -25,7 +25,7 @@ use crate::model::tasks::{Status, Task};
 macro_rules! parameters {
     ($own:literal) => {
         concat!(
-            "DBClusterIdentifier Port Tags DeletionProtection EngineMode StorageType DBClusterParameterGroupName
+            "DBClusterIdentifier Port Tags DeletionProtection EngineMode StorageType DBClusterParameterGroupName KmsKeyId
              BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot EnableIAMDatabaseAuthentication
              DBSubnetGroupName VpcSecurityGroupIds NetworkType EnablePerformanceInsights PerformanceInsightsRetentionPeriod ",
             $own

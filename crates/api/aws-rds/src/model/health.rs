@@ -1,5 +1,6 @@
 //! The statuses that clients see. A resource is `available` only while its server says so.
 
+use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::InstanceEntry;
 use cluster_config::probe::instance_status_blocking;
 use compute::status::{InstanceState, Quorum};
@@ -60,6 +61,9 @@ pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
             Status::StorageFailure
         }
         Ok(Ok(report)) if report.state == InstanceState::Available => Status::Available,
+        _ if matches!(cluster.layout().and_then(keys::current), Ok(KeyState::Waiting(_))) => {
+            Status::InaccessibleEncryptionCredentialsRecoverable
+        }
         // The agent restarts an instance that does not answer.
         _ => Status::Rebooting,
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use control_api::encryption::MasterKeyOptions;
 use control_api::engine::EngineName;
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub(crate) struct ClusterRecord {
     pub(crate) created_at: Option<Time>,
     /// The port that the creation has asked for.
     pub(crate) port: Option<u16>,
+    /// The master key that the creation has asked for.
+    pub(crate) requested_key: Option<MasterKeyOptions>,
     /// No instance has started. The Borealis cluster is stopped unless a task needs its server, and its writer is not listed.
     pub(crate) is_dormant: bool,
     pub(crate) master_username: Option<String>,

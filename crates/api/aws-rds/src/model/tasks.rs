@@ -20,6 +20,7 @@ pub(crate) enum Status {
     Deleting,
     Failed,
     FailingOver,
+    InaccessibleEncryptionCredentialsRecoverable,
     IncompatibleParameters,
     Modifying,
     Rebooting,

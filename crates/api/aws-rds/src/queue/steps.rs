@@ -71,7 +71,7 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
         options: ClusterOptions {
             name: step.cluster.name.clone(),
             port: step.cluster.record.port,
-            encryption: None,
+            encryption: step.cluster.record.requested_key.clone(),
         },
         engine: step.cluster.record.engine,
         readers_count: Some(0),
