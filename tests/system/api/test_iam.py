@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -10,7 +11,9 @@ import urllib.parse
 from unittest import mock
 
 import pytest
-from installation import Installation, checked, until
+import test_data
+from installation import Installation, checked, refused, until
+from test_key_limits import scrape
 
 
 class Database:
@@ -24,7 +27,7 @@ class Database:
         self.port = urllib.parse.urlsplit(site.run("connection-string", "--cluster", self.cluster).strip()).port
 
     def sql(self, statement):
-        return self.site.run("sql", "--cluster", self.cluster, "-c", statement)
+        return checked(self.site.command("sql", "--cluster", self.cluster), input=statement)
 
     def token(self, signer, host="db", port=None, user="app", age_seconds=0):
         signed_at = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=age_seconds)
@@ -135,7 +138,7 @@ def test_bad_tokens_are_refused_with_the_reason_in_the_audit_log_only(site, data
     for reason, *limits in [
         ("as this user", "--read-only"),
         ("as this user", "--connect", "other", "--action", "*"),
-        ("to this cluster", "--connect", "app", "--cluster", "other"),
+        ("to this cluster", "--connect", "app", "--clusters", "other"),
     ]:
         with site.key("limited", *limits) as client:
             check(reason, database.token(client("rds")))
@@ -182,6 +185,8 @@ def test_logins_continue_without_the_metadata_store(site, postgres, deploy):
         assert postgres.refuses(revoked)
     finally:
         site.run("start", "control")
+    for metric in "stale_checks_total", 'tokens_total.*"accepted"', 'tokens_total.*"refused"':
+        until(metric, lambda metric=metric: re.search(f"instance_iam_{metric}.*}} [1-9]", scrape(site, "admin")[1]))
 
 
 def test_a_session_outlives_its_token_and_a_failover(site, postgres, deploy):
@@ -220,6 +225,15 @@ def test_the_api_and_the_command_line_share_the_setting(borealis, rds, postgresq
     assert rds.describe_db_instances(DBInstanceIdentifier="pg-1")["DBInstances"][0]["IAMDatabaseAuthenticationEnabled"]
     borealis.run("config", "set", "iam-authentication", "off", "--cluster", "pg")
     assert not is_enabled("pg")
+
+
+def test_a_master_user_marks_ordinary_roles_only(borealis, postgresql):
+    master = test_data.Database.of(borealis, postgresql)
+    master.run("CREATE USER marked")
+    master.run("GRANT rds_iam TO marked")
+    with refused("DatabaseErrorException", "only a superuser"):
+        master.run("GRANT rds_iam TO postgres")
+    master.run("DROP ROLE marked, rds_iam")
 
 
 @pytest.mark.long

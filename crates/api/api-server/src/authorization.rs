@@ -95,7 +95,6 @@ fn owner(call: &Call<'_>, reference: Reference, value: &str) -> Result<Option<St
         Reference::Backup => owners::of_backup(host, value).map(Some),
         Reference::Arn => owners::of_arn(host, value),
         Reference::Secret => aws_secrets::owners::of_secret(host, value),
-        Reference::MasterSecret => aws_secrets::owners::of_master_secret(host, value),
         Reference::NewSecret => Ok(aws_secrets::owners::of_name(value).map(str::to_owned)),
     }
 }

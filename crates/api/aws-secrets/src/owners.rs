@@ -16,11 +16,6 @@ pub fn of_secret(host: &Host, id: &str) -> Result<Option<String>> {
     Ok(of(&storage::get(host, id)?).map(str::to_owned))
 }
 
-/// The same, but only if it is a master user's secret.
-pub fn of_master_secret(host: &Host, id: &str) -> Result<Option<String>> {
-    Ok(of_managed(&storage::get(host, id)?).map(str::to_owned))
-}
-
 /// A secret such as `shop/app` belongs to the cluster before the first slash.
 pub fn of_name(name: &str) -> Option<&str> {
     name.split_once('/').map(|(cluster, _)| cluster)

@@ -16,7 +16,6 @@ pub(super) enum Reference {
     /// Any resource of RDS.
     Arn,
     Secret,
-    MasterSecret,
     NewSecret,
 }
 
@@ -131,14 +130,8 @@ const RULES: &[(&str, &str, Scope)] = &[
     (
         "secretsmanager",
         "DescribeSecret ListSecretVersionIds GetResourcePolicy GetSecretValue PutSecretValue UpdateSecret
-         UpdateSecretVersionStage DeleteSecret RestoreSecret TagResource UntagResource",
+         UpdateSecretVersionStage DeleteSecret RestoreSecret TagResource UntagResource RotateSecret CancelRotateSecret",
         Named(&[("SecretId", Secret)]),
-    ),
-    // The value of any other secret could direct a rotation at another cluster.
-    (
-        "secretsmanager",
-        "RotateSecret CancelRotateSecret",
-        Named(&[("SecretId", MasterSecret)]),
     ),
     ("secretsmanager", "ListSecrets", Listed(&[])),
     (

@@ -52,8 +52,8 @@ unsafe extern "C-unwind" fn dispatch(
         let is_at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
         guarded(|| accounting::note_execution(query));
         let pooled = guarded(|| pooling::Utility::begin(planned, query, is_at_top));
+        guarded(|| iam_role::provide_for((*planned).utilityStmt));
         let prepared = guarded(|| utility_statements::prepare(planned, read_only, context));
-        guarded(|| iam_role::provide_for((*prepared.planned).utilityStmt));
         PREVIOUS.unwrap_or(standard_ProcessUtility)(
             prepared.planned,
             query,

@@ -1,9 +1,9 @@
 //! Chooses how a client is authenticated, in a new backend and in a pooled one.
 //!
-//! For a method of this library, the matching line of `pg_hba.conf` reads `trust` during one login of one process. PostgreSQL then
-//! checks only the client's certificate, and the method runs in the authentication hook, before the client is told anything.
+//! For a client that needs an IAM token, the matching line of `pg_hba.conf` reads `trust` during one login of one process. PostgreSQL then
+//! checks only the client's certificate, and the token is verified in the authentication hook, before the client is told anything.
 //!
-//! Invariant: once [`begin`] has chosen such a method, [`conclude`] lets a login succeed only if the client has passed it.
+//! Invariant: once [`begin`] has required a token, [`conclude`] lets a login succeed only if that token is accepted.
 //!
 //! Source: auth.c (`ClientAuthentication`, `auth_failed`), hba.h of PostgreSQL 15.
 
@@ -38,17 +38,9 @@ pub struct HbaLine {
     pub method: c_int,
 }
 
-/// An authentication method of this library.
-#[derive(Clone, Copy)]
-enum Method {
-    /// An IAM authentication token.
-    Token,
-}
-
-/// A method that replaces that of a line.
+/// A line whose method a token replaces.
 #[derive(Clone, Copy)]
 struct Replacement {
-    method: Method,
     line: *mut HbaLine,
     configured: c_int,
 }
@@ -81,13 +73,18 @@ pub unsafe fn begin(port: *mut Port) {
     // SAFETY: see above. The lines are this process's own copies.
     unsafe {
         if iam::is_required(&*port) {
-            replace(matching_line(port), Method::Token);
+            let line = matching_line(port);
+            let configured = (*line).method;
+            REPLACEMENT.set(Some(Replacement { line, configured }));
+            if !MANDATORY_METHODS.contains(&configured) {
+                (*line).method = TRUST;
+            }
         }
     }
 }
 
-/// Runs the chosen method if PostgreSQL's own checks have passed, and reports the outcome to the hook of another library. If the
-/// method fails, the process ends as after a wrong password.
+/// Verifies a required token if PostgreSQL's own checks have passed, and reports the outcome to the hook of another library. If the
+/// token is refused, the process ends as after a wrong password.
 ///
 /// # Safety
 /// `port` and `status` must be the arguments of the authentication hook.
@@ -99,12 +96,8 @@ pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: Authenticatio
         if let Some(replacement) = REPLACEMENT.take() {
             (*replacement.line).method = replacement.configured;
             if status == STATUS_OK {
-                outcome = match replacement.method {
-                    Method::Token => {
-                        audit::note_method("iam");
-                        iam::authenticate(port)
-                    }
-                };
+                audit::note_method("iam");
+                outcome = iam::authenticate(port);
             }
         }
         if let Some(hook) = other_hook {
@@ -112,23 +105,6 @@ pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: Authenticatio
         }
         if outcome != status {
             fail(CStr::from_ptr((*port).user_name), outcome);
-        }
-    }
-}
-
-/// # Safety
-/// `line` must be the result of [`matching_line`].
-unsafe fn replace(line: *mut HbaLine, method: Method) {
-    // SAFETY: see above.
-    unsafe {
-        let configured = (*line).method;
-        REPLACEMENT.set(Some(Replacement {
-            method,
-            line,
-            configured,
-        }));
-        if !MANDATORY_METHODS.contains(&configured) {
-            (*line).method = TRUST;
         }
     }
 }
