@@ -118,6 +118,8 @@ fn a_clone_outlives_its_source_and_only_a_start_waits_for_a_missing_key_file() -
         status["volume"]["durable_lsn"].as_str().map(str::to_owned)
     })?;
     cluster.borealis(&["clone", "copy", "--key", &other])?;
+    // Until this rotation, the master key of the clone unwraps all keys of its source too.
+    cluster.borealis(&["encryption", "rotate", "--no-wait"])?;
     cluster.sql("DROP TABLE marked")?;
 
     // A new agent regains the keys from the storage nodes, and passes them to those that restart.
