@@ -66,6 +66,7 @@ pub const TARGETS: &[Target] = &[
     target_of("store-manifest", store::manifest),
     target_of("store-encrypted", |data| _ = store::encrypted::gives_page(data)),
     target_of("archive-object", objects::object),
+    target_of("archive-encrypted", objects::encrypted),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-messages", innodb::messages),

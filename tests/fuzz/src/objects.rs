@@ -3,24 +3,27 @@
 use std::fmt::Debug;
 
 use archive::{
-    Catalog, Cut, Cuts, Damage, Fault, Head, Increment, Manifest, Object, ObjectName, Part, Parts, Plan, Settings,
-    Shape, Share, Snapshot,
+    Catalog, Cut, Cuts, Damage, ENCRYPTED_FORMAT_VERSION, Encrypted, Fault, Head, Increment, Manifest, Object,
+    ObjectName, Part, Parts, Plan, Settings, Shape, Share, Snapshot, WrappedKeys, decode_parts, decode_settings,
 };
 use bytes::Bytes;
+use encryption::{DataKey, Keyring, Purpose};
 use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
+use wire_format::codec::Writer;
 use wire_format::message::VersionCursor;
 use wire_format::versions::{BlockName, Origin, Run};
 
 /// Any bytes, sealed, as an object of every kind.
 pub(crate) fn object(data: &[u8]) {
-    let sealed: Bytes = [data, &crc32c::crc32c(data).to_le_bytes()].concat().into();
+    let sealed = with_checksum(data);
     if let Some(manifest) = read::<Manifest>(&sealed) {
         let catalog = Catalog {
             manifest,
             ..Catalog::default()
         };
         assert!(catalog.spans().len() <= catalog.increments().len());
+        assert!(catalog.envelopes_for(catalog.keys_in_use()).len() <= catalog.manifest.envelopes.len());
         assert!(catalog.bytes() == 0 || !catalog.increments().is_empty());
     }
     for part in read::<Parts>(&sealed).iter().flat_map(|parts| &parts.parts) {
@@ -42,6 +45,84 @@ pub(crate) fn object(data: &[u8]) {
     read::<Damage>(&sealed);
 }
 
+/// Any bytes as an encrypted object, and as the plaintext of an authentic one.
+pub(crate) fn encrypted(data: &[u8]) {
+    let (name, keys) = (encrypted_name(), [key()]);
+    for object in [
+        data.to_vec(),
+        encrypt(Parts::KIND, data, b"block"),
+        encrypt(Settings::KIND, data, &[]),
+    ] {
+        if let Ok(Parts { parts }) = decode_parts(&name, with_checksum(&object), &keys) {
+            assert!(
+                parts
+                    .iter()
+                    .all(|part| Vec::from_iter(part.blocks()).concat() == part.content)
+            );
+        }
+        if let Ok(settings) = decode_settings(&name, with_checksum(&object), &keys) {
+            assert_eq!(read(&settings.encode()), Some(settings));
+        }
+    }
+}
+
+/// The plaintexts of parts and of settings, and the objects that have them.
+pub(crate) fn encrypted_seeds() -> Vec<Vec<u8>> {
+    const KIND_AT: usize = 8;
+    const BODY_AT: usize = 10;
+    let seeds = seeds();
+    let body = |kind| {
+        &seeds
+            .iter()
+            .find(|seed| seed[KIND_AT] == kind)
+            .expect("each kind has a seed")[BODY_AT..]
+    };
+    let (entries, settings) = (
+        body(Parts::KIND).strip_suffix(b"block").expect("blocks come last"),
+        body(Settings::KIND),
+    );
+    let parts = encrypt(Parts::KIND, entries, b"block");
+    decode_parts(&encrypted_name(), with_checksum(&parts), &[key()]).expect("the seed is authentic");
+    vec![
+        entries.to_vec(),
+        settings.to_vec(),
+        parts,
+        encrypt(Settings::KIND, settings, &[]),
+    ]
+}
+
+fn key() -> DataKey {
+    DataKey::from_secret(&[1; 32])
+}
+
+fn encrypted_name() -> ObjectName {
+    ObjectName {
+        encrypted: Some(Encrypted {
+            key: key().id(),
+            identity: 3,
+        }),
+        ..name(5)
+    }
+}
+
+fn encrypt(kind: u8, body: &[u8], blocks: &[u8]) -> Vec<u8> {
+    let (mut out, name) = (Writer::default(), encrypted_name().text());
+    out.raw(b"BORARCH");
+    out.raw(&[ENCRYPTED_FORMAT_VERSION, kind]);
+    out.bytes(&key().id().bytes());
+    out.bytes(&key().encrypt(
+        Keyring::simulated(0).salt(),
+        Purpose::BackupObject,
+        name.as_bytes(),
+        body,
+    ));
+    [out.written(), blocks].concat()
+}
+
+fn with_checksum(data: &[u8]) -> Bytes {
+    [data, &crc32c::crc32c(data).to_le_bytes()].concat().into()
+}
+
 fn read<T: Object + PartialEq + Debug>(bytes: &Bytes) -> Option<T> {
     let value = T::decode(bytes.clone()).ok()?;
     assert_eq!(T::decode(value.encode()).as_ref(), Ok(&value));
@@ -59,6 +140,7 @@ fn name(random: u64) -> ObjectName {
         bytes: 100,
         digest: [7; 32],
         head: Some(Head { bytes: 9, checksum: 1 }),
+        encrypted: None,
     }
 }
 
@@ -113,6 +195,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         at_us: 5,
         bytes: 100,
         plan: name(4),
+        keys: [None].into(),
     };
     let manifest = Manifest {
         number: 16,
@@ -137,7 +220,26 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         content: Bytes::from("block"),
     }];
     let files = vec![("postgresql.conf".to_owned(), Bytes::from("work_mem = 8MB"))];
+    let share = Share {
+        plan: Plan {
+            data: vec![encrypted_name()],
+            ..plan.clone()
+        },
+        links: vec![String::new(); 2],
+        envelopes: vec![WrappedKeys {
+            keys: vec![key().id()],
+            content: Bytes::from("{}"),
+        }],
+    };
+    let checkpoint = Manifest {
+        number: 17,
+        checkpoint: 17,
+        envelopes: share.envelopes.clone(),
+        ..manifest.clone()
+    };
     let sealed = [
+        checkpoint.encode(),
+        share.encode(),
         manifest.encode(),
         Parts { parts }.encode(),
         Cuts(vec![(Lsn::from_raw(12), 50), (Lsn::from_raw(30), 40)]).encode(),
@@ -155,6 +257,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         Share {
             plan,
             links: vec!["one".to_owned(), "two".to_owned()],
+            envelopes: Vec::new(),
         }
         .encode(),
     ];

@@ -47,6 +47,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "store-manifest" => store::manifest_seeds(),
         "store-encrypted" => store::encrypted::seeds(&journal::empty_batch()),
         "archive-object" => crate::objects::seeds(),
+        "archive-encrypted" => crate::objects::encrypted_seeds(),
         "innodb-redo" => crate::innodb::redo_seeds(),
         "innodb-tail" => vec![crate::innodb::tail_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],

@@ -84,7 +84,7 @@ fn encrypted_stores_lose_nothing_while_keys_change_or_arrive_late() {
 
 #[test]
 fn one_seed_is_one_history() {
-    for seed in [1, 2, 77, sim::OF_ARCHIVE | 3, sim::ENCRYPTED | 4] {
+    for seed in [1, 2, 77, sim::OF_ARCHIVE | 3, sim::OF_ARCHIVE | 5, sim::ENCRYPTED | 4] {
         assert_eq!(sim::run(seed, None), sim::run(seed, None));
     }
     let histories = [1, 2].map(|seed| sim::run(seed, None).map(|report| report.history));

@@ -39,7 +39,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("host-link", &["wire-format", "io", "file-passing"]),
     ("node-link", &["units", "wire-format", "host-link"]),
     ("object-store", &[]),
-    ("archive", &["units", "timeline", "wire-format", "object-store"]),
+    (
+        "archive",
+        &["units", "encryption", "timeline", "wire-format", "object-store"],
+    ),
     ("export", &[]),
     ("key-service", &["encryption", "object-store"]),
     ("audit-report", &[]),

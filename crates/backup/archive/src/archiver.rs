@@ -7,6 +7,7 @@
 
 mod maintenance;
 mod manifests;
+mod reencryption;
 
 use std::collections::BTreeMap;
 
@@ -16,9 +17,11 @@ use units::{Lsn, Position};
 
 use crate::catalog::Catalog;
 use crate::check::Scope;
+use crate::contents;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{Increment, Manifest, ObjectName, Snapshot};
+use crate::format::{Increment, Manifest, ObjectName, Settings, Snapshot};
+use crate::keys::Keys;
 use crate::limits::Limits;
 use crate::objects;
 use crate::plan::Wanted;
@@ -27,6 +30,8 @@ use crate::source::Source;
 use crate::succession::{Next, Succession};
 use crate::transfer::Transfer;
 use maintenance::Maintenance;
+pub use reencryption::EncryptionProgress;
+use reencryption::Reencryption;
 
 /// While nothing is written, a manifest says so this often.
 const IDLE_US_MAX: u64 = 300_000_000;
@@ -44,6 +49,8 @@ pub enum Task {
     Check,
     /// Runs the check that [`Archiver::request_verification`] has asked for.
     Verify,
+    /// Replaces the objects that lack the active key. It is complete only after a [`Task::Sweep`].
+    Reencrypt,
 }
 
 /// How far a task is after a step.
@@ -89,6 +96,11 @@ pub struct Archiver {
     /// The last time at which the archive was seen to have everything.
     quiet_us: u64,
     succession: Succession,
+    /// As of the beginning of the step; `None` if the cluster is not encrypted.
+    keys: Option<Keys>,
+    /// The settings of the last increment. The digest of an encrypted object does not show whether they have changed.
+    last_settings: Option<(ObjectName, Settings)>,
+    reencryption: Reencryption,
 }
 
 impl Archiver {
@@ -119,6 +131,9 @@ impl Archiver {
             verification: None,
             quiet_us: 0,
             succession: Succession::default(),
+            keys: None,
+            last_settings: None,
+            reencryption: Reencryption::default(),
         }
     }
 
@@ -156,6 +171,7 @@ impl Archiver {
             Task::Sweep => self.step_sweep(store, source),
             Task::Check => self.step_check(store, source),
             Task::Verify => self.step_verify(store, source),
+            Task::Reencrypt => self.step_reencrypt(store, source),
         });
         match (&stepped, task) {
             (Err(ArchiveError::Overtaken { .. }), Task::Increment) => {
@@ -199,6 +215,14 @@ impl Archiver {
         self.known().manifest.number + 1
     }
 
+    /// The objects that a later manifest is to name.
+    fn uploaded(&self) -> impl Iterator<Item = &ObjectName> {
+        let transfers = self.increment.iter().chain(&self.consolidations);
+        transfers
+            .flat_map(|transfer| &transfer.data)
+            .chain(self.reencryption.replacements.values())
+    }
+
     /// Tells the floor to wait for what lies above `cut`, and for the increments under way beside.
     fn hold(&mut self, source: &mut dyn Source, path: &Path, cut: Position) -> Result<(), ArchiveError> {
         let ends = self.consolidations.iter().map(|transfer| transfer.through.position.lsn);
@@ -219,12 +243,14 @@ impl Archiver {
         let Some(transfer) = &mut self.increment else {
             return Ok(Progress::Done);
         };
-        transfer.advance(store, source, number, &self.limits)?;
+        transfer.advance(store, source, number, &self.limits, self.keys.as_ref())?;
         let Some(transfer) = self.increment.as_ref().filter(|transfer| transfer.is_done()) else {
             return Ok(Progress::GoesOn);
         };
         let has_more = transfer.has_more(&self.limits) || self.succession.looks_back();
-        let increment = self.finish(transfer, store, source)?;
+        let settings = source.settings()?;
+        let increment = self.finish(transfer, &settings, store, source)?;
+        self.last_settings = Some((increment.settings.clone(), settings));
         let (path, end) = (increment.path.clone(), increment.through.position);
         self.offer(source, Some(increment), |_| ())?;
         (self.increment, self.wants_manifest) = (None, false);
@@ -285,23 +311,35 @@ impl Archiver {
             self.quiet_us = seen_us;
         }
         let is_due = self.wants_manifest || last.until_us.saturating_add(IDLE_US_MAX) < self.quiet_us;
-        let is_due = is_due || objects::digest(&source.settings()?.encode()) != last.settings.digest;
+        let is_due = is_due || !self.is_stored_as(&source.settings()?, &last.settings);
         Ok(is_due.then(|| Transfer::of(look, seen_us, after, last.through, BTreeMap::new())))
+    }
+
+    /// Whether the object has these settings, under the active key.
+    fn is_stored_as(&self, settings: &Settings, object: &ObjectName) -> bool {
+        match (&self.keys, &self.last_settings) {
+            (None, _) => object.digest == objects::digest(&settings.encode()),
+            (Some(keys), Some((name, last))) => {
+                name == object && last == settings && object.key() == Some(keys.active())
+            }
+            (Some(_), None) => false,
+        }
     }
 
     fn finish(
         &self,
         transfer: &Transfer,
+        settings: &Settings,
         store: &dyn Store,
         source: &mut dyn Source,
     ) -> Result<Increment, ArchiveError> {
-        let (last, number, content) = (self.known().last(), self.next_number(), source.settings()?.encode());
+        let (last, number) = (self.known().last(), self.next_number());
         // A base stands on nothing of earlier increments.
         let is_same =
-            |last: &&Increment| transfer.after != Position::ZERO && last.settings.digest == objects::digest(&content);
+            |last: &&Increment| transfer.after != Position::ZERO && self.is_stored_as(settings, &last.settings);
         let settings = match last.filter(is_same) {
             Some(last) => last.settings.clone(),
-            None => objects::write(store, (number, source.random()?), &content)?,
+            None => contents::write_settings(store, (number, source.random()?), settings, self.keys.as_ref())?,
         };
         transfer.finish(store, source, number, (last, settings))
     }
@@ -316,9 +354,9 @@ impl Archiver {
             return Ok(Progress::Done);
         };
         let number = self.next_number();
-        self.consolidations[place].advance(store, source, number, &self.limits)?;
+        self.consolidations[place].advance(store, source, number, &self.limits, self.keys.as_ref())?;
         if self.consolidations[place].is_done() {
-            let increment = self.finish(&self.consolidations[place], store, source)?;
+            let increment = self.finish(&self.consolidations[place], &source.settings()?, store, source)?;
             self.offer(source, Some(increment), |_| ())?;
             self.consolidations.remove(place);
             self.commit(store, source)?;
@@ -362,12 +400,8 @@ impl Archiver {
         }
         let plan = catalog.plan(store, &Wanted::Newest)?;
         let object: ObjectName = objects::write(store, (self.next_number(), source.random()?), &plan.encode())?;
-        let snapshot = Snapshot {
-            name: name.to_owned(),
-            at_us: catalog.last().map_or(plan.cut.at_us, |last| last.until_us),
-            bytes: plan.bytes(),
-            plan: object,
-        };
+        let at_us = catalog.last().map_or(plan.cut.at_us, |last| last.until_us);
+        let snapshot = Snapshot::of(name, at_us, &plan, object);
         self.offer(source, None, |manifest| manifest.snapshots.push(snapshot.clone()))?;
         self.commit(store, source).map(|()| snapshot)
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use encryption::KeyId;
 use timeline::Path;
 use units::{Lsn, Position};
 
@@ -9,6 +10,7 @@ use crate::ancestry::Ancestry;
 use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
 use crate::format::{Increment, Manifest, ObjectName, Snapshot, bytes_of};
+use crate::keys::{self, KeysInUse, WrappedKeys};
 use crate::limits::Limits;
 
 /// The archive as of its newest manifest.
@@ -72,6 +74,33 @@ impl Catalog {
         let objects = self.increments().iter().flat_map(Increment::objects);
         let objects: BTreeMap<u64, &ObjectName> = objects.map(|object| (object.random, object)).collect();
         bytes_of(objects.into_values().filter(|object| !self.damage.includes(object)))
+    }
+
+    /// The key of the newest objects, in the repository of an encrypted cluster.
+    pub fn active_key(&self) -> Option<KeyId> {
+        let envelope = self
+            .manifest
+            .envelopes
+            .first()
+            .filter(|_| !self.manifest.is_of_copies)?;
+        envelope.keys.first().copied()
+    }
+
+    /// The keys of all increments and snapshots.
+    pub fn keys_in_use(&self) -> KeysInUse {
+        let of_increments = self
+            .increments()
+            .iter()
+            .flat_map(Increment::contents)
+            .map(ObjectName::key);
+        let of_snapshots = self.manifest.snapshots.iter().flat_map(|snapshot| &snapshot.keys);
+        of_increments.chain(of_snapshots.copied()).collect()
+    }
+
+    /// The envelopes that a reader of objects with these keys needs. That includes the active key, which their replacements have.
+    pub fn envelopes_for(&self, mut needed: KeysInUse) -> Vec<WrappedKeys> {
+        needed.insert(self.active_key());
+        keys::covering(&self.manifest.envelopes, needed)
     }
 
     /// Which increment stands on which.
@@ -201,18 +230,24 @@ impl Catalog {
     /// The manifest that follows, with the increments that it stands for.
     pub(crate) fn next_manifest(&self, token: u64, increment: Option<Increment>) -> Manifest {
         let number = self.manifest.number + 1;
-        let is_within = |increment: &&Increment| number - increment.number < Manifest::reach(number);
-        let increments = self.increments().iter().filter(is_within).cloned();
-        Manifest {
+        let mut next = Manifest {
             number,
             token,
-            is_of_copies: self.manifest.is_of_copies,
             first: self.manifest.first.max(1),
-            increments: increments
-                .chain(increment.map(|increment| Increment { number, ..increment }))
-                .collect(),
+            increments: Vec::new(),
             snapshots: self.manifest.snapshots.clone(),
-        }
+            envelopes: self.manifest.envelopes.clone(),
+            ..self.manifest
+        };
+        let earlier = self
+            .increments()
+            .iter()
+            .filter(|earlier| next.summarizes(earlier.number));
+        next.increments = earlier
+            .cloned()
+            .chain(increment.map(|increment| Increment { number, ..increment }))
+            .collect();
+        next
     }
 
     /// The manifest that follows is in the store.
@@ -222,9 +257,12 @@ impl Catalog {
             self.manifest.first <= manifest.first,
             "what has gone does not come back"
         );
-        self.unreachable
-            .retain(|number| Manifest::reach(manifest.number) <= manifest.number - number);
+        self.unreachable.retain(|number| !manifest.summarizes(*number));
         let mut increments = std::mem::take(&mut self.manifest.increments);
+        if manifest.is_complete() {
+            increments = std::mem::take(&mut manifest.increments);
+            self.unread.clear();
+        }
         increments.extend(
             manifest
                 .increments
@@ -318,6 +356,7 @@ mod tests {
                 bytes: 1,
                 digest: [0; 32],
                 head: None,
+                encrypted: None,
             },
             data: Vec::new(),
         }

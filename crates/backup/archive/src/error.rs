@@ -1,5 +1,6 @@
 //! What can go wrong with an archive.
 
+use encryption::KeyId;
 use object_store::StoreError;
 use units::Lsn;
 
@@ -24,15 +25,14 @@ pub enum ArchiveError {
         why: String,
     },
     /// Another build wrote it.
-    #[error(
-        "{name} has format version {found}, this build reads version {}",
-        crate::envelope::FORMAT_VERSION
-    )]
+    #[error("{name} has format version {found}, this build reads versions up to {newest}")]
     Version {
         /// The object.
         name: String,
         /// Its version.
         found: u8,
+        /// The newest version that this build reads.
+        newest: u8,
     },
     /// This directory did not write the newest manifest.
     #[error("the store holds another cluster's backup, or one that a copy of this directory has written to")]
@@ -80,6 +80,18 @@ pub enum ArchiveError {
     /// The store signs no URLs.
     #[error("a snapshot in a folder cannot be shared by link")]
     NoLinks,
+    /// The cluster's keys are not available, for this reason.
+    #[error("{0}")]
+    KeysUnavailable(String),
+    /// The data may be intact, but its key is not among those that were given.
+    #[error("the data key {0} is not available")]
+    MissingKey(KeyId),
+    /// Re-encryption has replaced the objects that were being read.
+    #[error("the backup was re-encrypted with a new key in the meantime")]
+    Reencrypted,
+    /// The repository is encrypted, but re-encryption has not reached all of this snapshot.
+    #[error("the snapshot {0} is not completely encrypted yet")]
+    NotYetEncrypted(String),
 }
 
 impl ArchiveError {
@@ -92,6 +104,13 @@ impl ArchiveError {
                 "`borealis backup verify` shows which times can be restored without it"
             }
             ArchiveError::Version { .. } => "use the build that wrote it",
+            ArchiveError::KeysUnavailable(_) | ArchiveError::MissingKey(_) => {
+                "`borealis encryption` shows the state of the cluster's keys"
+            }
+            ArchiveError::Reencrypted => "run the command again",
+            ArchiveError::NotYetEncrypted(_) => {
+                "wait until `borealis encryption` shows that it is complete, or copy the snapshot with --key"
+            }
             ArchiveError::Foreign => "name an empty prefix or folder",
             ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
             ArchiveError::Overtaken { .. } => "the upload starts again; a larger --backlog gives it more time",

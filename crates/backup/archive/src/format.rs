@@ -1,13 +1,14 @@
 //! What an archive's objects say. Times are microseconds since 1970.
 
+mod encoding;
+
 use bytes::Bytes;
+use encryption::KeyId;
 use timeline::Path;
 use units::{EngineId, Epoch, Lsn, Position, VolumeId};
-use wire_format::codec::{Reader, Writer};
-use wire_format::{CodecError, Element, layout};
 
-use crate::envelope::Object;
-use crate::parts::{Head, Parts};
+use crate::keys::{KeysInUse, WrappedKeys};
+use crate::parts::Head;
 
 /// The end of a flush and of a record: a volume can begin there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,8 +30,19 @@ pub struct ObjectName {
     pub bytes: u64,
     /// SHA-256 of all of it.
     pub digest: [u8; 32],
-    /// Only of [`Parts`].
+    /// Only of [`crate::Parts`].
     pub head: Option<Head>,
+    /// Only of encrypted [`crate::Parts`] and [`Settings`].
+    pub encrypted: Option<Encrypted>,
+}
+
+/// What the reference to an encrypted object adds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Encrypted {
+    /// The data key of the whole object.
+    pub key: KeyId,
+    /// The random number under which its content was first written.
+    pub identity: u64,
 }
 
 /// What a volume is made like.
@@ -80,7 +92,7 @@ pub struct Increment {
     pub cuts: Option<ObjectName>,
     /// The cluster's [`Settings`] at that time.
     pub settings: ObjectName,
-    /// Its [`Parts`], in their order.
+    /// Its [`crate::Parts`], in their order.
     pub data: Vec<ObjectName>,
 }
 
@@ -95,6 +107,8 @@ pub struct Snapshot {
     pub bytes: u64,
     /// Its [`Plan`].
     pub plan: ObjectName,
+    /// The keys of its objects.
+    pub keys: KeysInUse,
 }
 
 /// The archive as of one change.
@@ -108,10 +122,17 @@ pub struct Manifest {
     pub is_of_copies: bool,
     /// Manifests and increments of lower numbers count no more.
     pub first: u64,
-    /// Those that came with the last [`Manifest::reach`] manifests, oldest first.
+    /// Those that came with the last [`Manifest::reach`] manifests, oldest first. See also [`Manifest::checkpoint`].
     pub increments: Vec<Increment>,
     /// All that there are.
     pub snapshots: Vec<Snapshot>,
+    /// The manifest of this number has all increments, and supersedes the earlier manifests. So that its loss costs nothing, the
+    /// next one has all increments, too. Zero: there is no checkpoint.
+    pub checkpoint: u64,
+    /// The keys of all increments and snapshots. In a cluster's repository, the first envelope is the cluster's.
+    pub envelopes: Vec<WrappedKeys>,
+    /// Every object of parts or settings in the store has the active key, and no manifest has the envelope of an earlier one.
+    pub is_reencrypted: bool,
 }
 
 /// What makes a volume as of one cut.
@@ -127,7 +148,7 @@ pub struct Plan {
     pub epoch_max: Epoch,
     /// The cluster's [`Settings`].
     pub settings: ObjectName,
-    /// [`Parts`], in their order.
+    /// [`crate::Parts`], in their order.
     pub data: Vec<ObjectName>,
 }
 
@@ -138,6 +159,8 @@ pub struct Share {
     pub plan: Plan,
     /// A signed URL for each of [`Plan::objects`].
     pub links: Vec<String>,
+    /// The keys of those objects.
+    pub envelopes: Vec<WrappedKeys>,
 }
 
 /// The cuts of an increment: the end of each, and its time. Their epochs follow from the increment's path.
@@ -158,6 +181,16 @@ impl ObjectName {
     /// Its name in the store.
     pub fn text(&self) -> String {
         ObjectName::text_of(self.manifest, self.random)
+    }
+
+    /// Its data key, if it is encrypted.
+    pub fn key(&self) -> Option<KeyId> {
+        self.encrypted.map(|encrypted| encrypted.key)
+    }
+
+    /// A number that it shares with the objects that replace it under other keys.
+    pub fn identity(&self) -> u64 {
+        self.encrypted.map_or(self.random, |encrypted| encrypted.identity)
     }
 
     /// The name in the store of the one with these numbers.
@@ -187,7 +220,16 @@ impl Increment {
 
     /// Every object that it names.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectName> {
-        self.cuts.iter().chain([&self.settings]).chain(&self.data)
+        self.cuts.iter().chain(self.contents())
+    }
+
+    /// The objects that hold user data.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = &ObjectName> {
+        [&self.settings].into_iter().chain(&self.data)
+    }
+
+    pub(crate) fn contents_mut(&mut self) -> impl Iterator<Item = &mut ObjectName> {
+        [&mut self.settings].into_iter().chain(&mut self.data)
     }
 
     /// Bytes of its versions.
@@ -203,8 +245,20 @@ impl Increment {
     }
 }
 
+impl Snapshot {
+    /// The snapshot of a plan that is stored as `object`.
+    pub(crate) fn of(name: &str, at_us: u64, plan: &Plan, object: ObjectName) -> Snapshot {
+        Snapshot {
+            name: name.to_owned(),
+            at_us,
+            bytes: plan.bytes(),
+            plan: object,
+            keys: plan.keys(),
+        }
+    }
+}
+
 impl Manifest {
-    /// The folder of all of them.
     /// The folder of the manifests in a store.
     pub const FOLDER: &str = "lists";
 
@@ -219,16 +273,40 @@ impl Manifest {
         reaches.filter(|reach| number.is_multiple_of(*reach)).max().unwrap_or(1)
     }
 
+    /// Whether it has all increments, as a checkpoint or the manifest after one.
+    pub(crate) fn is_complete(&self) -> bool {
+        0 < self.checkpoint && self.number <= self.checkpoint.saturating_add(1)
+    }
+
+    /// Whether it has the increment of this number, if there is one.
+    pub(crate) fn summarizes(&self, number: u64) -> bool {
+        number <= self.number && (self.is_complete() || self.number - number < Manifest::reach(self.number))
+    }
+
+    /// No reader needs a manifest below this number.
+    pub fn oldest_needed(&self) -> u64 {
+        self.first.max(self.checkpoint)
+    }
+
     fn is_sound(&self) -> bool {
-        let is_own = |increment: &Increment| {
-            increment.number <= self.number && self.number - increment.number < Manifest::reach(self.number)
-        };
+        let is_own = |increment: &Increment| self.summarizes(increment.number);
         let rises = self.increments.is_sorted_by(|one, next| one.number < next.number);
-        (1..=self.number).contains(&self.first) && self.number < 1 << 39 && rises && self.increments.iter().all(is_own)
+        let is_numbered =
+            (1..=self.number).contains(&self.first) && self.checkpoint <= self.number && self.number < 1 << 39;
+        is_numbered && rises && self.increments.iter().all(is_own)
     }
 }
 
 impl Plan {
+    /// The keys of its objects.
+    pub fn keys(&self) -> KeysInUse {
+        self.objects().map(ObjectName::key).collect()
+    }
+
+    pub(crate) fn objects_mut(&mut self) -> impl Iterator<Item = &mut ObjectName> {
+        [&mut self.settings].into_iter().chain(&mut self.data)
+    }
+
     /// Every object that it names.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectName> {
         [&self.settings].into_iter().chain(&self.data)
@@ -263,50 +341,3 @@ pub(crate) fn bytes_of<'a>(objects: impl IntoIterator<Item = &'a ObjectName>) ->
         .into_iter()
         .fold(0, |sum, object| sum.saturating_add(object.bytes))
 }
-
-layout! { struct Cut { position, at_us } }
-layout! { struct ObjectName { manifest, random, bytes, digest, head } }
-layout! { struct Shape { engine, group_blocks, stripe_blocks, has_tails, groups_count } if Shape::is_sound }
-layout! {
-    struct Increment {
-        number, level, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings,
-        data
-    } if Increment::is_sound
-}
-layout! { struct Snapshot { name, at_us, bytes, plan } }
-layout! { struct Manifest { number, token, is_of_copies, first, increments, snapshots } if Manifest::is_sound }
-layout! { struct Plan { shape, path, cut, epoch_max, settings, data } if Plan::is_sound }
-layout! { struct Share { plan, links } if Share::is_sound }
-layout! { struct Settings { files } }
-
-/// Each number is what it adds to the one before, modulo 2^64: a clock may go back.
-impl Element for Cuts {
-    fn write(&self, out: &mut Writer) {
-        let mut before = (0, 0);
-        out.list(&self.0, |(end, at_us), out| {
-            out.varint(end.raw().wrapping_sub(before.0));
-            out.varint(at_us.wrapping_sub(before.1));
-            before = (end.raw(), *at_us);
-        });
-    }
-
-    fn read(input: &mut Reader, of: &'static str) -> Result<Cuts, CodecError> {
-        let (mut end, mut at_us) = (0u64, 0u64);
-        let cuts = input.list(of, |input| {
-            end = end.wrapping_add(input.varint(of)?);
-            at_us = at_us.wrapping_add(input.varint(of)?);
-            Ok((Lsn::from_raw(end), at_us))
-        });
-        cuts.map(Cuts)
-    }
-}
-
-macro_rules! kinds {
-    ($($number:literal => $type:ident),*) => {$(
-        impl Object for $type {
-            const KIND: u8 = $number;
-        }
-    )*};
-}
-
-kinds! { 1 => Manifest, 2 => Parts, 3 => Cuts, 4 => Settings, 5 => Plan, 6 => Share }

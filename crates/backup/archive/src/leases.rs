@@ -5,16 +5,13 @@
 //!   then looks for leases. So the restore is refused, or the sweep removes nothing.
 //! - A renewal removes no earlier lease: a listing beside it misses none.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use object_store::Store;
 
-use crate::catalog::Catalog;
 use crate::error::ArchiveError;
 use crate::expiring::{self, LEASES};
-use crate::format::{Increment, ObjectName, Plan};
-use crate::objects;
+use crate::format::Plan;
+use crate::replacements;
 
 /// For how many days at least a lease lasts beyond its last renewal.
 pub const LEASE_DAYS: u64 = 7;
@@ -55,23 +52,14 @@ impl Lease {
 }
 
 /// Refuses a plan that the archive has given up: a sweep that began before the lease may be removing its objects.
-pub fn require_kept(store: &dyn Store, plan: &Plan) -> Result<(), ArchiveError> {
-    let catalog = Catalog::load(store)?;
-    let mut unnamed: BTreeSet<String> = plan.objects().map(ObjectName::text).collect();
-    for name in catalog.increments().iter().flat_map(Increment::objects) {
-        unnamed.remove(&name.text());
+///
+/// Objects that were re-encrypted since the plan was made are exchanged for their replacements.
+pub fn require_kept(store: &dyn Store, plan: &mut Plan) -> Result<(), ArchiveError> {
+    let kept = replacements::find(store, plan.objects())?;
+    for name in plan.objects_mut() {
+        name.clone_from(kept.get(&name.identity()).ok_or(ArchiveError::GivenUp)?);
     }
-    for snapshot in &catalog.manifest.snapshots {
-        if unnamed.is_empty() {
-            break;
-        }
-        match objects::read::<Plan>(store, &snapshot.plan) {
-            Ok(kept) => unnamed = &unnamed - &kept.objects().map(ObjectName::text).collect(),
-            Err(ArchiveError::Missing(_) | ArchiveError::Damaged { .. }) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    unnamed.is_empty().then_some(()).ok_or(ArchiveError::GivenUp)
+    Ok(())
 }
 
 /// Of the leases with these names the one that ends last, unless it is over.

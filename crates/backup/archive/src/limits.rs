@@ -13,8 +13,10 @@ pub struct Limits {
     pub cuts_max: usize,
     /// A routine check reads no further object once it has read this many bytes.
     pub check_bytes: u64,
-    /// Objects that a check reads at once.
+    /// Objects that a check, or re-encryption, reads at once.
     pub check_reads_max: usize,
+    /// Re-encryption writes a checkpoint after this many bytes, or after a multiple of it in a large repository.
+    pub checkpoint_bytes: u64,
 }
 
 impl Default for Limits {
@@ -26,11 +28,17 @@ impl Default for Limits {
             cuts_max: 1 << 20,
             check_bytes: 16 << 20,
             check_reads_max: 16,
+            checkpoint_bytes: 256 << 20,
         }
     }
 }
 
 impl Limits {
+    /// A checkpoint rewrites about 250 bytes for each reference to an object. The interval keeps that near 1% of the work.
+    pub(crate) fn checkpoint_interval_bytes(&self, references_count: u64) -> u64 {
+        self.checkpoint_bytes.saturating_mul(1 + references_count / 10_000)
+    }
+
     /// Whether so many increments below a level are too many for a chain.
     pub(crate) fn is_too_long(&self, count: usize, level: u32) -> bool {
         level as usize * self.increments_per_level < count

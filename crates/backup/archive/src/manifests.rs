@@ -1,6 +1,6 @@
 //! Finds and reads an archive's manifests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use object_store::Store;
 
@@ -54,7 +54,15 @@ impl Newest {
 impl Catalog {
     /// The archive in a store. A lost manifest costs its own increment and the increments that depend on it, no more.
     pub fn load(store: &dyn Store) -> Result<Catalog, ArchiveError> {
-        let catalog = Catalog::load_at(store, Newest::listed(store, &Ownership::default())?)?;
+        let load = || Catalog::load_at(store, Newest::listed(store, &Ownership::default())?);
+        let mut catalog = load()?;
+        // A new checkpoint may have superseded the manifests while they were being read.
+        while !catalog.unread.is_empty() {
+            let earlier = std::mem::replace(&mut catalog, load()?);
+            if catalog.manifest.checkpoint <= earlier.manifest.checkpoint {
+                break;
+            }
+        }
         match (catalog.manifest.number, catalog.unread.first()) {
             (0, Some(lost)) => Err(lost.clone()),
             _ => Ok(catalog),
@@ -81,16 +89,20 @@ impl Catalog {
 
     /// The archive as a reader finds it who starts from these objects.
     pub(crate) fn load_at(store: &dyn Store, newest: Newest) -> Result<Catalog, ArchiveError> {
-        let (mut catalog, mut older, mut number) = (Catalog::default(), Vec::new(), newest.manifest);
+        let (mut catalog, mut increments, mut number) = (Catalog::default(), BTreeMap::new(), newest.manifest);
         let mut listed: Option<BTreeSet<u64>> = None;
-        while catalog.manifest.first.max(1) <= number {
+        while catalog.manifest.oldest_needed().max(1) <= number {
             match tolerate_loss(read(store, number))? {
                 Ok(mut manifest) => {
-                    older.push(std::mem::take(&mut manifest.increments));
+                    increments.extend(manifest.increments.drain(..).map(|one| (one.number, one)));
+                    number = match manifest.checkpoint {
+                        0 => number - Manifest::reach(number),
+                        _ if manifest.is_complete() => 0,
+                        checkpoint => (number - Manifest::reach(number)).max(checkpoint + 1),
+                    };
                     if catalog.manifest.number == 0 {
                         catalog.manifest = manifest;
                     }
-                    number -= Manifest::reach(number);
                 }
                 Err(lost) => {
                     catalog.unread.push(lost);
@@ -104,8 +116,7 @@ impl Catalog {
                 }
             }
         }
-        let (increments, first) = (older.into_iter().rev().flatten(), catalog.manifest.first);
-        catalog.manifest.increments = increments.filter(|increment| first <= increment.number).collect();
+        catalog.manifest.increments = increments.split_off(&catalog.manifest.first).into_values().collect();
         catalog.damage = Damage::read(store, newest.damage_report)?;
         catalog.check();
         Ok(catalog)

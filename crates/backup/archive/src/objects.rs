@@ -3,14 +3,12 @@
 use bytes::Bytes;
 use object_store::{Creation, Store};
 use sha2::{Digest, Sha256};
-use units::GroupId;
 use wire_format::CodecError;
-use wire_format::versions::{Origin, Outline};
+use wire_format::versions::Origin;
 
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::ObjectName;
-use crate::parts::Parts;
 
 /// Objects that are read at once.
 const READS_MAX: usize = 16;
@@ -20,30 +18,25 @@ pub(crate) fn digest(content: &[u8]) -> [u8; 32] {
     Sha256::digest(content).into()
 }
 
-/// Writes an object before the manifest of this number. After an error it may be there: no manifest names it, and it is swept.
-pub(crate) fn write(
-    store: &dyn Store,
-    (manifest, random): (u64, u64),
-    content: &Bytes,
-) -> Result<ObjectName, ArchiveError> {
-    let name = ObjectName {
+/// The reference to an object with these numbers and this content.
+pub(crate) fn reference((manifest, random): (u64, u64), content: &[u8]) -> ObjectName {
+    ObjectName {
         manifest,
         random,
         bytes: content.len() as u64,
         digest: digest(content),
         head: None,
-    };
+        encrypted: None,
+    }
+}
+
+/// Writes an object before the manifest of this number. After an error it may be there: no manifest names it, and it is swept.
+pub(crate) fn write(store: &dyn Store, numbers: (u64, u64), content: &Bytes) -> Result<ObjectName, ArchiveError> {
+    let name = reference(numbers, content);
     match is_made(store, &name.text(), content)? {
         true => Ok(name),
         false => Err(damaged(&name.text(), "it has other content than was written")),
     }
-}
-
-/// The same, with a name that leads to their head.
-pub(crate) fn write_parts(store: &dyn Store, name: (u64, u64), parts: &Parts) -> Result<ObjectName, ArchiveError> {
-    let encoded = parts.encode();
-    let head = Some(parts.head(&encoded));
-    write(store, name, &encoded).map(|name| ObjectName { head, ..name })
 }
 
 /// Makes an object. `false`: another one has its name. One that is there may be of an attempt whose answer was lost.
@@ -73,28 +66,6 @@ pub fn read<T: Object>(store: &dyn Store, name: &ObjectName) -> Result<T, Archiv
     decode(&name.text(), content(store, name)?)
 }
 
-/// What an object of parts has, without its blocks. Storage nodes know its archive by this number.
-pub fn read_outlines(
-    store: &dyn Store,
-    name: &ObjectName,
-    archive: u64,
-) -> Result<Vec<(GroupId, Outline)>, ArchiveError> {
-    let head = name
-        .head
-        .ok_or_else(|| damaged(&name.text(), "it is named as one without versions"))?;
-    let object = Origin {
-        archive,
-        list: name.manifest,
-        random: name.random,
-        offset: 0,
-    };
-    let content = read_range(store, object, head.bytes)?;
-    if crc32c::crc32c(&content) != head.checksum {
-        return Err(changed(object));
-    }
-    Parts::outlines(content, object).map_err(|error| damaged(&name.text(), &error.to_string()))
-}
-
 /// So many bytes of an object that has to be there, or fewer. The caller has their checksums.
 pub fn read_range(store: &dyn Store, from: Origin, bytes: u64) -> Result<Bytes, ArchiveError> {
     let name = ObjectName::text_of(from.list, from.random);
@@ -111,9 +82,10 @@ pub fn changed(at: Origin) -> ArchiveError {
 /// The value in the object of this name.
 pub(crate) fn decode<T: Object>(name: &str, content: Bytes) -> Result<T, ArchiveError> {
     T::decode(content).map_err(|error| match error {
-        CodecError::Version { found, .. } => ArchiveError::Version {
+        CodecError::Version { found, spoken } => ArchiveError::Version {
             name: name.to_owned(),
             found,
+            newest: spoken,
         },
         error => damaged(name, &error.to_string()),
     })

@@ -62,6 +62,13 @@ impl Part {
         }
     }
 
+    /// The content of each block, in the order of the runs.
+    pub fn blocks(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.content[..];
+        let blocks = self.runs.iter().flat_map(|run| &run.blocks);
+        blocks.map(move |block| rest.split_off(..block.bytes as usize).unwrap_or_default())
+    }
+
     /// Bytes of its blocks.
     fn bytes(&self) -> u64 {
         self.runs.iter().map(Run::bytes).sum()
@@ -99,12 +106,22 @@ impl Parts {
 
     /// The parts that a head names, each with its group. `object` is where the head begins.
     pub fn outlines(head: Bytes, object: Origin) -> Result<Vec<(GroupId, Outline)>, CodecError> {
-        let mut offset = head.len() as u64;
-        let mut input = envelope::body(head, Parts::KIND)?;
-        let parts = input.list("parts", Part::read_head)?;
+        let blocks = Origin {
+            offset: head.len() as u64,
+            ..object
+        };
+        Parts::outlines_of_entries(envelope::body(head, Parts::KIND, None)?.1, blocks)
+    }
+
+    /// The same for the entries of a head, whose first block is at `blocks`.
+    pub(crate) fn outlines_of_entries(
+        mut input: Reader,
+        blocks: Origin,
+    ) -> Result<Vec<(GroupId, Outline)>, CodecError> {
+        let (Parts { parts }, mut offset) = (Parts::read_entries(&mut input)?, blocks.offset);
         input.finish()?;
         let outline = |part: Part| {
-            let origin = Origin { offset, ..object };
+            let origin = Origin { offset, ..blocks };
             offset = offset.saturating_add(part.bytes());
             let Part { from, next, runs, .. } = part;
             (
@@ -119,20 +136,32 @@ impl Parts {
         };
         Ok(parts.into_iter().map(outline).collect())
     }
+
+    pub(crate) fn write_entries(&self, out: &mut Writer) {
+        out.list(&self.parts, Part::write_head);
+    }
+
+    /// The parts without their content.
+    pub(crate) fn read_entries(input: &mut Reader) -> Result<Parts, CodecError> {
+        input.list("parts", Part::read_head).map(|parts| Parts { parts })
+    }
+
+    pub(crate) fn with_blocks(mut self, input: &mut Reader) -> Result<Parts, CodecError> {
+        for part in &mut self.parts {
+            part.content = input.take(usize::try_from(part.bytes()).unwrap_or(usize::MAX), "blocks")?;
+        }
+        Ok(self)
+    }
 }
 
 impl Element for Parts {
     fn write(&self, out: &mut Writer) {
-        out.list(&self.parts, Part::write_head);
+        self.write_entries(out);
         self.parts.iter().for_each(|part| out.raw(&part.content));
     }
 
-    fn read(input: &mut Reader, of: &'static str) -> Result<Parts, CodecError> {
-        let mut parts = input.list(of, Part::read_head)?;
-        for part in &mut parts {
-            part.content = input.take(usize::try_from(part.bytes()).unwrap_or(usize::MAX), "blocks")?;
-        }
-        Ok(Parts { parts })
+    fn read(input: &mut Reader, _: &'static str) -> Result<Parts, CodecError> {
+        Parts::read_entries(input)?.with_blocks(input)
     }
 }
 

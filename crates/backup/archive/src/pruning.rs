@@ -77,6 +77,10 @@ fn reduced(catalog: &Catalog, snapshots: &[String], drops_history: bool) -> Opti
     manifest
         .snapshots
         .retain(|snapshot| !snapshots.contains(&snapshot.name));
+    if manifest.is_of_copies {
+        let needed = manifest.snapshots.iter().flat_map(|snapshot| &snapshot.keys);
+        manifest.envelopes = catalog.envelopes_for(needed.copied().collect());
+    }
     let has_history = !catalog.increments().is_empty();
     if drops_history || !has_history {
         manifest.first = manifest.number;

@@ -9,6 +9,7 @@ use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ArchiveError;
 use crate::format::{Settings, Shape};
+use crate::keys::Keys;
 use crate::ownership::Ownership;
 
 /// How the volume stands.
@@ -78,6 +79,9 @@ pub trait Source {
 
     /// The cluster's settings.
     fn settings(&mut self) -> Result<Settings, ArchiveError>;
+
+    /// The cluster's present keys; `None` if it is not encrypted. Every step asks. Its error is [`ArchiveError::KeysUnavailable`].
+    fn keys(&mut self) -> Result<Option<Keys>, ArchiveError>;
 
     /// What [`Source::keep_ownership`] has stored last.
     fn ownership(&mut self) -> Result<Ownership, ArchiveError>;

@@ -9,9 +9,11 @@ use object_store::Store;
 use units::{GroupId, Lsn, Position};
 use wire_format::message::VersionCursor;
 
+use crate::contents;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{Cut, Cuts, Increment, ObjectName, bytes_of};
+use crate::keys::Keys;
 use crate::limits::Limits;
 use crate::objects;
 use crate::parts::{Part, Parts};
@@ -159,6 +161,7 @@ impl Transfer {
         source: &mut dyn Source,
         manifest: u64,
         limits: &Limits,
+        keys: Option<&Keys>,
     ) -> Result<(), ArchiveError> {
         while let Some((&group, &end)) = self.ends.first_key_value()
             && self.fetched.parts.iter().map(|part| part.content.len()).sum::<usize>() < limits.object_bytes
@@ -171,20 +174,32 @@ impl Transfer {
                 )));
             }
             self.note_floor(source, versions.floor.lsn)?;
-            if versions.next.is_none() {
-                self.ends.remove(&group);
-            }
-            self.fetched.parts.push(Part {
+            let part = Part {
                 group,
-                from: std::mem::replace(&mut self.from, versions.next.clone().unwrap_or_default()),
+                from: self.from.clone(),
                 next: versions.next,
                 runs: versions.runs,
                 content: versions.content,
-            });
+            };
+            let part = with_active_key(&part, keys)?;
+            if part.next.is_none() {
+                self.ends.remove(&group);
+            }
+            self.from = part.next.clone().unwrap_or_default();
+            self.fetched.parts.push(part);
+        }
+        // The key may have changed since an earlier step has fetched a part.
+        for part in &mut self.fetched.parts {
+            if part
+                .blocks()
+                .any(|block| encryption::key_of(block) != keys.map(Keys::active))
+            {
+                *part = with_active_key(part, keys)?;
+            }
         }
         if !self.fetched.parts.is_empty() {
             let name = (manifest, source.random()?);
-            self.data.push(objects::write_parts(store, name, &self.fetched)?);
+            self.data.push(contents::write_parts(store, name, &self.fetched, keys)?);
             self.fetched.parts.clear();
         }
         Ok(())
@@ -244,5 +259,15 @@ impl Transfer {
             increment.cuts = Some(objects::write(store, name, &Cuts(cuts).encode())?);
         }
         Ok(increment)
+    }
+}
+
+/// A storage node may learn of a key before or after the archiver does. No block is stored whose key the manifest lacks.
+fn with_active_key(part: &Part, keys: Option<&Keys>) -> Result<Part, ArchiveError> {
+    let corrupt = |why: &str| ArchiveError::Source(format!("protection group {} sent corrupt data: {why}", part.group));
+    match (keys, part.blocks().find_map(encryption::key_of)) {
+        (Some(keys), _) => contents::encrypt_blocks(part, &keys.all, keys, corrupt),
+        (None, Some(key)) => Err(ArchiveError::MissingKey(key)),
+        (None, None) => Ok(part.clone()),
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{
-    ArchiveError, Catalog, Left, Look, Manifest, Object, ObjectName, Ownership, Plan, Settings, Source, Task, read,
+    ArchiveError, Catalog, Keys, Left, Look, Manifest, Object, ObjectName, Ownership, Plan, Settings, Source, Task,
+    read,
 };
 use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
@@ -95,6 +96,10 @@ impl Source for SilentGcHorizon<'_> {
 
     fn settings(&mut self) -> Result<Settings, ArchiveError> {
         self.0.settings()
+    }
+
+    fn keys(&mut self) -> Result<Option<Keys>, ArchiveError> {
+        self.0.keys()
     }
 
     fn ownership(&mut self) -> Result<Ownership, ArchiveError> {

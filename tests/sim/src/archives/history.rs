@@ -29,6 +29,8 @@ struct History {
     broken: Option<Broken>,
     /// With backtracks, and a backlog that is too small: there may be gaps.
     is_rough: bool,
+    /// Encryption is switched on at some point, and the key is rotated.
+    is_encrypted: bool,
     /// The history that the last backtrack left.
     left: Path,
     /// Some histories have none: a lease keeps sweeps from being tried.
@@ -48,6 +50,7 @@ pub(crate) fn run(seed: u64, broken: Option<Broken>) -> Result<Report, (Duration
     let world = World::with_limits(seed, KEEP_US, limits);
     let mut history = History {
         is_rough: random.chance(500),
+        is_encrypted: broken.is_none() && seed % 4 == 1,
         restores_max: if random.chance(500) { RESTORES_MAX } else { 0 },
         left: world.volume.path.clone(),
         restores: Vec::new(),
@@ -97,6 +100,12 @@ impl History {
     fn turn(&mut self) -> Result<(), ArchiveError> {
         if self.random.chance(300) {
             filters::scan(&mut self.world, self.broken);
+        }
+        if self.is_encrypted && self.random.chance(2) {
+            self.world.volume.rotate();
+        }
+        if self.is_encrypted && self.random.chance(300) {
+            return filters::step(&mut self.world, Task::Reencrypt, self.broken);
         }
         let World {
             volume,
@@ -173,13 +182,23 @@ impl History {
             }
         }
         world.volume.now_us += (LEASE_DAYS + 2) * 86_400_000_000;
-        let catalog = work(world)?;
+        let mut catalog = work(world)?;
+        if !world.volume.data_keys.is_empty() {
+            if world.reencrypt() != Ok(true) {
+                return Err(behind(format!("{:?}", world.archiver.encryption_progress())));
+            }
+            world.check_reencrypted()?;
+            catalog = world.check()?;
+        }
         let verdict = verify(&world.store, &catalog, &mut |_, _| ()).map_err(|error| behind(error.to_string()))?;
         if !verdict.faults.is_empty() || verdict.spans != catalog.spans() {
             return Err(Promise::NamedObjectsStay.broken(format!("{verdict:?}")));
         }
         // What is half written of a manifest goes with that manifest.
-        let (contents, first) = (world.store.contents(), archive::Manifest::name(catalog.manifest.first));
+        let (contents, first) = (
+            world.store.contents(),
+            archive::Manifest::name(catalog.manifest.oldest_needed()),
+        );
         let is_kept_manifest = |name: &&String| name.starts_with("lists/") && first <= **name;
         let others_count = contents.objects.keys().filter(|name| !is_kept_manifest(name)).count();
         match 1 < catalog.manifest.first && others_count == verdict.objects_count {

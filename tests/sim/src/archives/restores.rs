@@ -49,7 +49,7 @@ impl Restore {
                 Err(ArchiveError::Unlisted(_)) if broken == Some(Broken::UnlistedLeaseTrusted) => Stage::Leased,
                 Err(_) => before,
             },
-            Stage::Leased => match require_kept(store, &self.plan) {
+            Stage::Leased => match require_kept(store, &mut self.plan) {
                 Ok(()) => Stage::Fetching,
                 Err(ArchiveError::GivenUp) if broken == Some(Broken::PlanOlderThanLease) => Stage::Fetching,
                 Err(ArchiveError::GivenUp) => Stage::Releasing,

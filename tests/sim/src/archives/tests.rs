@@ -3,6 +3,7 @@
 mod chains;
 mod damage;
 mod leases;
+mod reencryption;
 
 use archive::*;
 use bytes::Bytes;
@@ -229,7 +230,7 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
     let snapshot = archiver.create_snapshot("kept", store, volume).unwrap();
     let other = SimulatedStore::new(8);
     other.contents().set_failing(30, 0);
-    let attempts = (0..1000).position(|_| copy_snapshot(store, &snapshot, &other, &mut |_| ()).is_ok());
+    let attempts = (0..1000).position(|_| copy_snapshot(store, &snapshot.name, &other, &mut |_| ()).is_ok());
     assert!(0 < attempts.unwrap());
     let plan = Catalog::load(&other)
         .unwrap()
@@ -238,7 +239,7 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
     volume.check(&other, &plan).unwrap();
     assert_eq!(other.contents().made_count, plan.objects().count() + 3);
     assert_eq!(
-        copy_snapshot(&other, &snapshot, store, &mut |_| ()),
+        copy_snapshot(&other, &snapshot.name, store, &mut |_| ()),
         Err(ArchiveError::Foreign)
     );
     let ownership = Ownership {
@@ -253,7 +254,7 @@ fn another_version_of_the_format_is_refused_with_both_numbers() {
     let world = World::new(9, KEEP_US);
     let mut manifest = world.store.contents().objects[&Manifest::name(2)].to_vec();
     manifest.truncate(manifest.len() - 4);
-    manifest[7] = FORMAT_VERSION + 1;
+    manifest[7] = ENCRYPTED_FORMAT_VERSION + 1;
     manifest.extend(crc32c::crc32c(&manifest).to_le_bytes());
     world
         .store
@@ -262,7 +263,7 @@ fn another_version_of_the_format_is_refused_with_both_numbers() {
         .insert(Manifest::name(2), manifest.into());
     let refused = Catalog::load(&world.store).unwrap_err().to_string();
     assert!(
-        refused.ends_with("has format version 2, this build reads version 1"),
+        refused.ends_with("has format version 3, this build reads versions up to 2"),
         "{refused}"
     );
 }

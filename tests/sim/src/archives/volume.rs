@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use archive::{ArchiveError, Cut, Left, Look, Ownership, Parts, Plan, Settings, Shape, Source, read};
+use archive::{
+    ArchiveError, Cut, Keys, Left, Look, Ownership, Plan, Settings, Shape, Source, WrappedKeys, read_parts,
+    read_settings,
+};
 use bytes::Bytes;
+use encryption::{DataKey, KeySet, Keyring, Purpose};
 use object_store::Store;
 use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
@@ -61,6 +65,11 @@ pub(super) struct Volume {
     floor: Lsn,
     hold: Option<Position>,
     pub(super) ownership: Ownership,
+    /// Every data key that the volume has had, oldest first.
+    pub(super) data_keys: Vec<DataKey>,
+    /// The cluster no longer has this many of them.
+    pub(super) forgotten_count: usize,
+    salts: Keyring,
 }
 
 impl Volume {
@@ -81,9 +90,28 @@ impl Volume {
             floor: Lsn::ZERO,
             hold: None,
             ownership: Ownership::default(),
+            data_keys: Vec::new(),
+            forgotten_count: 0,
+            salts: Keyring::simulated(seed),
         };
         (0..10).for_each(|_| volume.write());
         volume
+    }
+
+    /// Switches encryption on, or rotates the key.
+    pub(super) fn rotate(&mut self) {
+        self.data_keys
+            .push(DataKey::from_secret(&[self.data_keys.len() as u8; 32]));
+    }
+
+    /// A storage node may not have re-encrypted a block yet.
+    fn stored(&mut self, block: Bytes) -> Bytes {
+        let keys = &self.data_keys[self.forgotten_count..];
+        if keys.is_empty() || self.random.chance(200) {
+            return block;
+        }
+        let key = &keys[self.random.below(keys.len() as u64) as usize];
+        key.encrypt(self.salts.salt(), Purpose::Block, &[], &block).into()
     }
 
     pub(super) fn end(&self) -> Position {
@@ -198,9 +226,13 @@ impl Volume {
         let gone = |error: ArchiveError| Promise::NamedObjectsStay.broken(error.to_string());
         let path = plan.path.ending_at(plan.cut.position).expect("a plan sees its cut");
         let mut restored: BTreeMap<(GroupId, u32), BTreeMap<Position, (bool, u64)>> = BTreeMap::new();
-        read::<Settings>(store, &plan.settings).map_err(gone)?;
+        read_settings(store, &plan.settings, &self.data_keys).map_err(gone)?;
         for name in &plan.data {
-            for part in read::<Parts>(store, name).map_err(gone)?.parts {
+            for mut part in read_parts(store, name, &self.data_keys).map_err(gone)?.parts {
+                if let Some(key) = self.data_keys.iter().find(|key| Some(key.id()) == name.key()) {
+                    let block = key.decrypt(Purpose::Block, &[], &part.content);
+                    part.content = block.map_err(|error| inexact(error.to_string()))?.into();
+                }
                 let content = <(u32, Vec<Version>)>::read(&mut Reader::new(part.content), "versions");
                 let (key, versions) = content.map_err(|error| inexact(error.to_string()))?;
                 if versions.iter().any(|(position, _)| plan.epoch_max < position.epoch) {
@@ -299,17 +331,18 @@ impl Source for Volume {
         let versions: Vec<Version> = versions.filter(|(at, _)| after < *at && *at <= through).collect();
         let mut out = Writer::default();
         (key, versions).write(&mut out);
+        let content = self.stored(out.finish());
         let block = BlockName {
             first_key: Bytes::new(),
-            bytes: out.written().len() as u32,
-            checksum: 0,
+            bytes: content.len() as u32,
+            checksum: crc32c::crc32c(&content),
         };
         Ok(Versions {
             runs: vec![Run {
                 blocks: vec![block],
                 ..Run::default()
             }],
-            content: out.finish(),
+            content,
             next: (key + 1 < KEYS).then(|| VersionCursor {
                 key: vec![key as u8 + 1].into(),
                 above: Position::ZERO,
@@ -336,6 +369,11 @@ impl Source for Volume {
         Ok(Settings { files })
     }
 
+    fn keys(&mut self) -> Result<Option<Keys>, ArchiveError> {
+        let keys = self.data_keys[self.forgotten_count..].split_last();
+        Ok(keys.map(|(active, older)| wrap(active, older).with_salts(self.salts.clone())))
+    }
+
     fn ownership(&mut self) -> Result<Ownership, ArchiveError> {
         Ok(self.ownership.clone())
     }
@@ -344,4 +382,14 @@ impl Source for Volume {
         self.ownership = ownership.clone();
         Ok(())
     }
+}
+
+/// The keys with an envelope that has only their IDs, because the archiver never opens it.
+pub(super) fn wrap(active: &DataKey, older: &[DataKey]) -> Keys {
+    let set = KeySet {
+        active: active.clone(),
+        older: older.to_vec(),
+    };
+    let (keys, content) = (set.keys().map(DataKey::id).collect(), Bytes::new());
+    Keys::new(&set, WrappedKeys { keys, content })
 }

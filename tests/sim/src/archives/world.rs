@@ -1,6 +1,9 @@
 //! A volume, its archiver and their store, and what must be true of them.
 
-use archive::{ArchiveError, Archiver, Catalog, Increment, Limits, ObjectName, Progress, Scope, Task, Wanted};
+use archive::{
+    ArchiveError, Archiver, Catalog, Cuts, Increment, Limits, Manifest, Object, ObjectName, Plan, Progress, Scope,
+    Task, Wanted,
+};
 
 use super::store::SimulatedStore;
 use super::volume::Volume;
@@ -19,6 +22,7 @@ pub(super) const SMALL: Limits = Limits {
     check_bytes: 64 << 10,
     // With several threads, a seed would not decide which read fails.
     check_reads_max: 1,
+    checkpoint_bytes: 1 << 10,
 };
 
 pub(super) struct World {
@@ -56,6 +60,35 @@ impl World {
                 .take_scans()
                 .into_iter()
                 .for_each(|scan| scan.run(&self.store));
+        }
+        Ok(())
+    }
+
+    /// Re-encrypts and sweeps as far as possible, and returns whether the archiver reports nothing pending.
+    pub(super) fn reencrypt(&mut self) -> Result<bool, ArchiveError> {
+        self.finish(Task::Reencrypt)?;
+        self.finish(Task::Sweep)?;
+        Ok(self.is_reencrypted())
+    }
+
+    pub(super) fn is_reencrypted(&self) -> bool {
+        let active = self.volume.data_keys.last().map(|key| key.id());
+        let progress = self.archiver.encryption_progress();
+        progress.is_some_and(|progress| progress.pending_bytes == 0 && Some(progress.active) == active)
+    }
+
+    /// No object in the store has user data or an envelope that a former key opens.
+    pub(super) fn check_reencrypted(&self) -> Result<(), Violation> {
+        let active = self.volume.data_keys.last().expect("the volume is encrypted").id();
+        for (name, content) in &self.store.contents().objects {
+            let is_current = match Manifest::decode(content.clone()) {
+                Ok(manifest) => manifest.envelopes.iter().map(|one| one.keys[0]).eq([active]),
+                Err(_) if !name.starts_with("data/") || [Cuts::KIND, Plan::KIND].contains(&content[8]) => true,
+                Err(_) => content[10..].starts_with(&active.bytes()),
+            };
+            if !is_current {
+                return Err(Promise::ArchivesCatchUp.broken(format!("{name} lacks the active key")));
+            }
         }
         Ok(())
     }
@@ -149,6 +182,16 @@ impl World {
         let catalog = self.read()?;
         if !catalog.unread.is_empty() || !catalog.damage.faults.is_empty() {
             return Err(Promise::NamedObjectsStay.broken(catalog.first_loss().to_string()));
+        }
+        let is_wrapped = |key: &_| {
+            catalog
+                .manifest
+                .envelopes
+                .iter()
+                .any(|envelope| envelope.keys.contains(key))
+        };
+        if !catalog.keys_in_use().iter().flatten().all(is_wrapped) {
+            return Err(Promise::NamedObjectsStay.broken("a key is in no envelope".to_owned()));
         }
         for _ in 0..8 {
             let at_us = self.volume.now_us - self.volume.random.below(2 * KEEP_US);

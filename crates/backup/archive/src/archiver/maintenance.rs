@@ -9,7 +9,7 @@ use crate::error::ArchiveError;
 use crate::leases::Leased;
 use crate::scan::{Pending, Scan};
 use crate::source::Source;
-use crate::sweep::{self, Found};
+use crate::sweep::{self, Found, Obstacle};
 
 /// Objects that one step removes.
 const REMOVALS_AT_ONCE: usize = 16;
@@ -32,6 +32,8 @@ pub(super) struct Maintenance {
     /// The last one is removed first.
     garbage: Vec<String>,
     leased: Option<Leased>,
+    /// What the search that found the garbage had to keep; `None` once all of that garbage is removed.
+    kept: Option<Option<Obstacle>>,
 }
 
 /// What became of the findings of a check.
@@ -131,7 +133,7 @@ impl Archiver {
             self.close();
             return self.settle(store, source).map(|()| Outcome::Outdated);
         }
-        if findings.check.damage_report != self.damage_report {
+        if findings.check.damage_report != self.damage_report || checked.checkpoint != catalog.manifest.checkpoint {
             return Ok(Outcome::Outdated);
         }
         let has_new_snapshot = catalog
@@ -168,10 +170,11 @@ impl Archiver {
     }
 
     /// Abandons the work that relied on the earlier state of the store.
-    fn note_changed_damage(&mut self) {
+    pub(super) fn note_changed_damage(&mut self) {
         self.revision += 1;
         (self.maintenance.sweep, self.maintenance.is_swept) = (None, false);
         self.maintenance.garbage.clear();
+        self.maintenance.kept = None;
         if self.known().needs_base() {
             self.increment.take_if(|transfer| transfer.after != Position::ZERO);
             self.consolidations.clear();
@@ -195,7 +198,9 @@ impl Archiver {
                 Some(Found::Garbage { newest_manifest, .. }) if number < newest_manifest => {
                     return Err(self.reopen(store, source));
                 }
-                Some(Found::Garbage { names, .. }) => (state.garbage, state.leased) = (names, None),
+                Some(Found::Garbage { names, kept, .. }) => {
+                    (state.garbage, state.kept, state.leased) = (names, Some(kept), None)
+                }
             }
         }
         for _ in 0..REMOVALS_AT_ONCE {
@@ -204,6 +209,9 @@ impl Archiver {
             state.garbage.pop();
         }
         let is_done = state.garbage.is_empty() && (state.is_swept || !self.has_written);
+        if let Some(kept) = state.kept.take_if(|_| state.garbage.is_empty()) {
+            self.finish_sweep(kept, store, source)?;
+        }
         Ok(if is_done { Progress::Done } else { Progress::GoesOn })
     }
 
@@ -212,8 +220,8 @@ impl Archiver {
         if !self.maintenance.garbage.is_empty() {
             return;
         }
-        let transfers = self.increment.iter().chain(&self.consolidations);
-        let under_way: Vec<_> = transfers.flat_map(|transfer| transfer.data.clone()).collect();
+        self.reencryption.is_last_sweep = self.awaits_last_sweep();
+        let under_way: Vec<_> = self.uploaded().cloned().collect();
         let catalog = self.known().clone();
         let (scan, pending) = Scan::new(move |store| sweep::look(store, &catalog, &under_way, now_us));
         self.maintenance.scans.push(scan);

@@ -4,6 +4,7 @@
 //! - A manifest that may have reached the store is offered again, unchanged, until that is known.
 //! - A manifest's token is durable in the directory before the manifest is written.
 //! - The number of an acknowledged manifest is never used again, because a store that has lost the manifest may get it back.
+//! - Every manifest has the envelopes of all keys that it needs, and one that drops an envelope is a checkpoint.
 
 use object_store::Store;
 
@@ -12,7 +13,8 @@ use crate::catalog::Catalog;
 use crate::damage::{Damage, Rollback};
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{Increment, Manifest};
+use crate::format::{Increment, Manifest, ObjectName};
+use crate::keys::{self, WrappedKeys};
 use crate::manifests::{self, Newest};
 use crate::objects::{is_made, tolerate_loss};
 use crate::ownership::{Ownership, token_of_run};
@@ -24,12 +26,48 @@ impl Archiver {
         if self.catalog.is_none() {
             self.open(store, source)?;
         }
+        self.refresh_keys(source)?;
         self.write_damage_report(store, source)?;
-        if self.offered.is_none() && (self.stored_manifest == 0 || self.stored_manifest < self.known().manifest.number)
-        {
-            self.offer(source, None, |_| ())?;
+        self.commit(store, source)?;
+        while self.owes_manifest() {
+            self.offer_envelopes(source)?;
+            self.commit(store, source)?;
         }
-        self.commit(store, source)
+        Ok(())
+    }
+
+    /// Whether the newest manifest is lost, is a checkpoint that has not been repeated, or has other envelopes than it should.
+    fn owes_manifest(&self) -> bool {
+        let newest = &self.known().manifest;
+        let is_lost = self.stored_manifest == 0 || self.stored_manifest < newest.number;
+        is_lost || newest.checkpoint == newest.number || newest.envelopes != self.needed_envelopes()
+    }
+
+    /// The cluster's envelope, and those earlier ones that have a key which is in use and which the cluster no longer has.
+    fn needed_envelopes(&self) -> Vec<WrappedKeys> {
+        let (stored, Some(keys)) = (&self.known().manifest.envelopes, &self.keys) else {
+            return Vec::new();
+        };
+        if *stored == std::slice::from_ref(&keys.envelope) {
+            return stored.clone();
+        }
+        let mut needed = self.known().keys_in_use();
+        needed.extend(self.uploaded().map(ObjectName::key).chain([Some(keys.active())]));
+        keys::covering([&keys.envelope].into_iter().chain(stored), needed)
+    }
+
+    /// If the envelopes change, the manifest is a checkpoint, so that the sweep deletes the manifests with the earlier ones.
+    fn offer_envelopes(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        let (catalog, envelopes) = (self.known(), self.needed_envelopes());
+        if catalog.manifest.envelopes == envelopes {
+            return self.offer(source, None, |_| ());
+        }
+        let has_same_key = catalog.active_key() == self.keys.as_ref().map(|keys| keys.active());
+        let increments = catalog.increments().to_vec();
+        self.offer(source, None, |manifest| {
+            manifest.is_reencrypted = manifest.number == 1 || (manifest.is_reencrypted && has_same_key);
+            (manifest.checkpoint, manifest.increments, manifest.envelopes) = (manifest.number, increments, envelopes);
+        })
     }
 
     fn open(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
@@ -55,6 +93,8 @@ impl Archiver {
             if let Some(previous) = previous {
                 // Snapshots do not vanish silently: the next check marks those that have lost objects.
                 (catalog.manifest.snapshots, catalog.damage) = (previous.manifest.snapshots, previous.damage);
+                catalog.manifest.envelopes.extend(previous.manifest.envelopes);
+                catalog.manifest.is_reencrypted = false;
             }
         }
         if newest.manifest < ownership.manifest {
@@ -150,7 +190,14 @@ impl Archiver {
             return Err(self.reopen(store, source));
         }
         update_ownership(source, |ownership| ownership.manifest = manifest.number)?;
-        if catalog.manifest.first < manifest.first || manifest.snapshots.len() < catalog.manifest.snapshots.len() {
+        let has_expired =
+            catalog.manifest.first < manifest.first || manifest.snapshots.len() < catalog.manifest.snapshots.len();
+        if has_expired {
+            // The next survey finds the outdated objects that are still needed.
+            self.reencryption.queue.clear();
+        }
+        if has_expired || manifest.checkpoint == manifest.number {
+            self.reencryption.is_last_sweep &= manifest.checkpoint < manifest.number;
             self.maintenance.is_swept = false;
             // The damage report may name what has just expired.
             self.maintenance.is_checked &= catalog.damage.faults.is_empty();

@@ -38,9 +38,12 @@ impl World {
 fn a_lease_lasts_a_week_beyond_its_last_renewal() {
     let ((mut world, _, plan), lease) = (with_old_snapshot(1), Lease(1));
     lease.renew(&world.store, world.volume.now_us).unwrap();
-    assert_eq!(require_kept(&world.store, &plan), Ok(()));
+    assert_eq!(require_kept(&world.store, &mut plan.clone()), Ok(()));
     world.remove_snapshot();
-    assert_eq!(require_kept(&world.store, &plan), Err(ArchiveError::GivenUp));
+    assert_eq!(
+        require_kept(&world.store, &mut plan.clone()),
+        Err(ArchiveError::GivenUp)
+    );
     for _ in 0..3 {
         assert!(world.keeps(&plan, LEASE_DAYS) && world.archiver.leased().is_some());
         lease.renew(&world.store, world.volume.now_us).unwrap();
@@ -68,7 +71,7 @@ fn a_release_ends_all_renewals_of_one_lease_and_no_other() {
 fn a_link_keeps_the_objects_of_a_removed_snapshot_until_it_is_over() {
     let (mut world, snapshot, plan) = with_old_snapshot(3);
     let lasting = (world.volume.now_us / 1_000_000, 2 * DAY_US / 1_000_000);
-    share_snapshot(&world.store, &snapshot, lasting, 1).unwrap();
+    share_snapshot(&world.store, &snapshot.name, lasting, 1).unwrap();
     world.remove_snapshot();
     assert!(world.keeps(&plan, 1));
     assert!(!world.keeps(&plan, 2));
