@@ -13,7 +13,7 @@ use harness::{Cluster, Ledger, SOON, endpoint, random_below};
 use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, report, with_table};
 use crate::backup::restores::ways;
 
-fn succeeds(command: &mut Command) -> Result<String> {
+pub fn succeeds(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)

@@ -1,7 +1,7 @@
 //! Continuous backup, snapshots and point-in-time restore.
 
 pub mod backups;
-mod buckets;
+pub mod buckets;
 mod damage;
 mod operations;
 mod referenced_files;

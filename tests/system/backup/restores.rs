@@ -213,7 +213,7 @@ fn a_snapshot_of_another_format_version_is_refused_and_leaves_nothing() -> Resul
     cluster.borealis(&["backup", "off"])?;
     for list in files(&shelf.path("shop/lists"))? {
         let mut bytes = std::fs::read(&list)?;
-        bytes[VERSION_AT] += 1;
+        bytes[VERSION_AT] = 3;
         let (checked, checksum) = bytes.split_last_chunk_mut().context("a list has a checksum")?;
         *checksum = crc32c::crc32c(checked).to_le_bytes();
         std::fs::write(&list, bytes)?;
@@ -221,7 +221,7 @@ fn a_snapshot_of_another_format_version_is_refused_and_leaves_nothing() -> Resul
     let restore = ["restore", "later", "--from", &url, "--snapshot", "kept"];
     refused(
         &mut cluster.borealis_command(&restore),
-        "has format version 2, this build reads version 1",
+        "has format version 3, this build reads versions up to 2",
     )?;
     ensure!(!cluster.borealis(&["cluster", "list"])?.contains("later"));
     Ok(())

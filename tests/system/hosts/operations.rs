@@ -104,6 +104,35 @@ fn mariadb_settings_reach_all_hosts_and_survive_the_writers() -> Result<()> {
     })
 }
 
+#[test]
+#[ignore = "takes minutes"]
+fn the_next_writers_host_continues_the_reencryption_of_a_mariadb_backup() -> Result<()> {
+    hosts::isolated(|network| {
+        let [a, b, c] = network.three_hosts(&["--engine", "mariadb"])?;
+        let (shared, marker) = (network.shared_folder(), harness::marker::random());
+        let (folder, find) = (shared.display(), || {
+            harness::marker::find(marker.as_bytes(), &[shared.join("backup")])
+        });
+        a.sql(&format!(
+            "CREATE SCHEMA shop; CREATE TABLE shop.orders AS SELECT 1 AS n, '{marker}' AS note"
+        ))?;
+        run(&b, &format!("backup to file://{folder}/backup"))?;
+        run(&c, "snapshot create first")?;
+        ensure!(!find()?.is_empty());
+        run(&b, &format!("encryption generate-key {folder}/shop.key"))?;
+        run(&b, &format!("encryption on --key file:{folder}/shop.key --no-wait"))?;
+        a.cut()?;
+        wait_for_answer(network, &b, "main", SUM, "1")?;
+        network.wait_for("the backup's re-encryption", || {
+            let backup: Value = serde_json::from_str(&run(&b, "backup --json")?)?;
+            Ok(backup["archive"]["encryption"]["pending_bytes"] == 0)
+        })?;
+        ensure!(find()?.is_empty());
+        run(&c, "restore copy --snapshot first")?;
+        wait_for_answer(network, &b, "copy", SUM, "1")
+    })
+}
+
 fn history_is_usable_from_any_host(network: &Network, engine: &str) -> Result<()> {
     let [a, b, c] = network.three_hosts(&["--engine", engine])?;
     a.sql("CREATE SCHEMA shop; CREATE TABLE shop.orders (n int); INSERT INTO shop.orders VALUES (1)")?;

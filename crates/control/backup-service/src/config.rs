@@ -189,6 +189,24 @@ pub fn ownership(layout: &Layout, location: &Location) -> Result<Ownership> {
     Ok(take_ownership(&mut all_tokens(layout)?, location))
 }
 
+/// The URLs of the repositories to which the cluster was backed up before, except folders that are empty or gone.
+pub fn earlier_repositories(layout: &Layout) -> Result<Vec<String>> {
+    let (tokens, _) = read::<Tokens>(layout, &tokens_file(layout))?.unwrap_or_default();
+    let present = load(layout)?.map(|config| config.settings.location);
+    let may_have_data = |location: &Location| match location {
+        _ if present.as_ref().is_some_and(|present| present.is_same(location)) => false,
+        Location::Folder(folder) => match std::fs::read_dir(folder.join(archive::Manifest::FOLDER)) {
+            Ok(mut manifests) => manifests.next().is_some(),
+            Err(error) => error.kind() != ErrorKind::NotFound,
+        },
+        Location::Bucket { .. } => true,
+    };
+    Ok(tokens
+        .into_keys()
+        .filter(|key| key.parse().is_ok_and(|location| may_have_data(&location)))
+        .collect())
+}
+
 fn take_ownership(all: &mut Tokens, location: &Location) -> Ownership {
     let mut numbers = all.remove(&numbers_key(location)).into_iter().flatten();
     Ownership {

@@ -164,5 +164,10 @@ fn look_up(report: &Report, (began, backlog_bytes): (Timestamp, u64), scrape: &m
     scrape.set(&metrics::BACKLOG_LIMIT_BYTES, &[], backlog_bytes);
     scrape.set(&metrics::GAPS, &[], report.spans.len().saturating_sub(1) as u64);
     scrape.set(&metrics::STORED_BYTES, &[], report.bytes);
+    let pending_bytes = report
+        .encryption
+        .as_ref()
+        .map_or(0, |encryption| encryption.pending_bytes);
+    scrape.set(&metrics::ENCRYPTION_PENDING_BYTES, &[], pending_bytes);
     scrape.set(&metrics::FAILING, &[], u64::from(!report.troubles.is_empty()));
 }

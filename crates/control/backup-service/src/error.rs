@@ -27,6 +27,9 @@ pub fn error_code(error: &ArchiveError) -> ErrorCode {
         ArchiveError::Foreign | ArchiveError::SnapshotExists(_) => ErrorCode::AlreadyExists,
         ArchiveError::Empty | ArchiveError::NoSnapshot(_) => ErrorCode::NotFound,
         ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => ErrorCode::NotRestorable,
+        ArchiveError::KeysUnavailable(_) | ArchiveError::MissingKey(_) => ErrorCode::Unavailable,
+        ArchiveError::Reencrypted => ErrorCode::NotRestorable,
+        ArchiveError::NotYetEncrypted(_) => ErrorCode::InvalidState,
         ArchiveError::TooManySnapshots(_) => ErrorCode::LimitExceeded,
     }
 }

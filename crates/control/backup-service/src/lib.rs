@@ -3,6 +3,7 @@
 pub mod config;
 pub mod daemon;
 mod distribution;
+pub mod envelopes;
 mod error;
 mod jobs;
 mod leases;

@@ -23,6 +23,8 @@ telemetry::metrics! {
     pub(super) DAMAGED_SNAPSHOTS: Sampled = Sampled::gauge("backup_damaged_snapshots", &[]);
     /// Time since the last integrity check ended; before the first one, since the process started.
     pub(super) CHECK_AGE_SECONDS: Sampled = Sampled::seconds("backup_check_age_seconds", &[]);
+    /// Size of the objects in the backup repository that lack the active data key. It is 0 for an unencrypted cluster.
+    pub(super) ENCRYPTION_PENDING_BYTES: Sampled = Sampled::gauge("backup_encryption_pending_bytes", &[]);
     /// Backup steps that failed and are retried.
     pub(super) FAILURES: Counter = Counter::new("backup_failures_total");
     /// Page versions read from storage nodes for the backup.

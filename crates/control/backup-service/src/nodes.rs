@@ -5,22 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use archive::{ArchiveError, Left, Look, Ownership, Settings, Shape, Source};
+use archive::{ArchiveError, Keys, Left, Look, Ownership, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
 use metadata_store::message::{BackupHold, Histories};
 use node_link::Caller;
 use tokio::runtime::Runtime;
+use tokio::sync::watch;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use volume::{SegmentKinds, VolumeDescriptor};
 use wire_format::log::Flushes;
 use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
-use super::{config, metrics, sources};
+use super::{config, envelopes, metrics, sources};
 use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
 use cluster_config::hosts::{self, Hosts};
+use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::links::Role;
 use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
@@ -54,6 +56,7 @@ pub(super) struct Nodes {
     pub(super) omitted_files: Vec<OmittedFile>,
     /// As it was last read. The archiver reads it before every change.
     ownership: Ownership,
+    keys: watch::Receiver<KeyState>,
 }
 
 fn of_source(error: anyhow::Error) -> ArchiveError {
@@ -73,10 +76,17 @@ impl Nodes {
             answering: BTreeSet::new(),
             omitted_files: Vec::new(),
             ownership: Ownership::default(),
+            keys: keys::follow(layout)?,
         };
         // The first report already names the omitted files.
         nodes.settings_files()?;
         Ok(nodes)
+    }
+
+    /// Whether the cluster has got new keys since the last call.
+    pub(super) fn take_key_change(&mut self) -> bool {
+        let state = self.keys.borrow_and_update();
+        state.has_changed() && matches!(*state, KeyState::Ready(_))
     }
 
     /// The writer keeps nothing for the backup any more.
@@ -442,6 +452,14 @@ impl Source for Nodes {
 
     fn settings(&mut self) -> Result<Settings, ArchiveError> {
         self.settings_files().map_err(of_source)
+    }
+
+    fn keys(&mut self) -> Result<Option<Keys>, ArchiveError> {
+        match &*self.keys.borrow() {
+            KeyState::Unencrypted => Ok(None),
+            KeyState::Waiting(why) => Err(ArchiveError::KeysUnavailable(why.message.clone())),
+            KeyState::Ready(ready) => Ok(Some(envelopes::writer_keys(&ready.keys, &ready.envelope))),
+        }
     }
 
     fn ownership(&mut self) -> Result<Ownership, ArchiveError> {

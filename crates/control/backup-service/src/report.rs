@@ -1,9 +1,9 @@
-//! Turns what a catalog knows about damage into what users are shown.
+//! Turns what a catalog knows about damage and encryption into what users are shown.
 
-use archive::Catalog;
+use archive::{Catalog, EncryptionProgress, Obstacle};
 use jiff::Timestamp;
 
-use control_api::backups::{Damage, Failure, Report, Rollback, Span};
+use control_api::backups::{BackupEncryption, Damage, Failure, Report, Rollback, Span};
 use control_api::time::Time;
 
 /// Lost objects that a report names. `backup verify` names the others, too.
@@ -24,6 +24,48 @@ pub(super) fn update_losses(report: &mut Report, catalog: &Catalog) {
         None => tracing::info!("backup.check: the backup is intact again"),
     }
     (report.damage, report.went_back) = (damage, went_back);
+}
+
+/// Updates the progress of encryption. The report's failures and its deferred cleanup are also reasons to wait.
+pub(super) fn update_encryption(report: &mut Report, progress: Option<EncryptionProgress>) {
+    report.encryption = progress.map(
+        |EncryptionProgress {
+             active,
+             pending_bytes,
+             obstacle,
+         }| {
+            let failure = report
+                .troubles
+                .first()
+                .map(|failure| format!("the {} fails: {}", failure.task, failure.error));
+            let sparing = report
+                .sparing
+                .as_ref()
+                .map(|sparing| format!("replaced objects are kept: {}", sparing.why));
+            BackupEncryption {
+                active_key: active.to_string(),
+                total_bytes: report.bytes.max(pending_bytes),
+                pending_bytes,
+                waiting_for: failure
+                    .or(sparing)
+                    .or(obstacle.map(describe_obstacle))
+                    .filter(|_| 0 < pending_bytes),
+            }
+        },
+    );
+}
+
+fn describe_obstacle(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::Share { name, until_us, .. } => {
+            let until = Time::of_micros(until_us).0.strftime("%F %R UTC");
+            format!("a share link keeps replaced objects until {until}; deleting {name} in the store ends it earlier")
+        }
+        Obstacle::Unreadable(error) => {
+            format!("{error}; the objects that depend on it stay until they expire or their snapshot is removed")
+        }
+        Obstacle::Unlisted => "the store does not list its newest manifests yet".to_owned(),
+    }
 }
 
 /// A restorable period, in the form of results.

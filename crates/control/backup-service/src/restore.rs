@@ -6,9 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use archive::{ArchiveError, Coalescer, ObjectName, Parts, Plan, Settings, read, read_each, read_outlines};
+use archive::{
+    ArchiveError, Coalescer, ObjectName, Parts, Plan, Replacements, Settings, read_each, read_outlines, read_parts,
+    read_settings,
+};
 use compute::fork::Forking;
 use control_api::error;
+use encryption::DataKey;
 use object_store::Store;
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId, VolumeId};
@@ -38,6 +42,8 @@ pub struct VolumeRestore {
     pub store: Arc<dyn Store>,
     /// Which they are.
     pub plan: Plan,
+    /// Their data keys, which the new cluster must have, too.
+    pub keys: Vec<DataKey>,
 }
 
 /// The outcome of [`VolumeRestore::fill`].
@@ -57,7 +63,10 @@ enum Fetched {
 impl VolumeRestore {
     /// The engine, and its settings files of that time.
     pub fn settings(&self) -> Result<(EngineName, Files)> {
-        let Settings { files } = read(&*self.store, &self.plan.settings).map_err(explain)?;
+        let read = |name: &ObjectName| read_settings(&*self.store, name, &self.keys);
+        let Settings { files } = Replacements::of(&self.plan)
+            .read(&*self.store, &self.plan.settings, read)
+            .map_err(explain)?;
         Ok((
             self.engine()?,
             files.into_iter().map(|(name, text)| (name, text.into())).collect(),
@@ -86,13 +95,22 @@ impl VolumeRestore {
         archive: Option<u64>,
         tell: &mut dyn FnMut(u64),
     ) -> Result<Filled> {
+        let mut plan = self.plan.clone();
         if let Some(archive) = archive {
-            sources::require_kept(&layout.home(), archive, &*self.store, &self.plan)?;
+            sources::require_kept(&layout.home(), archive, &*self.store, &mut plan)?;
+            if !plan
+                .keys()
+                .into_iter()
+                .flatten()
+                .all(|id| self.keys.iter().any(|key| key.id() == id))
+            {
+                return Err(explain(ArchiveError::Reencrypted));
+            }
         }
         let cut = self.plan.cut.position;
         let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
         let mut distributor = Distributor::new(layout, fork.unborn());
-        let (mut objects, mut coalescer) = (self.download(archive), Coalescer::default());
+        let (mut objects, mut coalescer) = (self.download(plan, archive), Coalescer::default());
         let (mut bytes, mut left_bytes) = (0, 0);
         for name in &self.plan.data {
             let object = objects.recv().await.context("the download has ended")?;
@@ -131,14 +149,16 @@ impl VolumeRestore {
     }
 
     /// The objects in their order, read ahead by another thread until nobody takes them.
-    fn download(&self, archive: Option<u64>) -> mpsc::Receiver<Result<Fetched, ArchiveError>> {
-        let (store, names, (arrived, objects)) = (self.store.clone(), self.plan.data.clone(), mpsc::channel(8));
+    fn download(&self, plan: Plan, archive: Option<u64>) -> mpsc::Receiver<Result<Fetched, ArchiveError>> {
+        let (store, keys, (arrived, objects)) = (self.store.clone(), self.keys.clone(), mpsc::channel(8));
         std::thread::spawn(move || {
-            let staying = staying(&names);
-            let mut objects = read_each(&names, |name| {
+            let (staying, replacements) = (staying(&plan.data), Replacements::of(&plan));
+            let mut objects = read_each(&plan.data, |name| {
                 match archive.filter(|_| staying.contains(&name.text())) {
-                    Some(archive) => read_outlines(&*store, name, archive).map(Fetched::Head),
-                    None => read(&*store, name).map(Fetched::Whole),
+                    Some(archive) => read_outlines(&*store, name, archive, &keys).map(Fetched::Head),
+                    None => replacements
+                        .read(&*store, name, |name| read_parts(&*store, name, &keys))
+                        .map(Fetched::Whole),
                 }
             });
             objects.try_for_each(|(_, object)| arrived.blocking_send(object).ok())
@@ -225,6 +245,7 @@ mod tests {
             bytes: mebibytes << 20,
             digest: [0; 32],
             head: None,
+            encrypted: None,
         };
         let sizes = [(1, 8), (1, 8), (2, 30), (3, 1), (4, 30), (5, 30), (6, 30)];
         let objects: Vec<ObjectName> = (0..).zip(sizes).map(object).collect();

@@ -48,7 +48,7 @@ pub fn keep(
 }
 
 /// Refuses a plan that the archive has given up before its source was kept. From then on no sweep removes an object of it.
-pub(super) fn require_kept(home: &Layout, archive: u64, store: &dyn Store, plan: &Plan) -> Result<()> {
+pub(super) fn require_kept(home: &Layout, archive: u64, store: &dyn Store, plan: &mut Plan) -> Result<()> {
     match read_secret(&RestoreFile::Source.path(home, archive))? {
         Some(BackupSource::Link { .. }) => Ok(()),
         _ => archive::require_kept(store, plan).map_err(explain),

@@ -40,10 +40,11 @@ const CHECK_PAUSE_FACTOR: u32 = 10;
 const SPARING_PAUSE: Duration = Duration::from_secs(2);
 /// Scans that a lease or an error puts off grow rarer up to this: each asks the store, and either may stay for days.
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
-const TASKS: [Task; 5] = [
+const TASKS: [Task; 6] = [
     Task::Increment,
     Task::Verify,
     Task::Consolidate,
+    Task::Reencrypt,
     Task::Sweep,
     Task::Check,
 ];
@@ -142,6 +143,10 @@ impl Worker {
         if self.increment_began.is_none() && (is_behind || self.job_in(Stage::Queued).is_some()) {
             self.due.insert(Task::Increment, now);
         }
+        if self.nodes.take_key_change() {
+            self.postponed_since.remove(&Task::Reencrypt);
+            self.due.insert(Task::Reencrypt, now);
+        }
         if self.archiver.wants_check() && !self.postponed_since.contains_key(&Task::Check) {
             self.due.insert(Task::Check, now);
         }
@@ -154,6 +159,12 @@ impl Worker {
         }
     }
 
+    fn is_reencrypting(&self) -> bool {
+        self.archiver
+            .encryption_progress()
+            .is_some_and(|progress| 0 < progress.pending_bytes)
+    }
+
     fn job_in(&self, stage: Stage) -> Option<usize> {
         self.jobs.iter().position(|job| job.stage == stage)
     }
@@ -163,6 +174,11 @@ impl Worker {
             Task::Sweep if self.nodes.is_restored_from() => {
                 self.note_sparing(Some(for_own_restore(&self.nodes.silent())));
                 self.due.insert(task, Instant::now() + SPARING_PAUSE);
+                return;
+            }
+            // Each checkpoint would make the check that a client waits for begin again.
+            Task::Reencrypt if self.job_in(Stage::Checking).is_some() => {
+                self.due.insert(task, Instant::now() + IDLE_PAUSE);
                 return;
             }
             Task::Increment if self.increment_began.is_none() => {
@@ -188,6 +204,12 @@ impl Worker {
         self.publish();
         match task {
             Task::Sweep => self.note_sparing(self.archiver.leased().map(for_lease)),
+            Task::Reencrypt
+                if self.is_reencrypting()
+                    && (revision != self.archiver.revision() || stepped == Ok(Progress::Done)) =>
+            {
+                self.due.entry(Task::Sweep).or_insert_with(Instant::now);
+            }
             // What the check has found to be lost is uploaded again at once.
             Task::Check | Task::Verify if revision != self.archiver.revision() => {
                 self.due.insert(Task::Increment, Instant::now());
@@ -199,6 +221,7 @@ impl Worker {
             Ok(Progress::Waits) => Some(if task == Task::Verify { SCAN_POLL } else { IDLE_PAUSE }),
             // No increment need come when the lease ends.
             Ok(Progress::Done) if task == Task::Sweep && self.archiver.leased().is_some() => Some(self.postpone(task)),
+            Ok(Progress::Done) if task == Task::Reencrypt && self.is_reencrypting() => Some(self.postpone(task)),
             Ok(Progress::Done) => self.finish(task),
             Err(error) => self.fail(task, &error),
         };
@@ -216,6 +239,9 @@ impl Worker {
             Task::Increment => {
                 self.due.entry(Task::Consolidate).or_insert_with(Instant::now);
                 self.due.entry(Task::Sweep).or_insert_with(Instant::now);
+                if self.is_reencrypting() {
+                    self.due.entry(Task::Reencrypt).or_insert_with(Instant::now);
+                }
                 self.advance_uploaded_jobs();
                 Some(self.every.saturating_sub(elapsed(&mut self.increment_began)))
             }
@@ -227,7 +253,7 @@ impl Worker {
                 self.advance_checked_job();
                 None
             }
-            Task::Consolidate | Task::Sweep => None,
+            Task::Consolidate | Task::Sweep | Task::Reencrypt => None,
         }
     }
 
@@ -237,7 +263,7 @@ impl Worker {
             Task::Increment => &[Stage::Queued, Stage::Uploading],
             Task::Verify => &[Stage::Checking],
             Task::Consolidate => return Some(RETRY_PAUSE),
-            Task::Sweep => return Some(self.postpone(task)),
+            Task::Sweep | Task::Reencrypt => return Some(self.postpone(task)),
             Task::Check => {
                 self.check_began = None;
                 return Some(self.postpone(task));
@@ -262,6 +288,7 @@ impl Worker {
                 tracing::info!("backup.sweep: expired objects are kept: {why}");
             }
             report.sparing = sparing;
+            report::update_encryption(report, self.archiver.encryption_progress());
         });
     }
 
@@ -315,6 +342,7 @@ impl Worker {
             Task::Consolidate => "consolidation or new base backup",
             Task::Sweep => "removal of old objects",
             Task::Check => "integrity check",
+            Task::Reencrypt => "re-encryption",
             // The client that waits for it gets the error.
             Task::Verify => return,
         };
@@ -364,6 +392,7 @@ impl Worker {
             report.omitted_files.clone_from(&self.nodes.omitted_files);
             report.checked_at = self.archiver.checked_us().map(Time::of_micros);
             report.troubles = self.troubles.values().chain(&self.unrestorable).cloned().collect();
+            report::update_encryption(report, self.archiver.encryption_progress());
         });
     }
 }

@@ -4,6 +4,7 @@
 
 mod access;
 mod audit;
+mod backup_keys;
 mod backups;
 mod clusters;
 mod context;

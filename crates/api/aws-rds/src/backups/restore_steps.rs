@@ -66,6 +66,7 @@ fn call(host: &Host, name: &str, record: &ClusterRecord, restore: &Restore) -> C
                 at,
                 snapshot: restore.snapshot.clone(),
                 fetch_first: false,
+                backup_key: None,
                 store: StoreOptions::stored(),
             };
             Request::of(RestoreCluster {

@@ -198,12 +198,16 @@ fn merge_repository(snapshots: &mut Snapshots, template: &SnapshotRecord, url: &
         let found = index.map(|index| listed.swap_remove(index));
         if is_complete {
             snapshot.status = found.as_ref().map_or(SnapshotStatus::Deleted, status_of);
+            found.iter().for_each(|one| snapshot.origin.note_encryption(one));
         }
     }
     for one in listed {
         let identifier = format!("{}:{}", template.origin.cluster, one.name);
+        let mut origin = template.origin.clone();
+        origin.note_encryption(&one);
         snapshots.entry(identifier).or_insert(SnapshotRecord {
             id: one.at.0.to_string(),
+            origin,
             status: status_of(&one),
             at: one.at,
             bytes: one.bytes,
@@ -256,6 +260,8 @@ mod tests {
             at: Time::of_micros(at_us),
             bytes: 0,
             is_damaged: name == "damaged",
+            is_encrypted: false,
+            master_key: None,
         });
         merge_repository(&mut snapshots, &template, &StoredUrl("here".to_owned()), listed.into());
         let found = snapshots

@@ -43,6 +43,7 @@ pub(crate) fn create(step: &Step<'_>, identifier: &str, id: &str) -> Result<()> 
     let taken = taken
         .context(error!(NotFound, "the repository does not have the new snapshot"; "`borealis backup` shows why"))?;
     (snapshot.status, snapshot.at, snapshot.bytes) = (SnapshotStatus::Available, taken.at, taken.bytes);
+    snapshot.origin.note_encryption(&taken);
     snapshot.save(host, identifier)?;
     announce(
         host,
@@ -73,6 +74,8 @@ pub(super) fn copy(host: &Host, identifier: &str, mut snapshot: SnapshotRecord) 
         from: Some(from.url.absolute(&host.home)),
         url: to.url.absolute(&host.home),
         store: StoreOptions::stored(),
+        key: snapshot.copy_key.clone(),
+        backup_key: None,
     };
     let (status, kind, message) = match host.run(None, request) {
         Ok(_) => (

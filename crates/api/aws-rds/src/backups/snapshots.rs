@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::snapshot_list::{self, Snapshots};
 use super::tables::{DISPOSALS, Origin, Owner, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
 use super::{repository, snapshot_steps, wakeup};
+use crate::encryption;
 use crate::model::aspect::extend;
 use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory;
@@ -32,7 +33,7 @@ pub(crate) const ACTIONS: &[Action] = &[
          Filters MaxRecords Marker",
     )
     .differs("All snapshots are manual ones. Those of `borealis snapshot create` have the identifier `CLUSTER:NAME`."),
-    Action::write("CopyDBClusterSnapshot", copy, "SourceDBClusterSnapshotIdentifier TargetDBClusterSnapshotIdentifier CopyTags Tags")
+    Action::write("CopyDBClusterSnapshot", copy, "SourceDBClusterSnapshotIdentifier TargetDBClusterSnapshotIdentifier CopyTags Tags KmsKeyId")
         .differs("The copy is written to the default store. There are no other regions."),
     Action::write("DeleteDBClusterSnapshot", delete, IDENTIFIER),
     Action::read("DescribeDBClusterSnapshotAttributes", attributes, IDENTIFIER),
@@ -87,6 +88,7 @@ fn copy(call: &Call<'_>) -> Result<Value> {
         repository::default_store(host)?,
         repository_name(&identifier, &id)
     );
+    let copy_key = encryption::requested_key(call)?;
     let snapshot = SnapshotRecord {
         id,
         status: SnapshotStatus::Copying,
@@ -97,8 +99,10 @@ fn copy(call: &Call<'_>) -> Result<Value> {
         copy_of: Some((source, place)),
         origin: Origin {
             owner: Owner::this(host)?,
+            master_key: copy_key.clone().map(|master| master.key).or(original.origin.master_key),
             ..original.origin
         },
+        copy_key,
         ..original
     };
     transact(host, |transaction| {

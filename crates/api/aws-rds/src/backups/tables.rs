@@ -2,14 +2,16 @@
 
 use anyhow::Result;
 use api_service::{Host, refuse};
-use cluster_config::place;
-use control_api::backups::Span;
+use cluster_config::{keys, place};
+use control_api::backups::{Snapshot, Span};
+use control_api::encryption::MasterKeyOptions;
 use control_api::engine::EngineName;
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::configuration::engine_versions;
+use crate::encryption::kms_key_id;
 use crate::master_user;
 use crate::model::backup_tasks::StoredUrl;
 use crate::model::db_cluster::DbCluster;
@@ -42,6 +44,9 @@ pub(crate) struct Origin {
     pub(super) owner: Owner,
     pub(super) port: Option<u16>,
     pub(super) created_at: Option<Time>,
+    /// The master key of the snapshot or the backup, if it is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) master_key: Option<String>,
 }
 
 /// The directory that may delete from a repository. A copy of a directory inherits the records, but not this right.
@@ -74,6 +79,9 @@ pub(crate) struct SnapshotRecord {
     pub(super) bytes: u64,
     /// The identifier and the place of the original, if this is a copy.
     pub(super) copy_of: Option<(String, Place)>,
+    /// The master key under which a copy is to be re-encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copy_key: Option<MasterKeyOptions>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,7 +146,16 @@ impl Origin {
             owner: Owner::this(host)?,
             port: cluster.port(),
             created_at: record.created_at,
+            master_key: match cluster.ready_layout() {
+                Some(layout) => keys::master_key(layout)?.map(String::from),
+                None => record.requested_key.clone().map(|requested| requested.key),
+            },
         })
+    }
+
+    /// Takes the master key from the repository, in which a snapshot may be re-encrypted at any time.
+    pub(super) fn note_encryption(&mut self, snapshot: &Snapshot) {
+        self.master_key = snapshot.master_key.clone().filter(|_| snapshot.is_encrypted);
     }
 
     /// The members that snapshots and automated backups share.
@@ -153,9 +170,10 @@ impl Origin {
             "EngineMode": "provisioned",
             "EngineVersion": self.engine_version,
             "IAMDatabaseAuthenticationEnabled": self.has_iam_authentication,
+            "KmsKeyId": self.master_key.as_deref().map(kms_key_id),
             "MasterUsername": self.master_username,
             "Port": self.port,
-            "StorageEncrypted": false,
+            "StorageEncrypted": self.master_key.is_some(),
         })
     }
 }
@@ -171,6 +189,7 @@ impl SnapshotRecord {
             at: Time::now(),
             bytes: 0,
             copy_of: None,
+            copy_key: None,
         }
     }
 

@@ -1,10 +1,12 @@
 //! `borealis restore`, and the options that `up --restore` shares with it.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
 use control_api::clusters::{RestoreCluster, RestoreSource};
+use control_api::encryption::MasterKeyOptions;
 use control_api::require;
 
 use super::cluster::{CopyArguments, print_created};
@@ -16,6 +18,8 @@ const HELP: &str = "\
 A point-in-time restore creates a new cluster with everything that was committed by then, and the settings of that time; unlogged
 tables are empty. It answers before its data has arrived: pages are read from the store until everything is fetched, and `borealis
 status` shows the progress. It has its own endpoint and superuser password, and no backup. It writes only a lease to the store.
+
+An encrypted backup needs its master key. The new cluster is encrypted under the same one, unless --key names another.
 
 Examples:
   borealis restore before --at '2026-12-16 09:00'
@@ -50,7 +54,38 @@ pub struct StateArguments {
     #[arg(long)]
     fetch_first: bool,
     #[command(flatten)]
+    backup_key: BackupKeyArguments,
+    #[command(flatten)]
     access: AccessArguments,
+}
+
+/// Where the master key of an encrypted backup is.
+#[derive(Args)]
+pub struct BackupKeyArguments {
+    /// Where the master key of an encrypted backup is now [default: where it was, or --key]
+    #[arg(long, value_name = "KEY")]
+    backup_key: Option<String>,
+    /// Like --key-endpoint, for the backup's master key.
+    #[arg(long, value_name = "URL", requires = "backup_key")]
+    backup_key_endpoint: Option<String>,
+    /// Like --key-ca-file, for the backup's master key.
+    #[arg(long, value_name = "FILE", requires = "backup_key")]
+    backup_key_ca_file: Option<PathBuf>,
+    /// Like --key-credentials, for the backup's master key.
+    #[arg(long, value_name = "FILE", requires = "backup_key")]
+    backup_key_credentials: Option<PathBuf>,
+}
+
+impl BackupKeyArguments {
+    pub(super) fn options(&self) -> Option<MasterKeyOptions> {
+        Some(MasterKeyOptions {
+            key: self.backup_key.clone()?,
+            endpoint: self.backup_key_endpoint.clone(),
+            ca_file: self.backup_key_ca_file.clone(),
+            credentials_file: self.backup_key_credentials.clone(),
+            ..MasterKeyOptions::default()
+        })
+    }
 }
 
 impl StateArguments {
@@ -60,6 +95,7 @@ impl StateArguments {
             self.at.as_ref().and(Some("--at")),
             self.snapshot.as_ref().and(Some("--snapshot")),
             self.fetch_first.then_some("--fetch-first"),
+            self.backup_key.options().and(Some("--backup-key")),
         ];
         own.into_iter().flatten().chain(self.access.given()).next()
     }
@@ -75,6 +111,7 @@ impl StateArguments {
             at: self.at.as_ref().map(ParsedTarget::resolve),
             snapshot: self.snapshot.clone(),
             fetch_first: self.fetch_first,
+            backup_key: self.backup_key.options(),
             store: self.access.options()?,
         })
     }

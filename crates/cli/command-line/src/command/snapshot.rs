@@ -13,18 +13,21 @@ use control_api::time::shown;
 use control_api::word;
 use units::ByteCount;
 
+use super::encryption::KeyArguments;
+use super::restore::BackupKeyArguments;
 use super::stores::{self, AccessArguments};
 use crate::session::Session;
 
 /// The help of `snapshot`.
 pub const HELP: &str = "\
 A snapshot refers to objects of the cluster's continuous backup, and keeps them beyond the retention period. Creating one copies
-no data.
+no data. A copy with --key is re-encrypted with a new data key. Exported files are never encrypted.
 
 Examples:
   borealis snapshot create before-2.0
   borealis restore release --snapshot before-2.0
   borealis snapshot copy before-2.0 --to s3://vault/shop
+  borealis snapshot copy before-2.0 --to s3://partner/shop --key file:/media/usb/partner.key
   borealis snapshot share before-2.0 --for 24h > link
   borealis snapshot export before-2.0 --to s3://lake/shop --table orders --format parquet";
 
@@ -60,6 +63,10 @@ pub enum SnapshotCommand {
         #[arg(long, value_name = "URL", value_parser = stores::url)]
         to: String,
         #[command(flatten)]
+        key: KeyArguments,
+        #[command(flatten)]
+        backup_key: BackupKeyArguments,
+        #[command(flatten)]
         access: AccessArguments,
     },
     /// Print a link from which a snapshot can be restored without credentials.
@@ -70,6 +77,11 @@ pub enum SnapshotCommand {
         #[arg(long = "for", value_name = "TIME", default_value = "24h")]
         #[arg(value_parser = |text: &str| super::values::seconds_up_to(text, SHARE_SECONDS_MAX))]
         seconds: u64,
+        /// The backup repository [default: the cluster's]
+        #[arg(long, value_name = "URL", value_parser = stores::url)]
+        from: Option<String>,
+        #[command(flatten)]
+        access: AccessArguments,
     },
     /// Export a snapshot's tables to a store as CSV or Parquet files, without load on the writer.
     Export(ExportArguments),
@@ -115,7 +127,14 @@ pub fn run(session: &Session, what: SnapshotCommand) -> Result<ExitCode> {
         SnapshotCommand::Remove { name } => session.run(RemoveSnapshot { name }, |removed| {
             println!("the snapshot {} is removed", removed.name);
         }),
-        SnapshotCommand::Copy { name, from, to, access } => {
+        SnapshotCommand::Copy {
+            name,
+            from,
+            to,
+            key,
+            backup_key,
+            access,
+        } => {
             let store = access.options()?;
             session.run(
                 CopySnapshot {
@@ -123,15 +142,27 @@ pub fn run(session: &Session, what: SnapshotCommand) -> Result<ExitCode> {
                     from,
                     url: to,
                     store,
+                    key: key.options(),
+                    backup_key: backup_key.options(),
                 },
                 |SnapshotCopied { name, url, .. }| {
                     println!("{name} is in {url}: `borealis restore NAME --from {url} --snapshot {name}` restores it");
                 },
             )
         }
-        SnapshotCommand::Share { name, seconds } => {
-            let valid_seconds = seconds;
-            session.run(ShareSnapshot { name, valid_seconds }, print_link)
+        SnapshotCommand::Share {
+            name,
+            seconds,
+            from,
+            access,
+        } => {
+            let request = ShareSnapshot {
+                name,
+                valid_seconds: seconds,
+                url: from,
+                store: access.options()?,
+            };
+            session.run(request, print_link)
         }
         SnapshotCommand::Export(arguments) => export(session, arguments),
     }
@@ -166,8 +197,12 @@ fn format_parser() -> impl TypedValueParser<Value = ExportFormat> {
 fn print_link(shared: &SnapshotShared) {
     println!("{}", shared.link);
     let until = shown(shared.expires_at.0);
+    let and_key = shared
+        .master_key
+        .as_ref()
+        .map_or(String::new(), |key| format!(" and the master key {key}"));
     eprintln!(
-        "until {until}, anybody who has this link can read all data; `borealis up --restore -` reads it from standard input"
+        "until {until}, anybody who has this link{and_key} can read all data; `borealis up --restore -` reads it from standard input"
     );
 }
 
@@ -183,6 +218,11 @@ fn print_list(snapshots: &[Snapshot]) {
             true => "  damaged: cannot be restored",
             false => "",
         };
-        println!("{name:<width$} {at:<26} {size}{remark}");
+        let encryption = match (&snapshot.master_key, snapshot.is_encrypted) {
+            (Some(key), true) => format!("  encrypted under {key}"),
+            (Some(key), false) => format!("  not completely encrypted yet; needs {key}"),
+            (None, _) => String::new(),
+        };
+        println!("{name:<width$} {at:<26} {size}{encryption}{remark}");
     }
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::store::StoreOptions;
+use crate::encryption::MasterKeyOptions;
 use crate::time::Time;
 
 /// The longest validity of a share link, which is the limit of a presigned S3 URL.
@@ -19,6 +20,12 @@ pub struct Snapshot {
     pub bytes: u64,
     /// It cannot be restored.
     pub is_damaged: bool,
+    /// All of its data is encrypted.
+    #[serde(default)]
+    pub is_encrypted: bool,
+    /// The master key that a restore needs. It is set as soon as encryption has begun.
+    #[serde(default)]
+    pub master_key: Option<String>,
 }
 
 /// Lists the snapshots of a backup repository.
@@ -65,6 +72,12 @@ pub struct CopySnapshot {
     pub url: String,
     /// How the destination is reached.
     pub store: StoreOptions,
+    /// The master key of the copy, which is then re-encrypted with a new data key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<MasterKeyOptions>,
+    /// Where the master key of the snapshot is now, if that has changed. It is needed only with `key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_key: Option<MasterKeyOptions>,
 }
 
 /// The result of [`CopySnapshot`].
@@ -85,6 +98,12 @@ pub struct ShareSnapshot {
     pub name: String,
     /// The link's validity, up to [`SHARE_SECONDS_MAX`].
     pub valid_seconds: u64,
+    /// The repository that has it; `None` stands for the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// How it is reached.
+    #[serde(default)]
+    pub store: StoreOptions,
 }
 
 /// The result of [`ShareSnapshot`]. It is not `Debug`, because the link is a secret.
@@ -96,4 +115,7 @@ pub struct SnapshotShared {
     pub link: String,
     /// When the link expires.
     pub expires_at: Time,
+    /// The master key that the recipient needs as well, if the snapshot is encrypted.
+    #[serde(default)]
+    pub master_key: Option<String>,
 }

@@ -71,6 +71,9 @@ pub struct RestoreSource {
     pub snapshot: Option<String>,
     /// Everything is fetched and checked before the cluster starts.
     pub fetch_first: bool,
+    /// Where the master key of an encrypted backup is now, if that has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_key: Option<MasterKeyOptions>,
     /// How the store is reached.
     pub store: StoreOptions,
 }

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::Result;
-use archive::{ArchiveError, Catalog, Plan, Snapshot, Wanted};
+use archive::{ArchiveError, Catalog, Plan, Wanted};
 use backup_service::{config, explain};
 use cluster_config::backup::BackupSettings;
 use cluster_config::files::make_folder;
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use control_api::backups::{SourceKind, StoreOptions};
-use object_store::{Location, Store};
+use object_store::{Access, Location, Store};
 
 use crate::context::Context;
 use crate::stores::{self, Remembered};
@@ -17,6 +17,7 @@ use crate::stores::{self, Remembered};
 /// An open store.
 pub(super) struct Repository {
     pub(super) location: Location,
+    pub(super) access: Access,
     pub(super) store: Box<dyn Store>,
 }
 
@@ -64,7 +65,11 @@ impl Repository {
         };
         let (location, access) = stores::reach(context, &layout, options, location.as_ref())?;
         let store = stores::open(&location, &access)?;
-        Ok(Repository { location, store })
+        Ok(Repository {
+            location,
+            access,
+            store,
+        })
     }
 
     /// The cluster's backup, with its stored settings.
@@ -87,13 +92,6 @@ impl Repository {
             catalog if catalog.manifest.number == 0 => Err(explain(ArchiveError::Empty)),
             catalog => Ok(catalog),
         }
-    }
-
-    /// A snapshot that is not known to be damaged.
-    pub(super) fn restorable_snapshot(&self, name: &str) -> Result<Snapshot> {
-        let catalog = self.catalog()?;
-        self.snapshot_plan(&catalog, name)?;
-        catalog.snapshot(name).cloned().map_err(explain)
     }
 
     /// The objects that a restore of the snapshot reads.

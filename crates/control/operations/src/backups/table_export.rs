@@ -4,6 +4,7 @@ use anyhow::Result;
 use backup_service::explain;
 use backup_service::restore::VolumeRestore;
 use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::keys;
 use cluster_config::layout::Cluster;
 use control_api::backups::{ExportFormat, ExportSnapshot, ExportedTable, SnapshotExported};
 use control_api::{Plan, require, word};
@@ -28,6 +29,9 @@ impl Change for ExportSnapshot {
         create_destination(context, &self.url, &self.store)?;
         let destination = check(context, &self)?;
         let tables = with_restored(context, &self, |restored| {
+            if keys::master_key(&restored.layout()?)?.is_some() {
+                context.warn("the snapshot is encrypted, but the exported files are not");
+            }
             let psql = Psql(restored);
             let export = |table| export_table(context, &psql, table, self.format, &*destination.store);
             select_tables(&psql, &self)?.into_iter().map(export).collect()
@@ -53,9 +57,13 @@ fn check(context: &Context<'_>, request: &ExportSnapshot) -> Result<Repository> 
         source.snapshot_plan(&source.catalog()?, &request.name)?,
         source.store.into(),
     );
-    VolumeRestore { store, plan }
-        .engine()?
-        .require(Feature::SnapshotExport)?;
+    VolumeRestore {
+        store,
+        plan,
+        keys: Vec::new(),
+    }
+    .engine()?
+    .require(Feature::SnapshotExport)?;
     let destination = Repository::open(context, Some(&request.url), &request.store)?;
     destination
         .store

@@ -55,6 +55,7 @@ fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
             at: None,
             snapshot: Some(request.name.clone()),
             fetch_first: false,
+            backup_key: None,
             store: StoreOptions::stored(),
         },
         with_jobs: false,

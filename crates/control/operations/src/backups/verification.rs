@@ -82,12 +82,17 @@ fn read_all(context: &Context<'_>, repository: &Repository) -> Result<(Catalog, 
         let found = archive::verify(&*repository.store, &catalog, &mut progress).map_err(explain)?;
         anyhow::Ok((catalog, found))
     };
-    let (catalog, found) = read()?;
-    // Objects that the backup process has deleted meanwhile, because they expired, are no damage.
-    match !found.faults.is_empty() && repository.catalog()?.manifest.first != catalog.manifest.first {
-        true => read(),
-        false => Ok((catalog, found)),
+    let (mut catalog, mut found) = read()?;
+    let mut has_repeated = false;
+    // Objects that the backup process has deleted meanwhile, because they expired or were re-encrypted, are no damage.
+    while !found.faults.is_empty() {
+        let (then, now) = (&catalog.manifest, repository.catalog()?.manifest);
+        if now.checkpoint == then.checkpoint && (has_repeated || now.first == then.first) {
+            break;
+        }
+        ((catalog, found), has_repeated) = (read()?, true);
     }
+    Ok((catalog, found))
 }
 
 fn is_own(layout: &Layout, location: &Location) -> Result<bool> {

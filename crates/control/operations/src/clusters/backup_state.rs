@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use archive::{ArchiveError, Catalog, Wanted};
+use archive::{ArchiveError, Catalog, Plan, Wanted, WrappedKeys};
 use backup_service::protocol::{self, Request};
 use backup_service::restore::VolumeRestore;
 use backup_service::{config, error_code, explain, random};
@@ -11,9 +11,11 @@ use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::backup::{self, BackupSource};
 use cluster_config::engines::{self, Files};
 use cluster_config::hosts::Hosts;
+use cluster_config::keys::{self, KeySource};
 use cluster_config::layout::Layout;
 use compute::fork::Forking;
 use control_api::clusters::{JobProgress, RestoreSource};
+use control_api::encryption::MasterKeyOptions;
 use control_api::engine::EngineName;
 use control_api::membership::HostRole;
 use control_api::time::{RecoveryTarget, Time};
@@ -24,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use timeline::Doubt;
 use units::Lsn;
 
+use crate::backup_keys::GivenKeys;
 use crate::context::Context;
 use crate::times::{of_micros, shown, shown_from, warn_of_doubt};
 use crate::{propagation, stores};
@@ -37,6 +40,8 @@ pub(super) struct Choice {
     fetch_first: bool,
     /// The epoch and the LSN of the state that was found.
     found: Option<(u64, u64)>,
+    #[serde(default)]
+    keys: GivenKeys,
 }
 
 /// A state that a backup has.
@@ -47,6 +52,9 @@ pub(super) struct BackupState {
     /// Its settings files.
     pub(super) files: Files,
 }
+
+/// A plan, its store, and the envelopes of its keys.
+type Opened = (Plan, Arc<dyn Store>, Vec<WrappedKeys>);
 
 impl Choice {
     fn wanted(&self) -> Wanted {
@@ -59,7 +67,7 @@ impl Choice {
     }
 
     /// Reads the plan. `remark` gets the manifests that cannot be read, and a doubt about the time.
-    fn open(&self, remark: impl FnOnce(&Catalog, Option<Doubt>)) -> Result<VolumeRestore> {
+    fn open(&self, remark: impl FnOnce(&Catalog, Option<Doubt>)) -> Result<Opened> {
         match &self.source {
             BackupSource::Link {
                 link,
@@ -70,9 +78,8 @@ impl Choice {
                     authorities: authorities.as_deref(),
                     proxy: proxy.as_ref(),
                 };
-                let (plan, store) = archive::open_share(link, route, stores::PATIENCE).map_err(explain)?;
-                let store = store.into();
-                Ok(VolumeRestore { store, plan })
+                let (share, store) = archive::open_share(link, route, stores::PATIENCE).map_err(explain)?;
+                Ok((share.plan, store.into(), share.envelopes))
             }
             BackupSource::Store { location, access } => {
                 let store: Arc<dyn Store> = stores::open(location, access)?.into();
@@ -80,7 +87,8 @@ impl Choice {
                 let planned = catalog.plan_with_doubt(&*store, &self.wanted());
                 remark(&catalog, planned.as_ref().ok().and_then(|(_, doubt)| *doubt));
                 let (plan, _) = planned.map_err(|error| refusal(error, &catalog))?;
-                Ok(VolumeRestore { store, plan })
+                let envelopes = catalog.envelopes_for(plan.keys());
+                Ok((plan, store, envelopes))
             }
         }
     }
@@ -102,7 +110,12 @@ pub(super) fn reach(
 
 impl BackupState {
     /// Looks for the state in the store that is named, or else in the backup of the cluster of `layout`. Nothing changes here.
-    pub(super) fn find(context: &Context<'_>, layout: &Layout, wanted: &RestoreSource) -> Result<BackupState> {
+    pub(super) fn find(
+        context: &Context<'_>,
+        layout: &Layout,
+        wanted: &RestoreSource,
+        key: Option<&MasterKeyOptions>,
+    ) -> Result<BackupState> {
         let names = [wanted.link.is_some(), wanted.at.is_some(), wanted.snapshot.is_some()];
         require!(names.iter().filter(|is_named| **is_named).count() <= 1,
             InvalidArgument, "a link gives one state, and so does a snapshot or a recovery target";
@@ -124,6 +137,7 @@ impl BackupState {
             at: wanted.at,
             fetch_first: wanted.fetch_first,
             found: None,
+            keys: GivenKeys::parse(context.home, wanted.backup_key.as_ref(), key)?,
         };
         if let BackupSource::Store { location, .. } = &choice.source
             && choice.snapshot.is_none()
@@ -131,11 +145,11 @@ impl BackupState {
         {
             catch_up(context, layout, choice.at);
         }
-        let restore = choice.open(|catalog, doubt| {
+        let opened = choice.open(|catalog, doubt| {
             catalog.unread.iter().for_each(|lost| context.warn(lost.to_string()));
             doubt.into_iter().for_each(|doubt| warn_of_doubt(context, doubt));
         })?;
-        let state = BackupState::of(choice, restore)?;
+        let state = BackupState::of(context.home, choice, opened)?;
         if let Some(BackupSource::Store { access, .. }) = state.lazy_source() {
             stores::warn_if_expiring(context, access, "data that is not fetched yet becomes unreadable");
         }
@@ -143,14 +157,24 @@ impl BackupState {
     }
 
     /// Opens the state that an earlier process has found.
-    pub(super) fn reopen(choice: &Choice) -> Result<BackupState> {
-        let state = BackupState::of(choice.clone(), choice.open(|_, _| {})?)?;
+    pub(super) fn reopen(home: &Layout, choice: &Choice) -> Result<BackupState> {
+        let state = BackupState::of(home, choice.clone(), choice.open(|_, _| {})?)?;
         require!(state.choice.found == choice.found, NotRestorable, "the backup no longer has the state that was chosen";
             "run the restore again");
         Ok(state)
     }
 
-    fn of(choice: Choice, restore: VolumeRestore) -> Result<BackupState> {
+    fn of(home: &Layout, mut choice: Choice, (plan, store, envelopes): Opened) -> Result<BackupState> {
+        let unwrapped = choice
+            .keys
+            .unwrap(home, &envelopes, matches!(choice.source, BackupSource::Link { .. }))?;
+        // The process that resumes the job may have another environment.
+        choice.keys.backup = unwrapped.source;
+        let restore = VolumeRestore {
+            store,
+            plan,
+            keys: unwrapped.keys,
+        };
         let (engine, files) = restore.settings()?;
         engines::of(engine).check_programs()?;
         let cut = restore.plan.cut.position;
@@ -176,9 +200,17 @@ impl BackupState {
         }
     }
 
+    /// The master key of the new cluster, if it is to be encrypted.
+    pub(super) fn master_key(&self) -> Option<&KeySource> {
+        self.choice.keys.target.as_ref().or(self.choice.keys.backup.as_ref())
+    }
+
     /// Where the storage nodes read large objects from later; `None` if they get everything at once.
     fn lazy_source(&self) -> Option<&BackupSource> {
-        Some(&self.choice.source).filter(|_| !self.choice.fetch_first && self.restore.has_large_objects())
+        // A storage node stores lazily fetched blocks as they are.
+        let needs_encryption = self.master_key().is_some() && self.restore.plan.keys().contains(&None);
+        Some(&self.choice.source)
+            .filter(|_| !self.choice.fetch_first && !needs_encryption && self.restore.has_large_objects())
     }
 
     /// From now on the directory gives no epoch that the backup's page versions have. It comes before the new volume takes its first.
@@ -201,6 +233,14 @@ impl BackupState {
         forking: &mut Forking<'_>,
         record: &mut dyn FnMut(JobProgress),
     ) -> Result<JobProgress> {
+        if let Some(source) = self.master_key() {
+            context.warn_all(keys::inherit(layout, source, &self.restore.keys)?);
+            context.step(format!(
+                "{} is encrypted under the master key {}",
+                layout.name(),
+                source.master
+            ));
+        }
         let is_latest = matches!(
             self.choice,
             Choice {

@@ -166,7 +166,12 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
     // The backup of a cluster that was removed can be restored, too.
     let like = home.named(context.cluster.unwrap_or(FIRST_NAME))?;
     additional::check(home, &request.options.name, request.options.port)?;
-    let state = BackupState::find(context, &like, &request.source)?;
+    let state = BackupState::find(context, &like, &request.source, request.options.encryption.as_ref())?;
+    if let Some(source) = state.master_key().filter(|_| request.options.encryption.is_none()) {
+        let checked = keys::check(home, source)
+            .context("use the backup's master key for the new cluster (--key chooses another)");
+        context.warn_all(checked?);
+    }
     let content = Content::Backup {
         like: like.name().to_owned(),
         choice: state.choice.clone().into(),
@@ -256,7 +261,7 @@ impl Creation {
             Content::Clone { of, .. } => Template::Cluster(of.clone()),
             Content::Backup { like, choice } => Template::Backup {
                 like: like.clone(),
-                files: open_backup(choice, source)?.files.clone(),
+                files: open_backup(context, choice, source)?.files.clone(),
             },
         };
         let new = Box::new(NewCluster {
@@ -328,7 +333,7 @@ impl Creation {
                 }
             }
             Content::Backup { choice, .. } => {
-                let state = open_backup(choice, source)?;
+                let state = open_backup(context, choice, source)?;
                 state.skip_epochs(&layout).await?;
                 let mut recorded_at = Instant::now();
                 let mut record = |progress: JobProgress| {
@@ -389,9 +394,9 @@ impl Creation {
 }
 
 /// The backup that the submitter has opened, or else the same state of it.
-fn open_backup<'a>(choice: &Choice, source: &'a mut Option<Source>) -> Result<&'a BackupState> {
+fn open_backup<'a>(context: &Context<'_>, choice: &Choice, source: &'a mut Option<Source>) -> Result<&'a BackupState> {
     if source.is_none() {
-        *source = Some(Source::Backup(BackupState::reopen(choice)?.into()));
+        *source = Some(Source::Backup(BackupState::reopen(context.home, choice)?.into()));
     }
     match source {
         Some(Source::Backup(state)) => Ok(state),

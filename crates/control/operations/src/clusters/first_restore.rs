@@ -9,15 +9,17 @@ use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::engine_name::EngineFacts;
 use cluster_config::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use cluster_config::probe::caller;
-use cluster_config::{engines, setup};
+use cluster_config::{engines, keys, setup};
 use compute::fork::Forking;
 use control_api::clusters::RestoreSource;
 use control_api::engine::EngineName;
 use control_api::fail;
+use control_api::hosts::StartHost;
 use units::{ByteCount, Epoch};
 
 use super::backup_state::{self, BackupState};
 use crate::context::{Context, block_on};
+use crate::key_options;
 use crate::stores::{RESOLVED_ACCESS, report_outages};
 
 /// How long the control process may take to start.
@@ -59,8 +61,13 @@ pub(crate) fn resolved_access(context: &Context<'_>, source: &RestoreSource) -> 
 }
 
 /// Finds the state that is wanted. Unless this is a dry run, what an earlier attempt has left is given up then.
-pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, with_jobs: bool) -> Result<Restoring> {
-    let state = report_outages(context, || BackupState::find(context, context.home, source))?;
+pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, request: &StartHost) -> Result<Restoring> {
+    let (key, with_jobs) = (request.creation.encryption.as_ref(), request.with_jobs);
+    let state = report_outages(context, || BackupState::find(context, context.home, source, key))?;
+    // A master key that cannot wrap a data key is refused before the directory exists.
+    if let Some(source) = state.master_key() {
+        keys::first_version(context.home, &key_options::parse(context, &source.options())?)?;
+    }
     if !context.is_dry_run && is_interrupted(context.home)? == Some(true) {
         setup::abandon(context.home)?;
     }

@@ -73,6 +73,10 @@ pub(crate) fn brief(layout: &Layout) -> Result<Encryption> {
 pub(crate) fn add_details(_context: &Context<'_>, layout: &Layout, encryption: &mut Encryption) {
     let mut add = || {
         if let Some(record) = KeyFile::record_of(layout)? {
+            let earlier = backup_service::config::earlier_repositories(layout)?.into_iter();
+            encryption
+                .warnings
+                .extend(earlier.map(|url| format!("the earlier backup repository {url} is not re-encrypted")));
             encryption.parts = progress::parts(layout, &record.current)?;
             encryption.unencrypted_clones = block_on(unencrypted_clones(layout))?;
         }

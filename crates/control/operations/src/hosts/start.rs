@@ -75,7 +75,7 @@ impl Change for StartHost {
             )));
         }
         if let Some(source) = &self.restore {
-            let engine = first_restore::find(context, source, self.with_jobs)?.engine();
+            let engine = first_restore::find(context, source, self)?.engine();
             let title = checks::engine(self, Some(engine))?.facts().title;
             return Ok(Plan::new(format!(
                 "restore a {title} cluster into {directory}, and start it"
@@ -116,7 +116,7 @@ impl Change for StartHost {
         let restoring = self
             .restore
             .as_ref()
-            .map(|source| first_restore::find(context, source, self.with_jobs))
+            .map(|source| first_restore::find(context, source, &self))
             .transpose()?;
         let engine = match &restoring {
             Some(restoring) => checks::engine(&self, Some(restoring.engine()))?,

@@ -24,6 +24,17 @@ pub(in crate::command) fn lines(backup: Option<&Backup>) -> String {
     if let Some(bytes) = base.filter(|_| !report.spans.is_empty() || report.damage.is_some()) {
         out += &format!("  a new base backup is in progress: {bytes} so far\n");
     }
+    if let Some(encryption) = report
+        .encryption
+        .as_ref()
+        .filter(|encryption| 0 < encryption.pending_bytes)
+    {
+        out += &format!(
+            "  re-encryption is in progress: {} left\n",
+            ByteCount(encryption.pending_bytes)
+        );
+        out.extend(encryption.waiting_for.iter().map(|why| format!("    {why}\n")));
+    }
     out + &problems(report, backup.backlog_bytes)
 }
 
