@@ -4,3 +4,4 @@ mod backups;
 mod key_service;
 mod lifecycle;
 mod metadata;
+mod tampering;

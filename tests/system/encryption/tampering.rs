@@ -14,8 +14,14 @@ const POLYNOMIAL: [u8; 5] = [0xF1, 0x76, 0xEC, 0x05, 0x01];
 
 fn change_block(layer: &mut [u8]) -> Result<()> {
     let checksum = crc32c::crc32c(layer);
-    layer[CIPHERTEXT_HEADER_BYTES..].iter_mut().zip(POLYNOMIAL).for_each(|(byte, change)| *byte ^= change);
-    ensure!(crc32c::crc32c(layer) == checksum, "the checksum would reveal the change");
+    layer[CIPHERTEXT_HEADER_BYTES..]
+        .iter_mut()
+        .zip(POLYNOMIAL)
+        .for_each(|(byte, change)| *byte ^= change);
+    ensure!(
+        crc32c::crc32c(layer) == checksum,
+        "the checksum would reveal the change"
+    );
     Ok(())
 }
 
@@ -28,7 +34,14 @@ fn misplace_blocks(layer: &mut [u8]) -> Result<()> {
     out.varint(input.varint("blocks")?);
     let mut entry = || -> Result<_> {
         ensure!(input.u8("kind")? == 1, "the layer begins with pages");
-        Ok((input.page_key("key")?, [input.varint("offset")?, input.varint("length")?, input.varint("checksum")?]))
+        Ok((
+            input.page_key("key")?,
+            [
+                input.varint("offset")?,
+                input.varint("length")?,
+                input.varint("checksum")?,
+            ],
+        ))
     };
     let (first, second) = (entry()?, entry()?);
     for (key, block) in [(first.0, second.1), (second.0, first.1)] {
@@ -58,13 +71,15 @@ fn tamper(cluster: &Cluster, node: &str, change: fn(&mut [u8]) -> Result<()>) ->
     change(&mut layer)?;
     fs::write(&path, layer)?;
     cluster.borealis(&["start", node])?;
-    cluster.wait_for("the node", SOON, |cluster| Ok(cluster.storage_node(node)?["scrub"].is_object()))?;
+    cluster.wait_for("the node", SOON, |cluster| {
+        Ok(cluster.storage_node(node)?["scrub"].is_object())
+    })?;
     cluster.borealis(&["storage", "scrub", node, "--wait"])?;
     cluster.wait_for("the repair", SOON, |cluster| {
         let status = cluster.storage_node(node)?;
         Ok(status["scrub"]["files_mended"] == 1 && status["damaged"] == false && status["mending"] == false)
     })?;
-    let log = cluster.borealis(&["logs", node])?;
+    let log = fs::read_to_string(cluster.directory().join(format!("logs/{node}.log")))?;
     ensure!(log.contains("failed authentication"), "{log}");
     Ok(())
 }
@@ -72,9 +87,12 @@ fn tamper(cluster: &Cluster, node: &str, change: fn(&mut [u8]) -> Result<()>) ->
 #[test]
 fn a_changed_and_a_misplaced_block_of_an_encrypted_cluster_are_repaired() -> Result<()> {
     let mut cluster = Cluster::prepare("tampering", &[])?.without_reader();
-    KEY
+    let (_, key) = cluster.generate_key("master")?;
+    cluster.start_with(&["--segments", "full", "--key", &key])?;
     let secret = marker::random();
-    cluster.sql(&format!("CREATE TABLE secrets AS SELECT '{secret}' || i AS secret FROM generate_series(1, 5000) i"))?;
+    cluster.sql(&format!(
+        "CREATE TABLE secrets AS SELECT '{secret}' || i AS secret FROM generate_series(1, 5000) i"
+    ))?;
     let sums = cluster.sql(SUMS)?;
     // A clone makes every node write its memtable to a layer, which both clusters then share.
     cluster.borealis(&["clone", "copy"])?;

@@ -221,6 +221,12 @@ impl Node {
                 unfetched_bytes: self.store.unfetched_bytes(segment.id()),
             }
         };
+        // A node without a volume's keys does not count towards that volume's quorum.
+        let missing_key = volume.and_then(|volume| {
+            segments
+                .of_volume(volume)
+                .find_map(|one| self.store.missing_key(one.id()))
+        });
         NodeStatus {
             segments: match volume {
                 Some(volume) => segments.of_volume(volume).map(one).collect(),
@@ -229,7 +235,7 @@ impl Node {
             journal_bytes,
             memory_table_bytes: self.memtable_bytes.load(Ordering::Relaxed),
             pages_read: self.pages_read.load(Ordering::Relaxed),
-            stopped: self.stopped(),
+            stopped: self.stopped().or(missing_key.map(|missing| missing.to_string())),
             scrub: self.scrub_status(),
             fetch_error: self.fetching.error(),
         }

@@ -66,10 +66,17 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
     };
     let (mut looked_at, mut offset) = (Instant::now(), node.store.journal_offset());
     let mut is_burst = false;
+    let give_way = || !*stop.borrow() && give_way();
+    let pages_read = Cell::new(0);
+    let has_clients = || {
+        let count = node.pages_read.load(Ordering::Relaxed);
+        pages_read.replace(count) != count || node.is_busy()
+    };
     let throttle = Throttle {
         free_bytes: &|| DiskSpace::of(directory).map(|disk| disk.free_bytes),
         pace: &pace,
-        give_way: &|| !*stop.borrow() && give_way(),
+        // All nodes of a host re-encrypt at once, and would otherwise yield to each other.
+        give_way: &|| has_clients() && give_way(),
     };
     let mut reencryption = Reencryption::default();
     let mut weighed_at = None::<Instant>;
@@ -87,7 +94,7 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
             (looked_at, offset) = (Instant::now(), journal_offset);
         }
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
-        let step = node.store.maintain_amid(amid, &pace, throttle.give_way);
+        let step = node.store.maintain_amid(amid, &pace, &give_way);
         // The two alternate, so that a busy node completes its re-encryption too.
         let has_reencrypted = reencryption.step(&node.store, throttle);
         node.note_damage();

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use cluster_config::daemon::{self, Listed};
 use cluster_config::probe::{self, ProbeError};
-use cluster_config::{hosts, locations};
+use cluster_config::{hosts, keys, locations};
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{Quorum, Quorums, Scrub, Segment, Storage};
-use units::{Lsn, SegmentId, SegmentKind};
+use units::{Lsn, SegmentId, SegmentKind, VolumeId};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;
 use volume::tolerance::{self, Tolerance};
@@ -35,7 +35,9 @@ pub(super) async fn collect(
     descriptor: Option<&VolumeDescriptor>,
     durable: Option<Lsn>,
 ) -> Result<Nodes> {
-    let answers = probe_all(survey).await?;
+    // If the key file is unreadable, the cluster may be encrypted.
+    let encrypted = descriptor.filter(|_| !matches!(keys::master_key(&survey.layout), Ok(None)));
+    let answers = probe_all(survey, encrypted.map(|descriptor| descriptor.volume)).await?;
     let unfetched = descriptor.and_then(|descriptor| unfetched(answers.iter().flatten(), descriptor));
     let (mut storage, mut missing, mut voting) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (node, answer) in survey.host.storage.iter().zip(answers) {
@@ -110,17 +112,24 @@ fn assess(
 }
 
 /// Probes all nodes at once, so that their timeouts do not add up.
-async fn probe_all(survey: &Survey) -> Result<Vec<Result<NodeStatus, ProbeError>>> {
+async fn probe_all(survey: &Survey, encrypted: Option<VolumeId>) -> Result<Vec<Result<NodeStatus, ProbeError>>> {
     let caller = probe::caller(&survey.layout)?;
     let (mut probes, mut answers) = (Vec::new(), Vec::new());
     for node in &survey.host.storage {
         let (caller, name) = (caller.clone(), node.name.clone());
         let can_answer = survey.daemon(&node.name).is_some_and(Listed::can_answer);
         probes.push(tokio::spawn(async move {
-            match can_answer {
-                true => probe::ask_node(&caller, &name, &Request::Status).await,
-                false => Err(ProbeError::NotRunning),
+            if !can_answer {
+                return Err(ProbeError::NotRunning);
             }
+            let mut status = probe::ask_node(&caller, &name, &Request::Status).await?;
+            if let Some(volume) = encrypted {
+                // Only the status of one volume says that its keys are missing.
+                status.stopped = probe::ask_node(&caller, &name, &Request::VolumeStatus { volume })
+                    .await?
+                    .stopped;
+            }
+            Ok(status)
         }));
     }
     for probe in probes {
