@@ -79,7 +79,7 @@ fn tamper(cluster: &Cluster, node: &str, change: fn(&mut [u8]) -> Result<()>) ->
         let status = cluster.storage_node(node)?;
         Ok(status["scrub"]["files_mended"] == 1 && status["damaged"] == false && status["mending"] == false)
     })?;
-    let log = fs::read_to_string(cluster.directory().join(format!("logs/{node}.log")))?;
+    let log = fs::read_to_string(cluster.directory().join(format!("log/{node}.log")))?;
     ensure!(log.contains("failed authentication"), "{log}");
     Ok(())
 }
