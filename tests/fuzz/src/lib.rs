@@ -20,6 +20,7 @@ mod objects;
 mod pages;
 mod protocol;
 mod seeds;
+mod server_request;
 mod store;
 mod tls;
 mod wire;
@@ -74,6 +75,7 @@ pub const TARGETS: &[Target] = &[
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),
     target_of("iam-token", iam_token::verify),
+    target_of("server-request", server_request::decode),
     target_of("aws-request", |data| _ = aws::request(data)),
 ];
 

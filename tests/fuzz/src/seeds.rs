@@ -54,6 +54,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "audit-log" => crate::audit::seeds(),
         "replication" => vec![messages::walsender()],
         "tls-records" => crate::tls::seeds(),
+        "server-request" => crate::server_request::seeds(),
         "iam-token" => crate::iam_token::seeds(),
         "aws-request" => crate::aws::seeds(),
         other => unreachable!("there is no target {other}"),

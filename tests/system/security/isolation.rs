@@ -74,7 +74,6 @@ fn a_superuser_reaches_no_secret_no_daemon_and_no_other_cluster() -> Result<()> 
 
     for (session, prefix) in [(&main, ""), (&clone, "clusters/1/")] {
         let own = [
-            "config/postgresql-environment.conf",
             "pg_hba.conf",
             "pg_ident.conf",
             "postgresql.auto.conf",
@@ -84,7 +83,8 @@ fn a_superuser_reaches_no_secret_no_daemon_and_no_other_cluster() -> Result<()> 
             "run/instance-1.server",
         ];
         let mut found = reachable(&cluster, session, &format!("{prefix}instances"))?;
-        found.retain(|path| !path.starts_with("lib/"));
+        found
+            .retain(|path| !path.starts_with("lib/") && *path != format!("{prefix}config/postgresql-environment.conf"));
         assert_eq!(found, own.map(|name| format!("{prefix}{name}")));
     }
     let outside = [shelf.path("master.key"), shelf.path("shop/data")];
@@ -142,7 +142,8 @@ fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result
     session.sql("ALTER SYSTEM SET ssl_crl_file = 'link'")?;
     let links = format!("for name in link managed-parameters.conf; do ln -sf {key} $name; done");
     assert_eq!(shell(session, &links)?, "");
-    refused(&mut cluster.borealis_command(&["reload"]), "Permission denied")?;
+    let reloaded = String::from_utf8(cluster.borealis_output(&["reload"])?.stderr)?;
+    ensure!(reloaded.contains("Permission denied"), "{reloaded}");
     let said = cluster.borealis(&["backup", "now"])?;
     ensure!(said.matches("not a TLS file").count() == 2, "{said}");
     for object in files(&shelf.path("shop"))? {

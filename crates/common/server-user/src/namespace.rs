@@ -111,6 +111,31 @@ pub fn keep_only(capabilities: CapabilitySet) -> io::Result<()> {
     set_capabilities(capabilities, CapabilitySet::empty())
 }
 
+/// Makes this thread and its future threads respect write permissions, such as those of a read-only backup folder.
+pub fn respect_write_permissions() -> io::Result<()> {
+    let mut sets = thread::capabilities(None)?;
+    sets.effective.remove(CapabilitySet::DAC_OVERRIDE);
+    Ok(thread::set_capabilities(None, sets)?)
+}
+
+/// Suspends [`respect_write_permissions`] while `work` deletes the files of a server.
+pub fn overriding_write_permissions<T>(work: impl FnOnce() -> T) -> io::Result<T> {
+    if !is_entered() {
+        return Ok(work());
+    }
+    let before = thread::capabilities(None)?;
+    thread::set_capabilities(
+        None,
+        CapabilitySets {
+            effective: before.permitted,
+            ..before
+        },
+    )?;
+    let result = work();
+    thread::set_capabilities(None, before)?;
+    Ok(result)
+}
+
 fn set_capabilities(own: CapabilitySet, inheritable: CapabilitySet) -> io::Result<()> {
     let sets = CapabilitySets {
         effective: own,

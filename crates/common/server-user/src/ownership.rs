@@ -17,7 +17,8 @@ const DEPTH_MAX: usize = 64;
 
 /// Gives a file, or a folder with its contents, to a server. Files of root keep their owner.
 pub fn give_to_server(path: &Path, user: ServerUser) -> io::Result<()> {
-    let selects = |file: &Stat| file.st_uid != user.id();
+    // Without `fs.protected_hardlinks`, a server can link any file into its folder.
+    let selects = |file: &Stat| file.st_uid != user.id() && (file.st_nlink == 1 || is_folder(file));
     Ok(change(CWD, path, (user.id(), GROUP_ID), &selects, DEPTH_MAX)?)
 }
 
@@ -42,7 +43,7 @@ fn change(
             Mode::empty(),
         )?;
         let status = fstat(&file)?;
-        if FileType::from_raw_mode(status.st_mode) == FileType::Directory && 0 < depth_left {
+        if is_folder(&status) && 0 < depth_left {
             for entry in Dir::new(openat(&file, c".", OFlags::CLOEXEC, Mode::empty())?)? {
                 let entry = entry?;
                 if ![c".", c".."].contains(&entry.file_name()) {
@@ -66,4 +67,8 @@ fn change(
         Err(Errno::NOENT | Errno::NOTDIR | Errno::PERM | Errno::ACCESS) => Ok(()),
         changed => changed,
     }
+}
+
+fn is_folder(file: &Stat) -> bool {
+    FileType::from_raw_mode(file.st_mode) == FileType::Directory
 }

@@ -15,9 +15,9 @@ pub fn remove_file(path: &Path) -> Result<()> {
     }
 }
 
-/// Removes a folder with all in it, or a link to one, if it is there.
+/// Removes a folder with all in it, or a link to one, if it is there. It may contain the files of an isolated server.
 pub fn remove_folder(folder: &Path) -> Result<()> {
-    compute::files::remove(folder).context("remove a folder")
+    server_user::namespace::overriding_write_permissions(|| compute::files::remove(folder))?.context("remove a folder")
 }
 
 /// Makes a folder that only its user enters, unless it is there.

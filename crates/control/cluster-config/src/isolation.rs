@@ -49,6 +49,7 @@ pub fn prepare_agent(home: &Layout) -> Result<()> {
         entered.context("enter the user namespace of the daemons")?;
     }
     if namespace::is_entered() {
+        namespace::respect_write_permissions()?;
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
         return permissions::close_to_others(home);
     }
@@ -84,7 +85,7 @@ fn namespace_to_enter(home: &Layout) -> Result<Option<PathBuf>> {
 }
 
 /// A mistake in the settings file does not turn isolation off.
-pub fn is_enabled(home: &Layout) -> bool {
+fn is_enabled(home: &Layout) -> bool {
     AgentConfig::load(home).map_or(true, |settings| settings.isolation)
 }
 

@@ -135,7 +135,8 @@ fn answer(mut stream: &UnixStream, layout: &Layout, engine: &mut dyn Maintenance
 
 fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) -> Result<Value> {
     if matches!(request, Request::CheckSettings | Request::Reload) {
-        server_user::share_settings()?;
+        server_user::share_settings()
+            .map_err(|why| error!(InvalidConfiguration, "{why}"; "correct it, and repeat the command"))?;
     }
     let value = match request {
         Request::CheckSettings => engine.check_settings().map(to_value),

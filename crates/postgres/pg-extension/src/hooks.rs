@@ -8,6 +8,7 @@ pub mod client_authentication;
 pub mod emit_log;
 pub mod executor_end;
 pub mod executor_start;
+pub mod fopen;
 pub mod needs_fmgr;
 pub mod object_access;
 pub mod process_utility;

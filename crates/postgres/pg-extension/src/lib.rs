@@ -51,6 +51,7 @@ pub extern "C-unwind" fn _PG_init() {
         return;
     }
     settings::define();
+    hooks::fopen::install();
     server::isolation::install();
     if trial_start::is_trial() {
         hooks::shmem_request::install();
@@ -78,7 +79,6 @@ pub extern "C-unwind" fn _PG_init() {
     physical_backups::install();
     protected_settings::install();
     session::rotated_passwords::install();
-    sql::master_extensions::install();
     auto_settings::install();
     final_pages::install();
     cluster_functions::install();

@@ -8,6 +8,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 
 use server_user::library::{self, with_copy, with_readable};
 
+use crate::configuration::trial_start::AUTO_SETTINGS;
 use crate::server::self_check;
 
 /// Defines functions that pass a readable path to the imported functions of the same names.
@@ -55,7 +56,7 @@ pub fn install() {
     if !library::is_isolated() {
         return;
     }
-    self_check::replace_import("fopen", libc::fopen as _, fopen as _);
+    self_check::replace_import("open", libc::open as _, open as _);
     self_check::replace_import("opendir", stock::opendir as _, opendir as _);
     self_check::replace_import("stat", libc::stat as _, stat as _);
     self_check::replace_import("getsockopt", libc::getsockopt as _, getsockopt as _);
@@ -71,14 +72,28 @@ pub fn install() {
         stock::X509_STORE_load_locations as _, X509_STORE_load_locations as _);
 }
 
-unsafe extern "C" fn fopen(path: *const c_char, mode: *const c_char) -> *mut libc::FILE {
-    // SAFETY: the arguments are the server's, and both are strings.
-    unsafe {
-        let file = libc::fopen(path, mode);
-        match file.is_null() && *libc::__errno_location() == libc::EACCES && CStr::from_ptr(mode) == c"r" {
-            true => with_copy(CStr::from_ptr(path), |path| libc::fopen(path.as_ptr(), mode)),
-            false => file,
+/// Calls `fopen`, and asks the instance process if the server may not read the file.
+pub fn open_for_reading(path: &CStr) -> *mut libc::FILE {
+    // SAFETY: both arguments are strings.
+    let call = |path: &CStr| unsafe { libc::fopen(path.as_ptr(), c"r".as_ptr()) };
+    match call(path) {
+        file if file.is_null() && std::io::Error::last_os_error().raw_os_error() == Some(libc::EACCES) => {
+            with_copy(path, call)
         }
+        file => file,
+    }
+}
+
+/// Before `ALTER SYSTEM` replaces the link to the cluster's file, it opens that file for writing in order to sync it, unless it is
+/// missing (`durable_rename` in fd.c). On x86-64 the optional argument is passed like a fixed one.
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: libc::mode_t) -> c_int {
+    // SAFETY: the arguments are the server's, and each thread has an `errno`.
+    unsafe {
+        let (file, errno) = (libc::open(path, flags, mode), libc::__errno_location());
+        if file < 0 && *errno == libc::EACCES && CStr::from_ptr(path).to_bytes() == AUTO_SETTINGS.as_bytes() {
+            *errno = libc::ENOENT;
+        }
+        file
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! Source: extension.c (`parse_extension_control_file`, `execute_extension_script`) of PostgreSQL 15.
 
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{CStr, c_int};
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::fd::{AsRawFd, IntoRawFd};
@@ -15,7 +15,6 @@ use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::server::self_check;
 use crate::sql::protected_roles::is_master_user;
 
 /// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. None requires another
@@ -41,11 +40,6 @@ const PERMITTED: [&str; 18] = [
     "sslinfo",
 ];
 const GRANTS: &str = include_str!("master_extension_grants.sql");
-
-/// Runs in the postmaster.
-pub fn install() {
-    self_check::replace_import("fopen", libc::fopen as _, open as _);
-}
 
 /// After an extension was installed or updated: grants to `rds_superuser` what the script has left to superusers.
 pub fn grant_usage() {
@@ -78,25 +72,20 @@ pub fn grant_usage() {
     }
 }
 
-/// If the copy cannot be made, PostgreSQL gets the original file or its error.
-unsafe extern "C-unwind" fn open(path: *const c_char, mode: *const c_char) -> *mut libc::FILE {
-    // SAFETY: the arguments are those of `fopen`. The stream takes the descriptor over.
+/// Opens a trusted copy of a permitted extension's control file for a master user. After `None`, PostgreSQL gets the original file.
+pub fn open_control_file(path: &CStr) -> Option<*mut libc::FILE> {
+    let path = path.to_str().ok().filter(|path| is_permitted_control_file(path))?;
+    // SAFETY: the server is the caller. The stream takes the descriptor over.
     unsafe {
-        if let Some(path) = CStr::from_ptr(path)
-            .to_str()
-            .ok()
-            .filter(|path| is_permitted_control_file(path))
-            && CStr::from_ptr(mode) == c"r"
-            && guarded(is_master_user)
-            && let Ok(copy) = trusted_copy(path)
-        {
-            let stream = libc::fdopen(copy.as_raw_fd(), mode);
-            if !stream.is_null() {
-                let _owned_by_stream = copy.into_raw_fd();
-            }
-            return stream;
+        if !guarded(is_master_user) {
+            return None;
         }
-        libc::fopen(path, mode)
+        let copy = trusted_copy(path).ok()?;
+        let stream = libc::fdopen(copy.as_raw_fd(), c"r".as_ptr());
+        if !stream.is_null() {
+            let _owned_by_stream = copy.into_raw_fd();
+        }
+        Some(stream)
     }
 }
 

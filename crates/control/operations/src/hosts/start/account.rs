@@ -1,6 +1,5 @@
 //! The account that a cluster runs as when root starts it.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -54,12 +53,11 @@ pub(super) fn prepare(layout: &Layout, empty_disks: &[PathBuf]) -> Result<Servic
         "{} cannot be run as the user {USER}", installed.display(); "every folder above it must let {USER} pass");
     let mut arguments = setpriv_arguments(user, group);
     arguments.push(installed.display().to_string());
-    let mut environment = BTreeMap::from([("HOME".to_owned(), directory.display().to_string())]);
-    environment.extend(super::isolation::prepare(layout, user, group)?);
+    let home = ("HOME".to_owned(), directory.display().to_string());
     Ok(ServiceAccount {
         launcher: SETPRIV.into(),
         arguments,
-        environment,
+        environment: [home, super::isolation::prepare(layout, user, group)?].into(),
     })
 }
 

@@ -14,18 +14,15 @@ use server_user::{GROUP_ID, ServerUser, acl, namespace};
 use crate::hosts::processes;
 
 /// Returns the environment variable that gives the agent the namespace, or the reason why there is none.
-pub(super) fn prepare(home: &Layout, user: u32, group: u32) -> Result<Option<(String, String)>> {
-    if std::env::var_os("BOREALIS_ISOLATE").is_none() {
-        return Ok(None);
-    }
+pub(super) fn prepare(home: &Layout, user: u32, group: u32) -> Result<(String, String)> {
     // After a crash the servers still own their files, and this start may not isolate them.
     if home.cluster_file().exists() && processes::running_on_host(home)?.is_empty() {
         isolation::reclaim_files(home)?;
     }
-    Ok(Some(match create_namespace(home.directory(), user, group) {
+    Ok(match create_namespace(home.directory(), user, group) {
         Ok(path) => (NAMESPACE_VARIABLE.to_owned(), path),
         Err(obstacle) => (OBSTACLE_VARIABLE.to_owned(), format!("{obstacle:#}")),
-    }))
+    })
 }
 
 fn create_namespace(directory: &Path, user: u32, group: u32) -> Result<String> {
