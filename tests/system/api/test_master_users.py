@@ -83,6 +83,8 @@ def test_a_postgresql_master_user_has_no_way_to_the_host(borealis, postgresql):
         "CREATE USER helper IN GROUP pg_read_server_files",
         "CREATE ROLE helper CREATEROLE ROLE app; SET ROLE helper; GRANT pg_read_server_files TO app",
         "ALTER GROUP loader ADD USER app",
+        "SELECT passwd FROM pg_shadow",
+        "GRANT pg_read_all_data TO app",
         "GRANT deputy TO app",
         "ALTER ROLE loader LOGIN PASSWORD 'taken'",
         "ALTER ROLE deputy SET search_path = own",

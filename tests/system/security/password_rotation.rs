@@ -146,7 +146,7 @@ fn an_interrupted_rotation_locks_nobody_out() -> Result<()> {
         cluster.kill_everything()?;
         cluster.start()?;
         await_expiry(&cluster)
-            .and_then(|()| await_completion(&cluster, &old))
+            .and_then(|_| await_completion(&cluster, &old))
             .context(point)?;
     }
 

@@ -13,7 +13,7 @@ use crate::config::InstanceConfig;
 const ATTRIBUTES: &str = "LOGIN INHERIT CREATEDB CREATEROLE NOSUPERUSER NOREPLICATION NOBYPASSRLS CONNECTION LIMIT -1 VALID UNTIL 'infinity'";
 /// The settings of pgaudit are absent, so that a master user cannot turn the audit of its statements off.
 const PRIVILEGES: &str = "
-    GRANT pg_monitor, pg_signal_backend, pg_checkpoint, pg_read_all_data, pg_write_all_data TO rds_superuser WITH ADMIN OPTION;
+    GRANT pg_monitor, pg_signal_backend, pg_checkpoint, pg_write_all_data TO rds_superuser WITH ADMIN OPTION;
     GRANT SET ON PARAMETER session_replication_role, deadlock_timeout, log_duration, log_lock_waits, log_min_duration_statement,
         log_statement, log_temp_files, track_functions, track_io_timing TO rds_superuser WITH GRANT OPTION";
 
