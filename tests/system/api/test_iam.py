@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import json
 import os
 import re
 import shlex
@@ -13,7 +14,6 @@ from unittest import mock
 import pytest
 import test_data
 from installation import Installation, checked, refused, until
-from test_key_limits import scrape
 
 
 class Database:
@@ -185,8 +185,10 @@ def test_logins_continue_without_the_metadata_store(site, postgres, deploy):
         assert postgres.refuses(revoked)
     finally:
         site.run("start", "control")
-    for metric in "stale_checks_total", 'tokens_total.*"accepted"', 'tokens_total.*"refused"':
-        until(metric, lambda metric=metric: re.search(f"instance_iam_{metric}.*}} [1-9]", scrape(site, "admin")[1]))
+    address = json.loads((site.directory / "cluster.json").read_text())["metrics"]["instance-1"]
+    metrics = checked(["curl", "-sS", "--noproxy", "*", f"http://{address}/metrics"])
+    for name in "stale_checks_total", 'tokens_total{result="accepted"}', 'tokens_total{result="refused"}':
+        assert re.search(f"instance_iam_{name} [1-9]", metrics), name
 
 
 def test_a_session_outlives_its_token_and_a_failover(site, postgres, deploy):

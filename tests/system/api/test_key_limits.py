@@ -15,10 +15,10 @@ def denies(call, **parameters):
         call(**parameters)
 
 
-def scrape(borealis, key_name="limited"):
-    key = borealis.json("api", "environment", "--key", key_name)
+def scrape_status(borealis):
+    key = borealis.json("api", "environment", "--key", "limited")
     basic = base64.b64encode(f"{key['access_key_id']}:{key['secret_access_key']}".encode()).decode()
-    return send(borealis, None, {"Authorization": f"Basic {basic}"}, "/metrics")
+    return send(borealis, None, {"Authorization": f"Basic {basic}"}, "/metrics")[0]
 
 
 def error_code(borealis, *arguments):
@@ -34,7 +34,7 @@ def test_a_key_that_may_only_connect_can_do_nothing_else(borealis):
         denies(client("cloudwatch").list_metrics)
         denies(client("sns").list_topics)
         denies(client("sts").get_caller_identity)
-        assert scrape(borealis)[0] == 401
+        assert scrape_status(borealis) == 401
         assert error_code(borealis, "console", "--key", "limited") == "permission-denied"
     for options in ["--action", "Describe*"], ["--connect", ""], ["--connect", "app", "--read-only"]:
         assert error_code(borealis, "key", "add", "limited", *options) == "invalid-argument"
@@ -48,7 +48,7 @@ def test_a_key_calls_only_its_actions_as_its_users(borealis, postgresql):
         denies(client("rds").list_tags_for_resource, ResourceName=MAIN)
         denies(client("ec2").describe_vpcs)
         denies(client("rds-data").execute_statement, sql="SELECT 1", **login)
-        assert scrape(borealis)[0] == 200
+        assert scrape_status(borealis) == 200
 
 
 def test_a_key_reaches_only_the_resources_of_its_clusters(borealis, rds, postgresql):
@@ -89,7 +89,7 @@ def test_a_key_reaches_only_the_resources_of_its_clusters(borealis, rds, postgre
         denies(cloudwatch.describe_alarms)
         with refused("DBClusterNotFoundFault"):
             own.describe_db_clusters(**new)
-        assert scrape(borealis)[0] == 401
+        assert scrape_status(borealis) == 401
 
         own_secret = secrets.create_secret(Name="main/app", SecretString="{}")["ARN"]
         assert [one["Name"] for one in secrets.list_secrets()["SecretList"]] == ["main/app"]
