@@ -13,7 +13,7 @@ from installation import until
 from playwright.sync_api import expect
 
 MARKUP = "<img src=x onerror=alert(1)>"
-TABS = ["overview", "performance", "metrics", "recovery", "alarms", "events", "logs", "cost", "settings"]
+TABS = ["overview", "performance", "metrics", "recovery", "alarms", "events", "logs", "cost", "security", "settings"]
 
 
 @pytest.fixture(scope="module")

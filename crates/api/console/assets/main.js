@@ -21,7 +21,9 @@ const REFRESH_MS = 2000;
 const THEME_KEY = "borealis-theme";
 
 /** @type {Map<string, (cluster: null) => Loaded>} */
-const SECTIONS = new Map(Object.entries({ clusters: clustersPage, alarms: alarmsPage, events: eventsPage, audit: auditPage, cost: costPage }));
+const SECTIONS = new Map(
+  Object.entries({ clusters: clustersPage, alarms: alarmsPage, events: eventsPage, audit: auditPage, cost: costPage }),
+);
 
 /** The page that was last loaded. @type {{ path: string, view: () => View } | null} */
 let page = null;

@@ -3,9 +3,12 @@
 export interface Queries {
   DescribeBacktrackWindow: BacktrackWindow;
   DescribeCluster: { has_deletion_protection: boolean };
+  DescribeEncryption: Encryption;
   GetCost: { currency: string; prices_file: string; clusters: ClusterCost[]; missing_hosts: string[] };
+  GetDefaultMasterKey: { default_key: MasterKey | null };
   GetLoad: Load;
   GetMetrics: { series: Series[]; missing_hosts: string[] };
+  GetPasswordSchedule: PasswordSchedule;
   GetStatus: Status;
   GetTopology: { status: Status; segments: Segment[] };
   ListAlarms: Alarm[];
@@ -33,6 +36,7 @@ export type Host = { name: string; zone: string; reachable: boolean; draining: b
 export type StorageNode = { name: string; host?: string; zone: string; state: string; stopped_because: string | null };
 export type Series = { unit: string; times: number[]; values: number[] };
 export type ConfigEntry = { key: string; value: any; takes_effect: string };
+export type MasterKey = { key: string; endpoint: string | null; ca_file: string | null; credentials_file: string | null };
 export type Cost = { instances: number; storage: number; io: number; total: number; monthly: number };
 export type BacktrackWindow = { range: { since: string } | null; abandoned: { abandoned_at: string; kept_until: string }[] };
 
@@ -73,6 +77,28 @@ export interface Instance {
   lag_ms: number | null;
   failure: string | null;
   pending_restart: string[] | null;
+  isolation: { isolated: boolean; user_id: number | null; reason: string | null } | null;
+}
+
+export interface Encryption {
+  state: "unencrypted" | "encrypting" | "rotating" | "encrypted";
+  master_key: string | null;
+  created_at: string | null;
+  waiting_for: string | null;
+  warnings: string[];
+  parts: { name: string; total_bytes: number; pending_bytes: number; waiting_for: string | null }[];
+  unencrypted: string[];
+  unencrypted_clones: string[];
+}
+
+export interface PasswordSchedule {
+  user: string;
+  every_seconds: number | null;
+  grace_seconds: number;
+  next_rotation_at: string | null;
+  rotated_at: string | null;
+  grace_ends_at: string | null;
+  is_rotating: boolean;
 }
 
 export interface Backup {

@@ -9,9 +9,20 @@ import { option, redraw, setOption } from "./route.js";
 
 const TOAST_MS = 8000;
 const TONES = {
-  good: ["available", "healthy", "ok", "succeeded", "intact"],
-  warning: ["degraded", "starting", "catching-up", "paused", "unfinished", "running", "draining"],
-  bad: ["unavailable", "down", "failed", "unresponsive", "waiting-for-quorum", "lost", "alarm", "unreachable", "damaged", "refused"],
+  good: ["available", "encrypted", "healthy", "ok", "succeeded", "intact"],
+  warning: ["degraded", "starting", "catching-up", "paused", "unfinished", "running", "draining", "encrypting", "rotating"],
+  bad: [
+    "unavailable",
+    "down",
+    "failed",
+    "unresponsive",
+    "waiting-for-quorum",
+    "lost",
+    "alarm",
+    "unreachable",
+    "damaged",
+    "refused",
+  ],
 };
 
 /** @type {(title: View, ...controls: View[]) => View} */

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use control_api::backups::{self, BackupRequest, StoreOptions};
 use control_api::clusters::{self, ClusterRequest};
+use control_api::encryption::{self, EncryptionRequest, MasterKeyOptions};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
 use control_api::{audit, insights, instances, monitoring, status};
@@ -39,16 +40,22 @@ allow! {
     backups: BackUpToDefaultStore, DisableBackup, ListSnapshots, CreateSnapshot, RemoveSnapshot;
     clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
         RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
+    encryption: DescribeEncryption, GetDefaultMasterKey, EnableEncryption, RotateKey;
     hosts: ListConfig, SetConfig, ReadLog;
     insights: GetLoad, GetCost;
-    instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon;
+    instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon,
+        GetPasswordSchedule, SetPasswordSchedule, RotatePassword;
     monitoring: GetMetrics, ListAlarms, SetAlarm, EnableAlarmActions, RemoveAlarms;
     status: GetStatus, GetTopology;
 }
 
 impl UncheckedCall {
     /// Checks the call against the list of operations and the rights of the session's key.
-    pub(crate) fn admit(self, is_read_only: bool) -> Result<Call> {
+    pub(crate) fn admit(
+        self,
+        is_read_only: bool,
+        default_key: impl FnOnce() -> Result<Option<MasterKeyOptions>>,
+    ) -> Result<Call> {
         let request = decode(&self.operation, self.input)?;
         let (operation, effect) = request.describe();
         // A server's log may quote statements and rows.
@@ -58,6 +65,10 @@ impl UncheckedCall {
             "sign in with an administrator's key");
         require!(stays_within_cluster(&request), Unsupported,
             "the console neither opens other backup repositories nor changes the host's settings"; "use the command line");
+        if let Some(key) = master_key(&request) {
+            require!(default_key()?.as_ref() == Some(key), Unsupported,
+                "the console uses only the default master key"; "use the command line");
+        }
         Ok(Call {
             cluster: self.cluster,
             idempotency_key: None,
@@ -74,10 +85,22 @@ fn stays_within_cluster(request: &Request) -> bool {
         Request::Backup(BackupRequest::ListSnapshots(list)) => list.url.is_none() && is_unset(&list.store),
         Request::Cluster(ClusterRequest::RestoreCluster(restore)) => {
             let source = &restore.source;
-            source.url.is_none() && source.link.is_none() && is_unset(&source.store)
+            source.url.is_none() && source.link.is_none() && source.backup_key.is_none() && is_unset(&source.store)
         }
         Request::Host(HostRequest::SetConfig(set)) => set.setting.key().definition().scope == Scope::Cluster,
         _ => true,
+    }
+}
+
+/// The master key that a request names. It may be a file of the host, or a server that would get the host's credentials.
+fn master_key(request: &Request) -> Option<&MasterKeyOptions> {
+    match request {
+        Request::Cluster(ClusterRequest::CreateCluster(create)) => create.options.encryption.as_ref(),
+        Request::Cluster(ClusterRequest::CloneCluster(clone)) => clone.options.encryption.as_ref(),
+        Request::Cluster(ClusterRequest::RestoreCluster(restore)) => restore.options.encryption.as_ref(),
+        Request::Encryption(EncryptionRequest::EnableEncryption(enable)) => Some(&enable.key),
+        Request::Encryption(EncryptionRequest::RotateKey(rotate)) => rotate.key.as_ref(),
+        _ => None,
     }
 }
 
@@ -105,7 +128,10 @@ mod tests {
             input,
             is_dry_run: false,
         };
-        call.admit(is_read_only).err().map(|error| Error::from(error).code)
+        let default_key = || Ok(serde_json::from_value(json!({"key": "vault:transit/shop"}))?);
+        call.admit(is_read_only, default_key)
+            .err()
+            .map(|error| Error::from(error).code)
     }
 
     #[test]
@@ -122,7 +148,17 @@ mod tests {
     #[test]
     fn no_key_reaches_the_files_secrets_or_settings_of_the_host() {
         let source = json!({"url": "file:///other", "fetch_first": false, "store": {}});
+        let redirected = json!({"key": "vault:transit/shop", "endpoint": "https://other.example"});
         for (operation, input) in [
+            (
+                "EnableEncryption",
+                json!({"key": {"key": "file:/other"}, "wait": false}),
+            ),
+            ("RotateKey", json!({"key": redirected, "wait": false})),
+            (
+                "CreateCluster",
+                json!({"name": "a", "engine": "mariadb", "encryption": redirected}),
+            ),
             ("GetConnectionString", json!({"endpoint": "cluster"})),
             ("ListSnapshots", json!({"url": "file:///other", "store": {}})),
             ("ListSnapshots", json!({"store": {"credentials": "/other"}})),

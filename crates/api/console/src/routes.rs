@@ -18,6 +18,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use cluster_config::access_keys::{self, AccessKey};
 use cluster_config::audit::operation;
+use control_api::encryption::GetDefaultMasterKey;
 use control_api::time::Time;
 use control_api::{Effect, Error, error, word};
 use serde::Deserialize;
@@ -130,7 +131,8 @@ fn in_session(host: &Host, client: IpAddr, route: &str, headers: &HeaderMap, bod
 /// Runs an operation, and records it if it is refused or is a change.
 fn call(host: &Host, client: IpAddr, key: &AccessKey, call: UncheckedCall) -> Result<Value, Error> {
     let attempt = Entry::new(Kind::Operation, &call.operation).cluster(call.cluster.as_deref().unwrap_or_default());
-    let admitted = call.admit(key.is_read_only).map_err(Error::from);
+    let default_key = || Ok(host.run(None, GetDefaultMasterKey)?.default_key);
+    let admitted = call.admit(key.is_read_only, default_key).map_err(Error::from);
     let call = admitted.inspect_err(|error| record(client, attempt.user(&key.name).refused(word(&error.code))))?;
     let (operation, effect) = call.request.describe();
     if effect == Effect::Query || call.is_dry_run {

@@ -10,7 +10,14 @@ import { option, redraw, setOption } from "../route.js";
 import { badge, card, empty, heading, muted, notice, orFailure, search, select, statement, table } from "../widgets.js";
 
 const ENTRIES_MAX = 200;
-const KINDS = Object.entries({ "": "All kinds", login: "Logins", operation: "Operations", key: "Key use", sql: "SQL", log: "Log" });
+const KINDS = Object.entries({
+  "": "All kinds",
+  login: "Logins",
+  operation: "Operations",
+  key: "Key use",
+  sql: "SQL",
+  log: "Log",
+});
 const OUTCOMES = Object.entries({ "": "All outcomes", refused: "Refusals" });
 
 /** The last verification. It reads every file, so it runs only on request. @type {AuditChain[] | import("../api.js").ApiError | null} */

@@ -20,6 +20,7 @@ import { metricsPage } from "./metrics.js";
 import { overviewPage } from "./overview.js";
 import { performancePage } from "./performance.js";
 import { recoveryPage } from "./recovery.js";
+import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
 
 /** @type {Record<string, (cluster: Cluster) => Loaded>} */
@@ -32,6 +33,7 @@ const TABS = {
   events: eventsPage,
   logs: logsPage,
   cost: costPage,
+  security: securityPage,
   settings: settingsPage,
 };
 
