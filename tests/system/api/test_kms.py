@@ -41,8 +41,8 @@ def server(monkeypatch):
 
 @pytest.mark.long
 def test_without_kms_a_running_cluster_continues_and_a_starting_one_waits(server):
-    def output(*arguments):
-        done = subprocess.run(borealis.command(*arguments), capture_output=True, text=True)
+    def output(*arguments, env=None):
+        done = subprocess.run(borealis.command(*arguments), capture_output=True, text=True, env=env)
         return done.stdout + done.stderr
 
     kms = boto3.Session().client("kms", endpoint_url=os.environ["AWS_ENDPOINT_URL_KMS"], region_name="eu-central-1")
@@ -50,6 +50,9 @@ def test_without_kms_a_running_cluster_continues_and_a_starting_one_waits(server
     kms.create_alias(AliasName="alias/shop", TargetKeyId=first["KeyId"])
     with Installation.running("--key", "awskms:alias/shop") as borealis:
         assert "NotFoundException" in output("encryption", "rotate", "--key", "awskms:alias/absent")
+        # The variables for the API of Borealis are ignored. The loopback endpoint is named all the same.
+        alias = ["--key", "awskms:alias/shop", "--key-endpoint", kms.meta.endpoint_url]
+        assert "no valid region" in output("encryption", "rotate", *alias, env=borealis.environment)
         kms.delete_alias(AliasName="alias/shop")
         kms.create_alias(AliasName="alias/shop", TargetKeyId=second["KeyId"])
 

@@ -18,6 +18,10 @@ const CREDENTIALS: [(&str, &[&str]); 2] = [
     (VAULT_TOKEN_VARIABLE, &[VAULT_TOKEN_VARIABLE]),
     (AWS_KEY_VARIABLES[1], &AWS_KEY_VARIABLES),
 ];
+/// The beginning of the access key IDs of the Borealis API.
+pub const API_KEY_PREFIX: &str = "BKIA";
+/// The settings that `borealis api environment` exports together with such a key.
+const API_VARIABLES: [&str; 4] = ["AWS_ENDPOINT_URL", "AWS_CA_BUNDLE", "AWS_REGION", "AWS_DEFAULT_REGION"];
 
 static ADOPTED: Mutex<Environment> = Mutex::new(Environment(BTreeMap::new()));
 
@@ -58,6 +62,12 @@ pub(crate) fn variable(name: &str) -> Option<String> {
         .0
         .get(name)
         .cloned();
-    let value = adopted.unwrap_or_else(|| std::env::var(name).ok())?;
+    let value = adopted.unwrap_or_else(|| std::env::var(name).ok().filter(|_| !is_for_own_api(name)))?;
     Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Such a variable must neither direct requests for KMS to that API, nor replace the agent's credentials.
+fn is_for_own_api(name: &str) -> bool {
+    let has_api_key = std::env::var(AWS_KEY_VARIABLES[0]).is_ok_and(|id| id.starts_with(API_KEY_PREFIX));
+    has_api_key && (API_VARIABLES.contains(&name) || AWS_KEY_VARIABLES.contains(&name))
 }

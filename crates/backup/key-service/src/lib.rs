@@ -19,7 +19,7 @@ mod vault;
 
 pub use access::KeyAccess;
 pub use envelope::KeyEnvelope;
-pub use environment::{Environment, VAULT_TOKEN_VARIABLE};
+pub use environment::{API_KEY_PREFIX, Environment, VAULT_TOKEN_VARIABLE};
 pub use error::{KeyError, KeyErrorKind};
 pub use master_key::{KmsKey, MasterKey, VaultKey};
 

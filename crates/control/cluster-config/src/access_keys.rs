@@ -56,7 +56,7 @@ impl AccessKey {
     /// A key with a random ID and secret, which have the lengths of AWS's.
     pub fn generate(name: &str, is_read_only: bool, limits: KeyLimits) -> Result<AccessKey> {
         Ok(AccessKey {
-            id: format!("BKIA{}", random_hex(8)?.to_uppercase()),
+            id: format!("{}{}", key_service::API_KEY_PREFIX, random_hex(8)?.to_uppercase()),
             name: name.to_owned(),
             secret: random_hex(20)?,
             is_read_only,
