@@ -44,7 +44,8 @@ fn wait_for_reencryption(cluster: &Cluster) -> Result<()> {
     cluster.wait_for("the backup's re-encryption", SOON, |cluster| {
         let progress = &report(cluster)?["archive"]["encryption"];
         Ok(progress["active_key"] == data_key && progress["pending_bytes"] == 0)
-    })
+    })?;
+    Ok(())
 }
 
 #[test]
