@@ -87,10 +87,10 @@ pub(crate) fn report_line(line: &[u8]) {
 
 fn send(event: Event) {
     if let Some(instance) = instance().filter(|_| !IS_INTERNAL.get()) {
-        let [user, database, client] = [c"thd_user_name", c"thd_current_db", c"thd_client_ip"].map(session_text);
+        let [user, client] = [c"thd_user_name", c"thd_client_ip"].map(session_text);
         Report {
             user,
-            database,
+            database: current_database(),
             client,
             event,
         }
@@ -98,16 +98,44 @@ fn send(event: Event) {
     }
 }
 
-/// Calls one of the functions that return a text of a session, for the session of this thread.
+/// Calls a function that returns a text of this thread's session.
 fn session_text(function: &CStr) -> String {
-    type Accessor = unsafe extern "C" fn(*mut c_void) -> *const c_char;
-    // SAFETY: the symbols have these types in sql_class.cc. The result is null or a C string, which only this thread changes.
-    let text = unsafe {
+    // SAFETY: the callers name functions of sql_class.cc that return null or a C string, which only this thread changes.
+    unsafe { text(of_session(function)) }
+}
+
+fn current_database() -> String {
+    // SAFETY: this function returns null or a `LEX_CSTRING`, which begins with a pointer to a C string.
+    unsafe {
+        of_session::<*const c_char>(c"thd_current_db")
+            .as_ref()
+            .map(|name| text(*name))
+            .unwrap_or_default()
+    }
+}
+
+/// Returns null on a thread without a session.
+///
+/// # Safety
+/// `function` must take a session, and return a pointer.
+unsafe fn of_session<T>(function: &CStr) -> *const T {
+    // SAFETY: see above. `_current_thd` has this type in mysqld.h.
+    unsafe {
         let session = transmute::<*mut c_void, extern "C" fn() -> *mut c_void>(find(c"_current_thd"))();
-        let text = (!session.is_null()).then(|| transmute::<*mut c_void, Accessor>(find(function))(session));
-        text.filter(|text| !text.is_null())
-            .map_or(c"", |text| CStr::from_ptr(text))
-            .to_bytes()
-    };
+        if session.is_null() {
+            return std::ptr::null();
+        }
+        transmute::<*mut c_void, unsafe extern "C" fn(*mut c_void) -> *const T>(find(function))(session)
+    }
+}
+
+/// # Safety
+/// `pointer` must be null or a C string.
+unsafe fn text(pointer: *const c_char) -> String {
+    if pointer.is_null() {
+        return String::new();
+    }
+    // SAFETY: see above.
+    let text = unsafe { CStr::from_ptr(pointer) }.to_bytes();
     String::from_utf8_lossy(&text[..text.len().min(NAME_BYTES_MAX)]).into_owned()
 }

@@ -118,6 +118,9 @@ pub fn run(session: &Session, AuditArguments { what, filters }: AuditArguments) 
         Some(AuditCommand::Sql { classes }) => {
             continue_as_owner(&session.directory)?;
             session.run(SetSqlAudit { classes }, |audit| {
+                if audit.parameters.is_empty() {
+                    println!("SQL auditing is off already");
+                }
                 audit
                     .parameters
                     .iter()

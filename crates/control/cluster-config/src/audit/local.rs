@@ -46,7 +46,8 @@ pub fn as_owner<T: Send>(layout: &Layout, work: impl FnOnce() -> Result<T> + Sen
         return work();
     }
     let owner = layout.home().directory().metadata()?;
-    std::thread::scope(|scope| {
+    let dumpable = rustix::process::dumpable_behavior()?;
+    let result = std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             // On Linux, each thread has its own credentials.
             set_thread_groups(&[])?;
@@ -55,5 +56,10 @@ pub fn as_owner<T: Send>(layout: &Layout, work: impl FnOnce() -> Result<T> + Sen
             work()
         });
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+    });
+    // The kernel has cleared this flag, which would close `/proc/PID/fd` to this process's children.
+    if dumpable == rustix::process::DumpableBehavior::Dumpable {
+        rustix::process::set_dumpable_behavior(dumpable)?;
+    }
+    result
 }

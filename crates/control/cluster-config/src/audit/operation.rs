@@ -2,6 +2,7 @@
 
 use audit_log::{Entry, Kind};
 use control_api::audit::AuditRequest;
+use control_api::clusters::ClusterRequest;
 use control_api::hosts::{HostRequest, Scope};
 use control_api::parameters::ParameterRequest;
 use control_api::storage::StorageRequest;
@@ -16,6 +17,8 @@ const SUBJECT_FIELDS: [&str; 6] = ["name", "user", "role", "instance", "zone", "
 pub fn entry(cluster: Option<&str>, request: &Request) -> Entry {
     let subject = subject(request);
     let cluster = match request {
+        // A clone belongs in the history of the cluster whose data it copies.
+        Request::Cluster(ClusterRequest::CloneCluster(_)) => cluster.or(Some(FIRST_NAME)),
         Request::Cluster(_) if subject.is_some() => subject.as_deref(),
         _ if concerns_directory(request) => cluster,
         _ => cluster.or(Some(FIRST_NAME)),

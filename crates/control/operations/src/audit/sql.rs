@@ -1,10 +1,11 @@
 //! Switches SQL auditing on or off, through the managed parameters of the engine's audit extension.
 
 use anyhow::{Context as _, Result};
-use cluster_config::engines;
 use cluster_config::layout::Cluster;
+use cluster_config::{engines, parameters};
 use control_api::Plan;
 use control_api::audit::{SetSqlAudit, SqlAudit};
+use control_api::engine::EngineName;
 use control_api::instances::RestartDaemons;
 use control_api::parameters::ChangeParameters;
 
@@ -42,10 +43,18 @@ impl Change for SetSqlAudit {
 
 fn parameters(request: &SetSqlAudit, context: &Context<'_>) -> Result<ChangeParameters> {
     let layout = context.layout()?;
-    let rules = engines::of(Cluster::load(&layout)?.engine).parameters();
+    let engine = Cluster::load(&layout)?.engine;
+    let mut set = engines::of(engine)
+        .parameters()
+        .audit_parameters(&layout, &request.classes)?;
+    // Any parameter of MariaDB's plugin would load it, even one that switches it off.
+    if request.classes.is_empty() && engine == EngineName::Mariadb {
+        let managed = parameters::read(&layout, engine, None)?.parameters;
+        set.retain(|name, _| managed.contains_key(name));
+    }
     Ok(ChangeParameters {
         instance: None,
-        set: rules.audit_parameters(&layout, &request.classes)?,
+        set,
         reset: Vec::new(),
     })
 }
