@@ -8,6 +8,8 @@ from datetime import timedelta
 import pytest
 from installation import refused, until
 
+REFUSALS = ["denied", "must be superuser", "password is required", "authentication failed", "ALTER USER failed"]
+
 
 class Master:
     """Runs SQL as the master user of a cluster with a managed password."""
@@ -39,9 +41,7 @@ class Master:
 
     def is_denied(self, statements, **login):
         error = self.attempt(statements, **login).stderr
-        return any(
-            text in error for text in ["denied", "must be superuser", "password is required", "authentication failed"]
-        )
+        return any(text in error for text in REFUSALS)
 
     def as_administrator(self, statements, cluster=None):
         option = "-XAtqc" if self.is_postgresql else "-BNe"
@@ -137,7 +137,8 @@ def test_a_mariadb_master_user_has_no_way_to_the_host(borealis, mysql):
         "ALTER TABLE own.t RENAME mysql.t",
         "CREATE OR REPLACE TABLE mysql.func (n int)",
         "DROP TABLE mysql.reserved_account_admin",
-        "DROP TABLE `#mysql50#mysql`.reserved_account_admin",
+        """CREATE TEMPORARY TABLE mysql.global_priv (PRIMARY KEY (host, user)) AS SELECT * FROM mysql.global_priv;
+           ALTER USER admin IDENTIFIED BY 'taken'""",
         "DROP DATABASE sys",
         "CREATE DEFINER = admin PROCEDURE own.q() DO 1",
         "ALTER USER admin IDENTIFIED BY 'taken'",

@@ -20,8 +20,6 @@ const CHECK_GRANTS: c_int = 2;
 const UPDATE: u64 = 1 << 2;
 /// `INSERT`, `UPDATE`, `DELETE`, `CREATE`, `DROP`; `INDEX`, `ALTER`; `CREATE VIEW`; `CREATE ROUTINE`, `ALTER ROUTINE`; `DELETE HISTORY`.
 const WRITES: u64 = 0b11111 << 1 | 0b11 << 12 | 1 << 21 | 0b11 << 23 | 1 << 29;
-/// MariaDB removes this prefix when it maps a name to a directory.
-const UNENCODED_PREFIX: &[u8] = b"#mysql50#";
 
 /// The virtual methods of `ACL_internal_schema_access`.
 #[repr(C)]
@@ -56,7 +54,6 @@ unsafe extern "C" fn schema_check(_cache: *mut c_void, schema: *const c_char) ->
     // SAFETY: MariaDB passes a C string.
     unsafe {
         let name = CStr::from_ptr(schema).to_bytes();
-        let name = name.strip_prefix(UNENCODED_PREFIX).unwrap_or(name);
         match name.eq_ignore_ascii_case(b"mysql") || name.eq_ignore_ascii_case(b"sys") {
             true => (&raw const READ_ONLY).cast(),
             false => REGISTERED(schema),
