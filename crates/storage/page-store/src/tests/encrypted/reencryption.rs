@@ -13,6 +13,9 @@ use crate::tests::copies::Target;
 #[test]
 fn the_marker_is_in_no_file_once_nothing_is_pending() {
     let mut world = marked_world(0);
+    write_markers(&mut world, 200);
+    world.announce(100, true);
+    world.upkeep();
     for place in ["layers/", "journal/0", "journal/spare"] {
         assert!(
             traces(&world.disk, 0).iter().any(|file| file.starts_with(place)),

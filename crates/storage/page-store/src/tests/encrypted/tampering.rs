@@ -114,7 +114,11 @@ fn a_misplaced_block_from_a_peer_or_a_backup_is_refused() {
     ));
     activate(&target.store, 1);
     let blocks = &mut versions.runs[0].blocks;
-    blocks[0].first_key = blocks[1].first_key.clone();
+    let next = blocks
+        .iter()
+        .position(|block| block.first_key != blocks[0].first_key)
+        .unwrap();
+    blocks[next].first_key = blocks[0].first_key.clone();
     let error = target.store.take_archived(SEGMENT, &from, &versions).unwrap_err();
     assert!(error.to_string().contains("failed authentication"), "{error}");
 }
