@@ -18,7 +18,7 @@ use crate::key::Key;
 use crate::lock::locked;
 
 /// A volume's keys at one moment, all of which are in the keyring. It leaves the data of an unencrypted volume unchanged.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Cipher {
     pub(crate) keyring: Keyring,
     keys: Option<Arc<(DataKey, VolumeKeys)>>,

@@ -32,6 +32,13 @@ pub struct StoreConfig {
     pub keyring: Keyring,
 }
 
+impl StoreConfig {
+    /// The disk space that re-encryption leaves free for commits.
+    pub fn reencryption_reserve_bytes(&self) -> u64 {
+        4 * self.journal_file_bytes
+    }
+}
+
 impl Default for StoreConfig {
     /// About 80 MiB of memory; 130 MiB while memtables cannot be written out as fast as log comes in. Only while a record of
     /// hundreds of megabytes comes in, it is as much more.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use units::{Position, SegmentId};
 use wire_format::EncodedBatch;
 
+use crate::cipher::Cipher;
 use crate::error::ReadError;
 use crate::journal_batch::StoredBatch;
 use crate::journal_entry::{ENTRY_HEADER_BYTES, Entry, is_encrypted};
@@ -43,8 +44,10 @@ impl PageStore {
             Some((files.place(location.offset)?, location))
         };
         while let Some(((file, at), location)) = find() {
-            let segment = self.segment(id)?;
-            let cipher = segment.keys.cipher()?;
+            let cipher = match is_encrypted(location.kind) {
+                true => self.segment(id)?.keys.cipher()?,
+                false => Cipher::default(),
+            };
             let mut buffer = vec![0; location.bytes as usize];
             let read = self.disk.read_at(&file, at, &mut buffer);
             // The batch may have been relocated meanwhile, or its file recycled.
@@ -56,7 +59,7 @@ impl PageStore {
             return batch.map(Some).map_err(|what| {
                 let error = ReadError::corrupt(&file, &what);
                 // An opener must not count on log that this copy holds, but cannot give.
-                self.note_journal_loss(location.offset - at, &[segment], &error);
+                self.note_journal_loss(location.offset - at, self.segment(id).ok().as_slice(), &error);
                 error
             });
         }

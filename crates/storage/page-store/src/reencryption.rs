@@ -23,9 +23,6 @@ use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use crate::upkeep::STEPS_PER_CHECK;
 
-/// The disk space that re-encryption leaves free for commits, in journal files.
-const RESERVED_FILES: u64 = 4;
-
 /// How far the store has encrypted one volume.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncryptionProgress {
@@ -176,7 +173,7 @@ impl PageStore {
     }
 
     fn require_space(&self, bytes: u64, throttle: Throttle<'_>) -> Result<(), ReadError> {
-        let needed = bytes + RESERVED_FILES * self.config.journal_file_bytes;
+        let needed = bytes + self.config.reencryption_reserve_bytes();
         match needed <= (throttle.free_bytes)().map_err(|error| ReadError::io(layer::FOLDER, &error))? {
             true => Ok(()),
             false => Err(ReadError::NeedsSpace(needed)),

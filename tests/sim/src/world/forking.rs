@@ -191,7 +191,8 @@ impl World {
                 let copy = self.nodes[*node]
                     .segments
                     .get(segment)
-                    .filter(|_| !self.nodes[*node].disk.corruptions());
+                    .filter(|_| !self.nodes[*node].disk.corruptions())
+                    .filter(|_| self.nodes[*node].disk.store().missing_key(*segment).is_none());
                 copy.is_some_and(|copy| copy.kind() == SegmentKind::Full && copy.vouches() && !copy.is_copying())
             };
             let sound: Vec<_> = copies.filter(has_vote).collect();
