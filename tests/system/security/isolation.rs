@@ -157,6 +157,13 @@ fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result
     ensure!(shell(&Session::open(cluster.url())?, "cat link")?.contains("Permission denied"));
     ensure!(!fs::read_to_string(cluster.directory().join("postgresql.auto.conf"))?.contains("include"));
     assert_eq!(fs::read_to_string(key)?, MASTER_KEY);
+
+    // The server may not signal its instance process, but it can ask it to crash.
+    let instance = cluster.writer()?["process_pid"].clone();
+    Session::open(cluster.url())?.refusal("SELECT aurora_inject_crash('node')")?;
+    cluster.wait_for("another instance process", SOON, |cluster| {
+        Ok(cluster.writer()?["process_pid"] != instance)
+    })?;
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use rustix::path::Arg;
 
 use crate::ids::{GROUP_ID, ServerUser};
+use crate::library::UNMAPPED_ID;
 
 /// Deeper folders keep their owner. This bounds the stack and the open files.
 const DEPTH_MAX: usize = 64;
@@ -20,6 +21,11 @@ pub fn give_to_server(path: &Path, user: ServerUser) -> io::Result<()> {
     // Without `fs.protected_hardlinks`, a server can link any file into its folder.
     let selects = |file: &Stat| file.st_uid != user.id() && (file.st_nlink == 1 || is_folder(file));
     Ok(change(CWD, path, (user.id(), GROUP_ID), &selects, DEPTH_MAX)?)
+}
+
+/// Gives a folder to a server, without its contents.
+pub fn give_folder_to_server(path: &Path, user: ServerUser) -> io::Result<()> {
+    Ok(change(CWD, path, (user.id(), GROUP_ID), &is_folder, 0)?)
 }
 
 /// Gives all that servers own in a folder to this user and group.
@@ -52,13 +58,12 @@ fn change(
             }
         }
         if selects(&status) {
-            chownat(
-                &file,
-                c"",
-                Some(Uid::from_raw(user)),
-                Some(Gid::from_raw(group)),
-                AtFlags::EMPTY_PATH,
-            )?;
+            let chown = |user, group| chownat(&file, c"", user, Some(group), AtFlags::EMPTY_PATH);
+            if status.st_gid == UNMAPPED_ID {
+                // A capability applies only to a file whose group is mapped, but the owner can change the group.
+                chown(None, rustix::process::getegid())?;
+            }
+            chown(Some(Uid::from_raw(user)), Gid::from_raw(group))?;
         }
         Ok(())
     };

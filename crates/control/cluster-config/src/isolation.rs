@@ -134,7 +134,7 @@ pub fn reclaim_files(home: &Layout) -> Result<()> {
     let owner = home.directory().metadata()?;
     for directory in home.cluster_folders()?.into_iter().chain([home.directory().to_owned()]) {
         for folder in permissions::entries(&Layout::new(directory).instances_folder())? {
-            ownership::take_from_servers(&folder, (owner.uid(), owner.gid()))
+            ownership::take_from_servers(&folder.join("."), (owner.uid(), owner.gid()))
                 .with_context(|| format!("change the owner of {}", folder.display()))?;
         }
     }

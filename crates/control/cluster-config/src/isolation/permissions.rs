@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,7 @@ use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::engine::EngineName;
 use server_user::acl::{self, Grantee, Permission};
 use server_user::library::UNMAPPED_ID;
-use server_user::{GROUP_ID, ServerUser};
+use server_user::{ServerUser, ownership};
 
 use crate::engines;
 use crate::files::make_folder;
@@ -56,6 +56,7 @@ pub(super) fn close_to_others(home: &Layout) -> Result<()> {
 }
 
 /// Gives the server its instance's folder. It also gets those of the other instances, whose data directories it may take over.
+/// Only an operator can make such a folder a link, so a final `.` follows it.
 pub(super) fn prepare_instance(layout: &Layout, engine: EngineName, name: &str, user: ServerUser) -> Result<()> {
     let own = layout.instances_folder().join(name);
     make_folder(&own)?;
@@ -65,13 +66,13 @@ pub(super) fn prepare_instance(layout: &Layout, engine: EngineName, name: &str, 
             .is_ok_and(|found| ![user.id(), UNMAPPED_ID].contains(&found.uid()))
         {
             let given = fs::set_permissions(&folder, PermissionsExt::from_mode(0o700))
-                .and_then(|()| chown(&folder, Some(user.id()), Some(GROUP_ID)));
+                .and_then(|()| ownership::give_folder_to_server(&folder.join("."), user));
             unless_missing(given, &folder)?;
         }
         // The daemons' user keeps its access to the server's Unix socket, also outside the namespace.
         grant(&folder, Grantee::Daemons, Permission::All)?;
     }
-    unless_missing(server_user::hand_over(&own), &own)?;
+    unless_missing(server_user::hand_over(&own.join(".")), &own)?;
     open_folders(layout, engine, user)
 }
 
