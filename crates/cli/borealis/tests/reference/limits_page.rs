@@ -482,6 +482,11 @@ fn fixed() -> String {
             "Indexes are evicted and read again on demand.",
         ),
         (
+            "Disk space that re-encryption leaves free",
+            size(node.store().reencryption_reserve_bytes()),
+            "It waits, and `borealis encryption` says how much it needs.",
+        ),
+        (
             "WAL queued for a storage node's journal",
             share(node.waiting_log_bytes().into()),
             "The node stops reading from its connections.",
