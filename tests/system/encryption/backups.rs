@@ -134,7 +134,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
         Ok(cluster.borealis(&["encryption"])?.contains("a share link keeps"))
     })?;
     ensure!(!find(&marker, shelf.path("server"))?.is_empty());
-    std::fs::remove_file(&files(&shelf.path("server/backups/shop/shares"))?[0])?;
+    std::fs::remove_dir_all(shelf.path("server/data/backups/shop/shares"))?;
     wait_for_reencryption(&cluster)?;
     for _ in 0..2 {
         in_bucket(&[
@@ -148,7 +148,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
         ])?;
     }
     ensure!(find(&marker, shelf.path("server"))?.is_empty());
-    ensure!(find(&own, shelf.path("server/backups/partner"))?.is_empty());
+    ensure!(find(&own, shelf.path("server/data/backups/partner"))?.is_empty());
 
     std::fs::write(
         shelf.path("link"),
@@ -156,7 +156,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
     )?;
     cluster.kill_everything()?;
     std::fs::remove_file(shelf.path("own.key"))?;
-    let recipient = Cluster::up("encrypted-recipient", &[])?;
+    let recipient = Cluster::up("recipient", &[])?;
     let mut restore = recipient.borealis_command(&["restore", "gift", "--from", "-"]);
     refused(
         isolate(&mut restore).stdin(File::open(shelf.path("link"))?),
@@ -171,7 +171,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
 #[ignore = "takes minutes"]
 fn the_snapshots_of_a_removed_encrypted_cluster_are_copied_restored_exported_and_pruned() -> Result<()> {
     let (shelf, marker) = (Shelf::new("encrypted-copies")?, marker::random());
-    let cluster = with_marker("encrypted-removal", &marker)?;
+    let cluster = with_marker("removal", &marker)?;
     let (key, url) = (new_key(&cluster, &shelf, "shop.key")?, shelf.url("shop"));
     let kept = change(&cluster, 100)?;
     cluster.borealis(&["backup", "to", &shelf.url("plain")])?;
