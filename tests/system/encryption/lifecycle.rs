@@ -23,10 +23,11 @@ fn write_marker(cluster: &Cluster, name: &str) -> Result<Vec<u8>> {
     sql(cluster, name, &statements).map(|_| marker.into_bytes())
 }
 
-/// The bytes by which a ciphertext names the active key of `main`.
-fn active_key(cluster: &Cluster) -> Result<[u8; 16]> {
+/// The bytes with which every ciphertext of the active key of `main` begins.
+fn active_key(cluster: &Cluster) -> Result<Vec<u8>> {
     let encryption = cluster.encryption("main")?;
-    Ok(u128::from_str_radix(encryption["data_key"].as_str().context("a data key")?, 16)?.to_be_bytes())
+    let id = u128::from_str_radix(encryption["data_key"].as_str().context("a data key")?, 16)?;
+    Ok([&[0xB0, 0x45, 1, 0xFF][..], &id.to_be_bytes()].concat())
 }
 
 fn crash(cluster: &mut Cluster, ledger: &Ledger) -> Result<()> {

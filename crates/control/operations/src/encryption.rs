@@ -119,7 +119,7 @@ fn conclude(context: &Context<'_>, layout: &Layout, waits: bool) -> Result<Encry
         context.step("the data key is active; existing data is being encrypted, also if this command is interrupted");
         wait_until_complete(context, layout)?;
     }
-    description::detailed(context, layout)
+    description::detailed(layout)
 }
 
 fn wait_until_complete(context: &Context<'_>, layout: &Layout) -> Result<()> {

@@ -72,7 +72,7 @@ impl Query for GetStatus {
             Ok(status)
         })?;
         if status.encryption.master_key.is_some() && status.control.state == State::Available {
-            description::add_details(context, &survey.layout, &mut status.encryption);
+            description::add_details(&survey.layout, &mut status.encryption);
         }
         Ok(status)
     }

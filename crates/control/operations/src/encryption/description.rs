@@ -21,14 +21,14 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Query for DescribeEncryption {
     fn run(self, context: &Context<'_>) -> Result<Encryption> {
-        detailed(context, &context.layout()?)
+        detailed(&context.layout()?)
     }
 }
 
 /// Everything that is known.
-pub(super) fn detailed(context: &Context<'_>, layout: &Layout) -> Result<Encryption> {
+pub(super) fn detailed(layout: &Layout) -> Result<Encryption> {
     let mut encryption = brief(layout)?;
-    add_details(context, layout, &mut encryption);
+    add_details(layout, &mut encryption);
     Ok(encryption)
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn brief(layout: &Layout) -> Result<Encryption> {
 }
 
 /// Adds what only the metadata store and the other daemons know, or a warning if they do not answer.
-pub(crate) fn add_details(_context: &Context<'_>, layout: &Layout, encryption: &mut Encryption) {
+pub(crate) fn add_details(layout: &Layout, encryption: &mut Encryption) {
     let mut add = || {
         if let Some(record) = KeyFile::record_of(layout)? {
             let earlier = backup_service::config::earlier_repositories(layout)?.into_iter();
