@@ -56,8 +56,8 @@ class Database:
 
     def reasons(self):
         """The reasons for the refusals of tokens in the audit log, oldest first."""
-        entries = self.site.json("audit", "--refusals", "--cluster", self.cluster, "--limit", 1000)["entries"]
-        return [entry["reason"] for entry in entries if entry["action"] == "verify-token" and entry.get("reason")]
+        entries = self.site.json("audit", "--refusals", "--cluster", self.cluster, "--user", "app")["entries"]
+        return [entry["detail"] for entry in entries if entry["action"] == "verify-token"]
 
 
 class PostgreSql(Database):

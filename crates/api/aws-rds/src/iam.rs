@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Call, Host};
+use cluster_config::iam::Settings;
 use control_api::hosts::{SetConfig, Setting};
 use serde_json::Value;
 
@@ -23,15 +24,17 @@ impl Aspect for IamAuthentication {
     }
 
     fn describe_clusters(&self, host: &Host, described: &mut [(&DbCluster, Value)]) -> Result<()> {
+        let settings = Settings::read(&host.home.store()?)?;
         for (cluster, description) in described {
-            description[MEMBER] = is_enabled(host, cluster)?.into();
+            description[MEMBER] = setting_of(&settings, cluster).into();
         }
         Ok(())
     }
 
     fn describe_instances(&self, host: &Host, described: &mut [(&DbCluster, &InstanceRecord, Value)]) -> Result<()> {
+        let settings = Settings::read(&host.home.store()?)?;
         for (cluster, _, description) in described {
-            description[MEMBER] = is_enabled(host, cluster)?.into();
+            description[MEMBER] = setting_of(&settings, cluster).into();
         }
         Ok(())
     }
@@ -39,15 +42,17 @@ impl Aspect for IamAuthentication {
 
 /// The setting after the queued changes.
 pub(crate) fn is_enabled(host: &Host, cluster: &DbCluster) -> Result<bool> {
+    Ok(setting_of(&Settings::read(&host.home.store()?)?, cluster))
+}
+
+fn setting_of(settings: &Settings, cluster: &DbCluster) -> bool {
     let queued = cluster.record.pending(None).fold(None, |earlier, task| match task {
         Task::SetIamAuthentication(is_on) => Some(*is_on),
         _ => earlier,
     });
     match (queued, &cluster.actual) {
-        (None, Some(actual)) => {
-            cluster_config::iam::is_enabled(&host.home.store()?, &cluster.name, &actual.identity.id)
-        }
-        _ => Ok(queued == Some(true)),
+        (None, Some(actual)) => settings.is_enabled(&actual.identity.id, Some(cluster.record.resource_id.as_str())),
+        _ => queued == Some(true),
     }
 }
 

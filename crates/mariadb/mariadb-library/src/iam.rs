@@ -6,7 +6,7 @@
 //!
 //! Source: sql_acl.cc (`server_mpvio_read_packet`), mysqld.cc (`status_vars`, `show_ssl_get_version`) of MariaDB 10.11.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr::null;
 
 use login_messages::{Request, TokenLogin};
@@ -57,11 +57,7 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginI
             password = Some(bytes(packet, count));
         }
         let info = &*info;
-        TokenLogin::new(
-            bytes(info.user, info.user_bytes),
-            bytes(info.client, info.client_bytes),
-            password,
-        )
+        TokenLogin::new(user_name(info), bytes(info.client, info.client_bytes), password)
     };
     match plugins::socket().and_then(|socket| login_messages::ask(&socket, &Request::VerifyToken(login))) {
         Ok(true) => ACCEPTED,
@@ -71,6 +67,26 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginI
                 "could not ask the instance process about IAM authentication: {error}"
             ));
             REFUSED
+        }
+    }
+}
+
+/// MariaDB gives a plugin the name with the first packet. A client that is refused before that has it only in its session.
+///
+/// # Safety
+/// `info` must be this thread's login.
+unsafe fn user_name(info: &LoginInfo) -> &[u8] {
+    type UserName = unsafe extern "C" fn(*mut c_void) -> *const c_char;
+    // SAFETY: the symbol has this type in sql_class.cc, and returns null or a C string of the session.
+    unsafe {
+        if !info.user.is_null() {
+            return bytes(info.user, info.user_bytes);
+        }
+        let name = std::mem::transmute::<*mut c_void, UserName>(find(c"thd_user_name"))(info.session);
+        if name.is_null() {
+            &[]
+        } else {
+            CStr::from_ptr(name).to_bytes()
         }
     }
 }
