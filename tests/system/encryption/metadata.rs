@@ -152,3 +152,36 @@ fn secrets_leave_etcd_and_survive_a_recovery_and_a_join() -> Result<()> {
         require_absent()
     })
 }
+
+#[test]
+#[ignore = "takes minutes"]
+fn hosts_without_the_metadata_key_fail_over_and_republish_their_secrets() -> Result<()> {
+    hosts::isolated(|network| {
+        let hosts = network.three_hosts(&["--readers", "1"])?;
+        let (host, file) = (&hosts[0], network.shared_folder().join("master.key"));
+        let key = format!("file:{}", file.display());
+        host.borealis(&["encryption", "generate-key", &file.to_string_lossy()])?;
+        host.borealis(&["cluster", "create", "lost", "--key", &key, "--readers", "0"])?;
+        host.borealis(&["cluster", "stop", "lost"])?;
+        host.borealis(&ADD_KEY)?;
+        hosts.iter().try_for_each(Host::kill)?;
+        std::fs::remove_file(file)?;
+        hosts.iter().try_for_each(Host::reboot)?;
+
+        let succeeds = |arguments: &[&str]| network.wait_for(arguments[0], || host.borealis(arguments).map(|_| true));
+        network.wait_for("the reason", || Ok(host.refusal(&SHOW_KEY)?.contains("No such file")))?;
+        succeeds(&["failover", "--yes"])?;
+        network.sql("CREATE TABLE written ()")?;
+        host.borealis(&["metadata", "discard-secrets", "--yes"])?;
+        host.borealis(&["cluster", "remove", "lost"])?;
+        succeeds(&["ca", "rotate", "--dry-run"])?;
+        for host in &hosts {
+            network.wait_for("the end of the warning", || {
+                Ok(!host.borealis(&["metadata"])?.contains("waiting"))
+            })?;
+        }
+        let newcomer = network.add_host("a")?;
+        newcomer.join(host, &[])?;
+        network.wait_for("the new host", || newcomer.sql("TABLE written").map(|_| true))
+    })
+}

@@ -133,7 +133,6 @@ impl UnreadableSecrets {
         }
         let mut last = deletion(vec![RECORD.to_owned()]);
         secrets::set_key(&store, None, &mut last).map_err(explain)?;
-        records::commit(&store, &last)?;
-        Ok(store.provide_keys(Ok(None)).map_err(explain)?)
+        records::commit(&store, &last).map(drop)
     }
 }

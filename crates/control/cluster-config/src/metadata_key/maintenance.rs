@@ -34,7 +34,8 @@ pub fn maintain(home: &Layout) -> ! {
     loop {
         // The wait fails when the control process ends, so the next one gets the keys at once.
         let waited = store.read(RECORD).and_then(|before| {
-            let outcome = Round::run(home, &store).map_err(|error| control_api::Error::from(error).message);
+            let outcome =
+                Round::run(home, &store, logged.is_some()).map_err(|error| control_api::Error::from(error).message);
             if let Some(why) = outcome.as_ref().err().filter(|why| logged.as_ref() != Some(*why)) {
                 tracing::warn!("metadata_key.maintain: {why}");
             }
@@ -64,7 +65,7 @@ struct Round<'a> {
 
 impl Round<'_> {
     /// Returns whether nothing is left to do.
-    fn run(home: &Layout, store: &Connection) -> Result<bool> {
+    fn run(home: &Layout, store: &Connection, has_failed: bool) -> Result<bool> {
         // The record comes first, so that no change of it rests on older clusters than the previous change did.
         let (record, revision) = records::get(store, RECORD)?.unzip();
         let round = Round {
@@ -75,6 +76,10 @@ impl Round<'_> {
             clusters: keys::store::of_existing_clusters(store)?,
         };
         if round.record.is_none() && round.clusters.is_empty() {
+            // The control process must stop reporting the failure. Where no key ever existed, it may be of an earlier release.
+            if has_failed && !records::read(store, WATCHED)?.is_empty() {
+                store.provide_keys(Ok(None))?;
+            }
             return Ok(true);
         }
         // A host purges its files even if it lacks the key, or one of several master keys.
