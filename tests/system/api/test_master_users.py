@@ -205,7 +205,7 @@ def test_a_master_user_with_the_administrators_name_is_restricted(borealis, rds,
         # An export that searched the schema `public` would call this function as a superuser, and fail.
         master.run("CREATE TABLE t (n int); CREATE FUNCTION format(text, name, name) RETURNS text RETURN 'absent'")
         borealis.run("snapshot", "create", "one", "--cluster", "named")
-        target = f"file://{borealis.directory}/backups/exported"
+        target = f"file://{borealis.directory}/backups"
         assert len(borealis.json("snapshot", "export", "one", "--to", target, "--cluster", "named")["tables"]) == 1
         borealis.run("parameter", "set", "shared_preload_libraries=pgaudit", "--cluster", "named")
         borealis.run("restart", "--cluster", "named")
