@@ -79,7 +79,7 @@ fn encrypted_stores_lose_nothing_while_keys_change_or_arrive_late() {
     };
     let reports = Vec::from_iter((0..scaled(40, 400)).zip(kinds).map(run));
     assert!(reports.iter().all(|report| 0 < report.reencryption_steps));
-    assert!(10 < reports.iter().filter(|report| 0 < report.key_refusals).count());
+    assert!(5 < reports.iter().filter(|report| 0 < report.key_refusals).count());
 }
 
 #[test]

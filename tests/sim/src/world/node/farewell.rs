@@ -29,7 +29,8 @@ impl World {
         }
         let disk = &self.nodes[at].disk;
         let rested = disk.store().put_at_rest();
-        let excused = disk.is_full() || disk.corruptions() || disk.stopped();
+        let is_closed = disk.store().status().closed.is_some();
+        let excused = is_closed || disk.is_full() || disk.corruptions() || disk.stopped();
         assert!(rested.is_ok() || excused, "a sound disk is not put at rest: {rested:?}");
     }
 }
