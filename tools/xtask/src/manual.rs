@@ -13,6 +13,9 @@ const FOLDERS: [&str; 5] = ["docs", "crates", "tests", "tools", ".ci"];
 /// The extensions by which prose is recognized as the name of a file.
 const EXTENSIONS: [&str; 6] = ["rs", "md", "toml", "sql", "sh", "json"];
 
+/// The page in whose tables every row names a test.
+const THREAT_MODEL: &str = "docs/concepts/threat-model.md";
+
 /// The standard terms, each with the retired ones that it replaces. Words that also have an ordinary meaning in a
 /// database manual, such as "archive" or "merge", are left to review.
 const RETIRED_TERMS: &[(&str, &[&str])] = &[
@@ -65,7 +68,7 @@ pub fn check(broken: &mut Vec<String>) -> Result<()> {
         }
     }
     files.sort();
-    let roots = roots()?;
+    let (roots, mut sources) = (roots()?, String::new());
     for file in files {
         let text = read(&file)?;
         if file.extension().is_some_and(|extension| extension == "md") {
@@ -75,8 +78,10 @@ pub fn check(broken: &mut Vec<String>) -> Result<()> {
             }
         } else {
             check_comments(&file, &text, broken);
+            sources += &text;
         }
     }
+    check_threat_model(&read(Path::new(THREAT_MODEL))?, &sources, broken);
     Ok(())
 }
 
@@ -112,7 +117,7 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
             collect(&path, files)?;
         } else if path
             .extension()
-            .is_some_and(|extension| extension == "md" || extension == "rs")
+            .is_some_and(|extension| extension == "md" || extension == "rs" || extension == "py")
         {
             files.push(path);
         }
@@ -144,6 +149,18 @@ fn check_references(page: &Path, text: &str, roots: &[PathBuf], broken: &mut Vec
         }
     }
     Ok(())
+}
+
+/// Checks that the last cell of each row names at least one test, and that the sources define all that it names.
+fn check_threat_model(text: &str, sources: &str, broken: &mut Vec<String>) {
+    let is_defined = |name: &&str| sources.contains(&format!("fn {name}(")) || sources.contains(&format!("def {name}("));
+    for (row, number) in prose(text).filter(|(line, _)| line.starts_with("| ") && !line.ends_with("| Test |")) {
+        let cell = row.rsplit('|').nth(1).unwrap_or_default();
+        let tests = Vec::from_iter(cell.split('`').skip(1).step_by(2));
+        if tests.is_empty() || !tests.iter().all(is_defined) {
+            broken.push(format!("{THREAT_MODEL}:{number}: the row names no test, or one that does not exist"));
+        }
+    }
 }
 
 /// Whether a page is part of the manual, and not a benchmark report or another file beside the code.
