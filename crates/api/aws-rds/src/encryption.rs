@@ -70,10 +70,11 @@ fn members(master_key: Option<&str>) -> Value {
 /// A cluster that is being created may not have its keys yet.
 fn master_key(file: &KeyFile, cluster: &DbCluster) -> Option<String> {
     let actual = cluster.actual.as_ref();
+    let requested = cluster.record.requested_key.as_ref().map(|requested| &requested.key);
     match actual.and_then(|actual| file.clusters.get(&actual.key_owner(actual.layout.as_ref()?))) {
         Some(record) => Some(record.current.source().master.to_string()),
         None if cluster.ready_layout().is_some() => None,
-        None => cluster.record.requested_key.clone().map(|requested| requested.key),
+        None => requested.or(cluster.record.source_key.as_ref()).cloned(),
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         create,
         "Name Description SecretString SecretBinary ClientRequestToken Tags",
     )
-    .differs("A value has at most 4 KiB, and the metadata store keeps it without encryption."),
+    .differs("A value has at most 4 KiB. The metadata store encrypts it if any cluster is encrypted."),
     Action::write(
         "UpdateSecret",
         update,

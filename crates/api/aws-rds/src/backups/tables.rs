@@ -46,7 +46,7 @@ pub(crate) struct Origin {
     pub(super) created_at: Option<Time>,
     /// The master key of the snapshot or the backup, if it is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) master_key: Option<String>,
+    pub(crate) master_key: Option<String>,
 }
 
 /// The directory that may delete from a repository. A copy of a directory inherits the records, but not this right.

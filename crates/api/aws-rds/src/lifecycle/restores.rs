@@ -207,6 +207,7 @@ fn begin(call: &Call<'_>, origin: Origin, mut restore: Restore) -> Result<Value>
         engine_version: origin.engine_version,
         master_username: Some(origin.master_username),
         database_name: origin.database_name,
+        source_key: origin.master_key,
         ..ClusterRecord::default()
     };
     creation::begin(call, &name, inherited, Occasion::Restore, Task::Restore(restore.into()))

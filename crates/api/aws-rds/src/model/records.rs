@@ -29,6 +29,8 @@ pub(crate) struct ClusterRecord {
     pub(crate) port: Option<u16>,
     /// The master key that the creation has asked for.
     pub(crate) requested_key: Option<MasterKeyOptions>,
+    /// The master key of the source of a restore, which applies if the request has named none.
+    pub(crate) source_key: Option<String>,
     /// No instance has started. The Borealis cluster is stopped unless a task needs its server, and its writer is not listed.
     pub(crate) is_dormant: bool,
     pub(crate) master_username: Option<String>,
