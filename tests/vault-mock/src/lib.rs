@@ -134,15 +134,18 @@ impl Vault {
                 .decode(text.trim_start_matches(CIPHERTEXT_PREFIX))
                 .map_err(|_| (400, "failed to base64-decode"))
         };
-        match route.map(|(action, name)| (action, self.root_key.derive(name))) {
-            Some(("encrypt", key)) => {
-                let ciphertext = key.encrypt(Salt::random(), Purpose::Keys, &field("context")?, &field("plaintext")?);
+        // One key serves all names. As in Vault, a ciphertext is valid only under its own name.
+        let key = &self.root_key;
+        let context = |name: &str| field("context").map(|context| [name.as_bytes(), b"/", &context].concat());
+        match route {
+            Some(("encrypt", name)) => {
+                let ciphertext = key.encrypt(Salt::random(), Purpose::Keys, &context(name)?, &field("plaintext")?);
                 Ok(json!({ "ciphertext": CIPHERTEXT_PREFIX.to_owned() + &STANDARD.encode(ciphertext) }))
             }
             Some(("decrypt", _)) if *mode == Mode::OtherKey => {
                 Ok(json!({ "plaintext": STANDARD.encode(DataKey::generate().secret()) }))
             }
-            Some(("decrypt", key)) => match key.decrypt(Purpose::Keys, &field("context")?, &field("ciphertext")?) {
+            Some(("decrypt", name)) => match key.decrypt(Purpose::Keys, &context(name)?, &field("ciphertext")?) {
                 Ok(plaintext) => Ok(json!({ "plaintext": STANDARD.encode(plaintext) })),
                 Err(_) => Err((400, "cipher: message authentication failed")),
             },

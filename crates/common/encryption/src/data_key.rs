@@ -35,7 +35,10 @@ impl DataKey {
     pub fn from_secret(secret: &[u8; KEY_BYTES]) -> DataKey {
         // A uniformly random key needs no extraction step (RFC 5869, section 3.3).
         let derivation = Prk::new_less_safe(HKDF_SHA256, secret);
-        let fingerprint = expand(&derivation, &[b"borealis key id"]);
+        let mut fingerprint = [0; KEY_BYTES];
+        let expanded = derivation.expand(&[b"borealis key id"], HKDF_SHA256);
+        let filled = expanded.and_then(|expanded| expanded.fill(&mut fingerprint));
+        filled.expect("a key is as long as one hash");
         DataKey(Arc::new(Material {
             id: KeyId::from_bytes(*fingerprint.first_chunk().expect("an ID is shorter than a key")),
             secret: Zeroizing::new(*secret),
@@ -51,12 +54,6 @@ impl DataKey {
     /// The key itself, to be wrapped or passed to another daemon. It must never reach a file or a log.
     pub fn secret(&self) -> &[u8; KEY_BYTES] {
         &self.0.secret
-    }
-
-    /// A key for a less trusted user, which reveals nothing about this one.
-    #[must_use]
-    pub fn derive(&self, label: &str) -> DataKey {
-        DataKey::from_secret(&expand(&self.0.derivation, &[b"borealis subkey ", label.as_bytes()]))
     }
 
     /// Returns the ciphertext. The context says where it belongs: it is authenticated but not stored.
@@ -107,12 +104,4 @@ impl fmt::Debug for DataKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "data key {}", self.id())
     }
-}
-
-fn expand(derivation: &Prk, info: &[&[u8]]) -> Zeroizing<[u8; KEY_BYTES]> {
-    let mut output = Zeroizing::new([0; KEY_BYTES]);
-    let expanded = derivation.expand(info, HKDF_SHA256);
-    let filled = expanded.and_then(|expanded| expanded.fill(output.as_mut()));
-    filled.expect("a key is as long as one hash");
-    output
 }

@@ -59,11 +59,8 @@ unsafe extern "C" fn openat64(folder: c_int, path: *const c_char, flags: c_int, 
         Some((instance, path)) if flags & O_PATH == 0 => open(instance, &path, flags, call),
         _ => call(flags).and_then(|handle| {
             // SAFETY: the kernel has accepted the path as a C string.
-            if flags & O_APPEND != 0
-                && unsafe { CStr::from_ptr(path) }
-                    .to_bytes()
-                    .ends_with(AUDIT_FILE.as_bytes())
-            {
+            let path = unsafe { CStr::from_ptr(path) };
+            if flags & O_APPEND != 0 && path.to_bytes().ends_with(AUDIT_FILE.as_bytes()) {
                 Handle::Audit.note(handle)?;
             }
             Ok(handle)

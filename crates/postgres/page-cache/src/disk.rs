@@ -7,13 +7,11 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use encryption::{DataKey, HEADER_BYTES, OVERHEAD_BYTES, Purpose, Salt};
+use encryption::{DataKey, HEADER_BYTES, Purpose, Salt};
 use units::PAGE_BYTES;
 
+use crate::entry::Authenticator;
 use crate::partition::{PageBytes, Pages};
-
-/// The header and the authentication tag of a page's ciphertext.
-pub type Authenticator = [u8; OVERHEAD_BYTES];
 
 /// A partition's pages in a file.
 pub struct DiskPages<'a> {
@@ -21,7 +19,7 @@ pub struct DiskPages<'a> {
     pub file: &'a File,
     /// Where this partition's begin.
     pub offset: u64,
-    /// See [`crate::Header::disk_key`].
+    /// See `Header::disk_key`.
     pub key: &'a DataKey,
     /// One for each page of the partition.
     pub authenticators: &'a mut [Authenticator],

@@ -6,6 +6,9 @@ use std::sync::atomic::AtomicU32;
 
 use units::{Lsn, PageKey, RelationKey};
 
+/// The header and the authentication tag of a page on disk.
+pub type Authenticator = [u8; encryption::OVERHEAD_BYTES];
+
 /// What stands in front of a partition. Zeros are an empty one.
 #[derive(Debug, Default)]
 #[repr(C, align(64))]

@@ -6,8 +6,7 @@ use std::ops::Range;
 
 use units::{PAGE_BYTES, PageKey};
 
-use crate::disk::Authenticator;
-use crate::entry::{Entry, PartitionHeader};
+use crate::entry::{Authenticator, Entry, PartitionHeader};
 use crate::hash::{Hashed, NEIGHBOURS, NEIGHBOURS_BYTES, WAYS};
 
 /// Words of the header.

@@ -32,8 +32,8 @@ mod tiers;
 
 pub use choice::choose;
 pub use cuts::Cuts;
-pub use disk::{Authenticator, DiskPages};
-pub use entry::{Entry, Facts, PartitionHeader, Usage};
+pub use disk::DiskPages;
+pub use entry::{Authenticator, Entry, Facts, PartitionHeader, Usage};
 pub use hash::WAYS;
 pub use hash::{Hashed, NEIGHBOURS_BYTES, mix};
 pub use header::{Before, Header, Life, note_failure};
