@@ -153,12 +153,15 @@ fn check_references(page: &Path, text: &str, roots: &[PathBuf], broken: &mut Vec
 
 /// Checks that the last cell of each row names at least one test, and that the sources define all that it names.
 fn check_threat_model(text: &str, sources: &str, broken: &mut Vec<String>) {
-    let is_defined = |name: &&str| sources.contains(&format!("fn {name}(")) || sources.contains(&format!("def {name}("));
+    let is_defined =
+        |name: &&str| sources.contains(&format!("fn {name}(")) || sources.contains(&format!("def {name}("));
     for (row, number) in prose(text).filter(|(line, _)| line.starts_with("| ") && !line.ends_with("| Test |")) {
         let cell = row.rsplit('|').nth(1).unwrap_or_default();
         let tests = Vec::from_iter(cell.split('`').skip(1).step_by(2));
         if tests.is_empty() || !tests.iter().all(is_defined) {
-            broken.push(format!("{THREAT_MODEL}:{number}: the row names no test, or one that does not exist"));
+            broken.push(format!(
+                "{THREAT_MODEL}:{number}: the row names no test, or one that does not exist"
+            ));
         }
     }
 }
