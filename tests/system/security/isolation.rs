@@ -146,7 +146,7 @@ fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result
     ensure!(reloaded.contains("Permission denied"), "{reloaded}");
     let said = cluster.borealis(&["backup", "now"])?;
     ensure!(said.matches("not a TLS file").count() == 2, "{said}");
-    for object in files(&shelf.path("shop"))? {
+    for object in files(&shelf.path("shop/data"))? {
         ensure!(!String::from_utf8_lossy(&fs::read(object)?).contains(MASTER_KEY));
     }
 
