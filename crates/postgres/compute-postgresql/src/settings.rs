@@ -190,7 +190,8 @@ mod tests {
             start: Lsn::ZERO,
             synchronous_name: "quorum",
             user_preload_libraries: "",
-            cache_memory: String::new(),
+            cache_memory: "",
+            cache_disk: "",
             followed: None,
         };
         let command = command(&config, &facts);
