@@ -58,10 +58,11 @@ pub fn restore(config: &InstanceConfig, verifier: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A session whose statements members of `pg_monitor` cannot see, because they contain verifiers.
+/// A session whose statements appear in no statistics view and no log, because they contain verifiers.
 pub(super) fn private_session(config: &InstanceConfig) -> io::Result<Session> {
     let mut session = Session::open(config)?;
     session.execute("SET track_activities = off; SET pg_stat_statements.track = 'none'")?;
+    session.execute("SET pgaudit.log = 'none'; SET pgaudit.role = ''; SET auto_explain.log_min_duration = -1")?;
     Ok(session)
 }
 
