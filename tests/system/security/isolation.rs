@@ -144,6 +144,7 @@ fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result
     assert_eq!(shell(session, &links)?, "");
     let reloaded = String::from_utf8(cluster.borealis_output(&["reload"])?.stderr)?;
     ensure!(reloaded.contains("Permission denied"), "{reloaded}");
+    assert_eq!(shell(session, "rm managed-parameters.conf")?, "");
     let said = cluster.borealis(&["backup", "now"])?;
     ensure!(said.matches("not a TLS file").count() == 2, "{said}");
     for object in files(&shelf.path("shop/data"))? {
