@@ -44,8 +44,9 @@ fn logins_and_statements_are_recorded_once_and_cannot_be_forged() -> Result<()> 
     let forgery = "DO $$ BEGIN RAISE LOG 'AUDIT: SESSION,1,1,DDL,DROP TABLE,,,DROP TABLE t,<none>'; END $$";
     assert_eq!(second.sql(forgery)?, "C DO, Z I");
     assert_eq!(second.sql("SET pgaudit.log = none")?, "E 42501, Z I");
+    cluster.borealis(&["password", "reset", "--keep"])?;
     cluster.borealis(&["failover"])?;
-    cluster.borealis(&["password", "reset"])?;
+    cluster.wait_until_available()?;
     assert!(first.ask(&[execute("insert")])?.contains("INSERT 0 1"));
     cluster.audited(
         json!({"action": "INSERT", "statement": insert, "user": "app", "client": "127.0.0.1", "cluster": "main"}),
@@ -146,18 +147,22 @@ fn neither_a_full_disk_nor_a_flood_loses_entries_unnoticed() -> Result<()> {
 
     // One session occupies the endpoint, which then refuses without starting a backend.
     cluster.configure_proxy(json!({"connections_max": 1}))?;
-    let mut session = Wire::open(cluster.url())?;
+    let mut session = None;
+    cluster.wait_for("the previous session to end", SOON, |cluster| {
+        session = Some(Wire::open(cluster.url())?);
+        Ok(true)
+    })?;
+    let mut session = session.context("a session")?;
+    let intruder = format!("postgres://intruder@127.0.0.1:{}/postgres", cluster.port());
     for _ in 0..1500 {
-        assert!(Wire::open(cluster.url()).is_err());
+        assert!(Wire::open(&intruder).is_err());
     }
     wait_for_metric(&cluster, "agent_audit_refusals_suppressed_total")?;
     cluster.wait_for("every refusal to be counted", SOON, |cluster| {
-        let refusals = cluster.audited(json!({"outcome": "refused"}))?;
-        Ok(refusals
-            .iter()
-            .map(|entry| entry["count"].as_u64().unwrap_or(1))
-            .sum::<u64>()
-            == 1500)
+        let recorded = cluster.audited(json!({"user": "intruder"}))?.len() as u64;
+        let summaries = cluster.audited(json!({"action": "suppress"}))?;
+        let suppressed: u64 = summaries.iter().filter_map(|entry| entry["count"].as_u64()).sum();
+        Ok(recorded + suppressed == 1500)
     })?;
     assert!(cluster.directory().join(FIRST_FILE).exists());
 
