@@ -1,4 +1,4 @@
-"""Encryption at rest through the RDS API and the console. It affects the whole directory, so these tests have their own."""
+"""Encryption at rest through the RDS API and the console. It affects the directory, so these tests have their own."""
 
 import tempfile
 from pathlib import Path
