@@ -27,9 +27,9 @@ telemetry::metrics! {
     /// Attempts to rotate the password of an administrator or a master user.
     pub(super) PASSWORD_ROTATIONS: CounterBy<2> = CounterBy::new("agent_password_rotations_total", &["result"], ["completed", "failed"]);
     /// When the administrator's password was last rotated, as a Unix time. It has no series before the first rotation.
-    pub(super) PASSWORD_ROTATED: Sampled = Sampled::gauge("agent_password_rotated_timestamp_seconds", &["name"]);
+    pub(super) PASSWORD_ROTATED: Sampled = Sampled::seconds("agent_password_rotated_timestamp_seconds", &["name"]);
     /// When its next rotation is due, as a Unix time. A cluster without a schedule has no series.
-    pub(super) PASSWORD_ROTATION_DUE: Sampled = Sampled::gauge("agent_password_rotation_due_timestamp_seconds", &["name"]);
+    pub(super) PASSWORD_ROTATION_DUE: Sampled = Sampled::seconds("agent_password_rotation_due_timestamp_seconds", &["name"]);
     /// Readers promoted to writer, in switchovers and failovers.
     pub(super) PROMOTIONS: Counter = Counter::new("agent_promotions_total");
     /// Writer failures after which no reader was promoted, because no write quorum could be confirmed.

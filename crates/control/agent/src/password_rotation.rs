@@ -91,16 +91,16 @@ pub(super) async fn run(first: Shared) {
 /// Adds the times of a cluster's schedule to the metrics. [`run`] reports a schedule that cannot be read.
 pub(super) fn look_up(layout: &Layout, scrape: &mut Scrape) {
     let schedule = passwords::schedule(layout).unwrap_or_default();
-    let seconds = |time: Option<Time>| time.and_then(|time| time.0.as_second().try_into().ok());
+    let nanoseconds = |time: Option<Time>| time.and_then(|time| time.0.as_nanosecond().try_into().ok());
     scrape.set_known(
         &metrics::PASSWORD_ROTATED,
         &[layout.name()],
-        seconds(schedule.rotated_at),
+        nanoseconds(schedule.rotated_at),
     );
     scrape.set_known(
         &metrics::PASSWORD_ROTATION_DUE,
         &[layout.name()],
-        seconds(schedule.next_rotation_at),
+        nanoseconds(schedule.next_rotation_at),
     );
 }
 
