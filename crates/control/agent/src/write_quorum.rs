@@ -61,10 +61,14 @@ pub(super) async fn confirm_recoverable(layout: &Layout) -> Result<Result<(), Re
 /// Fails unless the volumes of all clusters keep their write quorums without this storage node.
 pub(super) async fn require_without(layout: &Layout, desired: &Desired, node: &str) -> Result<()> {
     let volumes = read_store(async || volumes(layout).await).await.map_err(explain)?;
-    let volumes: Vec<_> = volumes.into_iter().map(|(_, volume)| volume).collect();
-    let mut survey = planner::restart::survey_without(desired, &volumes, node);
-    let verdict = conduct(layout, &Cluster::load(&layout.home())?, &mut survey, Request::Status).await?;
-    Ok(verdict.map_err(explain)?)
+    let host = Cluster::load(&layout.home())?;
+    // Only the status of a single volume says whether the node lacks its keys.
+    for (_, volume) in volumes {
+        let request = Request::VolumeStatus { volume: volume.volume };
+        let mut survey = planner::restart::survey_without(desired, &[volume], node);
+        conduct(layout, &host, &mut survey, request).await?.map_err(explain)?;
+    }
+    Ok(())
 }
 
 /// Asks all nodes at once, and returns as soon as the survey has a verdict.

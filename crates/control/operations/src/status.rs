@@ -140,7 +140,16 @@ async fn collect(survey: &Survey) -> Result<Topology> {
         .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
     let control = control(survey, answer.as_ref().err());
     let descriptor = answer.ok().flatten();
-    let nodes = storage::collect(survey, descriptor.as_ref(), durable).await?;
+    let mut nodes = storage::collect(survey, descriptor.as_ref(), durable).await?;
+    let encryption = cluster
+        .map(|_| description::brief(layout))
+        .transpose()?
+        .unwrap_or_default();
+    if let (Some(hint), Some(_)) = (&mut nodes.quorums.hint, &encryption.waiting_for) {
+        *hint =
+            "storage nodes count toward the quorums only when they have the data keys; make the master key available"
+                .to_owned();
+    }
     if descriptor.is_some() && nodes.quorums.write == Quorum::Lost {
         for instance in &mut instances {
             if (instance.role, instance.state) == (Some(Role::Writer), State::Starting) {
@@ -174,10 +183,7 @@ async fn collect(survey: &Survey) -> Result<Topology> {
         },
         clusters: clusters.context("list the clusters")?,
         backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
-        encryption: cluster
-            .map(|_| description::brief(layout))
-            .transpose()?
-            .unwrap_or_default(),
+        encryption,
         unfetched: nodes.unfetched,
     };
     status.health = health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped));
