@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::message::{DesiredNodeState, Heartbeat};
 use crate::registry::Registry;
-use crate::server::{Limits, Site, serve};
+use crate::server::{Limits, SILENCE_MAX, Site, serve};
 use crate::{Client, ControlConfig, ControlError, MemoryStore};
 
 struct Folder(PathBuf);
@@ -39,13 +39,18 @@ impl Folder {
 }
 
 async fn with_server<T>(folder: &Folder, work: impl AsyncFnOnce(Client) -> T) -> T {
-    with_configured_server(folder, ControlConfig::default(), work).await
+    with_configured_server(folder, ControlConfig::default(), SILENCE_MAX, work).await
 }
 
-async fn with_configured_server<T>(folder: &Folder, config: ControlConfig, work: impl AsyncFnOnce(Client) -> T) -> T {
+async fn with_configured_server<T>(
+    folder: &Folder,
+    config: ControlConfig,
+    silence_max: Duration,
+    work: impl AsyncFnOnce(Client) -> T,
+) -> T {
     let limits = Limits {
         connections_max: 4,
-        silence_max: Duration::from_millis(300),
+        silence_max,
     };
     let (file, socket) = (folder.file(), folder.socket());
     let (stop, stopping) = watch::channel(false);
@@ -202,7 +207,8 @@ async fn a_volume_is_made_by_one_plan_and_by_the_holder_of_the_taken_epoch() {
 #[tokio::test]
 async fn beyond_the_limit_connections_wait_and_silent_ones_are_closed() {
     let folder = folder("connections");
-    with_server(&folder, async |client: Client| {
+    let (config, silence_max) = (ControlConfig::default(), Duration::from_millis(300));
+    with_configured_server(&folder, config, silence_max, async |client: Client| {
         // Each is closed so long after it was accepted, and none is accepted before that.
         let began = Instant::now();
         let mut silent = Vec::new();

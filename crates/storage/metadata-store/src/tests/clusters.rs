@@ -232,7 +232,9 @@ async fn the_writer_gets_its_current_address_at_start() {
         instances: [("instance-1".to_owned(), "127.0.0.1:2".to_owned())].into(),
         ..ControlConfig::default()
     };
-    let writer = with_configured_server(&folder, config, async |main: Client| main.writer().await.unwrap());
+    let writer = with_configured_server(&folder, config, crate::SILENCE_MAX, async |main: Client| {
+        main.writer().await.unwrap()
+    });
     assert_eq!(writer.await.unwrap().address, "127.0.0.1:2");
 }
 
