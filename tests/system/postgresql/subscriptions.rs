@@ -9,7 +9,9 @@ use harness::{Cluster, SOON, random_below};
 use rustix::process::{Pid, Signal, kill_process};
 use stock_postgresql::{Scratch, Server};
 
+/// An isolated subscriber cannot enter the publisher's data directory, so there is a second socket outside it.
 const PUBLISHER: &str = "wal_level = logical
+unix_socket_directories = '., ..'
 max_prepared_transactions = 10
 max_replication_slots = 20
 max_wal_senders = 20
@@ -71,7 +73,7 @@ impl Publisher {
     }
 
     fn subscription(&self, name: &str, options: &str) -> String {
-        let socket = self.server.data().display();
+        let socket = self.scratch.folder().display();
         let connection = format!("host={socket} user=postgres dbname=postgres");
         format!("CREATE SUBSCRIPTION {name} CONNECTION '{connection}' PUBLICATION {name} {options}")
     }

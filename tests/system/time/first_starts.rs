@@ -11,14 +11,16 @@ const DISABLED: &str = "subscriptions are disabled, because a publisher does not
 #[test]
 fn subscriptions_are_disabled_before_they_can_skip_a_change() -> Result<()> {
     let scratch = Scratch::new("first-start-publisher");
-    let publisher = Server::initdb(scratch.path("data"), &[], "wal_level = logical\n");
+    // An isolated subscriber cannot enter the publisher's data directory.
+    let settings = "wal_level = logical\nunix_socket_directories = '., ..'\n";
+    let publisher = Server::initdb(scratch.path("data"), &[], settings);
     publisher.start();
     publisher.query("CREATE TABLE t (n int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t");
     let cluster = Cluster::up("subscriber", &["wal_retrieve_retry_interval=100ms"])?;
     cluster.script(&format!(
         "CREATE TABLE t (n int PRIMARY KEY);
          CREATE SUBSCRIPTION orders CONNECTION 'host={} user=postgres dbname=postgres' PUBLICATION p WITH (copy_data = false);",
-        publisher.data().display()
+        scratch.folder().display()
     ))?;
     let publish = |n: u32| publisher.query(&format!("INSERT INTO t VALUES ({n})"));
     let wait_for_rows = |rows: &str| cluster.wait_for(rows, SOON, |cluster| Ok(cluster.sql(ROWS)? == rows));
