@@ -170,14 +170,16 @@ fn every_host_gets_the_rotated_password_and_the_administrators_name() -> Result<
         let [a, b, c] = network.three_hosts(&[])?;
         network.wait_until_redundant()?;
         let old = a.url()?;
+        let (credentials, _) = old.split_once('@').context("a URL with a password")?;
+        ensure!(a.borealis(&["connection-string"])?.contains(credentials));
         c.borealis(&["password", "rotate", "--every", "30d"])?;
         b.borealis(&["failover"])?;
         a.borealis(&["password", "rotate"])?;
         for host in [&a, &b, &c] {
-            ensure!(host.url()? != old && host.borealis(&["password", "schedule"])?.contains("every 30d"));
+            ensure!(!host.borealis(&["connection-string"])?.contains(credentials));
+            ensure!(host.borealis(&["password", "schedule"])?.contains("every 30d"));
             host.borealis(&["sql", "-c", "SELECT 1"])?;
         }
-        let (credentials, _) = old.split_once('@').context("a URL with a password")?;
         b.borealis(&["sql", "--", "-c", "SELECT 1", &format!("{credentials}@/postgres")])?;
 
         let mut command = a.borealis_command(&["password", "set-master", "postgres", "--restricted"]);
