@@ -161,8 +161,8 @@ fn a_clone_outlives_its_source_and_only_a_start_waits_for_a_missing_key_file() -
         "{health}"
     );
     ensure!(cluster.borealis(&["status"])?.contains("make the master key available"));
-    let restart = cluster.borealis(&["restart", "storage-1"]);
-    ensure!(restart.is_err_and(|error| format!("{error:#}").contains("quorum")));
+    // A node without the keys has no vote that its restart could take away.
+    cluster.borealis(&["restart", "storage-1"])?;
     cluster.borealis(&["encryption", "relocate", "--key", &format!("file:{}", moved.display())])?;
     ensure!(String::from_utf8(up.wait_with_output()?.stdout)?.contains(&key));
     cluster.wait_for("main", SOON, |_| Ok(cluster.sql(COUNT)? == "1000"))?;
