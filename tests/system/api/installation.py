@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import random
 import shlex
 import shutil
 import socket
@@ -42,8 +43,11 @@ def refused(code, text=""):
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+    """Further clusters use the following ports. In the ephemeral range, an outgoing connection could take them."""
+    for port in random.sample(range(10_000, 15_000, 100), 50):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise RuntimeError("no port is free")
 
 
 def checked(command, **options):
