@@ -12,6 +12,7 @@ mod operations;
 mod pooling;
 mod postgresql;
 mod readers;
+mod scaling;
 mod security;
 mod sessions;
 mod storage;

@@ -27,6 +27,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("segment", &["units", "timeline", "wire-format"]),
     ("volume", &["units", "timeline", "quorum", "wire-format"]),
     ("planner", &["units", "volume"]),
+    ("scaling", &["control-api"]),
     ("io", &["units"]),
     (
         "page-store",
@@ -226,6 +227,7 @@ const SHELLS: &[(&str, &[&str])] = &[
         &[
             "control-api",
             "planner",
+            "scaling",
             "cluster-config",
             "backup-service",
             "daemons",

@@ -24,12 +24,13 @@
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
 //! | [`topology`] | the cluster as statements see it |
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
-//! | [`memory`] | how much of it the host has |
+//! | [`memory`], [`capacity`] | how much memory the host has, and how much of it is assigned to this instance |
 //! | `gc_horizon` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
 
 mod backtrack;
 pub mod broker;
+pub mod capacity;
 pub mod catalog;
 pub mod config;
 mod copies;

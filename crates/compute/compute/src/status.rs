@@ -73,6 +73,12 @@ pub struct InstanceStatus {
     /// What the server's last start has changed that an operator has to know, such as subscriptions that were disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
+    /// Its server is stopped until a client needs it.
+    #[serde(default)]
+    pub is_paused: bool,
+    /// Of a writer whose cluster is meant to pause: why it cannot.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_awake_by: Vec<String>,
     /// Its reign.
     pub epoch: Option<u64>,
     /// The server's first process.
@@ -130,6 +136,12 @@ pub struct InstanceStatus {
     /// The page cache on the writer's host; null while the server has none.
     #[serde(default)]
     pub cache: Option<CacheStatus>,
+    /// The memory of the running server.
+    #[serde(default)]
+    pub memory: Option<MemoryStatus>,
+    /// The server's processes or threads that serve clients.
+    #[serde(default)]
+    pub backends: u64,
     /// Which quorums hold.
     pub quorum: QuorumStatus,
     /// How each copy of the volume stands, for the metrics.
@@ -144,6 +156,21 @@ pub struct InstanceStatus {
     /// Storage nodes whose copies ought to be replaced, while no other node of their zone can take them.
     #[serde(default)]
     pub without_spare: Vec<String>,
+}
+
+/// How much memory a running server has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct MemoryStatus {
+    /// The assigned capacity for which it is sized now. It changes when a resize is complete. A server of a fixed size has none.
+    pub capacity_bytes: Option<u64>,
+    /// The capacity to which it can grow without a restart.
+    pub capacity_bytes_max: u64,
+    /// The memory that its buffers and caches may take together at their present sizes.
+    pub reserved_bytes: u64,
+    /// The amount of distinct data that they can hold.
+    pub cacheable_bytes: u64,
+    /// The amount that they hold.
+    pub cached_bytes: u64,
 }
 
 /// The page cache.

@@ -56,6 +56,10 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
             stop(agent, &name).await?;
             json(readers::remove(&mut agent.borrow_mut(), &name)?)
         }
+        AgentRequest::AutoscalingSet { policy } => json(agent.borrow_mut().change(|cluster| {
+            cluster.scaling.readers = policy;
+            Ok(())
+        })?),
         AgentRequest::EndpointAdd { name, members, kind } => {
             json(readers::add_endpoint(&mut agent.borrow_mut(), &name, &members, kind)?)
         }
@@ -72,6 +76,10 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::PromotionTier { name, tier } => {
             json(agent.borrow_mut().change(|cluster| cluster.set_tier(&name, tier))?)
         }
+        AgentRequest::CapacitySet { range } => json(agent.borrow_mut().change(|cluster| {
+            cluster.scaling.capacity = range;
+            Ok(())
+        })?),
         AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
         AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),

@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use control_api::clusters::ChangeTags;
 use control_api::engine::EngineName;
 use control_api::instances::{EndpointKind, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
+use control_api::scaling::{AutoscalingPolicy, CapacityRange};
 use control_api::{Error, ErrorCode, error, fail, require};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,8 @@ pub enum AgentRequest {
     ReaderAdd { tier: Option<u8>, host: Option<String> },
     /// Removes a reader: `()`.
     ReaderRemove { name: String },
+    /// Sets the reader autoscaling: `()`.
+    AutoscalingSet { policy: Option<AutoscalingPolicy> },
     /// Adds a custom endpoint: its port.
     EndpointAdd {
         name: String,
@@ -89,6 +92,8 @@ pub enum AgentRequest {
     DeletionProtection { is_enabled: bool },
     /// Changes an instance's promotion tier: `()`.
     PromotionTier { name: String, tier: u8 },
+    /// Sets the capacity range: `()`.
+    CapacitySet { range: Option<CapacityRange> },
     /// Creates the folder of a cluster that has no volume yet: the warnings about its settings.
     ClusterAdd { name: String, new: Box<NewCluster> },
     /// Starts a cluster: `()`.

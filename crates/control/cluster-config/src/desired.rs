@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use control_api::engine::EngineName;
 use control_api::require;
+use control_api::scaling::ScalingSettings;
 use metadata_store::{Entry, RedbStore, Store, Transaction};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
@@ -47,6 +48,9 @@ pub struct Head {
     pub has_deletion_protection: bool,
     /// It is to run no server.
     pub is_stopped: bool,
+    /// How it follows its load.
+    #[serde(default, skip_serializing_if = "ScalingSettings::is_default")]
+    pub scaling: ScalingSettings,
     port: u16,
     reader_port: Option<u16>,
     #[serde(default, skip_serializing_if = "AllowList::is_default")]
@@ -195,6 +199,7 @@ impl Stored {
             identity: cluster.identity.clone(),
             engine: cluster.engine,
             is_stopped: cluster.is_stopped,
+            scaling: cluster.scaling,
             port: cluster.port,
             reader_port: cluster.reader_port,
             allow: cluster.allow.clone(),
@@ -241,6 +246,7 @@ impl Desired {
             has_deletion_protection: self.head.has_deletion_protection,
             identity: self.head.identity,
             is_stopped: self.head.is_stopped,
+            scaling: self.head.scaling,
             further: self.head.additional,
             reader_port: cluster.reader_port.or(self.head.reader_port),
             endpoints: self.endpoints,

@@ -100,6 +100,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         generation: 0,
         is_vacant: false,
         has_deletion_protection: false,
+        scaling: Default::default(),
         engine: EngineName::default(),
         port,
         storage: Vec::new(),

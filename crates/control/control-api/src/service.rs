@@ -17,6 +17,7 @@ use crate::notice::Observer;
 use crate::notifications::NotificationRequest;
 use crate::operation::{Effect, Operation};
 use crate::parameters::ParameterRequest;
+use crate::scaling::ScalingRequest;
 use crate::status::StatusRequest;
 use crate::storage::StorageRequest;
 
@@ -66,6 +67,8 @@ areas! {
     Audit(AuditRequest),
     /// An operation on managed parameters, instance classes and maintenance.
     Parameter(ParameterRequest),
+    /// An operation on serverless capacity and reader autoscaling.
+    Scaling(ScalingRequest),
     /// An operation on metric history and alarms.
     Monitoring(MonitoringRequest),
     /// An operation on database load and its cost.

@@ -18,6 +18,7 @@ mod metrics;
 mod parameters;
 mod propagation;
 mod requests;
+mod scaling;
 mod status;
 mod storage;
 mod stores;
@@ -86,6 +87,7 @@ fn dispatch(context: &Context<'_>, request: Request) -> anyhow::Result<Value> {
         Request::Membership(request) => membership::dispatch(context, request),
         Request::Access(request) => access::dispatch(context, request),
         Request::Audit(request) => audit::dispatch(context, request),
+        Request::Scaling(request) => scaling::dispatch(context, request),
         Request::Parameter(request) => parameters::dispatch(context, request),
         Request::Monitoring(request) => metrics::dispatch(context, request),
         Request::Insight(request) => load::dispatch(context, request),

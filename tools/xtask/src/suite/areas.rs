@@ -34,6 +34,7 @@ const AREAS: &[Area] = &[
     ),
     Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-wal recorded"),
+    Area::new("scaling", "scaling"),
     Area::new("security", "audit-log audit-report server-user sigv4"),
     Area::new("sessions", "file-passing pg-session proxy"),
     Area::new("simulation", "sim specification"),

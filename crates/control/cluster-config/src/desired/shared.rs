@@ -188,6 +188,7 @@ impl Desired {
             identity: self.head.identity.clone(),
             engine: self.head.engine,
             is_stopped: self.head.is_stopped,
+            scaling: self.head.scaling,
             further: self.head.additional.clone(),
             port: self.head.port,
             reader_port: self.head.reader_port,

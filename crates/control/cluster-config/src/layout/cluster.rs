@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use control_api::clusters::{ChangeTags, Resource};
 use control_api::engine::EngineName;
 use control_api::instances::{EndpointKind, TIER_MAX};
+use control_api::scaling::ScalingSettings;
 use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,9 @@ pub struct Cluster {
     /// The networks whose clients the endpoints admit.
     #[serde(default, skip_serializing_if = "AllowList::is_default")]
     pub allow: AllowList,
+    /// How it follows its load.
+    #[serde(default, skip_serializing_if = "ScalingSettings::is_default")]
+    pub scaling: ScalingSettings,
     /// What is to stay down until it is started by name.
     pub stopped: Vec<String>,
     /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.

@@ -1,0 +1,3 @@
+//! Decides how a cluster follows its load.
+//!
+//! Invariant: this crate has no clock, socket, file or thread. Time arrives as an argument.

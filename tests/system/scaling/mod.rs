@@ -1,0 +1,6 @@
+//! Serverless capacity, pauses and reader autoscaling.
+
+mod autoscaling;
+mod capacity;
+mod memory;
+mod pausing;
