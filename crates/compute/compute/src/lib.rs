@@ -26,7 +26,7 @@
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
 //! | [`memory`], [`capacity`] | how much memory the host has, and how much of it is assigned to this instance |
 //! | `gc_horizon` | what no reader needs any more |
-//! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
+//! | [`status`], [`pause_marker`], [`metrics`], `sampling` | what the instance tells about itself |
 
 mod backtrack;
 pub mod broker;
@@ -61,6 +61,7 @@ mod metadata;
 pub mod metrics;
 pub mod no_standby;
 pub mod pages;
+pub mod pause_marker;
 mod pauses;
 pub mod pin;
 mod process;

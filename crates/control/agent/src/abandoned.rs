@@ -1,5 +1,6 @@
 //! The upkeep of volumes that backtracks have left ([`volume::abandoned`]), carried out. No instance holds them, so the agent does it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -10,6 +11,7 @@ use volume::abandoned::{self, Holdings};
 use volume::fleet::Identities;
 use wire_format::{Request, Response};
 
+use super::auto_pause::Rounds;
 use super::requests::Shared;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::{ask_node, ask_node_all, caller};
@@ -20,17 +22,21 @@ const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs for as long as the agent does.
 pub(super) async fn run(first: Shared) {
-    let mut pause = IDLE_PAUSE;
+    let (mut pause, mut rounds, mut busy) = (IDLE_PAUSE, Rounds::default(), BTreeSet::new());
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, IDLE_PAUSE)).await;
         let directory = first.borrow().cluster.clone();
-        for agent in super::all(&first) {
+        let were_busy = std::mem::take(&mut busy);
+        for agent in rounds.begin_including(&first, |agent| were_busy.contains(agent.layout.name())) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
             if stage != Stage::Ready || !first.borrow().has_control_process() || !first.borrow().is_coordinator() {
                 continue;
             }
             match look(&layout, &directory).await {
-                Ok(true) => pause = BUSY_PAUSE,
+                Ok(true) => {
+                    busy.insert(layout.name().to_owned());
+                    pause = BUSY_PAUSE;
+                }
                 Ok(false) => {}
                 Err(error) => tracing::warn!(cluster = layout.name(), "left.look: {error:#}"),
             }

@@ -5,6 +5,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::daemon::{self, Kind};
 use cluster_config::files::{remove_file, remove_folder};
 use cluster_config::layout::{Cluster, InstanceEntry, Stage};
@@ -27,6 +28,7 @@ impl Agent {
         }
         self.prepare_instances(&mut cluster)?;
         cluster.store(&self.layout)?;
+        refresh_proxy(&self.layout);
         let before = std::mem::replace(&mut self.cluster, cluster);
         (self.rendered_at, self.is_settled) = (read_at, false);
         for instance in before.instances.iter().filter(|one| !self.keeps(one)) {

@@ -13,9 +13,10 @@ use compute::system::now_us;
 use volume::VolumeDescriptor;
 use wire_format::{Request, Response};
 
+use super::auto_pause::Rounds;
 use super::clusters::finish_removal;
 use super::requests::Shared;
-use super::{blocking, rendering};
+use super::{Agent, blocking, rendering};
 use backup_service::sources;
 use cluster_config::desired::shared::Watcher;
 use cluster_config::files::remove_file;
@@ -33,7 +34,7 @@ type FirstSeen = BTreeMap<u64, Instant>;
 
 /// Runs for as long as the agent does.
 pub(super) async fn run(first: Shared) {
-    let mut seen_at = BTreeMap::new();
+    let (mut seen_at, mut rounds) = (BTreeMap::new(), Rounds::default());
     let mut abandoned = BTreeMap::<Option<String>, FirstSeen>::new();
     loop {
         tokio::time::sleep(PAUSE).await;
@@ -42,7 +43,9 @@ pub(super) async fn run(first: Shared) {
             continue;
         }
         let (is_coordinator, mut previous) = (first.borrow().is_coordinator(), std::mem::take(&mut abandoned));
-        for agent in super::all(&first) {
+        // Abandoned volumes give way as soon as a disk is nearly full.
+        let has_abandoned = |agent: &Agent| previous.get(&agent.layout.key()).is_none_or(|seen| !seen.is_empty());
+        for agent in rounds.begin_including(&first, has_abandoned) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
             let collected = match stage {
                 Stage::Removed if !agent.borrow().cluster.exists() => Ok(()),
@@ -58,6 +61,7 @@ pub(super) async fn run(first: Shared) {
         if !is_coordinator {
             continue;
         }
+        rounds.carry_over(previous, &mut abandoned);
         let (layout, cluster) = (first.borrow().layout.clone(), first.borrow().cluster.clone());
         let removed = remove_discarded(&layout, &cluster, &mut seen_at).await;
         removed.unwrap_or_else(|error| tracing::warn!("volume.collect: {error:#}"));

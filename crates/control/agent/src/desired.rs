@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::crash_points::crash_point;
 use cluster_config::daemon::Kind;
 use cluster_config::desired::{self, settings};
@@ -15,6 +16,7 @@ use control_api::clusters::Event;
 use rustix::process::Signal;
 
 use super::Agent;
+use super::auto_pause::Rounds;
 use super::requests::Shared;
 
 /// How soon the store learns of a failover or of an edited settings file.
@@ -38,6 +40,7 @@ impl Agent {
         crash_point("agent-change-committed");
         cluster.store(&self.layout)?;
         self.cluster = cluster;
+        refresh_proxy(&self.layout);
         Ok(outcome)
     }
 
@@ -50,6 +53,7 @@ impl Agent {
             return Ok(());
         };
         newer.store(&self.layout)?;
+        refresh_proxy(&self.layout);
         let before = std::mem::replace(&mut self.cluster, newer);
         for reader in before.readers() {
             // A reader is stopped before its removal is committed.
@@ -104,14 +108,14 @@ impl Agent {
 
 /// Runs for as long as the agent does. It asks the store only about clusters whose files have changed.
 pub(super) async fn keep_synchronized(first: Shared) {
-    let mut published = BTreeMap::new();
+    let (mut published, mut rounds) = (BTreeMap::new(), Rounds::default());
     loop {
         tokio::time::sleep(INTERVAL).await;
         if !first.borrow().has_control_process() {
             continue;
         }
         let mut previous = std::mem::take(&mut published);
-        for agent in super::all(&first) {
+        for agent in rounds.begin(&first) {
             let agent = &mut *agent.borrow_mut();
             if agent.cluster.stage() == Stage::Removed {
                 continue;
@@ -135,5 +139,6 @@ pub(super) async fn keep_synchronized(first: Shared) {
                 Err(error) => tracing::warn!(cluster = agent.layout.name(), "desired.synchronize: {error:#}"),
             }
         }
+        rounds.carry_over(previous, &mut published);
     }
 }

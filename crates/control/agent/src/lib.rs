@@ -5,6 +5,7 @@
 mod abandoned;
 mod assignment;
 mod audit;
+mod auto_pause;
 mod backup;
 mod blocking;
 mod certificates;
@@ -56,6 +57,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use auto_pause::Rounds;
 use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
 use cluster_config::daemon::Kind;
 use cluster_config::hosts::Hosts;
@@ -103,6 +105,8 @@ pub(crate) struct Agent {
     is_writer_confirmed: bool,
     /// The last plan was empty, no request has arrived since, and a signal will report the exit of every daemon.
     is_settled: bool,
+    /// The cluster was paused at the watchdog's last round.
+    was_auto_paused: bool,
     /// The new instance that the running failover has configured.
     successor: Option<InstanceEntry>,
     /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
@@ -145,6 +149,7 @@ impl Agent {
             generation: Generation::default(),
             is_writer_confirmed: false,
             is_settled: false,
+            was_auto_paused: false,
             successor: None,
             switching: false,
             further: Vec::new(),
@@ -217,9 +222,13 @@ impl Agent {
         if let Err(error) = self.carry_out(&plan) {
             tracing::error!("plan.apply: {error:#}");
         }
-        let has_adopted = self.components.iter().any(Component::is_adopted);
-        self.is_settled = plan.changes.is_empty() && !self.failing_over && !has_adopted && self.exiting.is_empty();
+        let needs_polling = self.has_adopted() && (self.layout.is_home() || !self.was_auto_paused);
+        self.is_settled = plan.changes.is_empty() && !self.failing_over && !needs_polling && self.exiting.is_empty();
         plan.changes.contains(&Change::BeginFailover)
+    }
+
+    fn has_adopted(&self) -> bool {
+        self.components.iter().any(Component::is_adopted)
     }
 
     fn observe(&mut self) -> Observed {
@@ -359,12 +368,13 @@ async fn serve(layout: &Layout) -> Result<()> {
     std::thread::spawn(move || cluster_config::metadata_key::maintain(&home));
     tokio::task::spawn_local(etcd::follow(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
+    let mut rounds = Rounds::default();
     loop {
         let is_idle = all(&agent).iter().all(|cluster| cluster.borrow().is_settled);
         tokio::select! {
             never = &mut measured => match never {},
-            _ = looks.tick(), if !is_idle => look(&agent),
-            _ = idle_looks.tick() => look(&agent),
+            _ = looks.tick(), if !is_idle => look_at(rounds.begin(&agent)),
+            _ = idle_looks.tick() => look_at(rounds.begin_including(&agent, Agent::has_adopted)),
             _ = child.recv() => look(&agent),
             _ = hangup.recv() => {}
             // The daemons go on without their agent.
@@ -386,7 +396,7 @@ async fn serve(layout: &Layout) -> Result<()> {
             },
         }
         if places.available_permits() < ORDERS_MAX {
-            agent.borrow_mut().is_settled = false;
+            all(&agent).iter().for_each(|one| one.borrow_mut().is_settled = false);
         }
         if agent.borrow().is_done() {
             tracing::info!("agent.end");
@@ -412,7 +422,11 @@ fn all(first: &Rc<RefCell<Agent>>) -> Vec<Rc<RefCell<Agent>>> {
 }
 
 fn look(first: &Rc<RefCell<Agent>>) {
-    for agent in all(first) {
+    look_at(all(first));
+}
+
+fn look_at(clusters: Vec<Rc<RefCell<Agent>>>) {
+    for agent in clusters {
         if agent.borrow_mut().look() {
             let assigned = agent.borrow().assigned();
             tokio::task::spawn_local(async move { failover::after_death(&agent, assigned).await });
@@ -421,8 +435,9 @@ fn look(first: &Rc<RefCell<Agent>>) {
 }
 
 async fn finish_failovers(first: Rc<RefCell<Agent>>) {
+    let mut rounds = Rounds::default();
     loop {
-        for agent in all(&first) {
+        for agent in rounds.begin_including(&first, |agent| agent.hosts.is_none() && !agent.is_writer_confirmed) {
             failover::follow_store(&agent).await;
         }
         tokio::time::sleep(ROLES_PAUSE).await;

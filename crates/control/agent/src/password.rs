@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use compute::status::InstanceState;
 use tokio::sync::Mutex;
 
+use super::auto_pause::Rounds;
 use super::requests::Shared;
 use super::{blocking, settings};
 use cluster_config::layout::Layout;
@@ -39,8 +40,9 @@ pub(super) async fn reset(agent: &Shared, password: &str) -> Result<()> {
 
 /// Completes the interrupted resets of all clusters. It never returns.
 pub(super) async fn complete_interrupted(first: Shared) {
+    let mut rounds = Rounds::default();
     loop {
-        for agent in super::all(&first) {
+        for agent in rounds.begin(&first) {
             let (_changing, layout) = (CHANGING.lock().await, agent.borrow().layout.clone());
             let has_local_writer = agent.borrow().has_local_writer();
             if pending_file(&layout).exists()

@@ -7,6 +7,7 @@ use anyhow::Result;
 use cluster_config::desired::settings;
 use cluster_config::layout::{Cluster, Layout, Stage};
 
+use super::auto_pause::Rounds;
 use super::blocking;
 use super::requests::Shared;
 
@@ -14,10 +15,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the agent does.
 pub(super) async fn run(first: Shared) {
-    let mut errors = BTreeMap::new();
+    let (mut errors, mut rounds) = (BTreeMap::new(), Rounds::default());
     loop {
         let previous = std::mem::take(&mut errors);
-        for agent in super::all(&first) {
+        for agent in rounds.begin_including(&first, |agent| previous.contains_key(agent.layout.name())) {
             if let Err(error) = exchange(&agent).await {
                 let (cluster, error) = (agent.borrow().layout.name().to_owned(), format!("{error:#}"));
                 if previous.get(&cluster) != Some(&error) {

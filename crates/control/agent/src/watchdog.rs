@@ -1,7 +1,7 @@
 //! Feeds the [failure detector](planner::detector), and kills a daemon that has failed. The agent then handles that like any crash.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,22 +13,31 @@ use supervision::Process;
 use tokio::sync::oneshot;
 
 use super::Agent;
+use super::auto_pause::Rounds;
 use super::component::Component;
 use super::metrics::FAILURES_DETECTED;
 use super::planning::daemon_kind;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::daemon::Kind;
-use cluster_config::frozen;
+use cluster_config::frozen::{self, Frozen};
 use cluster_config::layout::Layout;
 use cluster_config::probe::{ProbeError, instance_status_without_timeout};
+
+/// How often the daemons of a paused cluster are examined while none of them is frozen.
+const PAUSED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watches the daemons of all clusters for as long as the agent runs.
 pub(super) async fn run(first: Rc<RefCell<Agent>>) {
     let mut watches: BTreeMap<u32, Watch> = BTreeMap::new();
+    let (mut rounds, mut with_frozen) = (Rounds::new(PAUSED_INTERVAL), BTreeSet::new());
     loop {
         tokio::time::sleep(INTERVAL).await;
         let mut previous = std::mem::take(&mut watches);
-        for agent in super::all(&first) {
+        super::all(&first)
+            .iter()
+            .for_each(|agent| agent.borrow_mut().follow_pause());
+        let suspect = std::mem::take(&mut with_frozen);
+        for agent in rounds.begin_including(&first, |agent| suspect.contains(&agent.cluster.identity.id)) {
             let agent = &mut *agent.borrow_mut();
             let desired = agent.desired();
             for component in &mut agent.components {
@@ -36,7 +45,11 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
                 let is_watched = detector::is_watched(&desired, &component.name);
                 if let Some(process) = component.process().filter(|_| is_watched) {
                     let mut watch = previous.remove(&process.pid()).unwrap_or_default();
-                    watch.examine(&agent.layout, component, process);
+                    let frozen = frozen::find(process);
+                    with_frozen.extend(frozen.iter().map(|_| agent.cluster.identity.id.clone()));
+                    let has_server = component.kind == Kind::Instance && !agent.was_auto_paused;
+                    let is_silent = has_server && watch.poll_silence(&agent.layout, &component.name);
+                    watch.examine(&agent.layout, component, process, frozen, is_silent);
                     watches.insert(process.pid(), watch);
                 }
             }
@@ -55,10 +68,16 @@ struct Watch {
 }
 
 impl Watch {
-    fn examine(&mut self, layout: &Layout, component: &mut Component, process: Process) {
+    fn examine(
+        &mut self,
+        layout: &Layout,
+        component: &mut Component,
+        process: Process,
+        frozen: Option<Frozen>,
+        is_silent: bool,
+    ) {
         let name = &component.name;
-        let is_silent = component.kind == Kind::Instance && self.poll_silence(layout, name);
-        let (frozen, was_unresponsive) = (frozen::find(process), self.detector.is_unresponsive());
+        let was_unresponsive = self.detector.is_unresponsive();
         self.detector.observe(match &frozen {
             Some(frozen) => Observation::Frozen {
                 pid: frozen.process.pid(),

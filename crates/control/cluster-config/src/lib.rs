@@ -7,6 +7,7 @@ pub mod agent_settings;
 pub mod api;
 pub mod audit;
 pub mod authority;
+pub mod auto_pause;
 pub mod backup;
 pub mod broadcast;
 pub mod crash_points;
