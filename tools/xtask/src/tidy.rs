@@ -228,6 +228,7 @@ const SHELLS: &[(&str, &[&str])] = &[
             "control-api",
             "planner",
             "scaling",
+            "monitoring",
             "cluster-config",
             "backup-service",
             "daemons",

@@ -38,7 +38,14 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Instances and storage",
-        &["reader", "instance-class", "failover", "storage", "encryption"],
+        &[
+            "reader",
+            "capacity",
+            "instance-class",
+            "failover",
+            "storage",
+            "encryption",
+        ],
     ),
     ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts", &["host", "join", "metadata", "ca"]),

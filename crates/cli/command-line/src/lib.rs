@@ -191,6 +191,9 @@ enum Command {
     /// List, set or reset the database server's parameters.
     #[command(subcommand, after_help = command::parameter::HELP)]
     Parameter(command::parameter::ParameterCommand),
+    /// Show or set the capacity range of a serverless cluster.
+    #[command(after_help = command::capacity::HELP)]
+    Capacity(command::capacity::CapacityArguments),
     /// Size the memory of instances.
     #[command(subcommand, after_help = command::parameter::CLASS_HELP)]
     InstanceClass(command::parameter::ClassCommand),
@@ -323,6 +326,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),
         Command::Parameter(command) => command::parameter::run(&session, command),
+        Command::Capacity(arguments) => command::capacity::run(&session, arguments),
         Command::InstanceClass(command) => command::parameter::run_class(&session, command),
         Command::Tag(arguments) => command::tag::run(&session, arguments),
         Command::Cluster { what } => command::cluster::run(&session, what),

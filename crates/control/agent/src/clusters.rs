@@ -17,7 +17,7 @@ use supervision::Process;
 
 use super::component::Launcher;
 use super::requests::{self, Shared, end_all, json};
-use super::{Agent, first_start};
+use super::{Agent, capacity, first_start};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
 const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];
@@ -84,6 +84,8 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         AgentRequest::ClusterStart { name } => json(switch(&named(first, name)?, false).await?),
         AgentRequest::ClusterStop { name } => json(switch(&named(first, name)?, true).await?),
         AgentRequest::ClusterRemove { name } => json(remove(first, &named(first, name)?).await?),
+        AgentRequest::CapacitySet { range } => json(capacity::set_range(first, &agent, *range)?),
+        AgentRequest::CapacityReports => json(capacity::reports(&first.borrow())?),
         AgentRequest::List if Rc::ptr_eq(first, &agent) => json(requests::list(&first.borrow(), is_local)),
         AgentRequest::List => {
             let mut listed = requests::list(&first.borrow(), is_local);

@@ -106,7 +106,11 @@ pub(super) async fn follow_store(agent: &Shared) {
 async fn run(agent: &Shared, cause: Cause) -> Result<FailedOver> {
     let mut execution = Execution {
         agent,
-        is_automatic: !matches!(cause, Cause::Requested { .. }),
+        is_automatic: matches!(cause, Cause::WriterDied | Cause::WriterLost { .. }),
+        successor_host: match &cause {
+            Cause::Relocation { host } => Some(host.clone()),
+            _ => None,
+        },
         held_since: None,
         shut_down: None,
     };
@@ -127,6 +131,8 @@ async fn run(agent: &Shared, cause: Cause) -> Result<FailedOver> {
 struct Execution<'a> {
     agent: &'a Shared,
     is_automatic: bool,
+    /// The host of a new instance, if it is chosen already.
+    successor_host: Option<String>,
     /// Since when new transactions wait.
     held_since: Option<Instant>,
     /// The writer that was shut down, and has to start again unless it is replaced.
@@ -185,7 +191,8 @@ impl Execution<'_> {
         let own = agent.own_host().to_owned();
         let was_stopped = agent.cluster.stopped.iter().any(|name| name == previous);
         let stays = self.is_automatic || (was_stopped && agent.host_for_instance(Some(&own)).is_ok());
-        let host = if stays { None } else { agent.host_for_instance(None)? };
+        let wanted = self.successor_host.as_deref();
+        let host = if stays { None } else { agent.host_for_instance(wanted)? };
         agent.record_successor(&host.unwrap_or(own))
     }
 

@@ -8,6 +8,7 @@ mod audit;
 mod auto_pause;
 mod backup;
 mod blocking;
+mod capacity;
 mod certificates;
 mod clusters;
 mod collection;
@@ -55,10 +56,11 @@ use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use auto_pause::Rounds;
 use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
+use cluster_config::capacity::HostCapacity;
 use cluster_config::daemon::Kind;
 use cluster_config::hosts::Hosts;
 use cluster_config::isolation;
@@ -68,6 +70,7 @@ use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at
 use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
 use control_api::clusters::Event;
+use control_api::scaling::Acu;
 use control_api::word;
 use control_api::{error, fail, require};
 use daemons::metrics_address;
@@ -117,6 +120,11 @@ pub(crate) struct Agent {
     unrecorded: VecDeque<Event>,
     /// The data keys of all clusters.
     keys: Arc<keys::Holder>,
+    /// Of the first cluster: how this host's memory is divided, and the signal to divide it again at once.
+    capacity: HostCapacity,
+    capacity_wakeup: Rc<Notify>,
+    /// The last known size of the writer. Readers follow it, and the next writer begins with it.
+    writer_acu: Acu,
     /// `None` on a single host, where the following fields are unused.
     pub(crate) hosts: Option<Hosts>,
     peers: Peers,
@@ -155,6 +163,9 @@ impl Agent {
             further: Vec::new(),
             unrecorded: VecDeque::new(),
             keys,
+            capacity: HostCapacity::default(),
+            capacity_wakeup: Rc::default(),
+            writer_acu: Acu::ZERO,
             hosts: Hosts::load(layout)?,
             peers,
             instances_counts: BTreeMap::new(),
@@ -352,6 +363,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
     tokio::task::spawn_local(certificates::run(agent.clone()));
+    tokio::task::spawn_local(capacity::run(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(password_rotation::run(agent.clone()));
@@ -481,6 +493,7 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
         .iter()
         .for_each(|further| look_up(&further.borrow(), scrape));
     agent.sample_keys(scrape);
+    agent.sample_capacity(scrape);
     for host in agent.host_names().filter(|_| agent.layout.is_home()) {
         scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
     }

@@ -14,6 +14,10 @@ telemetry::metrics! {
     /// Daemons that the agent has killed because they had failed without exiting.
     pub(super) FAILURES_DETECTED: CounterBy<3> =
         CounterBy::new("agent_failures_detected_total", &["failure"], ["frozen", "deadlocked", "spinning"]);
+    /// The memory that all instances of this host may have together. It has no series without a serverless instance.
+    pub(super) MEMORY_BUDGET: Sampled = Sampled::gauge("agent_capacity_budget_bytes", &[]);
+    /// The part of that memory which no instance needs for its own load.
+    pub(super) MEMORY_FREE: Sampled = Sampled::gauge("agent_capacity_free_bytes", &[]);
     /// The size of this host's audit log.
     pub(super) AUDIT_BYTES: Gauge = Gauge::new("agent_audit_log_bytes");
     /// Whether the agent has found that the audit log does not match its anchor (1) or not (0).

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_config::agent_protocol::{AgentRequest, Envelope};
+use cluster_config::capacity::HostCapacity;
 use cluster_config::daemon::{Kind, Listed};
 use cluster_config::hosts::{self, Hosts, remote_socket};
 use cluster_config::layout::Layout;
 use compute::task::Task;
+use control_api::scaling::Acu;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -37,6 +39,8 @@ struct Report {
     unreachable: BTreeSet<String>,
     /// It has received its settings after joining, and is not shutting down.
     is_ready: bool,
+    /// How it divides its memory.
+    capacity: Option<HostCapacity>,
 }
 
 struct Peer {
@@ -138,6 +142,7 @@ fn report(first: &Shared) -> Report {
             .map(str::to_owned)
             .collect(),
         is_ready: agent.has_settings && !agent.going_down,
+        capacity: Some(agent.capacity.clone()),
     }
 }
 
@@ -182,6 +187,16 @@ impl Agent {
             true => !self.going_down,
             false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_ready)) == Some(true),
         }
+    }
+
+    pub(crate) fn capacity_of_peer(&self, host: &str) -> Option<HostCapacity> {
+        self.peers.read(host, |report| report.capacity.clone())
+    }
+
+    /// The size of the writer with this id, as its host has last reported it.
+    pub(crate) fn writer_acu_on_peer(&self, host: &str, id: &str) -> Option<Acu> {
+        self.peers
+            .read(host, |report| report.capacity.as_ref()?.writers.get(id).copied())
     }
 
     /// Whether a host reports that it cannot reach another one that this host reaches.

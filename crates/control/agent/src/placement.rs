@@ -144,9 +144,13 @@ impl Agent {
         Ok(Some(name.to_owned()))
     }
 
-    fn next_move(&self) -> Option<Move> {
+    pub(crate) fn may_move_instances(&self) -> bool {
         let is_busy = self.going_down || self.failing_over || self.switching;
-        let may_move = !is_busy && self.cluster.stage() == Stage::Ready;
-        may_move.then(|| self.placement().next_move(self.own_host()))?
+        !is_busy && self.cluster.stage() == Stage::Ready
+    }
+
+    fn next_move(&self) -> Option<Move> {
+        self.may_move_instances()
+            .then(|| self.placement().next_move(self.own_host()))?
     }
 }

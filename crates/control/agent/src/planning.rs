@@ -205,6 +205,9 @@ impl Agent {
         if is_instance && self.hosts.is_none() && self.lacks_keys() {
             return;
         }
+        if is_instance {
+            self.prepare_capacity(name);
+        }
         let now = self.began.elapsed();
         let Some(component) = self.components.iter_mut().find(|one| one.name == name) else {
             return;

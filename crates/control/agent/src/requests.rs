@@ -76,10 +76,6 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::PromotionTier { name, tier } => {
             json(agent.borrow_mut().change(|cluster| cluster.set_tier(&name, tier))?)
         }
-        AgentRequest::CapacitySet { range } => json(agent.borrow_mut().change(|cluster| {
-            cluster.scaling.capacity = range;
-            Ok(())
-        })?),
         AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
         AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),
@@ -94,6 +90,8 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::List
         | AgentRequest::Refresh
         | AgentRequest::Reports
+        | AgentRequest::CapacitySet { .. }
+        | AgentRequest::CapacityReports
         | AgentRequest::ClusterAdd { .. }
         | AgentRequest::ClusterStart { .. }
         | AgentRequest::ClusterStop { .. }

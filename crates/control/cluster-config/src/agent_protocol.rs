@@ -94,6 +94,8 @@ pub enum AgentRequest {
     PromotionTier { name: String, tier: u8 },
     /// Sets the capacity range: `()`.
     CapacitySet { range: Option<CapacityRange> },
+    /// How the hosts divide their memory: `capacity::Reports`.
+    CapacityReports,
     /// Creates the folder of a cluster that has no volume yet: the warnings about its settings.
     ClusterAdd { name: String, new: Box<NewCluster> },
     /// Starts a cluster: `()`.

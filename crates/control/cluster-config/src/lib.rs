@@ -10,6 +10,7 @@ pub mod authority;
 pub mod auto_pause;
 pub mod backup;
 pub mod broadcast;
+pub mod capacity;
 pub mod crash_points;
 pub mod daemon;
 pub mod desired;

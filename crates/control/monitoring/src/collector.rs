@@ -21,7 +21,7 @@ use crate::config::CONCURRENT_SCRAPES_MAX;
 use crate::files;
 use crate::ring::Sample;
 use instance::Reading;
-use processes::CpuMeter;
+pub use processes::CpuMeter;
 
 /// A daemon that takes longer has no sample in this second.
 const SCRAPE_TIMEOUT: Duration = Duration::from_millis(800);

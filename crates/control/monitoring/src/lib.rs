@@ -17,6 +17,6 @@ mod prometheus;
 mod ring;
 mod summary;
 
-pub use collector::Collector;
+pub use collector::{Collector, CpuMeter};
 pub use files::expire;
 pub use hosts::{exposition, serve};

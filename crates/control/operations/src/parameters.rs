@@ -18,6 +18,7 @@ use control_api::parameters::{
     InstanceParameters, ListEngineParameters, ListOutdatedInstances, ListPendingRestarts, ManagedParameters,
     ParameterRequest, SetInstanceClass,
 };
+use control_api::scaling::SERVERLESS_CLASS;
 use control_api::status::Instance;
 use control_api::{Error, ErrorCode, Plan, error, require};
 use serde_json::Value;
@@ -191,9 +192,17 @@ fn with_class(request: &SetInstanceClass, context: &Context<'_>, before: &Manage
             .map(|class| class.memory_bytes)
             .ok_or(unknown)
     };
+    let is_serverless = request.class.as_deref() == Some(SERVERLESS_CLASS);
+    require!(!is_serverless || Cluster::load(&context.layout()?)?.scaling.capacity.is_some(), InvalidState,
+        "{SERVERLESS_CLASS} needs a capacity range"; "set one first, as in `borealis capacity 0.5-8`");
     let after = Managed {
         class: request.class.clone(),
-        memory_bytes: request.class.as_ref().map(memory_of).transpose()?,
+        memory_bytes: request
+            .class
+            .as_ref()
+            .filter(|_| !is_serverless)
+            .map(memory_of)
+            .transpose()?,
         parameters: before.parameters.clone(),
     };
     if after.usable_bytes() < after.memory_bytes {

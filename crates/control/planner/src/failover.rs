@@ -38,10 +38,15 @@ pub enum Cause {
         /// A new instance takes over if none of them can.
         may_start_instance: bool,
     },
-    /// An operator has asked for it.
+    /// It is planned, by an operator or to move the writer off its host.
     Requested {
         /// The reader to promote. Without one the planner chooses.
         target: Option<String>,
+    },
+    /// The writer [needs a larger host](crate::relocation), which has no reader. A new instance takes over.
+    Relocation {
+        /// That host.
+        host: String,
     },
 }
 
@@ -210,6 +215,7 @@ impl Failover {
             // Only a new server inherits the unlogged tables that a clean shutdown has left.
             Cause::Requested { target: None } if writer.is_some_and(|writer| writer.is_stopped) => Vec::new(),
             Cause::Requested { target: None } | Cause::WriterDied => assigned.readers.iter().collect(),
+            Cause::Relocation { .. } => Vec::new(),
             Cause::WriterLost { readers, .. } => readers.iter().collect(),
         };
         let candidate = |name: &String| Candidate {
@@ -248,7 +254,7 @@ impl Failover {
             (Cause::Requested { target: Some(_) }, None) => {
                 Step::Abandon(self.passed_over.pop().expect("the target was passed over"))
             }
-            (Cause::Requested { .. }, _) => self.drain(desired, assigned, reader, now),
+            (Cause::Requested { .. } | Cause::Relocation { .. }, _) => self.drain(desired, assigned, reader, now),
         }
     }
 

@@ -6,6 +6,7 @@
 //! - [`Failover`] takes one failover from the choice of a reader to the new name in the metadata store.
 //! - [`restart`] and [`storage`] admit planned steps, and [`QuorumSurvey`] confirms the quorums that they need.
 //! - [`hosts`] places instances on hosts, and [`silence`] decides when the writer of a silent host is replaced.
+//! - [`relocation`] moves a serverless writer whose host has too little memory.
 //! - [`upgrade`] orders the steps of a rolling upgrade and of its rollback.
 //! - [`detector`] decides whether a daemon that is still alive has failed.
 //!
@@ -24,6 +25,7 @@ mod supervision;
 
 pub mod failover;
 pub mod hosts;
+pub mod relocation;
 pub mod restart;
 pub mod silence;
 pub mod storage;

@@ -87,6 +87,7 @@ pub fn run(session: &Session, command: Option<ConfigCommand>) -> Result<ExitCode
 /// Reads a value as `up` reads the option of the same name. The error names the accepted forms.
 fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
     let list = || values::list(text.split(',').map(str::to_owned).collect());
+    let explicit = Some(text.trim()).filter(|text| !text.eq_ignore_ascii_case("auto"));
     Ok(match key {
         SettingKey::FailureTimeout => Setting::FailureTimeout(values::timeout(text)?.seconds),
         SettingKey::ReplaceAfter => Setting::ReplaceAfter(values::timeout(text)?.seconds),
@@ -97,8 +98,9 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
             "json" => LogFormat::Json,
             _ => return Err("text or json".to_owned()),
         }),
-        SettingKey::ApiPort if text.trim().eq_ignore_ascii_case("auto") => Setting::ApiPort(None),
-        SettingKey::ApiPort => Setting::ApiPort(Some(text.trim().parse().map_err(|_| "a port, or auto")?)),
+        SettingKey::InstanceMemory => Setting::InstanceMemory(explicit.map(values::size).transpose()?),
+        SettingKey::Cgroup => Setting::Cgroup(explicit.map(str::to_owned)),
+        SettingKey::ApiPort => Setting::ApiPort(explicit.map(str::parse).transpose().map_err(|_| "a port, or auto")?),
         SettingKey::ApiRemote => Setting::ApiRemote(values::on_or_off(text)?),
         SettingKey::ApiRegion => Setting::ApiRegion(text.trim().to_lowercase()),
         SettingKey::AuditRetention => Setting::AuditRetention(values::seconds(text).ok_or("a duration such as 90d")?),
@@ -126,10 +128,12 @@ fn shown(setting: &Setting) -> String {
             in_largest_unit(*seconds, &[(3600, "h"), (60, "m"), (1, "s")])
         }
         Setting::AuditRetention(seconds) => in_largest_unit(*seconds, &[(24 * 3600, "d"), (3600, "h"), (1, "s")]),
-        Setting::CacheDisk(bytes) | Setting::AuditMaxSize(bytes) => in_largest_unit(
-            *bytes,
-            &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
-        ),
+        Setting::CacheDisk(bytes) | Setting::AuditMaxSize(bytes) | Setting::InstanceMemory(Some(bytes)) => {
+            in_largest_unit(
+                *bytes,
+                &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
+            )
+        }
         Setting::Rebalancing(is_on)
         | Setting::ApiRemote(is_on)
         | Setting::Isolation(is_on)
@@ -146,7 +150,8 @@ fn shown(setting: &Setting) -> String {
             false => items.join(","),
         },
         Setting::ApiPort(port) => port.map_or("auto".to_owned(), |port| port.to_string()),
-        Setting::ApiRegion(region) => region.clone(),
+        Setting::InstanceMemory(None) | Setting::Cgroup(None) => "auto".to_owned(),
+        Setting::ApiRegion(text) | Setting::Cgroup(Some(text)) => text.clone(),
         Setting::LogFormat(format) => word(format),
         Setting::MaxClientConnections(count) => count.to_string(),
     }

@@ -6,6 +6,7 @@ pub mod audit;
 pub mod backtrack;
 pub mod backup;
 pub mod ca;
+pub mod capacity;
 pub mod clients;
 pub mod clone;
 pub mod cluster;

@@ -26,6 +26,7 @@ Examples:
 pub const CLASS_HELP: &str = "\
 A class sizes an instance's buffers and page cache from its own memory, or from the host's spare memory if that is less.
 It limits neither CPUs nor the memory of queries. PostgreSQL applies a new class at the instance's next restart.
+In a cluster with a range from `borealis capacity`, an instance without a class, or with db.serverless, follows its load.
 
 Examples:
   borealis instance-class set reader-1 db.r6g.large

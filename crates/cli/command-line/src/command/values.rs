@@ -37,6 +37,15 @@ pub fn ports(text: &str) -> Result<PortRange, String> {
     range.ok_or_else(|| format!("first and last of at least {PORTS_COUNT_MIN} ports, such as 20000-20099"))
 }
 
+/// The two ends of a range such as `1-4`, `1–4` or `1..4`. A single value is both.
+pub fn bounds(text: &str) -> (&str, &str) {
+    let (min, max) = text
+        .split_once("..")
+        .or(text.split_once(['-', '–']))
+        .unwrap_or((text, text));
+    (min.trim(), max.trim())
+}
+
 /// A timeout that can be turned off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timeout {

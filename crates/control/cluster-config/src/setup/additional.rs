@@ -124,6 +124,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
         }
         Template::Cluster(name) => {
             let like = layout.named(name)?;
+            cluster.scaling.capacity = Cluster::load(&like)?.scaling.capacity;
             (
                 like.clone(),
                 engine.inherit_settings(&like, layout, new.with_jobs, None)?,
@@ -200,6 +201,7 @@ pub fn vacate(home: &Layout, cluster: &Cluster) -> Result<Cluster> {
         is_stopped: false,
         reader_port: None,
         allow: Default::default(),
+        scaling: Default::default(),
         endpoints: Vec::new(),
         ..host
     };

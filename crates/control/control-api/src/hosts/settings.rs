@@ -66,6 +66,10 @@ settings! {
     "log-format" LogFormat(LogFormat), Host, NextStart;
     /// Run the database servers of each cluster as a user of their own, if root starts the host.
     "isolation" Isolation(bool), Host, NextStart;
+    /// The memory that serverless and fixed instances share on this host, or auto.
+    "instance-memory" InstanceMemory(Option<u64>), Host, Immediately;
+    /// The delegated cgroup in which the CPU of serverless instances is limited, or auto.
+    "cgroup" Cgroup(Option<String>), Host, NextStart;
     /// The addresses of the endpoints, in addition to 127.0.0.1.
     "listen" Listen(Vec<String>), Host, NextStart;
     /// The host names or addresses that clients use, for URLs and the certificate.

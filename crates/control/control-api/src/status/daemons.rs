@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::instances::State;
+use crate::scaling::InstanceCapacity;
 
 /// A storage node.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -117,6 +118,9 @@ pub struct Instance {
     pub promotion_tier: u8,
     /// The pages that it has read from storage nodes since it started.
     pub pages_read: Option<u64>,
+    /// Its capacity, if it is serverless.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<InstanceCapacity>,
     /// Its page cache.
     pub cache: Option<Cache>,
     /// What it is doing, in words.

@@ -9,13 +9,17 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// The pause between two measurements grows by these amounts for each process, which bounds their cost on a busy host.
 const PAUSE_PER_MEASURED_PROCESS: Duration = Duration::from_millis(20);
 const PAUSE_PER_LISTED_PROCESS: Duration = Duration::from_millis(1);
+/// How many times shorter the pause of a frequent meter is.
+const FREQUENT_FACTOR: u32 = 10;
 
+/// Measures the CPU usage of process trees, as often as their size allows.
 #[derive(Default)]
-pub(super) struct CpuMeter {
+pub struct CpuMeter {
     /// The parent of each process of the host, which is read once.
     parents: HashMap<u32, u32>,
     trees: HashMap<u32, Tree>,
     next_at: Option<Instant>,
+    is_frequent: bool,
 }
 
 struct Tree {
@@ -25,8 +29,16 @@ struct Tree {
 }
 
 impl CpuMeter {
+    /// A meter that spends more CPU time in order to notice a change sooner.
+    pub fn frequent() -> CpuMeter {
+        CpuMeter {
+            is_frequent: true,
+            ..CpuMeter::default()
+        }
+    }
+
     /// Measures these processes together with their descendants, if a measurement is due.
-    pub(super) fn measure(&mut self, roots: &[u32]) -> io::Result<()> {
+    pub fn measure(&mut self, roots: &[u32]) -> io::Result<()> {
         let now = Instant::now();
         if roots.is_empty() || self.next_at.is_some_and(|next_at| now < next_at) {
             return Ok(());
@@ -59,12 +71,12 @@ impl CpuMeter {
                 );
             }
         }
-        self.next_at = Some(now + pause);
+        self.next_at = Some(now + pause / if self.is_frequent { FREQUENT_FACTOR } else { 1 });
         Ok(())
     }
 
     /// How many CPUs a tree kept busy between its last two measurements.
-    pub(super) fn busy_cpus(&self, root: u32) -> Option<f64> {
+    pub fn busy_cpus(&self, root: u32) -> Option<f64> {
         self.trees.get(&root)?.busy_cpus
     }
 

@@ -12,6 +12,7 @@ use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;
+use cluster_config::capacity::CapacityConfig;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
@@ -115,6 +116,8 @@ impl Change for SetConfig {
             SettingKey::Listen
                 | SettingKey::EndpointAddresses
                 | SettingKey::Advertise
+                | SettingKey::InstanceMemory
+                | SettingKey::Cgroup
                 | SettingKey::Retention
                 | SettingKey::IamAuthentication
         ) && processes::find(context.home, "agent").is_some();
@@ -195,6 +198,14 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
                 "{key}: from 1 to {CLIENT_CONNECTIONS_MAX}"
             );
         }
+        Setting::InstanceMemory(Some(bytes)) => {
+            require!(1 << 30 <= bytes, InvalidArgument, "{key}: at least 1GiB, or auto")
+        }
+        Setting::Cgroup(Some(ref path)) => require!(
+            path.starts_with('/'),
+            InvalidArgument,
+            "{key}: an absolute path, or auto"
+        ),
         Setting::ApiPort(Some(port)) => require!(port != 0, InvalidArgument, "{key}: from 1 to 65535, or auto"),
         Setting::ApiRegion(ref region) => {
             let is_plain = region
@@ -226,6 +237,8 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
         Setting::AuditRetention(seconds) => AgentConfig::update(&home, |agent| agent.audit_retention_seconds = seconds),
         Setting::AuditMaxSize(bytes) => AgentConfig::update(&home, |agent| agent.audit_bytes_max = bytes),
+        Setting::InstanceMemory(bytes) => CapacityConfig::update(&home, |host| host.instance_memory_bytes = bytes),
+        Setting::Cgroup(ref path) => CapacityConfig::update(&home, |host| host.cgroup = path.as_ref().map(Into::into)),
         Setting::ApiPort(port) => ApiConfig::update(&home, |api| api.port = port),
         Setting::ApiRemote(is_on) => ApiConfig::update(&home, |api| api.remote = is_on),
         Setting::ReplaceAfter(seconds) => {
@@ -260,6 +273,7 @@ pub(super) fn is_of_control(setting: &Setting) -> bool {
 struct Stored {
     agent: AgentConfig,
     api: ApiConfig,
+    capacity: CapacityConfig,
     control: ControlConfig,
     network: Network,
     allow_list: AllowList,
@@ -274,6 +288,7 @@ impl Stored {
         Ok(Stored {
             agent: AgentConfig::default(),
             api: ApiConfig::default(),
+            capacity: CapacityConfig::default(),
             control: ControlConfig::default(),
             network: Network::default(),
             allow_list: AllowList::default(),
@@ -288,6 +303,7 @@ impl Stored {
     fn load(layout: &Layout, cluster: &Cluster, key: SettingKey) -> Result<Stored> {
         let (home, mut stored) = (layout.home(), Stored::defaults()?);
         match key {
+            SettingKey::InstanceMemory | SettingKey::Cgroup => stored.capacity = CapacityConfig::load(&home)?,
             SettingKey::ApiPort | SettingKey::ApiRemote => stored.api = ApiConfig::load(&home)?,
             SettingKey::ApiRegion
             | SettingKey::AuditRetention
@@ -332,6 +348,8 @@ impl Stored {
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
             SettingKey::AuditRetention => Setting::AuditRetention(self.agent.audit_retention_seconds),
             SettingKey::AuditMaxSize => Setting::AuditMaxSize(self.agent.audit_bytes_max),
+            SettingKey::InstanceMemory => Setting::InstanceMemory(self.capacity.instance_memory_bytes),
+            SettingKey::Cgroup => Setting::Cgroup(self.capacity.cgroup.as_ref().map(|path| path.display().to_string())),
             SettingKey::ApiPort => Setting::ApiPort(self.api.port),
             SettingKey::ApiRemote => Setting::ApiRemote(self.api.remote),
             SettingKey::ApiRegion => Setting::ApiRegion(self.agent.api_region.clone()),

@@ -1,30 +1,198 @@
-//! Reports and sets the capacity range.
+//! Reports the capacity of a cluster, and sets its range.
+
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::layout::Cluster;
-use control_api::Plan;
-use control_api::scaling::{Capacity, GetCapacity, SetCapacity};
+use cluster_config::capacity::Reports;
+use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::hosts::{self, Hosts};
+use cluster_config::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::{parameters, probe};
+use compute::status::InstanceStatus;
+use control_api::instances::ListClients;
+use control_api::membership::HostRole;
+use control_api::scaling::{Capacity, CapacityRange, GetCapacity, InstanceCapacity, SERVERLESS_CLASS, SetCapacity};
+use control_api::{Error, Plan, require};
 
-use crate::context::{Change, Context, Query};
+use crate::context::{Change, Context, Query, block_on};
+
+/// How long a change waits for the agents to apply it.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const APPLY_POLL: Duration = Duration::from_millis(20);
+
+/// An instance with its class.
+type Classified = (InstanceEntry, Option<String>);
 
 impl Query for GetCapacity {
     fn run(self, context: &Context<'_>) -> Result<Capacity> {
-        let range = Cluster::load(&context.layout()?)?.scaling.capacity;
+        let layout = context.layout()?;
+        let (cluster, reports) = (Cluster::load(&layout)?, Reports::ask(&layout)?);
+        let instances = instances(&layout, &cluster)?;
+        let statuses = block_on(statuses(&layout, &instances))?;
+        let backends = statuses.iter().flatten().map(|status| status.backends).sum();
+        let writer = statuses.into_iter().next().flatten().unwrap_or_default();
+        let describe = |(entry, class): Classified| {
+            let share = cluster
+                .scaling
+                .range_of(class.as_deref())
+                .and(reports.share(&entry.identity.id));
+            InstanceCapacity {
+                name: entry.name,
+                is_writer: !entry.reader,
+                class,
+                ..share.map(|share| share.capacity.clone()).unwrap_or_default()
+            }
+        };
         Ok(Capacity {
-            range,
-            ..Capacity::default()
+            range: cluster.scaling.capacity,
+            is_paused: writer.is_paused,
+            kept_awake_by: writer.kept_awake_by,
+            clients: pooled_clients(context, &cluster).unwrap_or(backends),
+            backends,
+            acu_seconds_today: 0.0,
+            instances: instances.into_iter().map(describe).collect(),
         })
     }
 }
 
 impl Change for SetCapacity {
-    fn plan(&self, _: &Context<'_>) -> Result<Plan> {
-        Ok(Plan::new("change the capacity range"))
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        self.range.iter().try_for_each(CapacityRange::check)?;
+        // The API checks a range before its cluster exists.
+        context.host()?;
+        let reports = Reports::ask(context.home)?;
+        let Some(range) = self.range else {
+            let layout = context.layout()?;
+            for (InstanceEntry { name, .. }, class) in instances(&layout, &Cluster::load(&layout)?)? {
+                require!(class.as_deref() != Some(SERVERLESS_CLASS), InvalidState, "{name} has the class {SERVERLESS_CLASS}";
+                    "give it another class first, or none with `borealis instance-class reset {name}`");
+            }
+            return Ok(Plan::new("size the instances from their hosts' memory"));
+        };
+        check_hosts(context.home, &reports, range)?;
+        Ok(Plan::new(format!(
+            "scale between {} and {} ACU",
+            range.min_acu, range.max_acu
+        )))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<Capacity> {
-        agent_protocol::ask::<()>(&context.layout()?, AgentRequest::CapacitySet { range: self.range })?;
+        self.plan(context)?;
+        let layout = context.layout()?;
+        agent_protocol::ask::<()>(&layout, AgentRequest::CapacitySet { range: self.range })?;
+        let cluster = Cluster::load(&layout)?;
+        if let Some(range) = self.range.filter(|_| cluster.serves()) {
+            let deadline = Instant::now() + APPLY_TIMEOUT;
+            for (entry, class) in instances(&layout, &cluster)? {
+                match class.filter(|class| class != SERVERLESS_CLASS) {
+                    Some(class) => context.note(format!("{} keeps its fixed class {class}", entry.name)),
+                    None => await_instance(context, &entry, cluster.generation, range, deadline)?,
+                }
+            }
+        }
         GetCapacity.run(context)
     }
+}
+
+/// Fails unless all hosts understand a range, and one of them has its minimum.
+fn check_hosts(layout: &Layout, reports: &Reports, range: CapacityRange) -> Result<()> {
+    for (host, report) in &reports.0 {
+        require!(report.is_some(), Unsupported, "{host} runs a release without serverless instances"; "complete `borealis upgrade` first");
+    }
+    let hosts = Hosts::load(layout)?;
+    let runs_instances = |name: &str| {
+        let member = hosts.as_ref().and_then(|hosts| hosts.members.get(name));
+        member.is_none_or(|host| host.roles.contains(&HostRole::Compute) && !host.is_draining)
+    };
+    let eligible = reports.0.iter().filter(|(name, _)| runs_instances(name));
+    let largest = eligible
+        .flat_map(|(_, report)| report)
+        .map(|report| report.budget)
+        .max()
+        .unwrap_or_default();
+    require!(range.min_acu <= largest, InvalidArgument,
+        "no host has the minimum of {} ACU ({} GiB); the largest has {largest} ACU for its instances", range.min_acu, range.min_acu.bytes() >> 30;
+        "choose a lower minimum, or add a larger host");
+    Ok(())
+}
+
+/// Waits until an instance's agent has applied the range, and says if the instance cannot reach its maximum.
+fn await_instance(
+    context: &Context<'_>,
+    entry: &InstanceEntry,
+    generation: u64,
+    range: CapacityRange,
+    deadline: Instant,
+) -> Result<()> {
+    let name = &entry.name;
+    while let Some(Some(host)) = Reports::ask(context.home)?.0.get(hosts::name_of(&entry.host)) {
+        if let Some(share) = host
+            .instances
+            .get(&entry.identity.id)
+            .filter(|share| generation <= share.generation)
+        {
+            if 0 < share.ceiling.steps() && share.ceiling < range.max_acu.min(host.budget) {
+                context.note(format!(
+                    "{name} can grow beyond {} ACU only after `borealis restart`",
+                    share.ceiling
+                ));
+            } else if host.budget < range.max_acu && !entry.reader {
+                context.note(format!("the writer's host has {} ACU for its instances", host.budget));
+            }
+            return Ok(());
+        }
+        if deadline < Instant::now() {
+            break;
+        }
+        std::thread::sleep(APPLY_POLL);
+    }
+    context.warn(format!("{name} does not answer; the range applies to it when it does"));
+    Ok(())
+}
+
+/// The cluster's instances, the writer first.
+fn instances(layout: &Layout, cluster: &Cluster) -> Result<Vec<Classified>> {
+    let classify = |entry: &InstanceEntry| {
+        Ok((
+            entry.clone(),
+            parameters::read(layout, cluster.engine, Some(&entry.name))?.class,
+        ))
+    };
+    cluster
+        .writer()
+        .into_iter()
+        .chain(cluster.readers())
+        .map(classify)
+        .collect()
+}
+
+/// Asks all at once. An instance that does not answer has no status.
+async fn statuses(layout: &Layout, instances: &[Classified]) -> Result<Vec<Option<InstanceStatus>>> {
+    let ask = |(entry, _): &Classified| {
+        let (layout, name) = (layout.clone(), entry.name.clone());
+        tokio::spawn(async move { probe::instance_status(&layout, &name).await.ok() })
+    };
+    let mut statuses = Vec::new();
+    for answer in Vec::from_iter(instances.iter().map(ask)) {
+        statuses.push(answer.await?);
+    }
+    Ok(statuses)
+}
+
+/// The sessions of the endpoints, if these may outnumber the backends.
+fn pooled_clients(context: &Context<'_>, cluster: &Cluster) -> Option<u64> {
+    cluster
+        .engine
+        .require(Feature::ConnectionPooling)
+        .ok()
+        .filter(|()| cluster.serves())?;
+    let warn = |error| {
+        context.warn(format!(
+            "clients without a backend are not counted: {}",
+            Error::from(error).message
+        ))
+    };
+    let clients = ListClients { is_pinned_only: false }.run(context);
+    Some(clients.map_err(warn).ok()?.len() as u64)
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_config::capacity::Reports;
 use cluster_config::daemon::{self, Listed};
 use cluster_config::layout::{Layout, USUAL_TIER};
 use cluster_config::{hosts, maintenance, probe};
@@ -22,6 +23,11 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
     let Some(cluster) = &survey.cluster else {
         return Ok((instances, of_writer));
     };
+    let has_reports = cluster.scaling.capacity.is_some() && survey.observed.agent_error.is_none();
+    let reports = has_reports
+        .then(|| Reports::ask(&survey.layout).ok())
+        .flatten()
+        .unwrap_or_default();
     // All at once, so that their timeouts do not add up.
     let mut probes = Vec::new();
     for entry in &cluster.instances {
@@ -73,6 +79,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
             host: hosts::host_of(survey.hosts.as_ref(), &entry.host),
             address: hosts::address_of(survey.hosts.as_ref(), &entry.host, entry.port),
             metrics: cluster.metrics.get(&entry.name).cloned(),
+            capacity: reports.share(&entry.identity.id).map(|share| share.capacity.clone()),
             promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
             activity: why_unresponsive.or_else(|| reported.as_ref()?.activity.clone()),
             ..reported.unwrap_or_default()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::capacity;
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{
@@ -231,6 +232,16 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
         out.extend(instance.failure.iter().map(|failure| format!("error: {failure}\n")));
     }
     out.extend(instances.iter().filter_map(pending_restart));
+    let serverless = || instances.iter().filter_map(|one| one.capacity.as_ref());
+    for one in serverless() {
+        out += &format!(
+            "capacity of {}: {}; {}\n",
+            one.name,
+            capacity::size(one.acu.unwrap_or_default()),
+            word(&one.reason)
+        );
+    }
+    out += &capacity::cpu_remarks(serverless());
     out.extend(
         instances
             .iter()

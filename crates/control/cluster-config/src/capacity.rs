@@ -1,0 +1,89 @@
+//! What a host gives to its instances: its settings, and its agent's report.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use anyhow::Result;
+use compute::memory::Room;
+use control_api::scaling::{Acu, InstanceCapacity};
+use serde::{Deserialize, Serialize};
+
+use crate::agent_protocol::{self, AgentRequest};
+use crate::layout::Layout;
+use crate::setup::configuration;
+
+const NAME: &str = "capacity";
+
+/// `DIR/config/capacity.json`, which is optional and belongs to one host.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct CapacityConfig {
+    /// The memory of all instances together, if it is to be less than the host's spare memory.
+    pub instance_memory_bytes: Option<u64>,
+    /// The cgroup that was delegated to Borealis. Without one, the agent checks whether its own is.
+    pub cgroup: Option<PathBuf>,
+}
+
+/// How a host's memory is divided. Unknown fields are ignored, because adjacent releases run side by side.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostCapacity {
+    /// What all its instances may have together.
+    pub budget: Acu,
+    /// What no instance needs for its own load.
+    pub free: Acu,
+    /// Its serverless instances, by their ids.
+    pub instances: BTreeMap<String, Share>,
+    /// The sizes of its writers that are serverless or have a class, by their ids.
+    pub writers: BTreeMap<String, Acu>,
+}
+
+/// One serverless instance's part of a host.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Share {
+    /// What users see.
+    pub capacity: InstanceCapacity,
+    /// The generation of the desired state that it reflects.
+    pub generation: u64,
+    /// How much of it the instance needs for its own load.
+    pub needed: Acu,
+    /// The size to which its server can grow without a restart. It is zero while none runs.
+    pub ceiling: Acu,
+}
+
+/// The reports of the hosts that answer. A host that runs an earlier release has none.
+#[derive(Default, Debug, Serialize, Deserialize)]
+pub struct Reports(pub BTreeMap<String, Option<HostCapacity>>);
+
+impl CapacityConfig {
+    /// A directory without the file has the defaults.
+    pub fn load(layout: &Layout) -> Result<CapacityConfig> {
+        Ok(configuration::read_optional(&layout.home(), NAME)?.unwrap_or_default())
+    }
+
+    /// Changes the stored settings.
+    pub fn update(home: &Layout, change: impl FnOnce(&mut CapacityConfig)) -> Result<()> {
+        let mut settings = CapacityConfig::load(home)?;
+        change(&mut settings);
+        configuration::store(home, NAME, &settings)
+    }
+
+    /// What all instances of this host may have together.
+    pub fn budget(&self) -> Acu {
+        let bytes = Room::spare_bytes().min(self.instance_memory_bytes.unwrap_or(u64::MAX));
+        Acu::within(bytes).max(Acu::MIN)
+    }
+}
+
+impl Reports {
+    /// Asks this host's agent, which has the others' latest reports.
+    pub fn ask(layout: &Layout) -> Result<Reports> {
+        agent_protocol::ask(&layout.home(), AgentRequest::CapacityReports)
+    }
+
+    /// The share of the instance with this id, if it is serverless and its host answers.
+    pub fn share(&self, id: &str) -> Option<&Share> {
+        self.0.values().flatten().find_map(|host| host.instances.get(id))
+    }
+}
