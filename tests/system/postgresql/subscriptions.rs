@@ -179,6 +179,16 @@ impl Publisher {
         Ok(())
     }
 
+    /// The commits after this LSN that an inactive slot would send again. Its confirmed position does not tell, because a worker
+    /// also confirms the WAL of the publisher's background processes.
+    fn unconfirmed_commits_count(&self, slot: &str, after: &str) -> String {
+        self.server.query(&format!(
+            "SELECT count(*)
+             FROM pg_logical_slot_peek_binary_changes('{slot}', NULL, NULL, 'proto_version', '3', 'publication_names', '{slot}')
+             WHERE '{after}' < lsn AND chr(get_byte(data, 0)) IN ('C', 'K')"
+        ))
+    }
+
     fn slots(&self) -> String {
         self.server.query("SELECT count(*) FROM pg_replication_slots")
     }
@@ -364,7 +374,11 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
         "SELECT pg_cancel_backend(pid), pg_terminate_backend(pid) FROM pg_stat_activity WHERE {pids}"
     ))?;
     std::thread::sleep(Duration::from_secs(1));
-    ensure!(cluster.sql(&waiting)? == "2", "a worker gave up waiting");
+    cluster.wait_for(
+        "both to keep waiting",
+        SOON,
+        |cluster| Ok(cluster.sql(&waiting)? == "2"),
+    )?;
     let visible =
         "SELECT (SELECT count(*) FROM whole WHERE id < 0) + (SELECT count(*) FROM prepared_heard WHERE n < 0)";
     ensure!(
@@ -375,19 +389,17 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
 
     cluster.regain_quorum()?;
     publisher.wait_until_equal(&cluster, &TABLES)?;
-    ensure!(cluster.sql(PREPARED)? == "0", "committed, and still prepared");
     cluster.wait_for("both to obey", SOON, |cluster| {
         Ok(cluster.sql(&format!("SELECT count(*) FROM pg_stat_activity WHERE {pids}"))? == "0")
     })?;
+    ensure!(cluster.sql(PREPARED)? == "0", "committed, and still prepared");
 
     // A worker outlives its postmaster by a moment. It must not use it to tell the publisher what it has.
     publisher.prepare(&cluster, "two")?;
     worker(&cluster, "whole")?;
     cluster.lose_quorum()?;
-    let now = || publisher.server.query("SELECT pg_current_wal_lsn()");
-    let before_whole = now();
+    let before = publisher.server.query("SELECT pg_current_wal_insert_lsn()");
     publisher.server.query("INSERT INTO whole VALUES (-2, 0)");
-    let before_prepared = now();
     publisher.server.query("COMMIT PREPARED 'two'");
     let waiting = "SELECT count(*) FROM pg_stat_activity
                    WHERE wait_event = 'SyncRep' AND backend_type = 'logical replication worker'";
@@ -395,14 +407,13 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
     cluster.borealis(&["kill", "writer"])?;
     let senders = "SELECT count(*) FROM pg_stat_replication";
     cluster.wait_for("both to be gone", SOON, |_| Ok(publisher.server.query(senders) == "0"))?;
-    let confirmed = publisher.server.query(&format!(
-        "SELECT count(*) FROM pg_replication_slots
-         WHERE confirmed_flush_lsn > CASE slot_name WHEN 'whole' THEN pg_lsn '{before_whole}' ELSE '{before_prepared}' END"
-    ));
-    ensure!(
-        confirmed == "0",
-        "a worker confirmed what its postmaster's death left without a quorum"
-    );
+    for slot in ["whole", "prepared"] {
+        let count = publisher.unconfirmed_commits_count(slot, &before);
+        ensure!(
+            count == "1",
+            "{slot} has {count} unconfirmed commits, but one had no quorum"
+        );
+    }
     cluster.regain_quorum()?;
     publisher.wait_until_equal(&cluster, &TABLES)?;
     Ok(())
