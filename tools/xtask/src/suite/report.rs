@@ -88,6 +88,10 @@ pub fn conclude(outcomes: &[Outcome], command: &str, allows_skips: bool) -> Resu
         total.failed += counts.failed;
         total.skipped += counts.skipped;
     }
+    // A log that is cut to its end still has the reasons.
+    for outcome in outcomes.iter().filter(|outcome| outcome.failure.is_some()) {
+        println!("failed: {}: {:.300}", outcome.name, first_error(&outcome.output));
+    }
     println!("{total}");
     ensure!(total.failed == 0, "the tests failed");
     ensure!(
@@ -95,6 +99,13 @@ pub fn conclude(outcomes: &[Outcome], command: &str, allows_skips: bool) -> Resu
         "some tests could not run on this machine, and CI is set"
     );
     Ok(())
+}
+
+/// The first error or panic in a test's output, with the line after it.
+fn first_error(output: &str) -> String {
+    let is_error =
+        |line: &str| line.starts_with("Error: ") || line.starts_with("E   ") || line.contains(" panicked at ");
+    Vec::from_iter(output.lines().skip_while(|line| !is_error(line)).take(2)).join(" ")
 }
 
 /// The number before `word` in a line such as `test result: ok. 4 passed; 0 failed; …`; zero in any other line.
