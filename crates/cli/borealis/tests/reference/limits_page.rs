@@ -510,6 +510,20 @@ fn fixed() -> String {
             "Further connections wait.",
         ),
         (
+            "Capacity of a serverless instance",
+            format!(
+                "{} to {} ACU",
+                control_api::scaling::Acu::MIN,
+                control_api::scaling::Acu::MAX
+            ),
+            "The range is refused.",
+        ),
+        (
+            "Idle time before a pause",
+            format!("1 s to {} h", control_api::scaling::PAUSE_AFTER_SECONDS_MAX / 3600),
+            "The time is refused.",
+        ),
+        (
             "Concurrent requests to the agent",
             format!(
                 "{}, each of at most {}",
