@@ -14,10 +14,11 @@ provider "aws" {
   skip_metadata_api_check = true
 
   endpoints {
-    ec2 = var.api_url
-    iam = var.api_url
-    rds = var.api_url
-    sts = var.api_url
+    appautoscaling = var.api_url
+    ec2            = var.api_url
+    iam            = var.api_url
+    rds            = var.api_url
+    sts            = var.api_url
   }
 
   default_tags {

@@ -78,7 +78,7 @@ def test_the_catalog_describes_the_installed_engine(borealis, rds):
     assert not defaults["fsync"]["IsModifiable"]
     assert all(quota["Used"] <= quota["Max"] for quota in rds.describe_account_attributes()["AccountQuotas"])
     assert rds.describe_pending_maintenance_actions()["PendingMaintenanceActions"] == []
-    assert rds.describe_global_clusters()["GlobalClusters"] == rds.describe_db_proxies()["DBProxies"] == []
+    assert rds.describe_global_clusters()["GlobalClusters"] == []
     with refused("UnsupportedOperation", "no global clusters"):
         rds.create_global_cluster(GlobalClusterIdentifier="world")
 

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from installation import Installation, checked, until
+from test_proxies import CREATION, PROXY
 
 pytestmark = pytest.mark.long
 
@@ -179,3 +180,15 @@ def test_rules_apply_to_mysql(remote):
     assert "is not allowed" in select(WRITER)
     remote.client("ec2").authorize_security_group_ingress(**rule)
     until("the clients are admitted", lambda: select(WRITER) == select(READER) == "7")
+
+
+def test_a_proxy_that_requires_tls_admits_no_plaintext(remote):
+    rds, (_, rule) = remote.client("rds"), create(remote, "proxied", "aurora-postgresql")
+    proxy = rds.create_db_proxy(**CREATION, RequireTLS=True, VpcSecurityGroupIds=[rule["GroupId"]])["DBProxy"]
+    port = rds.register_db_proxy_targets(**PROXY, DBClusterIdentifiers=["proxied"])["DBProxyTargets"][0]["Port"]
+    assert proxy["RequireTLS"]
+    assert is_refused(proxy["Endpoint"], port)
+    remote.client("ec2").authorize_security_group_ingress(**rule)
+    until("the client is admitted", lambda: is_reader(remote, proxy["Endpoint"], port) == "f")
+    plaintext = f"postgres://app:{PASSWORD}@{proxy['Endpoint']}:{port}/postgres?sslmode=disable"
+    assert "TLS" in output_of(["psql", "-Xc", IS_READER, plaintext])

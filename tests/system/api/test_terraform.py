@@ -40,11 +40,11 @@ def test_apply_plan_change_and_destroy(borealis, rds, terraform):
     terraform("init")
     terraform("apply", "-auto-approve")
     outputs = {name: output["value"] for name, output in json.loads(terraform("output", "-json")).items()}
-    secret = borealis.client("secretsmanager").get_secret_value(SecretId=outputs["secret_arn"])
-    login = borealis.environment | {"PGPASSWORD": json.loads(secret["SecretString"])["password"]}
 
-    def sql(endpoint, statement):
-        url = f"postgres://app@{outputs[endpoint]}:{outputs['port']}/app"
+    def sql(endpoint, statement, cluster=outputs):
+        secret = borealis.client("secretsmanager").get_secret_value(SecretId=cluster["secret_arn"])
+        login = borealis.environment | {"PGPASSWORD": json.loads(secret["SecretString"])["password"]}
+        url = f"postgres://app@{cluster[endpoint]}:{cluster['port']}/app"
         return checked(["psql", "-XAtq", "-c", statement, url], env=login).strip()
 
     def allowed():
@@ -54,6 +54,9 @@ def test_apply_plan_change_and_destroy(borealis, rds, terraform):
     for endpoint in ("reader_endpoint", "reports_endpoint"):
         assert sql(endpoint, "SELECT pg_is_in_recovery(), current_setting('work_mem')") == "t|8MB"
     assert allowed() == ["192.0.2.0/24"]
+    is_reader = "SELECT pg_is_in_recovery()"
+    assert sql("endpoint", is_reader, outputs["proxy"]) == "f"
+    until("autoscaling has added a reader", lambda: sql("reader_endpoint", is_reader, outputs["proxy"]) == "t")
     plans = [terraform("plan")]
 
     memory = sql("endpoint", "SHOW effective_cache_size")
@@ -63,15 +66,16 @@ def test_apply_plan_change_and_destroy(borealis, rds, terraform):
         "-var=instance_class=db.t4g.large",
         "-var=work_mem_kb=16384",
         "-var=backup_retention_days=3",
+        "-var=min_capacity=0.5",
     ]
-    assert "0 added, 8 changed, 0 destroyed" in terraform("apply", "-auto-approve", *changes)
+    assert "0 added, 13 changed, 0 destroyed" in terraform("apply", "-auto-approve", *changes)
     until("the parameter is applied", lambda: sql("endpoint", "SHOW work_mem") == "16MB")
     assert sql("endpoint", "SHOW effective_cache_size") != memory
     assert sql("reader_endpoint", "TABLE orders") == "7"
     assert allowed() == ["198.51.100.0/24"]
     plans.append(terraform("plan", *changes))
 
-    assert "8 destroyed" in terraform("destroy", "-auto-approve", *changes)
+    assert "16 destroyed" in terraform("destroy", "-auto-approve", *changes)
     with refused("DBClusterNotFoundFault"):
         rds.describe_db_clusters(DBClusterIdentifier=NAME)
     for plan in plans:

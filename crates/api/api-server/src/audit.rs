@@ -9,7 +9,7 @@ use audit_log::{Entry, Kind};
 use aws_protocol::{ApiError, Input};
 
 /// The parameters that name a request's subject, the most specific one first.
-const SUBJECTS: [&str; 18] = [
+const SUBJECTS: [&str; 23] = [
     "SecretId",
     "secretArn",
     "TargetDBClusterSnapshotIdentifier",
@@ -20,6 +20,11 @@ const SUBJECTS: [&str; 18] = [
     "DBClusterParameterGroupName",
     "DBParameterGroupName",
     "DBSubnetGroupName",
+    "DBProxyEndpointName",
+    "DBProxyName",
+    "PolicyName",
+    "ResourceId",
+    "ResourceARN",
     "ExportTaskIdentifier",
     "SubscriptionName",
     "ResourceName",
@@ -45,6 +50,8 @@ pub(crate) fn record_action(client: IpAddr, key: &str, action: &Action, input: I
     let text = |name: &str| input.0[name].as_str();
     let cluster = text("DBClusterIdentifier")
         .or(text("resourceArn"))
+        .or(text("ResourceId"))
+        .or(input.texts("DBClusterIdentifiers").first().copied())
         .and_then(|name| name.rsplit(':').next());
     let entry = Entry::new(Kind::Operation, action.name)
         .method("api")

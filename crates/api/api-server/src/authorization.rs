@@ -94,6 +94,8 @@ fn owner(call: &Call<'_>, reference: Reference, value: &str) -> Result<Option<St
         Reference::Snapshot => owners::of_snapshot(host, value).map(Some),
         Reference::Backup => owners::of_backup(host, value).map(Some),
         Reference::Arn => owners::of_arn(host, value),
+        Reference::ScalableResource => owners::of_scalable_resource(host, value).map(Some),
+        Reference::ScalableTarget => owners::of_scalable_target(host, value).map(Some),
         Reference::Secret => aws_secrets::owners::of_secret(host, value),
         Reference::NewSecret => Ok(aws_secrets::owners::of_name(value).map(str::to_owned)),
     }

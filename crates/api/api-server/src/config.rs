@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use aws_rds::config::{PROXIES_MAX, PROXY_AUTH_BYTES_MAX, PROXY_ENDPOINTS_MAX};
+
 /// Open connections. More wait in the listener's backlog.
 pub const CONNECTIONS_MAX: usize = 256;
 /// How long a TLS handshake may take.

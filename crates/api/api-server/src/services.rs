@@ -15,7 +15,7 @@ pub struct Service {
 }
 
 /// Every service.
-pub static ALL: [Service; 8] = [
+pub static ALL: [Service; 9] = [
     Service::new(&model::RDS, aws_rds::ACTIONS),
     Service::new(&model::RDS_DATA, aws_data::ACTIONS),
     Service {
@@ -27,6 +27,7 @@ pub static ALL: [Service; 8] = [
         &model::PERFORMANCE_INSIGHTS,
         aws_monitoring::performance_insights::ACTIONS,
     ),
+    Service::new(&model::AUTOSCALING, aws_rds::AUTOSCALING_ACTIONS),
     Service::new(&model::SNS, aws_monitoring::sns::ACTIONS),
     Service::new(&model::EC2, aws_ec2::ACTIONS),
     Service::new(&model::STS, &[sts::ACTIONS]),

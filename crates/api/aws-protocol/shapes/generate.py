@@ -12,6 +12,7 @@ Json = dict[str, Any]
 
 # The services, and a pattern for the operations to include. EC2 alone has more than 700.
 SERVICES = {
+    "application-autoscaling": ".*",
     "cloudwatch": ".*",
     "ec2": "(Create|Delete|Describe)(SecurityGroups?|Tags)|(Authorize|Revoke)SecurityGroup(In|E)gress"
     "|(Describe|Modify)SecurityGroupRules"

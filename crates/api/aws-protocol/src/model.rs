@@ -45,6 +45,8 @@ services! {
     CLOUDWATCH: "CloudWatch", "cloudwatch", "monitoring",
         Protocol::Query("http://monitoring.amazonaws.com/doc/2010-08-01/"), "InvalidParameterValue";
     PERFORMANCE_INSIGHTS: "Performance Insights", "pi", "pi", Protocol::Json, "InvalidArgumentException";
+    AUTOSCALING: "Application Auto Scaling", "application-autoscaling", "application-autoscaling",
+        Protocol::Json, "ValidationException";
     EC2: "EC2", "ec2", "ec2", Protocol::Ec2("http://ec2.amazonaws.com/doc/2016-11-15/"), "InvalidParameterValue";
     SNS: "SNS", "sns", "sns", Protocol::Query("http://sns.amazonaws.com/doc/2010-03-31/"), "InvalidParameter";
     STS: "STS", "sts", "sts", Protocol::Query("https://sts.amazonaws.com/doc/2011-06-15/"), "InvalidParameterValue";

@@ -1,5 +1,6 @@
-//! Engine versions, instance classes, parameter groups and maintenance.
+//! Engine versions, instance classes, serverless capacity, parameter groups and maintenance.
 
+pub(crate) mod capacity;
 pub(crate) mod catalog;
 pub(crate) mod engine_versions;
 pub(crate) mod instance_classes;

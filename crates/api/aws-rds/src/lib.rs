@@ -2,11 +2,13 @@
 //!
 //! `model` is the bottom layer. The features (`backups`, `configuration`, `networking`, `master_user`) build on it, and each implements
 //! `Aspect` for its share of the actions on clusters and instances. `lifecycle` validates those actions and records their tasks, and
-//! `queue` runs the tasks.
+//! `queue` runs the tasks. `autoscaling` serves Application Auto Scaling, whose only resources are the clusters.
 //!
 //! Invariant: what Borealis knows is derived from it for each request, so the command line and the API can change the same cluster.
 
+mod autoscaling;
 mod backups;
+pub mod config;
 mod configuration;
 mod encryption;
 mod events;
@@ -18,6 +20,7 @@ mod master_user;
 mod model;
 mod networking;
 pub mod owners;
+mod proxies;
 mod queue;
 mod secret_rotation;
 mod subscriptions;
@@ -28,6 +31,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use api_service::{Action, Host};
 
+pub use autoscaling::AUTOSCALING_ACTIONS;
 pub use secret_rotation::SECRET_ACTIONS;
 
 /// The actions of RDS.
@@ -48,6 +52,9 @@ pub const ACTIONS: &[&[Action]] = &[
     networking::certificates::ACTIONS,
     networking::endpoints::ACTIONS,
     networking::subnet_groups::ACTIONS,
+    proxies::actions::ACTIONS,
+    proxies::endpoints::ACTIONS,
+    proxies::targets::ACTIONS,
     subscriptions::ACTIONS,
     unsupported::ACTIONS,
 ];

@@ -9,6 +9,7 @@ pub(crate) mod maintenance_window;
 pub(crate) mod matching;
 pub(crate) mod names;
 pub(crate) mod records;
+pub(crate) mod scalable_target;
 pub(crate) mod store;
 pub(crate) mod tag_sets;
 pub(crate) mod tasks;

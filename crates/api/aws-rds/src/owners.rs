@@ -5,6 +5,7 @@
 use anyhow::Result;
 use api_service::Host;
 
+use crate::autoscaling::resource;
 use crate::backups::{automated, snapshot_list};
 use crate::model::inventory::{self, Inventory};
 use crate::model::names::{self, Kind};
@@ -41,7 +42,17 @@ pub fn of_backup(host: &Host, resource_id: &str) -> Result<String> {
     }
 }
 
-/// For any ARN. A resource that clusters share has none.
+/// For a `ResourceId` of Application Auto Scaling.
+pub fn of_scalable_resource(host: &Host, id: &str) -> Result<String> {
+    Ok(resource::by_id(host, &Inventory::load(host)?, id)?.name.clone())
+}
+
+/// For the ARN of a scalable target.
+pub fn of_scalable_target(host: &Host, arn: &str) -> Result<String> {
+    Ok(resource::by_arn(host, &Inventory::load(host)?, arn)?.name.clone())
+}
+
+/// For any ARN of RDS. A resource that clusters share has none.
 pub fn of_arn(host: &Host, arn: &str) -> Result<Option<String>> {
     let (kind, name) = names::parse_arn(host, arn)?;
     match kind {
@@ -50,5 +61,6 @@ pub fn of_arn(host: &Host, arn: &str) -> Result<Option<String>> {
         Kind::Endpoint => of_endpoint(host, name).map(Some),
         Kind::Snapshot => of_snapshot(host, name).map(Some),
         Kind::ClusterParameterGroup | Kind::ParameterGroup | Kind::SubnetGroup | Kind::Subscription => Ok(None),
+        Kind::Proxy | Kind::ProxyEndpoint | Kind::TargetGroup => Ok(None),
     }
 }

@@ -15,6 +15,10 @@ pub(super) enum Reference {
     Backup,
     /// Any resource of RDS.
     Arn,
+    /// A cluster as Application Auto Scaling names it.
+    ScalableResource,
+    /// The ARN of a scalable target.
+    ScalableTarget,
     Secret,
     NewSecret,
 }
@@ -144,6 +148,21 @@ const RULES: &[(&str, &str, Scope)] = &[
         "GetResourceMetrics DescribeDimensionKeys GetDimensionKeyDetails GetResourceMetadata
          ListAvailableResourceDimensions ListAvailableResourceMetrics",
         Named(&[("Identifier", Instance)]),
+    ),
+    (
+        "application-autoscaling",
+        "RegisterScalableTarget DeregisterScalableTarget PutScalingPolicy DeleteScalingPolicy",
+        Named(&[("ResourceId", ScalableResource)]),
+    ),
+    (
+        "application-autoscaling",
+        "TagResource UntagResource ListTagsForResource",
+        Named(&[("ResourceARN", ScalableTarget)]),
+    ),
+    (
+        "application-autoscaling",
+        "DescribeScalableTargets DescribeScalingPolicies DescribeScalingActivities DescribeScheduledActions",
+        Listed(&[]),
     ),
     (
         "ec2",

@@ -7,6 +7,7 @@ use cluster_config::layout::CLUSTERS_MAX;
 use compute::config::READERS_MAX;
 use control_api::engine::EngineName;
 use control_api::parameters::{GetEngineVersion, InstanceClass};
+use control_api::scaling::{Acu, SERVERLESS_CLASS};
 use serde_json::{Value, json};
 
 use crate::configuration::engine_versions::{family, major, resolve};
@@ -27,7 +28,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         describe_options,
         "Engine EngineVersion DBInstanceClass LicenseModel Vpc MaxRecords Marker",
     )
-    .differs("A class sizes buffers and caches, up to the host's spare memory. It does not limit CPUs."),
+    .differs("A fixed class sizes buffers and caches, up to the host's spare memory. It does not limit CPUs."),
     Action::read("DescribeAccountAttributes", describe_quotas, "")
         .differs("It has the quotas of clusters, instances and parameter groups."),
     Action::read(
@@ -93,6 +94,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
                 "DBEngineVersionDescription": format!("Served by {} {installed}", engine.title()),
                 "Status": "available",
                 "SupportedEngineModes": ["provisioned"],
+                "ServerlessV2FeaturesSupport": {"MinCapacity": Acu::ZERO, "MaxCapacity": Acu::MAX},
                 "SupportedFeatureNames": [],
                 "ValidUpgradeTarget": [],
                 "ExportableLogTypes": [],
@@ -115,12 +117,15 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
     let version = offer(call, engine)?.map(|(_, version)| version);
     let is_offered = version.is_some() && admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);
     let zones = ["a", "b", "c"].map(|zone| json!({"Name": call.host.account.zone(zone)}));
-    let classes = InstanceClass::all().filter(|class| is_offered && admits(input, "DBInstanceClass", &class.name));
+    let classes = InstanceClass::all()
+        .map(|class| class.name)
+        .chain([SERVERLESS_CLASS.to_owned()])
+        .filter(|class| is_offered && admits(input, "DBInstanceClass", class));
     let options = classes.map(|class| {
         json!({
             "Engine": engine_name(engine),
             "EngineVersion": version,
-            "DBInstanceClass": class.name,
+            "DBInstanceClass": class,
             "LicenseModel": license,
             "AvailabilityZones": zones,
             "StorageType": "aurora",

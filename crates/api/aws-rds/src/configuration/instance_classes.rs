@@ -5,6 +5,7 @@ use api_service::{Call, Host, refuse};
 use cluster_config::parameters;
 use control_api::instances::RestartDaemons;
 use control_api::parameters::{InstanceClass, SetInstanceClass};
+use control_api::scaling::SERVERLESS_CLASS;
 use serde_json::Value;
 
 use crate::model::aspect::{Aspect, Occasion, Step};
@@ -28,12 +29,7 @@ impl Aspect for InstanceClasses {
         let Some(class) = call.input.text("DBInstanceClass") else {
             return Ok(Vec::new());
         };
-        if class != HOST_CLASS && InstanceClass::named(class).is_none() {
-            refuse!(
-                "InvalidParameterCombination",
-                "Borealis does not support DBInstanceClass={class}. DescribeOrderableDBInstanceOptions lists the classes."
-            );
-        }
+        check(cluster, class)?;
         let task = Task::SetInstanceClass(class.to_owned());
         if occasion == Occasion::Creation {
             return Ok(vec![task]);
@@ -81,6 +77,20 @@ pub(crate) fn apply(step: &Step<'_>, class: &str) -> Result<()> {
     Ok(())
 }
 
+fn check(cluster: &DbCluster, class: &str) -> Result<()> {
+    let reason = match (class, cluster.scaling().capacity) {
+        (SERVERLESS_CLASS, Some(_)) | (HOST_CLASS, None) => return Ok(()),
+        (SERVERLESS_CLASS, None) => "Set the cluster's ServerlessV2ScalingConfiguration first.",
+        (HOST_CLASS, Some(_)) => "In a cluster with a capacity range, an instance is serverless or has a fixed class.",
+        _ if InstanceClass::named(class).is_some() => return Ok(()),
+        _ => "DescribeOrderableDBInstanceOptions lists the classes.",
+    };
+    refuse!(
+        "InvalidParameterCombination",
+        "The instance cannot have DBInstanceClass={class}. {reason}"
+    )
+}
+
 fn last_class<'a>(tasks: impl Iterator<Item = &'a Task>) -> Option<String> {
     tasks.fold(None, |earlier, task| match task {
         Task::SetInstanceClass(class) => Some(class.clone()),
@@ -97,7 +107,9 @@ fn stored_class(cluster: &DbCluster, instance: &InstanceRecord) -> String {
         tracing::warn!(instance = instance.identifier, "class.read: {error:#}");
         None
     });
-    managed
-        .and_then(|managed| managed.class)
-        .unwrap_or_else(|| HOST_CLASS.to_owned())
+    match managed.and_then(|managed| managed.class) {
+        class if cluster.scaling().range_of(class.as_deref()).is_some() => SERVERLESS_CLASS.to_owned(),
+        Some(class) if class != SERVERLESS_CLASS => class,
+        _ => HOST_CLASS.to_owned(),
+    }
 }

@@ -15,8 +15,10 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::master_user::MasterUser,
     &crate::configuration::maintenance::Maintenance,
     &crate::configuration::parameter_groups::attachment::ParameterGroups,
+    &crate::configuration::capacity::ServerlessCapacity,
     &crate::configuration::instance_classes::InstanceClasses,
     &crate::backups::settings::Backups,
+    &crate::proxies::records::Proxies,
 ];
 
 /// The tasks of all aspects.

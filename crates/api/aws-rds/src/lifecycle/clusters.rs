@@ -33,7 +33,7 @@ pub(crate) const ACTIONS: &[Action] = &[
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId",
+         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId ServerlessV2ScalingConfiguration",
     )
     .differs(
         "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \
@@ -49,7 +49,7 @@ pub(crate) const ACTIONS: &[Action] = &[
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion AllowMajorVersionUpgrade DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds NetworkType",
+         VpcSecurityGroupIds NetworkType ServerlessV2ScalingConfiguration",
     )
     .differs("A cluster keeps its identifier and its port."),
     Action::write(

@@ -27,7 +27,8 @@ macro_rules! parameters {
         concat!(
             "DBClusterIdentifier Port Tags DeletionProtection EngineMode StorageType DBClusterParameterGroupName KmsKeyId
              BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot EnableIAMDatabaseAuthentication
-             DBSubnetGroupName VpcSecurityGroupIds NetworkType EnablePerformanceInsights PerformanceInsightsRetentionPeriod ",
+             DBSubnetGroupName VpcSecurityGroupIds NetworkType EnablePerformanceInsights PerformanceInsightsRetentionPeriod
+             ServerlessV2ScalingConfiguration ",
             $own
         )
     };

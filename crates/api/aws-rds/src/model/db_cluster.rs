@@ -6,6 +6,7 @@ use api_service::{ApiError, Call, refuse};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
 use control_api::clusters::Resource;
+use control_api::scaling::ScalingSettings;
 
 use crate::model::names::{self, Kind};
 use crate::model::records::{ClusterRecord, Failure, InstanceRecord};
@@ -182,6 +183,19 @@ impl DbCluster {
             Task::SetDeletionProtection(is_on) => *is_on,
             _ => earlier,
         })
+    }
+
+    /// How it scales after the queued changes.
+    pub(crate) fn scaling(&self) -> ScalingSettings {
+        let mut scaling = self.actual.as_ref().map(|actual| actual.scaling).unwrap_or_default();
+        for task in self.record.pending(None) {
+            match task {
+                Task::SetCapacity(range) => scaling.capacity = Some(*range),
+                Task::SetAutoscaling(policy) => scaling.readers = *policy,
+                _ => {}
+            }
+        }
+        scaling
     }
 
     /// An instance's promotion tier after the queued changes.

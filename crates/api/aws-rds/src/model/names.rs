@@ -17,10 +17,13 @@ pub(crate) enum Kind {
     ParameterGroup,
     SubnetGroup,
     Subscription,
+    Proxy,
+    ProxyEndpoint,
+    TargetGroup,
 }
 
 impl Kind {
-    const ALL: [Kind; 8] = [
+    const ALL: [Kind; 11] = [
         Kind::Cluster,
         Kind::Instance,
         Kind::Endpoint,
@@ -29,6 +32,9 @@ impl Kind {
         Kind::ParameterGroup,
         Kind::SubnetGroup,
         Kind::Subscription,
+        Kind::Proxy,
+        Kind::ProxyEndpoint,
+        Kind::TargetGroup,
     ];
 
     /// Its word in an ARN, its name in a message, and the error code for one that does not exist.
@@ -50,6 +56,9 @@ impl Kind {
             Kind::ParameterGroup => ("pg", "DBParameterGroup", "DBParameterGroupNotFound"),
             Kind::SubnetGroup => ("subgrp", "DBSubnetGroup", "DBSubnetGroupNotFoundFault"),
             Kind::Subscription => ("es", "Subscription", "SubscriptionNotFound"),
+            Kind::Proxy => ("db-proxy", "DBProxy", "DBProxyNotFoundFault"),
+            Kind::ProxyEndpoint => ("db-proxy-endpoint", "DBProxyEndpoint", "DBProxyEndpointNotFoundFault"),
+            Kind::TargetGroup => ("target-group", "DBProxyTargetGroup", "DBProxyTargetGroupNotFoundFault"),
         }
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::backup_tasks::BacktrackRecord;
 use crate::model::maintenance_window::Window;
+use crate::model::scalable_target::TargetRecord;
 use crate::model::store::Table;
 use crate::model::tasks::{Task, Work};
 
@@ -68,6 +69,9 @@ pub(crate) struct ClusterRecord {
 
     // Networks.
     pub(crate) subnet_group: Option<String>,
+
+    // Scaling.
+    pub(crate) scalable_target: TargetRecord,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

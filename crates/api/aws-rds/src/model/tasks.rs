@@ -4,6 +4,7 @@
 //!
 //! Invariant: every task can be repeated, because the process may die before it records the task's end.
 
+use control_api::scaling::{AutoscalingPolicy, CapacityRange};
 use serde::{Deserialize, Serialize};
 
 use crate::model::backup_tasks::Restore;
@@ -112,6 +113,10 @@ pub(crate) enum Task {
     // Networks.
     SetSecurityGroups(Vec<String>),
     AddInstanceEndpoint,
+
+    // Scaling.
+    SetCapacity(CapacityRange),
+    SetAutoscaling(Option<AutoscalingPolicy>),
 }
 
 impl Work {

@@ -141,14 +141,14 @@ fn has_endpoint(cluster: &DbCluster, instance: &InstanceRecord) -> bool {
     actual.is_some_and(|(actual, entry)| instance_endpoint_port(actual, entry).is_some())
 }
 
-/// The groups after the queued changes. They are `active` once the allow list has their rules.
-fn security_groups(cluster: &DbCluster, attached: Option<&aws_ec2::Attachment>) -> Value {
+/// The groups after the queued changes, and their status. They are `active` once the allow list has their rules.
+pub(crate) fn group_ids(cluster: &DbCluster, attached: Option<&aws_ec2::Attachment>) -> (Vec<String>, &'static str) {
     let queued = cluster.record.pending(None).filter_map(|task| match task {
         Task::SetSecurityGroups(groups) => Some(groups),
         _ => None,
     });
     let cluster_id = cluster.actual.as_ref().map(|actual| &actual.identity.id);
-    let (groups, status) = match (
+    match (
         queued.last(),
         attached.filter(|one| Some(&one.cluster_id) == cluster_id),
     ) {
@@ -156,7 +156,11 @@ fn security_groups(cluster: &DbCluster, attached: Option<&aws_ec2::Attachment>) 
         (None, Some(attached)) if attached.pending.is_some() => (attached.groups.clone(), "modifying"),
         (None, Some(attached)) => (attached.groups.clone(), "active"),
         (None, None) => (vec![DEFAULT_GROUP_ID.to_owned()], "active"),
-    };
+    }
+}
+
+fn security_groups(cluster: &DbCluster, attached: Option<&aws_ec2::Attachment>) -> Value {
+    let (groups, status) = group_ids(cluster, attached);
     groups
         .iter()
         .map(|id| json!({"VpcSecurityGroupId": id, "Status": status}))

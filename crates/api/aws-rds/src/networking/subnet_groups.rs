@@ -56,15 +56,7 @@ impl SubnetGroup {
                 "A description has at most {TEXT_BYTES_MAX} bytes."
             );
         }
-        let known = vpc::SUBNETS.map(|(id, _)| id);
-        if let Some(unknown) = subnets.iter().find(|id| !known.contains(id)) {
-            refuse!(
-                "InvalidSubnet",
-                "The subnet {unknown} does not exist. The subnets are {}.",
-                known.join(", ")
-            );
-        }
-        let subnets = BTreeSet::from_iter(subnets.iter().copied().map(str::to_owned));
+        let subnets = existing_subnets(subnets)?;
         if subnets.len() < 2 {
             refuse!(
                 "DBSubnetGroupDoesNotCoverEnoughAZs",
@@ -91,6 +83,19 @@ impl SubnetGroup {
             "Subnets": Vec::from_iter(subnets), "SupportedNetworkTypes": [NETWORK_TYPE],
         })
     }
+}
+
+/// Refuses a subnet that does not exist.
+pub(crate) fn existing_subnets(subnets: &[&str]) -> Result<BTreeSet<String>> {
+    let known = vpc::SUBNETS.map(|(id, _)| id);
+    if let Some(unknown) = subnets.iter().find(|id| !known.contains(id)) {
+        refuse!(
+            "InvalidSubnet",
+            "The subnet {unknown} does not exist. The subnets are {}.",
+            known.join(", ")
+        );
+    }
+    Ok(subnets.iter().copied().map(str::to_owned).collect())
 }
 
 pub(crate) fn all(host: &Host) -> Result<BTreeMap<String, SubnetGroup>> {

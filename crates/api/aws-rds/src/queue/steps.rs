@@ -7,6 +7,7 @@ use control_api::clusters::{
     ClusterOptions, CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster,
 };
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
+use control_api::scaling::{SetAutoscaling, SetCapacity};
 use control_api::{ErrorCode, error, fail, require};
 
 use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps};
@@ -63,6 +64,10 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Networks.
         Task::SetSecurityGroups(groups) => network::set_security_groups(step, groups),
         Task::AddInstanceEndpoint => network::add_instance_endpoint(step),
+
+        // Scaling.
+        &Task::SetCapacity(range) => step.run(SetCapacity { range: Some(range) }).map(drop),
+        &Task::SetAutoscaling(policy) => step.run(SetAutoscaling { policy }).map(drop),
     }
 }
 

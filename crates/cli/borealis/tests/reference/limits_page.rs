@@ -452,6 +452,16 @@ fn fixed() -> String {
             "The login is refused.",
         ),
         (
+            "DB proxies in the RDS API",
+            format!(
+                "{}, each with {} additional endpoints and {} of `Auth`",
+                api_server::config::PROXIES_MAX,
+                api_server::config::PROXY_ENDPOINTS_MAX,
+                size(api_server::config::PROXY_AUTH_BYTES_MAX as u64)
+            ),
+            "The request is refused.",
+        ),
+        (
             "Connections to the API process",
             api_server::config::CONNECTIONS_MAX.to_string(),
             "Further connections wait.",

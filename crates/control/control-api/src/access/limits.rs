@@ -10,12 +10,13 @@ pub const PATTERNS_MAX: usize = 50;
 /// The length of each of them.
 pub const PATTERN_BYTES_MAX: usize = 128;
 /// The prefixes of actions, as in IAM policies.
-pub const SERVICES: [&str; 8] = [
+pub const SERVICES: [&str; 9] = [
     "rds",
     "rds-data",
     "secretsmanager",
     "cloudwatch",
     "pi",
+    "application-autoscaling",
     "sns",
     "ec2",
     "sts",

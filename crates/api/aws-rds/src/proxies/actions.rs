@@ -1,0 +1,141 @@
+//! The actions on DB proxies themselves.
+
+use anyhow::Result;
+use api_service::{Action, Call, Host, listing, refuse};
+use cluster_config::identity::new_id;
+use control_api::engine::EngineName;
+use control_api::time::Time;
+use serde_json::{Value, json};
+
+use crate::config::PROXIES_MAX;
+use crate::model::aspect::extend;
+use crate::model::inventory::Inventory;
+use crate::model::names::{self, Kind};
+use crate::model::tag_sets;
+use crate::networking::subnet_groups::NETWORK_TYPE;
+use crate::proxies::endpoints;
+use crate::proxies::records::{self, DEFAULT, Proxy};
+use crate::proxies::settings::{self, INVALID};
+
+const SETTINGS: &str = "A proxy is another name for its target's endpoints, and has the target's port. Every database user can log in, \
+    whatever `Auth` lists. A [setting](../operate/aws-serverless.md#rds-proxy) that the target does not enforce is refused.";
+
+pub(crate) const ACTIONS: &[Action] = &[
+    Action::write(
+        "CreateDBProxy",
+        create,
+        "DBProxyName EngineFamily DefaultAuthScheme Auth RoleArn RequireTLS IdleClientTimeout Tags
+         VpcSubnetIds VpcSecurityGroupIds EndpointNetworkType TargetConnectionNetworkType",
+    )
+    .differs(SETTINGS),
+    Action::read("DescribeDBProxies", describe, "DBProxyName MaxRecords Marker"),
+    Action::write(
+        "ModifyDBProxy",
+        modify,
+        "DBProxyName NewDBProxyName DefaultAuthScheme Auth RoleArn RequireTLS IdleClientTimeout SecurityGroups",
+    )
+    .differs(SETTINGS),
+    Action::write("DeleteDBProxy", delete, "DBProxyName").differs(endpoints::STAYS_REACHABLE),
+];
+
+fn create(call: &Call<'_>) -> Result<Value> {
+    let (family, tags) = (call.input.required("EngineFamily")?, tag_sets::parse(call.input)?);
+    let Some(engine) = EngineName::ALL.into_iter().find(|engine| family_of(*engine) == family) else {
+        refuse!(INVALID, "EngineFamily must be POSTGRESQL or MYSQL in Borealis.");
+    };
+    let mut proxy = Proxy {
+        id: format!("prx-{}", new_id()?),
+        name: names::identifier(call.input, "DBProxyName")?,
+        engine,
+        default_endpoint: endpoints::requested(call, DEFAULT, None)?,
+        updated_at: Some(Time::now()),
+        ..Proxy::default()
+    };
+    settings::configure(call, &mut proxy)?;
+    records::update(call.host, |proxies| {
+        require_unique(proxies, &proxy)?;
+        if PROXIES_MAX <= proxies.len() {
+            refuse!(
+                "DBProxyQuotaExceededFault",
+                "There can be at most {PROXIES_MAX} DB proxies."
+            );
+        }
+        proxies.push(proxy.clone());
+        Ok(())
+    })?;
+    tag_sets::replace(call.host, Kind::Proxy, &proxy.id, &tags)?;
+    result(call.host, &proxy)
+}
+
+fn describe(call: &Call<'_>) -> Result<Value> {
+    let (proxies, marker) = listing::page(call.input, records::selected(call)?, |proxy| proxy.name.clone())?;
+    let inventory = Inventory::load(call.host)?;
+    let described = proxies.iter().map(|proxy| description(call.host, &inventory, proxy));
+    Ok(json!({"DBProxies": described.collect::<Result<Value>>()?, "Marker": marker}))
+}
+
+fn modify(call: &Call<'_>) -> Result<Value> {
+    let modified = records::update(call.host, |proxies| {
+        let mut proxy = proxies.swap_remove(records::position(call, proxies)?);
+        if call.input.has("NewDBProxyName") {
+            proxy.name = names::identifier(call.input, "NewDBProxyName")?;
+            require_unique(proxies, &proxy)?;
+        }
+        settings::configure(call, &mut proxy)?;
+        let inventory = Inventory::load(call.host)?;
+        let (groups, target) = (call.input.texts("SecurityGroups"), proxy.cluster(&inventory));
+        settings::set_groups(call.host, &mut proxy.default_endpoint, &groups, target)?;
+        proxy.updated_at = Some(Time::now());
+        proxies.push(proxy.clone());
+        Ok(proxy)
+    })?;
+    result(call.host, &modified)
+}
+
+fn delete(call: &Call<'_>) -> Result<Value> {
+    let proxy = records::update(call.host, |proxies| {
+        Ok(proxies.remove(records::position(call, proxies)?))
+    })?;
+    for (kind, id) in proxy.resources() {
+        tag_sets::delete(call.host, kind, id)?;
+    }
+    let mut result = result(call.host, &proxy)?;
+    result["DBProxy"]["Status"] = "deleting".into();
+    Ok(result)
+}
+
+fn require_unique(others: &[Proxy], Proxy { name, .. }: &Proxy) -> Result<()> {
+    if others.iter().any(|other| other.name == *name) {
+        refuse!("DBProxyAlreadyExistsFault", "The DB proxy {name} already exists.");
+    }
+    Ok(())
+}
+
+fn family_of(engine: EngineName) -> &'static str {
+    match engine {
+        EngineName::Postgresql => "POSTGRESQL",
+        EngineName::Mariadb => "MYSQL",
+    }
+}
+
+fn result(host: &Host, proxy: &Proxy) -> Result<Value> {
+    Ok(json!({"DBProxy": description(host, &Inventory::load(host)?, proxy)?}))
+}
+
+fn description(host: &Host, inventory: &Inventory, proxy: &Proxy) -> Result<Value> {
+    let mut description = endpoints::shared_members(host, inventory, proxy, &proxy.default_endpoint)?;
+    let members = json!({
+        "DBProxyArn": Kind::Proxy.arn(host, &proxy.id),
+        "EngineFamily": family_of(proxy.engine),
+        "DefaultAuthScheme": "NONE",
+        "Auth": proxy.auth,
+        "RoleArn": proxy.role_arn,
+        // An operator may have turned require-tls off since the request.
+        "RequireTLS": proxy.requires_tls && host.home.network()?.enforces_tls(),
+        "DebugLogging": false,
+        "UpdatedDate": proxy.updated_at,
+        "TargetConnectionNetworkType": NETWORK_TYPE,
+    });
+    extend(&mut description, members);
+    Ok(description)
+}
