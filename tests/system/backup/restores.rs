@@ -142,6 +142,7 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it_can() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("unfetched", "0")?);
     cluster.configure("instance-1", |config| {

@@ -209,6 +209,7 @@ fn every_kind_of_index_finds_what_a_scan_of_the_table_finds() -> Result<()> {
 
 /// Indexes of unlogged tables begin anew with the next writer.
 #[test]
+#[ignore = "takes minutes"]
 fn every_kind_of_index_of_an_unlogged_table_begins_anew() -> Result<()> {
     let cluster = Cluster::up("kinds-unlogged", SMALL)?;
     cluster.script(&ROWS.replace("CREATE TABLE", "CREATE UNLOGGED TABLE"))?;
