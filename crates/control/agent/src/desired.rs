@@ -82,7 +82,7 @@ impl Agent {
             .push_back(Event::now(self.layout.name(), "writer-changed", message));
     }
 
-    fn record_events(&mut self) -> Result<()> {
+    pub(crate) fn record_events(&mut self) -> Result<()> {
         while let Some(event) = self.unrecorded.front() {
             events::record(&self.layout.store()?, event)?;
             self.unrecorded.pop_front();

@@ -6,6 +6,7 @@ mod abandoned;
 mod assignment;
 mod audit;
 mod auto_pause;
+mod autoscaling;
 mod backup;
 mod blocking;
 mod capacity;
@@ -27,6 +28,7 @@ mod password_rotation;
 mod peers;
 mod placement;
 mod planning;
+mod reader_load;
 mod readers;
 mod rendering;
 mod requests;
@@ -44,7 +46,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -71,6 +73,7 @@ use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
 use control_api::clusters::Event;
 use control_api::scaling::Acu;
+use control_api::scaling::AutoscalingStatus;
 use control_api::word;
 use control_api::{error, fail, require};
 use daemons::metrics_address;
@@ -112,6 +115,10 @@ pub(crate) struct Agent {
     was_auto_paused: bool,
     /// The new instance that the running failover has configured.
     successor: Option<InstanceEntry>,
+    /// What the reader autoscaler has last observed. It is present exactly while that task runs on this host.
+    autoscaling: Option<AutoscalingStatus>,
+    /// Measures this host's instances for that task, on whichever host it runs.
+    reader_cpu: Arc<Mutex<monitoring::CpuMeter>>,
     /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
     switching: bool,
     /// The first cluster's state has those of the further ones.
@@ -159,6 +166,8 @@ impl Agent {
             is_settled: false,
             was_auto_paused: false,
             successor: None,
+            autoscaling: None,
+            reader_cpu: Arc::new(Mutex::new(monitoring::CpuMeter::frequent())),
             switching: false,
             further: Vec::new(),
             unrecorded: VecDeque::new(),
@@ -369,6 +378,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(password_rotation::run(agent.clone()));
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
     tokio::task::spawn_local(rendering::run(agent.clone()));
+    tokio::task::spawn_local(autoscaling::run(agent.clone()));
     tokio::task::spawn_local(silence::run(agent.clone()));
     tokio::task::spawn_local(settings::run(agent.clone()));
     tokio::task::spawn_local(placement::run(agent.clone()));
@@ -494,6 +504,7 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
         .for_each(|further| look_up(&further.borrow(), scrape));
     agent.sample_keys(scrape);
     agent.sample_capacity(scrape);
+    agent.sample_autoscaling(scrape);
     for host in agent.host_names().filter(|_| agent.layout.is_home()) {
         scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
     }

@@ -34,6 +34,10 @@ telemetry::metrics! {
     pub(super) PASSWORD_ROTATED: Sampled = Sampled::seconds("agent_password_rotated_timestamp_seconds", &["name"]);
     /// When its next rotation is due, as a Unix time. A cluster without a schedule has no series.
     pub(super) PASSWORD_ROTATION_DUE: Sampled = Sampled::seconds("agent_password_rotation_due_timestamp_seconds", &["name"]);
+    /// Readers that autoscaling has added, removed, or kept after it had begun to drain them.
+    pub(super) READER_SCALINGS: CounterBy<3> = CounterBy::new("agent_reader_scalings_total", &["result"], ["added", "removed", "kept"]);
+    /// The present readers that autoscaling has added. Only the writer's host of a cluster with a policy has a series.
+    pub(super) AUTOSCALED_READERS: Sampled = Sampled::gauge("agent_autoscaled_readers", &["cluster"]);
     /// Readers promoted to writer, in switchovers and failovers.
     pub(super) PROMOTIONS: Counter = Counter::new("agent_promotions_total");
     /// Writer failures after which no reader was promoted, because no write quorum could be confirmed.

@@ -5,9 +5,10 @@ use cluster_config::identity::Identity;
 use cluster_config::layout::{EndpointEntry, Selection};
 use cluster_config::network::AllowList;
 use cluster_config::setup::{self, ports};
-use cluster_config::{engines, validation};
+use cluster_config::{autoscaling, engines, validation};
 use control_api::instances::EndpointKind;
 use control_api::require;
+use control_api::scaling::AutoscalingPolicy;
 
 use super::Agent;
 
@@ -47,6 +48,11 @@ pub(super) fn remove(agent: &mut Agent, name: &str) -> Result<()> {
     })?;
     agent.components.retain(|component| component.name != name);
     setup::remove_daemon(&agent.layout, "instances", name)
+}
+
+pub(super) fn set_autoscaling(agent: &mut Agent, policy: Option<AutoscalingPolicy>) -> Result<()> {
+    let layout = agent.layout.clone();
+    agent.change(|cluster| autoscaling::set_policy(&layout, cluster, policy))
 }
 
 /// Returns the endpoint's port.

@@ -56,10 +56,9 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
             stop(agent, &name).await?;
             json(readers::remove(&mut agent.borrow_mut(), &name)?)
         }
-        AgentRequest::AutoscalingSet { policy } => json(agent.borrow_mut().change(|cluster| {
-            cluster.scaling.readers = policy;
-            Ok(())
-        })?),
+        AgentRequest::AutoscalingSet { policy } => json(readers::set_autoscaling(&mut agent.borrow_mut(), policy)?),
+        AgentRequest::AutoscalingStatus => json(agent.borrow().autoscaling.clone().unwrap_or_default()),
+        AgentRequest::ReaderLoad => json(super::reader_load::of_this_host(agent).await?),
         AgentRequest::EndpointAdd { name, members, kind } => {
             json(readers::add_endpoint(&mut agent.borrow_mut(), &name, &members, kind)?)
         }

@@ -34,7 +34,7 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         let result = forward(&agent, &host, request).await?;
         // The caller continues with this host's files and its list of daemons.
         refresh(first).await;
-        if !matches!(request, AgentRequest::Failover { .. }) {
+        if !matches!(request, AgentRequest::Failover { .. } | AgentRequest::AutoscalingStatus) {
             await_report(first, &host).await;
         }
         return Ok(result);
@@ -70,6 +70,7 @@ fn destination(first: &Shared, agent: &Shared, request: &AgentRequest) -> Result
         | AgentRequest::StorageRemove { name } => host_of(name),
         AgentRequest::BackupTo { .. }
         | AgentRequest::BackupOff
+        | AgentRequest::AutoscalingStatus
         | AgentRequest::PasswordReset { .. }
         | AgentRequest::PasswordRotate { .. }
         | AgentRequest::PasswordSchedule { .. }

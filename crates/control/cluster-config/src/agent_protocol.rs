@@ -69,6 +69,10 @@ pub enum AgentRequest {
     ReaderRemove { name: String },
     /// Sets the reader autoscaling: `()`.
     AutoscalingSet { policy: Option<AutoscalingPolicy> },
+    /// Reports what the autoscaler has last observed: `AutoscalingStatus`.
+    AutoscalingStatus,
+    /// The agent of the writer's host asks for the load that this host has measured.
+    ReaderLoad,
     /// Adds a custom endpoint: its port.
     EndpointAdd {
         name: String,

@@ -237,7 +237,9 @@ impl Desired {
                 .iter_mut()
                 .find(|one| one.identity.id == wanted.identity.id)
             {
-                Some(known) => (known.identity, known.tier) = (wanted.identity, wanted.tier),
+                Some(known) => {
+                    (known.identity, known.tier, known.is_draining) = (wanted.identity, wanted.tier, wanted.is_draining)
+                }
                 None => cluster.instances.push(InstanceEntry { reader: true, ..wanted }),
             }
         }

@@ -8,6 +8,7 @@ pub mod api;
 pub mod audit;
 pub mod authority;
 pub mod auto_pause;
+pub mod autoscaling;
 pub mod backup;
 pub mod broadcast;
 pub mod capacity;

@@ -334,6 +334,7 @@ fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
         retired: false,
         reader: false,
         tier: None,
+        is_draining: false,
         host: hosts.map(|hosts| hosts.own),
     })
 }

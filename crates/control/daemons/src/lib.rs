@@ -5,6 +5,7 @@ mod heartbeat;
 mod logins;
 pub mod members;
 mod peer_proxies;
+mod rebalancing;
 mod server_audit;
 mod statuses;
 

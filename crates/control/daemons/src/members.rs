@@ -9,6 +9,7 @@ use metadata_store::message::Instance;
 use proxy::{Admission, Members, Topology};
 use tokio::sync::watch;
 
+use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
 use cluster_config::admission;
 use cluster_config::hosts::{self, Hosts};
@@ -134,13 +135,14 @@ async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
 fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_back: bool) -> Vec<Members> {
     let available = eligible(answers);
     let members = |port: u16, is_member: &dyn Fn(&InstanceEntry) -> bool| {
-        let chosen = available.iter().filter(|entry| is_member(entry));
+        let chosen = without_draining(available.iter().copied().filter(|entry| is_member(entry)).collect());
         Members {
             listen: format!("127.0.0.1:{port}"),
-            available: chosen.map(|entry| instance(entry, hosts)).collect(),
+            available: chosen.iter().map(|entry| instance(entry, hosts)).collect(),
+            rebalancing: rebalancing(cluster, answers, &chosen, is_member, |entry| instance(entry, hosts)),
         }
     };
-    let takes_writer = falls_back && !available.iter().any(|entry| entry.reader);
+    let takes_writer = falls_back && !available.iter().any(|entry| entry.reader && !entry.is_draining);
     let reader = cluster
         .reader_port
         .map(|port| members(port, &|entry| entry.reader || takes_writer));
@@ -180,6 +182,7 @@ mod tests {
             reader,
             retired: false,
             tier: None,
+            is_draining: false,
             host: None,
         };
         let status = |state, lag_ms, hears_writer| InstanceStatus {

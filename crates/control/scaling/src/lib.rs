@@ -5,3 +5,4 @@
 pub mod budget;
 pub mod capacity;
 pub mod cpu;
+pub mod readers;

@@ -40,6 +40,7 @@ use crate::passage::OneWay;
 use crate::pool::{PoolSlot, Pools};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::postmaster::Postmasters;
+use crate::rebalancing::Placement;
 use crate::refusals;
 use crate::shared_state_file::SharedStateFile;
 use crate::shutdown::Shutdown;
@@ -207,6 +208,7 @@ impl Endpoint {
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
             if !answered(DECLINED) {
+                let _counted = self.place(&routed.instance, startup.relayed());
                 return self
                     .connect(routed, client, Beginning::Encrypted(place), held)
                     .await
@@ -241,10 +243,11 @@ impl Endpoint {
             return self.refuse(client, &startup, refusal).await;
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
-            Found::New(routed) => self
-                .connect(routed, client, Beginning::Plain(startup), held)
-                .await
-                .map(Admission::local),
+            Found::New(routed) => {
+                let _counted = self.place(&routed.instance, startup.relayed());
+                let session = self.connect(routed, client, Beginning::Plain(startup), held).await?;
+                Ok(Admission::local(session))
+            }
             Found::Remote(remote) => Ok(Admission::Remote(client, startup, remote)),
             Found::Elsewhere => Ok(Admission::returned(&startup)),
             Found::Offered(notes, slot, free) => {
@@ -382,6 +385,12 @@ impl Endpoint {
             }
         }
         Ok(None)
+    }
+
+    /// Counts a client on this instance. One of another host is counted by the proxy there.
+    fn place(&self, instance: &Instance, relayed: Option<&Arc<Relayed>>) -> Placement {
+        let spread = self.spread.as_ref().filter(|_| relayed.is_none());
+        spread.map(|spread| spread.balancer.place(instance)).unwrap_or_default()
     }
 
     /// Whether an authenticated client may begin a session on this instance.

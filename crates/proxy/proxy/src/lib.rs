@@ -22,6 +22,7 @@ mod passage;
 mod pool;
 mod pooled_session;
 mod postmaster;
+mod rebalancing;
 mod refusals;
 mod sessions;
 mod shared_state_file;
@@ -37,6 +38,7 @@ pub use hosts::keeper;
 pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
 pub use hosts::topology::Topology;
+pub use rebalancing::Rebalancing;
 pub use sessions::{ClientSession, Selection, Termination};
 pub use spread::Members;
 
@@ -68,6 +70,7 @@ use logins::Logins;
 use metrics::{ACCEPTED, OPEN, PINNED, PROXY, READY, Reason, SILENT_PEERS};
 use pool::Pools;
 use postmaster::Postmasters;
+use rebalancing::Balancers;
 use sessions::Sessions;
 use shutdown::Shutdown;
 use slots::Limits;
@@ -250,12 +253,13 @@ async fn serve(
             doorway: Default::default(),
             line: Default::default(),
         };
-        accept_clients(listener, Arc::new(endpoint), config.connections_max)
+        serve_endpoint(listener, Arc::new(endpoint), config.connections_max, config.pooling)
     };
+    let balancers = Balancers::default();
     tokio::select! {
         () = serve(listener, None) => {}
-        () = serve_additional(additional, &config.access, &serve) => {}
-        never = telemetry::metrics::serve(metrics, PROXY, |scrape| sample(&handovers.pooled_sessions, &peers, scrape)) => match never {},
+        () = serve_additional(additional, &config.access, &balancers, &serve) => {}
+        never = telemetry::metrics::serve(metrics, PROXY, |scrape| sample(&handovers.pooled_sessions, &peers, &balancers, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
     checking.abort();
@@ -297,7 +301,8 @@ async fn collect_clients(peers: Arc<Peers>, access: Arc<Access>, shutdown: Arc<S
     }
 }
 
-fn sample(pooled_sessions: &Sessions, peers: &Peers, scrape: &mut Scrape) {
+fn sample(pooled_sessions: &Sessions, peers: &Peers, balancers: &Balancers, scrape: &mut Scrape) {
+    balancers.sample(scrape);
     scrape.set(&READY, &[], u64::from(*peers.is_public.borrow()));
     scrape.set(&SILENT_PEERS, &[], peers.silent_count() as u64);
     let clients = pooled_sessions.list(true);
@@ -311,6 +316,7 @@ fn sample(pooled_sessions: &Sessions, peers: &Peers, scrape: &mut Scrape) {
 async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
     mut additional: watch::Receiver<Vec<Members>>,
     access: &Access,
+    balancers: &Balancers,
     serve: impl Fn(Listeners, Option<Spread>) -> F,
 ) {
     let (mut tasks, mut listening) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
@@ -329,7 +335,8 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
             };
             match Listeners::bind(&address, access) {
                 Ok(listener) => {
-                    entry.insert(tasks.spawn(serve(listener, Some(Spread::new(address, additional.clone())))));
+                    let spread = Spread::new(address, additional.clone(), balancers.add(listener.port));
+                    entry.insert(tasks.spawn(serve(listener, Some(spread))));
                 }
                 Err(error) => tracing::error!(address, %error, "proxy.listen"),
             }
@@ -340,6 +347,16 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
             () = tokio::time::sleep(LISTEN_PAUSE) => {}
         }
     }
+}
+
+async fn serve_endpoint(listener: Listeners, endpoint: Arc<Endpoint>, connections_max: usize, is_pooling: bool) {
+    let rebalancing = async {
+        // Without pooling, another instance may have no backend left for a session.
+        if let Some(spread) = endpoint.spread.as_ref().filter(|_| is_pooling) {
+            spread.rebalance().await;
+        }
+    };
+    tokio::join!(accept_clients(listener, endpoint.clone(), connections_max), rebalancing);
 }
 
 async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connections_max: usize) {

@@ -33,6 +33,10 @@ telemetry::metrics! {
     pub(crate) MULTIPLEXED: Gauge = Gauge::new("proxy_connections_guests");
     /// Times that a detached session was attached to a backend.
     pub(crate) MOVED: Counter = Counter::new("proxy_connections_moved_total");
+    /// Times that a session was moved to another instance, because the instances of its endpoint had changed.
+    pub(crate) REBALANCED: Counter = Counter::new("proxy_connections_rebalanced_total");
+    /// Sessions of this host's reader endpoint and custom endpoints, by the instance's name and the endpoint's port.
+    pub(crate) ENDPOINT_SESSIONS: Sampled = Sampled::gauge("proxy_endpoint_sessions", &["name", "port"]);
     /// Connections that are pinned to their backend, by the first reason.
     pub(crate) PINNED: Sampled = Sampled::gauge("proxy_connections_tied", &["reason"]);
     /// Pinned connections that were closed because their backend exited.

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 
 use crate::hosts::relay::{Relayed, Source};
+use crate::rebalancing::Placement;
 use crate::sessions::{ClientSession, Entry, Interrupt, Sessions, Stay, port_of};
 use crate::shared_state_file::SharedStateFile;
 use crate::slots::PoolKey;
@@ -79,6 +80,7 @@ pub(crate) struct PooledSession {
     pub(crate) notes: Notes,
     /// Whose backends it can have.
     pub(crate) pool_key: PoolKey,
+    pub(crate) placement: Placement,
     sessions: Arc<Sessions>,
     wakeup: Arc<Notify>,
 }
@@ -88,6 +90,7 @@ impl PooledSession {
         notes: Notes,
         address: Option<SocketAddr>,
         follows_writer: bool,
+        placement: Placement,
         sessions: &Arc<Sessions>,
     ) -> PooledSession {
         let pool_key = notes.startup.pool_key();
@@ -113,6 +116,7 @@ impl PooledSession {
         PooledSession {
             notes,
             pool_key,
+            placement,
             sessions: sessions.clone(),
             wakeup,
         }
@@ -125,7 +129,15 @@ impl PooledSession {
                 entry.client.instance.clone_from(&instance.name);
                 entry.port = entry.port.map(|_| port_of(&instance));
             });
+            self.placement.note_instance(&instance);
             self.notes.instance = instance;
+        }
+    }
+
+    /// Assigns a detached session to a better instance of its endpoint, if there is one. It gets a backend there with its next request.
+    pub(crate) fn rebalance(&mut self) {
+        if let Some(instance) = self.placement.choose() {
+            self.note_instance(instance);
         }
     }
 

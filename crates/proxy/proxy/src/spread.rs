@@ -1,9 +1,12 @@
 //! Endpoints beside the cluster's, which spread new connections over some of the instances.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use metadata_store::message::Instance;
 use tokio::sync::watch;
+
+use crate::rebalancing::{Balancer, ROUND_PAUSE, Rebalancing};
 
 /// One such endpoint, as things are just now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -12,6 +15,8 @@ pub struct Members {
     pub listen: String,
     /// The instances that take its clients.
     pub available: Vec<Instance>,
+    /// Where its existing sessions should be.
+    pub rebalancing: Rebalancing,
 }
 
 /// Whose turn it is.
@@ -19,14 +24,16 @@ pub(crate) struct Spread {
     listen: String,
     all: watch::Receiver<Vec<Members>>,
     time_slice: AtomicUsize,
+    pub(crate) balancer: Arc<Balancer>,
 }
 
 impl Spread {
-    pub(crate) fn new(listen: String, all: watch::Receiver<Vec<Members>>) -> Spread {
+    pub(crate) fn new(listen: String, all: watch::Receiver<Vec<Members>>, balancer: Arc<Balancer>) -> Spread {
         Spread {
             listen,
             all,
             time_slice: AtomicUsize::new(0),
+            balancer,
         }
     }
 
@@ -44,6 +51,26 @@ impl Spread {
             .fetch_add(1, Ordering::Relaxed)
             .checked_rem(available.len())?;
         Some(available.swap_remove(time_slice))
+    }
+
+    /// Rebalances the endpoint's sessions after each change of its instances, until the proxy ends.
+    pub(crate) async fn rebalance(&self) {
+        let (mut all, mut wanted) = (self.all.clone(), Rebalancing::default());
+        let of_endpoint = |all: &[Members]| {
+            let own = all.iter().find(|members| members.listen == self.listen);
+            own.map(|members| members.rebalancing.clone()).unwrap_or_default()
+        };
+        loop {
+            let has_asked = self.balancer.run_round();
+            tokio::select! {
+                changed = all.wait_for(|all| of_endpoint(all) != wanted) => {
+                    let Ok(all) = changed else { return };
+                    wanted = of_endpoint(&all);
+                    self.balancer.note_change(wanted.clone());
+                }
+                () = tokio::time::sleep(ROUND_PAUSE), if has_asked => {}
+            }
+        }
     }
 
     /// Returns once an instance takes no new clients any more.

@@ -354,6 +354,16 @@ fn fixed() -> String {
         ),
         ("Readers", READERS_MAX.to_string(), "The request is refused."),
         (
+            "Cooldown of reader autoscaling",
+            format!("{} h", control_api::scaling::COOLDOWN_SECONDS_MAX / 3600),
+            "The request is refused.",
+        ),
+        (
+            "Time for which autoscaling waits for a reader's sessions to leave",
+            format!("{} min", scaling::readers::DRAIN_TIMEOUT.as_secs() / 60),
+            "The reader is kept.",
+        ),
+        (
             "Additional clusters in a directory",
             CLUSTERS_MAX.to_string(),
             "The request is refused.",

@@ -1,5 +1,7 @@
 //! `borealis reader`, and `borealis failover`, which promotes a reader.
 
+mod autoscale;
+
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -20,6 +22,7 @@ distributes new connections among the readers. A cluster can have up to 15 reade
 Examples:
   borealis reader list
   borealis reader add --tier 0
+  borealis reader autoscale 1-3 --cpu 60
   borealis reader tier reader-1 15
   borealis reader remove reader-1";
 
@@ -49,6 +52,9 @@ pub enum ReaderCommand {
         #[arg(long, value_name = "NAME")]
         host: Option<String>,
     },
+    /// Show or set how the number of readers follows the load.
+    #[command(after_help = autoscale::HELP)]
+    Autoscale(autoscale::AutoscaleArguments),
     /// Change an instance's promotion tier.
     Tier {
         /// The instance, such as reader-1.
@@ -71,6 +77,7 @@ pub fn run(session: &Session, command: ReaderCommand) -> Result<ExitCode> {
             println!("{} follows the writer", added.reader.name);
             println!("reader endpoint:  {}", added.reader_endpoint);
         }),
+        ReaderCommand::Autoscale(arguments) => autoscale::run(session, &arguments),
         ReaderCommand::Tier { name, tier } => session.run(SetPromotionTier { name, tier }, |changed| {
             println!("{} is in promotion tier {tier}", changed.name)
         }),

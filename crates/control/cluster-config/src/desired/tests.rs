@@ -10,6 +10,7 @@ fn instance(name: &str, reader: bool) -> InstanceEntry {
         retired: false,
         reader,
         tier: None,
+        is_draining: false,
         host: None,
     }
 }

@@ -129,9 +129,19 @@ pub struct InstanceEntry {
     /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tier: Option<u8>,
+    /// Autoscaling removes it once its sessions have left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_draining: bool,
     /// Its host, unless that is the first one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+}
+
+impl InstanceEntry {
+    /// Whether it is draining, and no failover has promoted it since.
+    pub fn is_departing(&self) -> bool {
+        self.reader && self.is_draining
+    }
 }
 
 /// The promotion tier of an instance for which none was named.

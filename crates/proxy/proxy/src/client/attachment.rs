@@ -127,6 +127,7 @@ impl Attached {
                 back = self.backend.given.returned() => return back,
                 time_slice = self.slot.wanted() => time_slice,
                 () = must_leave => TimeSlice::Shortest,
+                () = pooled.placement.asked_to_move() => TimeSlice::Shortest,
             };
             self.backend
                 .given
@@ -163,7 +164,14 @@ impl Next {
 impl Endpoint {
     /// Enters a client of this endpoint in the table of sessions.
     pub(super) fn register(&self, notes: Notes, address: Option<SocketAddr>) -> PooledSession {
-        PooledSession::new(notes, address, self.spread.is_none(), &self.handovers.pooled_sessions)
+        let placement = self.place(&notes.instance, notes.relayed.as_ref());
+        PooledSession::new(
+            notes,
+            address,
+            self.spread.is_none(),
+            placement,
+            &self.handovers.pooled_sessions,
+        )
     }
 
     /// Goes on with a client that an earlier proxy has attached.
@@ -256,8 +264,9 @@ impl Endpoint {
             instance,
             ..Notes::decode(&notes).ok_or_else(unexpected)?
         };
-        let pooled = self.register(notes, client.peer_addr().ok());
+        let mut pooled = self.register(notes, client.peer_addr().ok());
         pooled.note_detached(&session);
+        pooled.rebalance();
         Ok(Some((
             Next::Detached(Detached::with_input(client, session, input)),
             pooled,
@@ -336,6 +345,10 @@ impl Endpoint {
                 },
                 () = self.must_return(pooled.notes.relayed.as_deref()), if can_move => break Some(Box::new(Found::Elsewhere)),
                 () = self.shutdown.begun(), if can_move => break Some(Box::new(Found::Elsewhere)),
+                () = pooled.placement.asked_to_move() => {
+                    pooled.rebalance();
+                    continue;
+                }
                 found = self.find_when_needed(&mut kept, pooled) => break found?,
             };
             Box::pin(kept.cancel(receipt, pooled)).await?;

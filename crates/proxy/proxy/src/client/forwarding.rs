@@ -90,7 +90,13 @@ impl Endpoint {
     ) -> io::Result<End> {
         let Tunnel { mut link, mut contact } = remote.tunnel;
         let mut abandoned = pin!(self.abandoned(&remote.instance, contact.clone()));
-        let mut stopping = pin!(self.shutdown.begun());
+        let placement = self.place(&remote.instance, None);
+        let mut must_return = pin!(async {
+            tokio::select! {
+                () = self.shutdown.begun() => {}
+                () = placement.asked_to_move() => {}
+            }
+        });
         let (mut from_client, mut to_client) = client.split();
         let (mut has_input_ended, mut is_recalled) = (false, false);
         loop {
@@ -110,7 +116,7 @@ impl Endpoint {
                 },
                 reason = &mut abandoned => return Ok(End::Failed(io::Error::other(reason))),
                 // Only a session can be handed on, so a login finishes first.
-                () = &mut stopping, if !is_recalled && mirror.has_session() => {
+                () = &mut must_return, if !is_recalled && mirror.has_session() => {
                     is_recalled = true;
                     link.queue(&Frame::Recall);
                 }

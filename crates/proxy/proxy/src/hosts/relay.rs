@@ -97,7 +97,7 @@ impl Relayed {
         self.is_recalled.send_replace(true);
     }
 
-    /// Returns once one of the two proxies is stopping.
+    /// Returns once one of the two proxies is stopping, or the session is to move to another instance.
     pub(crate) async fn recalled(&self) {
         drop(self.is_recalled.subscribe().wait_for(|is_recalled| *is_recalled).await);
     }
