@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// What storage nodes, the system and the rest of a server need of it first.
 const OTHERS_BYTES: u64 = 2 << 30;
-/// So many further clusters have the buffers of the first one together: a server never gives buffers back to the host.
+/// So many further clusters have the buffers of the first one together: a server of a fixed size never releases buffers.
 const FURTHER_CLUSTERS_COUNT: usize = 8;
 
 /// By how much the usual buffers are divided for the first cluster of a directory, or for a further one.

@@ -94,6 +94,19 @@ telemetry::metrics! {
     /// Segment moves started by rebalancing, because a disk is nearly full (`full`) or has been slower than the others
     /// for minutes (`slow`).
     pub(crate) REBALANCING_MOVES: CounterBy<2> = CounterBy::new("volume_heat_moves_total", &["reason"], ["full", "slow"]);
+    /// The capacity for which a serverless instance's server is sized, at 2 GiB for each ACU. It is zero during a pause, and absent
+    /// for an instance of a fixed size.
+    pub(crate) CAPACITY_BYTES: Sampled = Sampled::gauge("instance_capacity_bytes", &[]);
+    /// The capacity to which the server can grow without a restart.
+    pub(crate) CAPACITY_LIMIT_BYTES: Sampled = Sampled::gauge("instance_capacity_limit_bytes", &[]);
+    /// The amount of distinct data that the server's buffers and caches can hold in memory at their present sizes.
+    pub(crate) CACHEABLE_BYTES: Sampled = Sampled::gauge("instance_memory_cacheable_bytes", &[]);
+    /// The amount of distinct data in the server's buffers and caches in memory.
+    pub(crate) CACHED_BYTES: Sampled = Sampled::gauge("instance_memory_cached_bytes", &[]);
+    /// Completed changes of the running server's capacity, by direction.
+    pub(crate) RESIZES: CounterBy<2> = CounterBy::new("instance_resizes_total", &["direction"], ["up", "down"]);
+    /// Time from reading a new capacity until the server's buffers and caches have their new sizes.
+    pub(crate) RESIZE_SECONDS: Histogram<16> = Histogram::seconds("instance_resize_seconds");
     /// Memory limit of the page cache on the writer's host. Zero means that there is no page cache.
     pub(crate) CACHE_BYTES: Sampled = Sampled::gauge("instance_cache_limit_bytes", &[]);
     /// Size of the pages in the page cache.

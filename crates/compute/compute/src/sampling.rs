@@ -9,6 +9,8 @@ use crate::system::clock_offset_us;
 
 /// How the instance is just now.
 pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
+    status.borrow_mut().forget_ended_server();
+    look_up_memory(&status.borrow(), scrape);
     let InstanceStatus {
         role,
         state,
@@ -74,4 +76,16 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     scrape.set(&metrics::CACHE_DISK_BYTES, &[], cache.disk_size_bytes);
     scrape.set(&metrics::CACHE_DISK_USED_BYTES, &[], cache.disk_used_bytes);
     scrape.set(&metrics::CACHE_DISK_HITS, &[], cache.disk_hits);
+}
+
+fn look_up_memory(status: &InstanceStatus, scrape: &mut Scrape) {
+    let capacity = match status.is_paused {
+        true => Some(0),
+        false => status.memory.and_then(|memory| memory.capacity_bytes),
+    };
+    scrape.set_known(&metrics::CAPACITY_BYTES, &[], capacity);
+    let memory = status.memory.unwrap_or_default();
+    scrape.set(&metrics::CAPACITY_LIMIT_BYTES, &[], memory.capacity_bytes_max);
+    scrape.set(&metrics::CACHEABLE_BYTES, &[], memory.cacheable_bytes);
+    scrape.set(&metrics::CACHED_BYTES, &[], memory.cached_bytes);
 }

@@ -158,6 +158,15 @@ pub struct InstanceStatus {
     pub without_spare: Vec<String>,
 }
 
+impl InstanceStatus {
+    /// Removes the last report about the server's memory and backends if it no longer runs.
+    pub(crate) fn forget_ended_server(&mut self) {
+        if self.postmaster_pid.is_none() {
+            (self.memory, self.backends) = (None, 0);
+        }
+    }
+}
+
 /// How much memory a running server has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemoryStatus {
@@ -165,9 +174,7 @@ pub struct MemoryStatus {
     pub capacity_bytes: Option<u64>,
     /// The capacity to which it can grow without a restart.
     pub capacity_bytes_max: u64,
-    /// The memory that its buffers and caches may take together at their present sizes.
-    pub reserved_bytes: u64,
-    /// The amount of distinct data that they can hold.
+    /// The amount of distinct data that its buffers and caches can hold.
     pub cacheable_bytes: u64,
     /// The amount that they hold.
     pub cached_bytes: u64,
@@ -252,6 +259,7 @@ pub async fn serve(socket: &Path, status: SharedStatus) -> io::Result<()> {
     let listener = listen(socket)?;
     loop {
         let mut stream = accept(&listener).await;
+        status.borrow_mut().forget_ended_server();
         let mut line = serde_json::to_vec(&*status.borrow())?;
         line.push(b'\n');
         // The command may have gone; that is its own business.

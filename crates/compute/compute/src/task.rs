@@ -10,6 +10,11 @@ impl Task {
     pub fn spawn(work: impl Future<Output = ()> + 'static) -> Task {
         Task(tokio::task::spawn_local(work))
     }
+
+    /// Whether the work has ended.
+    pub fn is_finished(&self) -> bool {
+        self.0.is_finished()
+    }
 }
 
 impl Drop for Task {

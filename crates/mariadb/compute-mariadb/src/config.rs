@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use compute::capacity::{CapacityFile, RangeMax};
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
 
 use crate::settings::InstanceSource;
@@ -17,8 +18,8 @@ pub struct Config {
     pub name: String,
     /// The cluster's directory.
     pub directory: PathBuf,
-    /// The cluster is a clone or a restore beside the first one of its directory.
-    pub is_further: bool,
+    /// What its buffer pool is sized from.
+    pub memory: MemorySource,
     /// Its instance class and its managed parameters.
     pub settings: InstanceSource,
     /// Where MariaDB listens: a loopback address,
@@ -35,6 +36,25 @@ pub struct Config {
     pub certificate_file: PathBuf,
     /// and its key.
     pub certificate_key_file: PathBuf,
+}
+
+/// What the buffer pool of an instance without a fixed class is sized from.
+#[derive(Clone)]
+pub struct MemorySource {
+    /// The cluster is a clone or a restore beside the first one of its directory.
+    pub is_additional: bool,
+    /// The maximum of the cluster's capacity range.
+    pub range_max: RangeMax,
+    /// The instance's present capacity.
+    pub capacity: CapacityFile,
+}
+
+impl MemorySource {
+    /// The memory from which the default of `innodb_buffer_pool_size` follows. InnoDB sizes its page hash table only at a start, so a
+    /// serverless instance starts large and then shrinks.
+    pub(crate) fn default_bytes(&self) -> u64 {
+        self.range_max.starting_bytes(self.is_additional)
+    }
 }
 
 impl Config {

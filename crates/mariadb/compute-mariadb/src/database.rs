@@ -35,6 +35,7 @@ use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
+use crate::resizer::Resizer;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
 use crate::{import, programs};
@@ -84,7 +85,7 @@ impl MariaDb {
     fn command(&self, log: LogFile, settings: &Settings, reset: &ReplicationReset) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
-        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.is_further))?;
+        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.memory.default_bytes()))?;
         make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
         match std::fs::read_to_string(&config.password_file) {
             Ok(password) => make_file(&folder.join(FIRST_REQUEST))?
@@ -262,6 +263,7 @@ impl Database for MariaDb {
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
             changes,
             _questions: Task::spawn(questions),
+            resizer: Resizer::start(&self.config),
             reserve,
             comparison,
             has_ever_started: self.has_ever_started.clone(),

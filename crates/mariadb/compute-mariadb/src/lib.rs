@@ -11,6 +11,7 @@
 //! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
 //! | `reserve` | what the instance does when that disk is full |
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
+//! | `resizer` | the buffer pool follows the capacity |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `process`, `server_log` | `mariadbd`, and what it says |
@@ -31,6 +32,7 @@ pub mod programs;
 mod questions;
 mod repair;
 mod reserve;
+mod resizer;
 mod server;
 mod server_log;
 pub mod settings;

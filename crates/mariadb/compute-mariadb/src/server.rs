@@ -20,12 +20,14 @@ use crate::first_start::ReplicationReset;
 use crate::process::{Mariadbd, State};
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
+use crate::resizer::Resizer;
 
 /// A writer's MariaDB.
 pub(crate) struct Running {
     pub(crate) mariadbd: Mariadbd,
     pub(crate) changes: Changes,
     pub(crate) _questions: Task,
+    pub(crate) resizer: Resizer,
     pub(crate) reserve: Rc<Reserve>,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
     /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
@@ -104,6 +106,7 @@ impl Server for Running {
 
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.changes.bytes_received;
+        self.resizer.report(status);
         if let Some(complaint) = self.reserve.complaint() {
             status.activity = complaint;
         } else if matches!(self.state, Some((State::Ready, _))) {

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use compute::memory::{Room, sharers_count};
 use mariadb_messages::AUDIT_FILE;
 
 use crate::programs::SETTINGS_READER;
@@ -287,9 +286,9 @@ impl Settings {
         self.encrypts == Some(false)
     }
 
-    /// The file that MariaDB reads. Its paths are seen from the data directory.
-    pub(crate) fn file(&self, is_further: bool) -> Vec<u8> {
-        let buffer_pool_mib = buffer_pool_mib(Room::spare_bytes() / sharers_count(is_further) as u64);
+    /// The file that MariaDB reads, with defaults for this much memory. Its paths are seen from the data directory.
+    pub(crate) fn file(&self, memory_bytes: u64) -> Vec<u8> {
+        let buffer_pool_mib = buffer_pool_mib(memory_bytes);
         let [general_log, slow_log] = QUERY_LOGS;
         let defaults = format!(
             "[mariadbd]\n\
@@ -319,7 +318,7 @@ impl Settings {
     }
 }
 
-fn buffer_pool_mib(memory_bytes: u64) -> u64 {
+pub(crate) fn buffer_pool_mib(memory_bytes: u64) -> u64 {
     (memory_bytes / 4).max(BUFFER_POOL_BYTES_MIN) >> 20
 }
 

@@ -22,7 +22,7 @@ use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
 use crate::logins;
 use crate::pages::WAS_READ;
-use crate::{load, maintenance};
+use crate::{load, maintenance, memory};
 
 /// After a connection could not be accepted, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -65,11 +65,15 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
         if let Err(error) = begun.and_then(|listener| without_signals(move || maintenance::serve(&listener))) {
             calls::end(format_args!("maintenance requests cannot be served: {error}"));
         }
-        load::stop_with(socket);
+        maintenance::stop_with(socket);
         let sibling = instance.setup.folder.join(socket::CLIENTS);
         let begun = UnixListener::bind(sibling.with_file_name(load_sample::SOCKET));
         if let Err(error) = begun.and_then(|listener| without_signals(move || load::serve(&listener))) {
             calls::complain(format_args!("the load cannot be sampled: {error}"));
+        }
+        let begun = UnixListener::bind(instance.setup.folder.join(mariadb_messages::memory::SOCKET));
+        if let Err(error) = begun.and_then(|listener| without_signals(move || memory::serve(&listener))) {
+            calls::end(format_args!("the buffer pool's state cannot be reported: {error}"));
         }
     }
     listened

@@ -13,7 +13,9 @@ use login_messages::{Request, TokenLogin};
 
 use crate::audit;
 use crate::calls;
-use crate::plugins::{self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED, bytes, is_named};
+use crate::plugins::{
+    self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED, Show, StatusVariable, bytes, is_named,
+};
 use crate::symbols::find;
 
 pub(crate) const PLUGIN: Plugin = Plugin::new(
@@ -33,15 +35,6 @@ const PASSWORD_USED: c_int = 1;
 const SESSION_SCOPE: c_int = 1;
 /// `SHOW_VAR_FUNC_BUFF_SIZE`, in words.
 const STATUS_BUFFER_WORDS: usize = 256;
-
-/// `st_mysql_show_var`.
-#[repr(C)]
-#[derive(Clone, Copy)]
-struct StatusVariable {
-    name: *const c_char,
-    value: *const c_char,
-    kind: c_int,
-}
 
 unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginInfo) -> c_int {
     audit::METHOD.set(Some("iam"));
@@ -96,7 +89,6 @@ unsafe fn user_name(info: &LoginInfo) -> &[u8] {
 /// # Safety
 /// `session` must be this thread's.
 unsafe fn has_tls(session: *mut c_void) -> bool {
-    type Show = unsafe extern "C" fn(*mut c_void, *mut StatusVariable, *mut usize, *const c_void, c_int) -> c_int;
     let list = find::<StatusVariable>(c"status_vars");
     // SAFETY: the list ends with a variable without a name. The value of this one is a function, which stores a C string in its place.
     unsafe {

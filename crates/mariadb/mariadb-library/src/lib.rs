@@ -14,6 +14,7 @@
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
+//! | `memory` | the state of the buffer pool |
 //! | `audit` | logins and statements for the audit log |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
@@ -35,6 +36,7 @@ mod load;
 mod log;
 mod logins;
 mod maintenance;
+mod memory;
 mod names;
 mod pages;
 mod paths;

@@ -1,15 +1,9 @@
 //! Answers requests for a sample, from the process list and the status variables.
 //!
 //! Its SQL runs in a local session, which has no account or connection slot and is not in the process list.
-//!
-//! Invariant: no sample runs while MariaDB shuts down its storage engines. MariaDB does not wait for local sessions, but it first
-//! announces the shutdown, after which no session begins, and then closes its listening socket, which waits for the current sample.
 
-use std::ffi::c_int;
 use std::io;
 use std::os::unix::net::UnixListener;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::{Duration, Instant};
 
 use load_sample::{CPU, Counters, Dialect, STORAGE_READ, Sample, Session, normalize};
@@ -34,29 +28,11 @@ const LOCK_WAITS: &str = "SELECT trx_mysql_thread_id FROM information_schema.inn
 /// For how long the counters of a server that runs no statements are reused.
 const IDLE_REFRESH: Duration = Duration::from_secs(10);
 
-/// Held while a sample is taken.
-static SAMPLING: Mutex<()> = Mutex::new(());
-/// The socket on which MariaDB listens for clients.
-static SERVER_SOCKET: AtomicI32 = AtomicI32::new(c_int::MIN);
-
 /// The counters at a time when no session was active.
 struct Idle {
     since: Instant,
     query_id: i64,
     counters: Counters,
-}
-
-/// Names the socket that MariaDB closes when it shuts down.
-pub(crate) fn stop_with(socket: c_int) {
-    SERVER_SOCKET.store(socket, Ordering::Relaxed);
-}
-
-/// Waits for the current sample if MariaDB is about to close that socket.
-pub(crate) fn before_close(handle: c_int) {
-    if handle == SERVER_SOCKET.load(Ordering::Relaxed) && !maintenance::is_open() {
-        SERVER_SOCKET.store(c_int::MIN, Ordering::Relaxed);
-        drop(locked(&SAMPLING));
-    }
 }
 
 /// Answers each connection with a sample. It needs a thread that is not MariaDB's.
@@ -75,7 +51,7 @@ pub(crate) fn serve(listener: &UnixListener) {
 }
 
 fn sample(idle: &mut Option<Idle>) -> io::Result<Sample> {
-    let (_sampling, query_id) = (locked(&SAMPLING), accounting::query_id());
+    let query_id = accounting::query_id();
     idle.take_if(|idle| idle.query_id != query_id || IDLE_REFRESH <= idle.since.elapsed());
     if let Some(Idle {
         since, mut counters, ..

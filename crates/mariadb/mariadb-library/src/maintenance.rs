@@ -1,12 +1,16 @@
 //! Runs the instance's statements with all privileges and without an account, through the SQL service that MariaDB offers to plugins.
 //!
+//! Invariant: no local session runs while MariaDB shuts down its storage engines. MariaDB does not wait for local sessions, but it first
+//! announces the shutdown, after which no session begins, and then closes its listening socket, which waits for the current ones.
+//!
 //! Source: include/mysql/service_sql.h of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR, SUCCESS};
@@ -19,6 +23,10 @@ use crate::symbols::find;
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 static REQUESTS_COUNT: AtomicU64 = AtomicU64::new(0);
+/// Held for reading by each thread of the library that is inside MariaDB.
+static IN_USE: RwLock<()> = RwLock::new(());
+/// The socket on which MariaDB listens for clients.
+static SERVER_SOCKET: AtomicI32 = AtomicI32::new(c_int::MIN);
 
 /// The fields of a row. A null value is the text `NULL`.
 pub(crate) type Row = Vec<String>;
@@ -97,12 +105,31 @@ pub(crate) fn is_open() -> bool {
     }
 }
 
+/// Delays a shutdown for as long as the result lives. Fails unless MariaDB is open.
+pub(crate) fn keep_open() -> io::Result<RwLockReadGuard<'static, ()>> {
+    let guard = IN_USE.read().unwrap_or_else(PoisonError::into_inner);
+    is_open()
+        .then_some(guard)
+        .ok_or_else(|| io::Error::other("MariaDB is starting or stopping"))
+}
+
+/// Names the socket that MariaDB closes when it shuts down.
+pub(crate) fn stop_with(socket: c_int) {
+    SERVER_SOCKET.store(socket, Ordering::Relaxed);
+}
+
+/// Waits for the local sessions if MariaDB is about to close that socket.
+pub(crate) fn before_close(handle: c_int) {
+    if handle == SERVER_SOCKET.load(Ordering::Relaxed) && !is_open() {
+        SERVER_SOCKET.store(c_int::MIN, Ordering::Relaxed);
+        drop(IN_USE.write());
+    }
+}
+
 /// Runs statements in one session, up to the first error. It needs a thread that is not MariaDB's.
 pub(crate) fn rows<'a>(statements: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<Row>> {
     audit::IS_INTERNAL.set(true);
-    if !is_open() {
-        return Err(io::Error::other("MariaDB is starting or stopping"));
-    }
+    let _open = keep_open()?;
     // SAFETY: the symbols have these types in my_pthread.h and service_sql.h. This thread is registered with MariaDB for
     // as long as its connection is open.
     unsafe {

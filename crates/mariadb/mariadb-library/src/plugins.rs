@@ -35,7 +35,7 @@ pub(crate) struct Plugin {
     license: c_int,
     init_and_deinit: [usize; 2],
     version: c_uint,
-    status_variables: usize,
+    pub(crate) status_variables: *const StatusVariable,
     pub(crate) variables: *const *mut Variable,
     version_text: *const c_char,
     maturity: c_uint,
@@ -47,6 +47,19 @@ pub(crate) struct Variable {
     pub(crate) flags: c_int,
     pub(crate) name: *const c_char,
 }
+
+/// `SHOW_VAR`.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(crate) struct StatusVariable {
+    pub(crate) name: *const c_char,
+    pub(crate) value: *const c_char,
+    pub(crate) kind: c_int,
+}
+
+/// `mysql_show_var_func`.
+pub(crate) type Show =
+    unsafe extern "C" fn(*mut c_void, *mut StatusVariable, *mut usize, *const c_void, c_int) -> c_int;
 
 /// `st_mysql_auth`.
 #[repr(C)]
@@ -95,7 +108,7 @@ impl Plugin {
             license: PERMISSIVE_LICENSE,
             init_and_deinit: [0; 2],
             version: 0x0100,
-            status_variables: 0,
+            status_variables: std::ptr::null(),
             variables: std::ptr::null(),
             version_text: c"1.0".as_ptr(),
             maturity: STABLE,

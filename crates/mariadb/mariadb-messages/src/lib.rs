@@ -8,6 +8,7 @@
 pub mod accounts;
 mod frame;
 pub mod maintenance;
+pub mod memory;
 mod setup;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};

@@ -7,20 +7,18 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
-use compute::memory::Room;
 use compute::status::CacheStatus;
 use engine::Touch;
-use page_cache::{History, WAYS};
+use page_cache::History;
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
-
-use crate::memory;
 
 /// A process that was killed just now may still have the memory.
 const ATTEMPTS_MAX: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The memory, and what is to be noted in it.
+#[derive(Default)]
 pub(crate) struct Cache {
     history: Option<History<File>>,
     /// Something could not be noted: no writer epoch goes on with that memory, whichever process kept it.
@@ -28,32 +26,12 @@ pub(crate) struct Cache {
     /// Pages that the flush at hand changes, each with the end of a record that does.
     changed: Vec<(PageKey, Lsn)>,
     checkpoint: Lsn,
-    /// Ways of each set that PostgreSQL may use; fewer than all while memory is short.
-    ways: usize,
-    /// A reader shares the memory of one cache with the others.
-    ways_max: usize,
-}
-
-impl Default for Cache {
-    fn default() -> Cache {
-        Cache {
-            history: None,
-            is_spoilt: false,
-            changed: Vec::new(),
-            checkpoint: Lsn::ZERO,
-            ways: WAYS,
-            ways_max: WAYS,
-        }
-    }
 }
 
 impl Cache {
-    /// For one of so many readers. No process notes in it what the log changes, so it is worth nothing to a later server.
-    pub(crate) fn of_reader(readers_count: usize, volume: VolumeId, start: Position) -> Cache {
-        let mut cache = Cache {
-            ways_max: (WAYS / readers_count.max(1)).max(1),
-            ..Cache::default()
-        };
+    /// For a reader. No process notes in it what the log changes, so it is worth nothing to a later server.
+    pub(crate) fn of_reader(volume: VolumeId, start: Position) -> Cache {
+        let mut cache = Cache::default();
         cache.begin(None, volume, start.epoch, start);
         cache
     }
@@ -70,9 +48,25 @@ impl Cache {
         })
     }
 
-    /// A promoted reader that keeps its own memory may use all of it.
-    pub(crate) fn lift_limit(&mut self) {
-        self.ways_max = WAYS;
+    /// Returns the memory to the kernel while no server runs. The next server finds only the pages of the disk tier.
+    pub(crate) fn release_memory(&mut self) -> io::Result<()> {
+        let Some(history) = &mut self.history else {
+            return Ok(());
+        };
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let Some(layout) = history.layout()?.filter(|layout| layout.disk_pages() != 0) else {
+            history.disown()?;
+            return Ok(fallocate(
+                history.memory(),
+                flags,
+                0,
+                history.memory().metadata()?.len(),
+            )?);
+        };
+        for bytes in layout.memory_tier_bytes() {
+            fallocate(history.memory(), flags, bytes.start as u64, bytes.len() as u64)?;
+        }
+        Ok(())
     }
 
     /// Gives back memory that PostgreSQL has mapped and uses no more. The kernel takes its time for gigabytes.
@@ -130,28 +124,6 @@ impl Cache {
             failure,
             disk_failure,
         })
-    }
-
-    /// Follows the memory that the host has, with a cache of this size. Whether PostgreSQL has to give some back, which it does when it
-    /// next looks.
-    pub(crate) fn follow(&mut self, room: Room, size_bytes: u64) -> bool {
-        let Some(history) = &mut self.history else {
-            return false;
-        };
-        let ways = memory::ways(room, self.ways, size_bytes / WAYS as u64).min(self.ways_max);
-        if ways == self.ways {
-            return false;
-        }
-        if let Err(error) = history.limit_ways(ways) {
-            tracing::warn!(%error, "cache.follow");
-            return false;
-        }
-        let is_short = ways < self.ways;
-        self.ways = ways;
-        if is_short && ways < self.ways_max {
-            tracing::info!(parts = ways, of = WAYS, "cache.shrink: memory is short on this host");
-        }
-        is_short
     }
 
     /// Notes what a record that ends at `end` does.

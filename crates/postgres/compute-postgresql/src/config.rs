@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use compute::capacity::RangeMax;
 use compute::config::{HostsFile, Instance, Limits, Readers, StorageAddress};
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
@@ -100,6 +101,9 @@ pub struct InstanceConfig {
     /// Those of them that share this host's memory. Not a setting.
     #[serde(skip)]
     pub local_readers: Readers,
+    /// The maximum of its capacity range. Not a setting.
+    #[serde(skip)]
+    pub range_max: RangeMax,
     /// The file that lists the hosts. Not a setting.
     #[serde(skip)]
     pub hosts: HostsFile,

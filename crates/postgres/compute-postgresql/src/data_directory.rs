@@ -18,7 +18,7 @@ use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
 use crate::config::InstanceConfig;
 use crate::derived_settings::wal_compression;
-use crate::memory::MemorySettings;
+use crate::memory::{MemorySettings, note_starting_class};
 use crate::{inheritance, user_settings};
 
 /// Writes the bootstrap data directory of a volume that was opened at `last`, the end of its last flush, around what stays of the data
@@ -35,7 +35,7 @@ pub(crate) fn write<'a>(
         bootstrap,
         locations,
         inheritance.unlogged_lsn,
-        MemorySettings::of(config),
+        MemorySettings::of(config, 1),
     )
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn write_for_reader<'a>(
         bootstrap,
         locations,
         None,
-        MemorySettings::of(config).shared_by(readers.len()),
+        MemorySettings::of(config, readers.len()),
     )
 }
 
@@ -91,12 +91,9 @@ fn fill<'a>(
 ) -> Result<(), DirectoryError> {
     let data = config.data_directory();
     impersonate(|| write_files(&data, bootstrap, locations, unlogged_lsn))?;
-    user_settings::refer(
-        &config.directory,
-        &data,
-        &default_settings(config, memory),
-        &config.latest_managed(),
-    )
+    let managed = config.latest_managed();
+    note_starting_class(managed.usable_bytes());
+    user_settings::refer(&config.directory, &data, &default_settings(config, memory), &managed)
 }
 
 fn write_files<'a>(

@@ -1,12 +1,12 @@
 //! What a writer's PostgreSQL and a reader's have in common: processes, their log, the page broker, the page cache.
 
 use std::cell::RefCell;
+use std::path::Path;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use compute::broker::Broker;
 use compute::catalog::Catalog;
-use compute::memory::Room;
 use compute::metrics::POSTGRESQL_STARTS;
 use compute::pages::PageSource;
 use compute::status::InstanceStatus;
@@ -23,15 +23,14 @@ use crate::cache::Cache;
 use crate::config::InstanceConfig;
 use crate::postgresql::Postmaster;
 use crate::postgresql_log::PostgresqlLog;
-use crate::replication::{Walsender, knock};
+use crate::replication::Walsender;
+use crate::resizer::Resizer;
 use crate::settings::{self, StartFacts};
 use crate::settings_files::SettingsFiles;
 use crate::{settings_check, shared_memory};
 
 /// How long killed processes may take to be gone.
 pub(crate) const KILL_LIMIT: Duration = Duration::from_secs(10);
-/// How often the page cache is looked after.
-const CACHE_PAUSE: Duration = Duration::from_secs(1);
 
 /// What PostgreSQL is started with, once its data directory is written.
 pub(crate) struct Launch<'a> {
@@ -49,6 +48,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) raised_limits: &'a [(&'static str, usize)],
     /// Of a standby: its writer's.
     pub(crate) followed: Option<Parameters>,
+    /// How many servers of a fixed size divide the memory of one page cache.
+    pub(crate) cache_sharers_count: usize,
 }
 
 /// A PostgreSQL that was started.
@@ -59,9 +60,8 @@ pub(crate) struct Launched {
     pub(crate) walsender: Walsender,
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) broker: Rc<Broker>,
+    pub(crate) resizer: Resizer,
     _serving: Task,
-    /// When the cache was last looked after.
-    cache_seen: Instant,
 }
 
 impl Launch<'_> {
@@ -95,12 +95,7 @@ impl Launch<'_> {
             timeline: self.marks.state.timeline,
         };
         let cache_memory = InheritedFile::new(cache.borrow().path());
-        let cache_disk = config.cache_disk.as_ref().map(|path| {
-            if let Err(error) = server_user::allow(path, Permission::ReadWrite) {
-                tracing::debug!(%error, "cache.disk: the file has ended with its agent");
-            }
-            InheritedFile::new(path.display().to_string())
-        });
+        let cache_disk = config.cache_disk.as_deref().map(share_disk_cache);
         let facts = StartFacts {
             volume: self.volume,
             start: self.marks.end,
@@ -110,7 +105,11 @@ impl Launch<'_> {
             cache_disk: cache_disk.as_ref().map_or("", InheritedFile::path),
             followed: self.followed,
         };
+        let resizer = Resizer::new(&config, walsender.clone(), self.cache_sharers_count);
+        let resizer = resizer.map_err(|error| broken("request the sizes of the caches", &error))?;
+        let sizing = InheritedFile::new(resizer.path());
         let mut command = settings::command(&config, &facts);
+        command.env(page_cache::sizing::VARIABLE, sizing.path());
         command.env(
             lease::VARIABLE,
             lease::path(&config.directory.join("run"), &config.name),
@@ -131,8 +130,8 @@ impl Launch<'_> {
             walsender,
             cache,
             broker,
+            resizer,
             _serving: serving,
-            cache_seen: Instant::now(),
         })
     }
 }
@@ -141,24 +140,7 @@ impl Launched {
     /// Time passes: it tells its part of the status.
     pub(crate) fn tick(&mut self, status: &mut InstanceStatus) {
         status.pages_read_ahead = self.broker.pages_read_ahead.get();
-        // A failover compares the caches of readers, also of one that has just opened.
-        let pause = if status.cache.is_some() {
-            CACHE_PAUSE
-        } else {
-            CACHE_PAUSE / 25
-        };
-        if self.cache_seen.elapsed() < pause {
-            return;
-        }
-        self.cache_seen = Instant::now();
-        let mut cache = self.cache.borrow_mut();
-        status.cache = cache.status();
-        // The page cache follows the memory that the host has.
-        if let Some((room, status)) = Room::of_host().zip(status.cache.as_ref())
-            && cache.follow(room, status.size_bytes)
-        {
-            tokio::task::spawn_local(knock(self.walsender.clone(), None));
-        }
+        self.resizer.tick(&self.cache.borrow(), status);
     }
 
     /// Asks it to end in order.
@@ -194,6 +176,13 @@ impl Launched {
         let complaints = settings_check::complaints(&said, directory, &self.config.data_directory(), &files);
         (!complaints.is_empty()).then_some(complaints)
     }
+}
+
+fn share_disk_cache(path: &Path) -> InheritedFile {
+    if let Err(error) = server_user::allow(path, Permission::ReadWrite) {
+        tracing::debug!(%error, "cache.disk: the file has ended with its agent");
+    }
+    InheritedFile::new(path.display().to_string())
 }
 
 /// PostgreSQL's insert position may stand just behind the header of a WAL page, where no record ever ends: the record

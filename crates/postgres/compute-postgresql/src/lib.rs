@@ -13,7 +13,7 @@
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
 //! | `data_directory`, `inheritance` | the bootstrap data directory on disk, and what one data directory leaves to the next |
-//! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
+//! | `cache`, `memory`, `resizer` | the page cache's memory, which outlives PostgreSQL; the sizes at a start, and while it runs |
 //! | `postgresql`, `postgresql_log`, `log_severity`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `replication` | the connection to the walsender |
@@ -44,6 +44,7 @@ mod postgresql;
 mod postgresql_log;
 mod redaction;
 mod replication;
+mod resizer;
 mod server;
 pub mod settings;
 pub mod settings_check;

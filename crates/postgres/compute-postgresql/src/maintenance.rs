@@ -21,7 +21,7 @@ pub use trial_start::trial_start;
 
 /// Makes the server read its settings files again. Sessions that begin afterwards have the new values.
 pub fn reload(config: &InstanceConfig) -> io::Result<()> {
-    managed_settings::refresh(config, &config.latest_managed())?;
+    managed_settings::refresh(config, &managed_settings::of_running_server(config))?;
     Session::open(config)?.execute("SELECT pg_reload_conf()")
 }
 

@@ -10,7 +10,7 @@ use compute::files::{DirectoryError, at, replace};
 use server_user::impersonate;
 
 use crate::config::{InstanceConfig, Managed};
-use crate::memory::MemorySettings;
+use crate::memory::{MemorySettings, starting_class_bytes};
 use crate::settings_files::MANAGED_SETTINGS;
 
 pub(crate) const CLASS_FILE: &str = "instance-class.conf";
@@ -27,6 +27,17 @@ pub(crate) fn write(directory: &Path, data: &Path, managed: &Managed) -> Result<
         let path = data.join(name);
         impersonate(|| fs::write(&path, text)).map_err(at(&path))
     })
+}
+
+/// The latest class and parameters for the running server. One that has become serverless keeps the class with which it has started
+/// if that covers its range, so that no restart is pending.
+pub(crate) fn of_running_server(config: &InstanceConfig) -> Managed {
+    let mut managed = config.latest_managed();
+    let covers_range = |bytes: &u64| config.range_max.usable_bytes().is_some_and(|max| max <= *bytes);
+    managed.memory_bytes = managed
+        .memory_bytes
+        .or_else(|| starting_class_bytes().filter(covers_range));
+    managed
 }
 
 /// Updates the files of a running server. An unchanged file keeps its modification time.

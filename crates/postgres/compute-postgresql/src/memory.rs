@@ -3,7 +3,11 @@
 //! A hit in shared buffers costs a tenth of one in the cache, but PostgreSQL looks at every buffer when it drops or cuts a table. So
 //! the buffers stay small beside the cache.
 
+use std::sync::{Mutex, PoisonError};
+
 use compute::memory::{Room, sharers_count};
+use page_cache::sizing::{CACHE_PARTS, Sizes};
+use units::PAGE_BYTES;
 
 use crate::config::InstanceConfig;
 
@@ -12,6 +16,9 @@ const MIB: u64 = 1 << 20;
 const BUFFERS_BYTES_MIN: u64 = 128 * MIB;
 const BUFFERS_BYTES_MAX: u64 = 8192 * MIB;
 const CACHE_BYTES_MIN: u64 = 64 * MIB;
+
+/// The usable memory of the fixed class with which this process has started its latest server. Maintenance threads read it too.
+static STARTING_CLASS_BYTES: Mutex<Option<u64>> = Mutex::new(None);
 
 /// Settings that users may change like any other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,9 +33,16 @@ impl MemorySettings {
         MemorySettings::for_bytes(Room::spare_bytes())
     }
 
-    /// For the writer of an instance's cluster.
-    pub(crate) fn of(config: &InstanceConfig) -> MemorySettings {
-        MemorySettings::of_host().shared_by(sharers_count(config.cluster_key.is_some()))
+    /// For the writer of an instance's cluster, or for one of several readers. A serverless instance gets at least the buffers for the
+    /// maximum of its range. The page cache does not depend on the range, because a server keeps only a cache of its own size.
+    pub(crate) fn of(config: &InstanceConfig, servers_count: usize) -> MemorySettings {
+        let sharers_count = sharers_count(config.cluster_key.is_some()) * servers_count.max(1);
+        let fixed = MemorySettings::of_host().shared_by(sharers_count);
+        let serverless = MemorySettings::for_bytes(config.range_max.usable_bytes().unwrap_or(0));
+        MemorySettings {
+            buffers_bytes: fixed.buffers_bytes.max(serverless.buffers_bytes),
+            ..fixed
+        }
     }
 
     /// For a server that may use this much memory.
@@ -41,11 +55,20 @@ impl MemorySettings {
 
     /// For one of so many servers that have about these buffers together. The page cache keeps its size: it gives back what the host
     /// needs, and a reader uses a part of it until it is promoted.
-    pub(crate) fn shared_by(self, servers_count: usize) -> MemorySettings {
+    fn shared_by(self, servers_count: usize) -> MemorySettings {
         let count = servers_count.max(1) as u64;
         MemorySettings {
             buffers_bytes: (self.buffers_bytes / count).max(BUFFERS_BYTES_MIN),
             ..self
+        }
+    }
+
+    /// In pages.
+    pub(crate) fn sizes(self) -> Sizes {
+        let pages = |bytes| u32::try_from(bytes / PAGE_BYTES as u64).unwrap_or(u32::MAX);
+        Sizes {
+            buffer_pages: pages(self.buffers_bytes),
+            cache_pages: pages(self.cache_bytes),
         }
     }
 
@@ -59,17 +82,25 @@ impl MemorySettings {
     }
 }
 
-/// How many ways of the page cache's sets may be used, each of which takes `way_bytes`, if `ways` are now: fewer at once when
+pub(crate) fn note_starting_class(bytes: Option<u64>) {
+    *STARTING_CLASS_BYTES.lock().unwrap_or_else(PoisonError::into_inner) = bytes;
+}
+
+pub(crate) fn starting_class_bytes() -> Option<u64> {
+    *STARTING_CLASS_BYTES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// How many parts of the page cache may be used, each of which takes `part_bytes`, if `parts` are now: fewer at once when
 /// memory is short, one more at a time when there is plenty.
-pub(crate) fn ways(room: Room, ways: usize, way_bytes: u64) -> usize {
+pub(crate) fn cache_parts(room: Room, parts: u32, part_bytes: u64) -> u32 {
     let short = room.bytes / 16;
     if room.available < short {
-        let wanted = (short - room.available).div_ceil(way_bytes.max(1)) as usize;
-        ways.saturating_sub(wanted).max(1)
-    } else if room.bytes / 8 + way_bytes < room.available {
-        (ways + 1).min(page_cache::WAYS)
+        let wanted = (short - room.available).div_ceil(part_bytes.max(1));
+        u64::from(parts).saturating_sub(wanted).max(1) as u32
+    } else if room.bytes / 8 + part_bytes < room.available {
+        (parts + 1).min(CACHE_PARTS)
     } else {
-        ways
+        parts
     }
 }
 
@@ -81,17 +112,17 @@ mod tests {
 
     #[test]
     fn the_cache_gives_back_what_is_short_and_takes_it_again_slowly() {
-        let ways = |available, ways| {
+        let parts = |available, parts| {
             let room = Room { bytes: 1600, available };
-            super::ways(room, ways, 25)
+            cache_parts(room, parts, 25)
         };
-        assert_eq!(ways(100, 16), 16, "just enough");
-        assert_eq!(ways(99, 16), 15);
-        assert_eq!(ways(0, 16), 12);
-        assert_eq!(ways(0, 3), 1, "never all");
-        assert_eq!(ways(150, 12), 12);
-        assert_eq!(ways(226, 12), 13);
-        assert_eq!(ways(1500, 16), 16);
+        assert_eq!(parts(100, 16), 16, "just enough");
+        assert_eq!(parts(99, 16), 15);
+        assert_eq!(parts(0, 16), 12);
+        assert_eq!(parts(0, 3), 1, "never all");
+        assert_eq!(parts(150, 12), 12);
+        assert_eq!(parts(226, 12), 13);
+        assert_eq!(parts(1500, 16), 16);
     }
 
     #[test]

@@ -18,8 +18,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 use units::Lsn;
-use wire_format::broker::drain_login;
-use wire_format::feed::Drain;
 
 /// Bytes read at once; a walsender sends up to 128 KiB in one message.
 const READ_BYTES: usize = 256 << 10;
@@ -240,9 +238,9 @@ async fn connect(walsender: Walsender, start: Lsn, attempt: Attempt) -> Result<C
     }
 }
 
-/// Has a new process of PostgreSQL look around, which makes its library give back memory that is short, and take this step.
-pub(crate) async fn knock(walsender: Walsender, step: Option<Drain>) {
-    if let Err(error) = Connection::open(&walsender, step).await {
+/// Logs in with a name that makes the library perform a task, and waits until it has.
+pub(crate) async fn knock(walsender: Walsender, login: &str) {
+    if let Err(error) = Connection::open(&walsender, login).await {
         tracing::debug!(%error, "replication.knock");
     }
 }
@@ -255,7 +253,7 @@ struct Connection {
 
 impl Connection {
     /// Connects, as a role that may stream.
-    async fn open(walsender: &Walsender, step: Option<Drain>) -> Result<Connection, ReplicationError> {
+    async fn open(walsender: &Walsender, login: &str) -> Result<Connection, ReplicationError> {
         let Walsender { socket, name, .. } = walsender;
         let stream = UnixStream::connect(socket).await?;
         server_user::verify_peer(&stream)?;
@@ -272,7 +270,7 @@ impl Connection {
             ("idle_session_timeout", "0"),
             ("post_auth_delay", "0"),
         ];
-        let user = format!("{:_<USER_BYTES$}", step.map_or("borealis_log_shipper", drain_login));
+        let user = format!("{login:_<USER_BYTES$}");
         connection.send(&request::startup(&user, &settings)).await?;
         connection.until(&Event::Ready).await?;
         Ok(connection)
@@ -280,7 +278,7 @@ impl Connection {
 
     async fn start(walsender: &Walsender, start: Lsn, has_slot: bool) -> Result<Connection, ReplicationError> {
         let Walsender { name, timeline, .. } = walsender;
-        let mut connection = Connection::open(walsender, None).await?;
+        let mut connection = Connection::open(walsender, "borealis_log_shipper").await?;
         if !has_slot {
             connection.send(&request::create_slot(name)).await?;
             connection.until(&Event::Ready).await?;

@@ -24,7 +24,7 @@ use replication_protocol::Event;
 use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
-use wire_format::broker::READER_FILE;
+use wire_format::broker::{READER_FILE, drain_login};
 use wire_format::feed::{Drain, StartingPoint};
 use wire_format::final_pages;
 
@@ -91,6 +91,7 @@ impl Running {
             user_preload_libraries: &restored.settings.libraries,
             raised_limits: &restored.raised_limits,
             followed: None,
+            cache_sharers_count: 1,
         };
         let launched = launch.start()?;
         Ok(Running {
@@ -222,7 +223,7 @@ impl Server for Running {
     }
 
     fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
-        Box::pin(knock(self.launched.walsender.clone(), Some(step)))
+        Box::pin(knock(self.launched.walsender.clone(), drain_login(step)))
     }
 
     /// The next writer epoch makes the log's last page again, wherever this one stops.

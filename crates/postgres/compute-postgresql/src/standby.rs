@@ -141,7 +141,7 @@ impl HotStandby {
             .local_readers
             .names()
             .map_err(|error| broken("count the readers", &error))?;
-        let cache = Cache::of_reader(readers.len(), start.volume, Position::new(start.epoch, marks.end));
+        let cache = Cache::of_reader(start.volume, Position::new(start.epoch, marks.end));
         let launch = Launch {
             config,
             topology,
@@ -154,6 +154,7 @@ impl HotStandby {
             user_preload_libraries,
             raised_limits: &[],
             followed: Some(marks.parameters),
+            cache_sharers_count: readers.len(),
         };
         Ok(HotStandby {
             sampler_socket,
@@ -184,7 +185,6 @@ impl HotStandby {
         // A reader's cache has no disk tier, which matters more in the long run than its present contents.
         if was_elsewhere && config.cache_disk_bytes == 0 {
             tracing::info!("cache.adopt: the reader keeps its own, because the last writer ran on another host");
-            self.launched.borrow().cache.borrow_mut().lift_limit();
             return None;
         }
         let adopted = Cache::adopt(writers?, promotion.volume, promotion.epoch, promotion.base).await;
@@ -337,6 +337,7 @@ impl Standby for HotStandby {
         let marks = &promotion.marks;
         let data = self.launched.borrow().config.data_directory();
         self.launched.borrow().broker.change_over_at(marks.end, source, catalog);
+        self.launched.borrow_mut().resizer.prepare_promotion();
         let own_cache = self.adopt_cache(promotion).await;
         let order = format!("{}{}", marks.end, if own_cache.is_some() { WITH_CACHE } else { "" });
         self.feed.flushed(marks.end).await;
@@ -361,12 +362,9 @@ impl Standby for HotStandby {
     }
 
     fn into_server(self, promotion: Promotion, catalog: Rc<RefCell<Catalog>>) -> Running {
-        Running::of(
-            self.launched.into_inner(),
-            promotion.marks,
-            self.wal_file_bytes,
-            catalog,
-        )
+        let mut launched = self.launched.into_inner();
+        launched.resizer.finish_promotion();
+        Running::of(launched, promotion.marks, self.wal_file_bytes, catalog)
     }
 
     async fn end(self) -> Result<(), Ended> {

@@ -18,8 +18,8 @@ pub struct PartitionHeader {
     pub(crate) clock: u32,
     /// The life of PostgreSQL that looked at the partition last.
     pub(crate) life: u64,
-    /// Ways that are in use; zero stands for all.
-    pub(crate) ways: u32,
+    /// How many pages it may hold. Zero means that there is no limit.
+    pub(crate) limit: u32,
     pub(crate) used: u32,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
@@ -104,7 +104,7 @@ pub struct Usage {
 impl AddAssign for Usage {
     fn add_assign(&mut self, other: Usage) {
         self.pages += other.pages;
-        self.hits += other.hits;
-        self.misses += other.misses;
+        self.hits = self.hits.saturating_add(other.hits);
+        self.misses = self.misses.saturating_add(other.misses);
     }
 }

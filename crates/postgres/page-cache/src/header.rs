@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use encryption::{DataKey, KEY_BYTES};
 use units::Lsn;
 
-use crate::hash::WAYS;
 use crate::layout::Layout;
 use crate::memory::Memory;
 
@@ -15,7 +14,7 @@ use crate::memory::Memory;
 const OTHER_ERROR: i32 = 5;
 
 /// What lies in the memory: "borcache" and the version of its layout.
-pub(crate) const MAGIC: u64 = u64::from_le_bytes(*b"borcach3");
+pub(crate) const MAGIC: u64 = u64::from_le_bytes(*b"borcach4");
 
 /// The header's words, by what they say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,8 +43,8 @@ pub(crate) enum Word {
     Pages,
     /// How many cuts there were.
     Cuts,
-    /// How many ways of each set may be used: fewer while memory is short.
-    Ways,
+    /// How many partitions the memory is laid out for.
+    Partitions,
     /// How many pages there are places for on disk.
     DiskPages,
     /// The number of the error that ended the use of the disk in this life.
@@ -79,6 +78,14 @@ pub struct Before {
     pub redo: Lsn,
 }
 
+fn sizes(layout: &Layout) -> [(Word, usize); 3] {
+    [
+        (Word::Partitions, layout.partitions()),
+        (Word::Pages, layout.pages()),
+        (Word::DiskPages, layout.disk_pages()),
+    ]
+}
+
 fn number_of(error: &io::Error) -> u64 {
     error.raw_os_error().unwrap_or(OTHER_ERROR) as u64
 }
@@ -110,13 +117,11 @@ impl<'a> Header<'a> {
     /// Called by the postmaster before any other process runs: its life begins, in memory that is laid out like this. What was laid
     /// out otherwise has nothing to take over.
     pub fn start(self, layout: &Layout) -> Life {
-        let sizes = [(Word::Pages, layout.pages()), (Word::DiskPages, layout.disk_pages())];
-        let is_the_same = sizes.iter().all(|(word, pages)| self.get(*word) == *pages as u64);
-        if self.get(Word::Magic) != MAGIC || !is_the_same {
+        if self.get(Word::Magic) != MAGIC || !self.has_layout(layout) {
             self.word(Word::TakesOver).store(0, Ordering::Release);
         }
-        for (word, pages) in sizes {
-            self.word(word).store(pages as u64, Ordering::Release);
+        for (word, count) in sizes(layout) {
+            self.word(word).store(count as u64, Ordering::Release);
         }
         let was_sound = self.word(Word::DiskError).swap(0, Ordering::AcqRel) == 0;
         self.word(Word::DiskTakesOver)
@@ -159,12 +164,11 @@ impl<'a> Header<'a> {
         DataKey::from_secret(&secret)
     }
 
-    /// How many ways of each set may be used.
-    pub fn ways(self) -> usize {
-        match self.get(Word::Ways) {
-            0 => WAYS,
-            ways => WAYS.min(ways as usize),
-        }
+    /// Whether the last server that started in this memory has laid it out like this.
+    pub fn has_layout(self, layout: &Layout) -> bool {
+        sizes(layout)
+            .iter()
+            .all(|(word, count)| self.get(*word) == *count as u64)
     }
 
     /// The disk failed: nobody uses it for the rest of this life.

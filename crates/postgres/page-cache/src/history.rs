@@ -21,6 +21,11 @@ fn word_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()
 }
 
+fn layout_in(words: &[u64; WORDS]) -> Option<Layout> {
+    let word = |word: Word| words[word as usize];
+    Layout::reported(word(Word::Partitions), word(Word::Pages), word(Word::DiskPages))
+}
+
 fn slot_of(key: &PageKey) -> usize {
     key.hashed() as usize % CHANGES
 }
@@ -113,10 +118,9 @@ impl<M: Memory> History<M> {
     pub fn usage(&self) -> io::Result<Option<[(usize, Usage); 2]>> {
         let words = self.words()?;
         let word = |word: Word| words[word as usize];
-        if word(Word::Life) != word(Word::Started) || word(Word::Pages) == 0 {
+        let Some(layout) = layout_in(&words).filter(|_| word(Word::Life) == word(Word::Started)) else {
             return Ok(None);
-        }
-        let layout = Layout::new(word(Word::Pages) as usize, word(Word::DiskPages) as usize);
+        };
         let mut tiers = [
             (layout.pages(), Usage::default()),
             (layout.disk_pages(), Usage::default()),
@@ -141,10 +145,9 @@ impl<M: Memory> History<M> {
         Ok([Word::Error, Word::DiskError].map(error))
     }
 
-    /// Lets PostgreSQL use so many ways of each set only, as long as memory is short.
-    pub fn limit_ways(&mut self, ways: usize) -> io::Result<()> {
-        let offset = (Word::Ways as usize * 8) as u64;
-        self.memory.write_at(offset, &(ways as u64).to_le_bytes())
+    /// How the last server has laid the memory out, if one has.
+    pub fn layout(&self) -> io::Result<Option<Layout>> {
+        Ok(layout_in(&self.words()?))
     }
 
     /// A checkpoint that began at `redo` is in the log: whatever changed before was written.

@@ -23,6 +23,8 @@ const PARTITIONS_AT: usize = CUTS_AT + CUTS * WORD_BYTES;
 
 const PAGES_PER_PARTITION_WANTED: usize = 1024;
 const PARTITIONS_MAX: usize = 256;
+/// More than any setting allows, and few enough that no offset overflows.
+const REPORTED_PAGES_MAX: u64 = 1 << 40;
 
 /// Where something begins, in bytes, and how many of them there are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,6 +74,29 @@ impl Layout {
             sets,
             disk_sets: disk_pages.div_ceil(partitions * WAYS),
         }
+    }
+
+    /// The layout that a server has reported, unless the numbers are impossible.
+    pub(crate) fn reported(partitions: u64, pages: u64, disk_pages: u64) -> Option<Layout> {
+        let is_possible =
+            (1..=PARTITIONS_MAX as u64).contains(&partitions) && pages.max(disk_pages) <= REPORTED_PAGES_MAX;
+        let sets = |pages: u64| (pages / partitions) as usize / WAYS;
+        is_possible.then(|| Layout {
+            partitions: partitions as usize,
+            sets: sets(pages),
+            disk_sets: sets(disk_pages),
+        })
+    }
+
+    /// The bytes of all headers, tags and entries of the partitions.
+    pub fn index_bytes(&self) -> Range<usize> {
+        PARTITIONS_AT..self.pages_of(0).offset
+    }
+
+    /// The bytes of the tags, the entries and the pages of the tier in memory. Zeroing them in this order empties that tier.
+    pub fn memory_tier_bytes(&self) -> [Range<usize>; 3] {
+        let [tags, disk_tags, entries, disk_entries, _, pages] = self.starts();
+        [tags..disk_tags, entries..disk_entries, pages..self.bytes()]
     }
 
     /// How many partitions there are.

@@ -22,12 +22,14 @@ mod choice;
 mod cuts;
 mod disk;
 mod entry;
+mod geometry;
 mod hash;
 mod header;
 mod history;
 mod layout;
 mod memory;
 mod partition;
+pub mod sizing;
 mod tiers;
 
 pub use choice::choose;

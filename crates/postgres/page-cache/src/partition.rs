@@ -6,16 +6,17 @@
 //! - A place with a tag has an entry whose key leads to its set and to its tag.
 //! - While something changes, `changing` says so: a partition that is found like that is forgotten.
 
+mod resizing;
+
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering, compiler_fence};
 
 use units::{PAGE_BYTES, PageKey};
 
 use crate::cuts::Cuts;
 use crate::entry::{Entry, Facts, PartitionHeader, Usage};
+use crate::geometry::Geometry;
 use crate::hash::Hashed;
-use crate::hash::{NEIGHBOURS, WAYS};
 use crate::header::Life;
 use crate::history::Noted;
 
@@ -59,7 +60,7 @@ pub struct Partition<'a, P> {
     pub tags: &'a mut [u32],
     /// An entry for each place, set by set.
     pub entries: &'a mut [Entry],
-    /// The pages, way by way, so that the memory of one can be given back.
+    /// The pages, way by way, so that a limit leaves the memory at the end unused.
     pub pages: P,
 }
 
@@ -95,52 +96,22 @@ fn has_page(tag: u32) -> bool {
 }
 
 impl<P: Pages> Partition<'_, P> {
-    fn sets(&self) -> usize {
-        self.tags.len() / WAYS
-    }
-
-    /// Neighbours have sets side by side, and mostly the same place in each, in a partition that is large enough for that.
-    fn sets_of(&self, hash: u64) -> [usize; 2] {
-        let sets = self.sets() as u64;
-        let neighbours = match sets.is_multiple_of(NEIGHBOURS as u64) {
-            true => NEIGHBOURS as u64,
-            false => 1,
-        };
-        let (row, column) = (hash / neighbours, hash % neighbours);
-        [row, row.rotate_left(29) ^ row >> 3].map(|row| (row % (sets / neighbours) * neighbours + column) as usize)
-    }
-
-    fn ways(&self) -> usize {
-        match self.header.ways as usize {
-            0 => WAYS,
-            ways => ways,
+    fn geometry(&self) -> Geometry {
+        match self.header.limit {
+            0 => Geometry::new(self.tags.len(), usize::MAX),
+            limit => Geometry::new(self.tags.len(), limit as usize),
         }
     }
 
     fn page_of(&self, place: usize) -> usize {
-        place % WAYS * self.sets() + place / WAYS
+        self.geometry().slot_of(place)
     }
 
-    /// Must be called before anything else, each time: a new life of PostgreSQL takes over what still holds, and memory that is
-    /// short is given back. Gives the pages whose memory nobody needs any more.
-    pub fn enter(&mut self, life: Life, noted: Noted<'_>, ways: usize) -> Option<Range<usize>> {
+    /// Must be called before anything else, each time: a new life of PostgreSQL takes over what still holds.
+    pub fn enter(&mut self, life: Life, noted: Noted<'_>) {
         if self.header.life != life.number {
             self.begin_life(life, noted);
         }
-        let before = self.ways();
-        if before == ways {
-            return None;
-        }
-        let change = Change::begin(&self.header.changing);
-        for (place, tag) in self.tags.iter_mut().enumerate() {
-            if ways <= place % WAYS && has_page(*tag) {
-                *tag = FREE;
-                self.header.used -= 1;
-            }
-        }
-        self.header.ways = ways as u32;
-        drop(change);
-        (ways < before).then(|| ways * self.sets()..before * self.sets())
     }
 
     fn begin_life(&mut self, life: Life, noted: Noted<'_>) {
@@ -172,13 +143,8 @@ impl<P: Pages> Partition<'_, P> {
 
     /// Where the page is, whether or not it was cut.
     fn place_of(&self, key: &PageKey, hash: u64) -> Option<usize> {
-        let (tag, ways) = (tag_of(hash), self.ways());
-        let places = self
-            .sets_of(hash)
-            .into_iter()
-            .flat_map(|set| set * WAYS..set * WAYS + ways);
-        places
-            .into_iter()
+        let (tag, [one, other]) = (tag_of(hash), self.geometry().places_for(hash));
+        one.chain(other)
             .find(|place| self.tags[*place] == tag && self.entries[*place].key() == *key)
     }
 
@@ -216,6 +182,14 @@ impl<P: Pages> Partition<'_, P> {
         self.entries[place].used_at = self.header.clock;
         self.header.hits += 1;
         Ok(Some(self.entries[place].facts()))
+    }
+
+    /// Makes the page the most recently used one, if it is here.
+    pub fn touch(&mut self, key: &PageKey) {
+        if let Some(place) = self.place_of(key, key.hashed()) {
+            self.header.clock = self.header.clock.wrapping_add(1);
+            self.entries[place].used_at = self.header.clock;
+        }
     }
 
     /// What is known of the page, if it is here.
@@ -271,7 +245,7 @@ impl<P: Pages> Partition<'_, P> {
         // A page that is read only once leaves before those that are read again and again: it begins in the middle of the line.
         let used_at = match known {
             Some(_) => clock,
-            None => clock.wrapping_sub(self.tags.len() as u32 / 2),
+            None => clock.wrapping_sub(self.geometry().slots as u32 / 2),
         };
         let at = self.page_of(place);
         let _change = Change::begin(&self.header.changing);
@@ -303,18 +277,12 @@ impl<P: Pages> Partition<'_, P> {
 
     /// A free place, of the emptier set; else the one that was not used for longest.
     fn place_to_use(&self, hash: u64) -> usize {
-        let ways = self.ways();
-        let places = |set: usize| set * WAYS..set * WAYS + ways;
-        let free = |set: usize| places(set).filter(|place| !has_page(self.tags[*place]));
-        let [one, other] = self.sets_of(hash);
-        let emptier = if free(one).count() < free(other).count() {
-            other
-        } else {
-            one
-        };
+        let sets = self.geometry().places_for(hash);
+        let free = |set: usize| sets[set].clone().filter(|place| !has_page(self.tags[*place]));
+        let emptier = usize::from(free(0).count() < free(1).count());
         free(emptier).next().unwrap_or_else(|| {
             let age = |place: &usize| self.header.clock.wrapping_sub(self.entries[*place].used_at);
-            let oldest = places(one).chain(places(other)).max_by_key(age);
+            let oldest = sets.iter().cloned().flatten().max_by_key(age);
             oldest.expect("a set has places")
         })
     }
@@ -345,11 +313,10 @@ impl<P: Pages> Partition<'_, P> {
             let key = self.entries[place].key();
             let hash = key.hashed();
             assert!(
-                self.sets_of(hash).contains(&(place / WAYS)),
+                self.geometry().places_for(hash).iter().any(|set| set.contains(&place)),
                 "{key} is in a set of others"
             );
             assert_eq!(self.tags[place], tag_of(hash));
-            assert!(place % WAYS < self.ways());
             assert_eq!(self.place_of(&key, hash), Some(place), "{key} is there twice");
         }
     }

@@ -10,7 +10,6 @@ use units::{PAGE_BYTES, PageKey};
 
 use crate::cuts::Cuts;
 use crate::entry::Facts;
-use crate::hash::WAYS;
 use crate::header::Header;
 use crate::history::Noted;
 use crate::partition::{PageBytes, Pages, Partition};
@@ -28,16 +27,17 @@ pub struct Tiers<'a, P> {
 }
 
 impl<P: Pages> Tiers<'_, P> {
-    /// Must be called before anything else, each time. Gives the places in memory that nobody needs any more.
-    pub fn enter(&mut self, noted: Noted<'_>) -> Option<Range<usize>> {
+    /// Must be called before anything else, each time. It limits the pages in memory, and returns the slots that became unused.
+    pub fn enter(&mut self, noted: Noted<'_>, limit: usize) -> Option<Range<usize>> {
         let life = self.header.life();
         if !self.header.has_disk() {
             self.disk = None;
         }
         if let Some(disk) = &mut self.disk {
-            disk.enter(self.header.disk_life(), noted, WAYS);
+            disk.enter(self.header.disk_life(), noted);
         }
-        self.memory.enter(life, noted, self.header.ways())
+        self.memory.enter(life, noted);
+        self.memory.resize(limit)
     }
 
     /// Does something with the disk. One that fails is used no more.

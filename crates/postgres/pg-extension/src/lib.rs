@@ -68,6 +68,7 @@ pub extern "C-unwind" fn _PG_init() {
     let table = self_check::find_storage_manager();
     spill_file::create();
     huge_pages::install();
+    memory::sizing::install();
     read_lease::install();
     session::audit::install();
     install_hooks();

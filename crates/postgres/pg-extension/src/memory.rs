@@ -1,7 +1,11 @@
 //! Memory that all processes of the server share.
 
+pub mod buffer_runs;
+pub mod buffers;
 pub mod cache_memory;
 pub mod counters;
 pub mod fixed_table;
 pub mod huge_pages;
+pub mod resizing;
 pub mod shared_memory;
+pub mod sizing;

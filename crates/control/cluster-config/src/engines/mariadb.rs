@@ -126,9 +126,9 @@ impl Engine for MariaDb {
         let (instance, certificates) = (config.instance(), config.directory.join(CERTIFICATES_FOLDER));
         let config = Config {
             settings: parameters::source(&config),
+            memory: parameters::memory(&config),
             name: config.name,
             directory: config.directory,
-            is_further: config.cluster_key.is_some(),
             listen_address: config.listen_address,
             port: config.port,
             password_file: config.password_file,

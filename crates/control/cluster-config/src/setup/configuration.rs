@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result};
+use compute::capacity::RangeMax;
 use compute::config::Readers;
 use compute::config::StorageAddress;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
@@ -96,10 +97,20 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         addresses: layout.addresses(Role::Instance),
         readers: layout.readers(),
         local_readers: local_readers(layout.clone()),
+        range_max: range_max(layout.clone()),
         hosts: compute::config::HostsFile(layout.hosts_file()),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),
         ..settings
+    })
+}
+
+/// A fixed class takes precedence wherever the range is used, so the class need not be read here.
+fn range_max(layout: Layout) -> RangeMax {
+    RangeMax::known_to(move || {
+        let cluster =
+            Cluster::load(&layout).inspect_err(|error| tracing::warn!(%error, "capacity.read: the range is unknown"));
+        Some(cluster.ok()?.scaling.capacity?.max_acu.bytes())
     })
 }
 

@@ -8,12 +8,14 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use compute::files;
 use mariadb_messages::DATA;
 use server_user::impersonate;
 
 use super::session::{Session, literal};
+use crate::config::MemorySource;
 use crate::local::make_file;
 use crate::process::path_argument;
 use crate::programs::SERVER;
@@ -21,6 +23,7 @@ use crate::settings::{self, FILE, InstanceSource, Settings, plain_name};
 
 /// In an instance's folder: the options that the server started with, and those that reloads have applied since.
 pub(crate) const APPLIED_OPTIONS: &str = "temporary/applied-options";
+pub(super) const BUFFER_POOL: &str = "innodb_buffer_pool_size";
 const DYNAMIC: &str = "SELECT LOWER(variable_name), variable_type FROM information_schema.system_variables
                        WHERE read_only = 'NO' AND variable_scope <> 'SESSION ONLY'";
 /// The options whose system variable has another name, each with that name.
@@ -43,7 +46,7 @@ type Values = BTreeMap<String, String>;
 pub struct LiveSettings {
     directory: PathBuf,
     folder: PathBuf,
-    is_further: bool,
+    memory: MemorySource,
     source: InstanceSource,
     session: Session,
     /// The changes that `SET GLOBAL` refused in the last reload.
@@ -52,13 +55,13 @@ pub struct LiveSettings {
 
 impl LiveSettings {
     /// For the instance in `folder` of the cluster in `directory`.
-    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool, source: InstanceSource) -> LiveSettings {
+    pub fn new(directory: PathBuf, folder: PathBuf, memory: MemorySource, source: InstanceSource) -> LiveSettings {
         LiveSettings {
             session: Session::of(&folder),
             refused: BTreeSet::new(),
             directory,
             folder,
-            is_further,
+            memory,
             source,
         }
     }
@@ -77,7 +80,7 @@ impl LiveSettings {
 
     /// Applies the changes that MariaDB takes while it runs. A setting that was removed gets its default.
     pub fn reload(&mut self) -> io::Result<()> {
-        let settings = self.read()?;
+        let (_changing, settings) = (lock_changes(), self.read()?);
         let (mut applied, wanted) = (self.applied()?, by_name(&settings.options));
         let (values, types) = (self.values(&settings)?, self.dynamic_types()?);
         self.refused.clear();
@@ -86,7 +89,12 @@ impl LiveSettings {
                 .get(&name)
                 .zip(values.get(&name))
                 .map(|(kind, value)| assignment(&name, kind, value));
-            match statement.map(|statement| self.session.run(&[&statement])) {
+            // For a serverless instance this setting is only a ceiling, which the next resize reads.
+            let outcome = match name == BUFFER_POOL && self.memory.capacity.read()?.is_some() {
+                true => Some(Ok(Vec::new())),
+                false => statement.map(|statement| self.session.run(&[&statement])),
+            };
+            match outcome {
                 Some(Ok(_)) => {
                     applied.insert(name.clone(), wanted.get(&name).cloned().unwrap_or_default());
                     continue;
@@ -146,7 +154,7 @@ impl LiveSettings {
             .run(&["SELECT CONCAT('--plugin-load-add=', name, '=', dl) FROM mysql.plugin"])?;
         let scratch = self.folder.join("trial");
         impersonate(|| files::make(&scratch))?;
-        make_file(&scratch.join(FILE))?.write_all(&settings.file(self.is_further))?;
+        make_file(&scratch.join(FILE))?.write_all(&settings.file(self.memory.default_bytes()))?;
         let output = server_user::command(SERVER)
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))
@@ -196,6 +204,12 @@ impl LiveSettings {
     }
 }
 
+/// Keeps a reload and a resize of the buffer pool from running at once.
+pub(super) fn lock_changes() -> MutexGuard<'static, ()> {
+    static CHANGES: Mutex<()> = Mutex::new(());
+    CHANGES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// The option that sets a system variable.
 pub fn option_name(variable: &str) -> &str {
     RENAMED
@@ -204,7 +218,7 @@ pub fn option_name(variable: &str) -> &str {
         .map_or(variable, |(option, _)| option)
 }
 
-fn by_name(lines: &str) -> Options {
+pub(super) fn by_name(lines: &str) -> Options {
     let mut options = Options::new();
     for option in lines.lines().filter_map(|line| line.strip_prefix("--")) {
         let (spelled, value) = option.split_at(option.find('=').unwrap_or(option.len()));

@@ -41,7 +41,11 @@ impl PendingRestart {
     /// Their names in alphabetical order.
     pub fn names(&mut self, config: &InstanceConfig) -> io::Result<Vec<String>> {
         let started = modified(&config.data_directory().join(START_FILE))?;
-        let now = (started, SettingsFiles::read(&config.directory), config.latest_managed());
+        let now = (
+            started,
+            SettingsFiles::read(&config.directory),
+            managed_settings::of_running_server(config),
+        );
         if self.as_of.as_ref() != Some(&now) {
             managed_settings::refresh(config, &now.2)?;
             self.names = match are_unchanged(config, &now.1, started) {

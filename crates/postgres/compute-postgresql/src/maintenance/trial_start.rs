@@ -75,7 +75,7 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
     user_settings::refer(
         &config.directory,
         &scratch,
-        &default_settings(config, MemorySettings::of(config)),
+        &default_settings(config, MemorySettings::of(config, 1)),
         &config.latest_managed(),
     )?;
     let output = command(config, &files, &scratch).output();

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use page_cache::{
     Cuts, Entry, Facts, Header, History, Layout, Memory, Noted, PageBytes, Pages, Part, Partition, PartitionHeader,
-    Tiers, WAYS, mix,
+    Tiers, mix,
 };
 use units::{Epoch, ForkKey, Lsn, PAGE_BYTES, PageKey, Position, RelationKey, VolumeId};
 
-/// By turns: one set that pages leave for others, and as many as neighbours need to lie side by side.
-const PAGES: [usize; 2] = [16, 128];
+/// By turns: one set that pages leave for others, and enough for neighbours to lie side by side and for a limit to take sets away.
+const PAGES: [usize; 2] = [16, 256];
 const DISK_PAGES: usize = 32;
 const FORKS: u32 = 4;
 const BLOCKS: u32 = 24;
@@ -85,6 +85,8 @@ struct Slots {
     disk: Vec<PageBytes>,
     /// The disk takes nothing any more.
     is_full: bool,
+    /// How many pages the memory may hold.
+    limit: usize,
 }
 
 /// A disk that may be full, and that somebody else may write to.
@@ -232,6 +234,7 @@ impl<'a> Server<'a> {
                 disk_entries: vec![Entry::default(); disk],
                 disk: vec![[0; PAGE_BYTES]; disk],
                 is_full: false,
+                limit: slots,
             }),
             history: History::new(words),
             log: Vec::new(),
@@ -332,7 +335,9 @@ impl<'a> Server<'a> {
             header,
             cuts: Cuts::new(header, &self.words.cuts),
         };
-        tiers.enter(Noted::new(&self.words.changes));
+        if let Some(released) = tiers.enter(Noted::new(&self.words.changes), slots.limit) {
+            tiers.memory.pages[released].fill([0; PAGE_BYTES]);
+        }
         let result = body(&mut tiers);
         tiers.check();
         result

@@ -124,8 +124,8 @@ impl Server<'_> {
                 }
             }
             98 => {
-                let ways = 1 + self.next(WAYS as u64);
-                self.words.header[12].store(ways, Ordering::Relaxed);
+                let limit = 1 + self.next(self.words.layout.pages() as u64);
+                self.slots.get_mut().limit = limit as usize;
             }
             _ if self.next(3) == 0 => self.crash(),
             _ => {}

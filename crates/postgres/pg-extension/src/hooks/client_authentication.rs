@@ -6,6 +6,7 @@ use pgrx::{pg_guard, pg_sys};
 
 use super::before_authentication;
 use crate::load::accounting;
+use crate::memory::sizing;
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::session::{audit, authentication, builtin_hba, handover, pooling, send_guard, shipper_login};
 use crate::sql::physical_backups;
@@ -40,6 +41,9 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
             physical_backups::refuse_foreign_replication();
             let login = port.cast::<Port>();
             accounting::note_login((*login).user_name, (*login).database_name);
+            if !builtin_hba::is_shipper() {
+                sizing::count_backend();
+            }
             if !builtin_hba::is_shipper() && !handover::is_returning() {
                 audit::note_authenticated();
             }

@@ -4,7 +4,7 @@ use pgrx::{pg_guard, pg_sys};
 use wire_format::broker::READER_FILE;
 
 use crate::configuration::settings;
-use crate::memory::{cache_memory, shared_memory};
+use crate::memory::{cache_memory, resizing, shared_memory};
 use crate::replica::promotion;
 use crate::server::log_position;
 
@@ -29,6 +29,7 @@ unsafe extern "C-unwind" fn dispatch() {
     }
     shared_memory::create();
     cache_memory::create(std::fs::read_to_string(READER_FILE).ok().as_deref());
+    resizing::start();
     if promotion::is_reader() {
         log_position::note_replayed(settings::start_lsn());
     }

@@ -4,7 +4,6 @@
 //!
 //! A reader has memory of its own, and maps the writer's beside it. It leaves that alone until it is promoted.
 
-use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
@@ -17,9 +16,9 @@ use page_cache::{Cuts, DiskPages, Header, Layout, Noted, Part, Partition, Partit
 use units::{Lsn, PageKey};
 
 use crate::configuration::settings;
-use crate::memory::shared_memory;
+use crate::memory::{shared_memory, sizing};
 use crate::server::errors;
-use crate::server::memory_access::map_shared;
+use crate::server::memory_access::{map_shared, release};
 use crate::storage::page::PageBytes;
 
 static OWN: OnceLock<Mapped> = OnceLock::new();
@@ -92,6 +91,8 @@ pub fn create(writers: Option<&str>) {
 pub fn adopt_writers(end: Lsn) -> io::Result<()> {
     let (writers, file) = WRITERS.get().ok_or(io::ErrorKind::NotFound)?;
     writers.begin(Some(file))?;
+    // The limit that it had as one of several readers would discard the writer's pages.
+    set_limit(sizing::limits().cache_pages);
     shared_memory::cache_adopted_at().store(end.raw(), Ordering::SeqCst);
     // No process is in the reader's own memory after this, and the instance process gives that back.
     (0..writers.layout.partitions()).for_each(|index| shared_memory::while_alone_in_cache(index, || ()));
@@ -146,11 +147,30 @@ impl Mapped {
             // All processes share the open file, and so the lock: until the last is gone, no other instance takes the memory.
             file.try_lock_shared()?;
         }
+        // What another layout has left would be taken for tags and entries.
+        if !self.header().has_layout(&self.layout) {
+            let index = self.layout.index_bytes();
+            // SAFETY: the bytes are within the mapping, no process uses the partitions yet, and zeros are empty ones.
+            unsafe {
+                if !release(self.addresses(index.clone())) {
+                    self.start.add(index.start).write_bytes(0, index.len());
+                }
+            }
+        }
         self.header().start(&self.layout);
         if let Some(Err(error)) = &self.disk {
             self.header().fail_disk(error);
         }
         Ok(())
+    }
+
+    fn addresses(&self, bytes: Range<usize>) -> Range<usize> {
+        self.start.addr() + bytes.start..self.start.addr() + bytes.end
+    }
+
+    /// How many pages each partition may hold.
+    fn partition_limit(&self) -> usize {
+        limit() as usize / self.layout.partitions()
     }
 
     fn words(&self, part: Part) -> &'static [AtomicU64] {
@@ -212,16 +232,10 @@ fn with<R>(index: usize, body: impl FnOnce(&mut Tiers<'_>) -> R) -> R {
                 cuts: mapped.cuts(),
             }
         };
-        if let Some(unused) = tiers.enter(Noted::new(mapped.words(mapped.layout.changes()))) {
-            let bytes = mapped.layout.bytes_of(index, unused);
+        let noted = Noted::new(mapped.words(mapped.layout.changes()));
+        if let Some(unused) = tiers.enter(noted, mapped.partition_limit()) {
             // SAFETY: whole pages of the mapping, of which no entry is left. A refusal costs memory only.
-            unsafe {
-                libc::madvise(
-                    mapped.start.add(bytes.start).cast::<c_void>(),
-                    bytes.len(),
-                    libc::MADV_REMOVE,
-                )
-            };
+            unsafe { release(mapped.addresses(mapped.layout.bytes_of(index, unused))) };
         }
         body(&mut tiers)
     })
@@ -250,15 +264,26 @@ pub fn takes_over() -> bool {
     mapped().is_some_and(|mapped| mapped.header().life().before.is_some())
 }
 
-/// Whether some of the memory is not to be used now.
-pub fn is_short() -> bool {
-    mapped().is_some_and(|mapped| mapped.header().ways() < page_cache::WAYS)
+/// How many pages it may hold in memory.
+pub fn limit() -> u32 {
+    shared_memory::cache_limit().load(Ordering::Relaxed)
 }
 
-/// Its addresses, unless the host is short of memory.
-pub fn addresses() -> Option<Range<usize>> {
-    let Mapped { start, layout, .. } = mapped().filter(|_| !is_short())?;
-    Some(start.addr()..start.addr() + layout.bytes())
+/// Sets that limit.
+pub fn set_limit(pages: u32) {
+    shared_memory::cache_limit().store(pages, Ordering::Relaxed);
+}
+
+/// The addresses that it may use within its limit.
+pub fn addresses() -> Vec<Range<usize>> {
+    let Some(mapped @ Mapped { layout, .. }) = mapped() else {
+        return Vec::new();
+    };
+    if layout.pages() <= limit() as usize {
+        return vec![mapped.addresses(0..layout.bytes())];
+    }
+    let usable = |index| mapped.addresses(layout.bytes_of(index, 0..mapped.partition_limit()));
+    (0..layout.partitions()).map(usable).collect()
 }
 
 /// How many pages there is room for: in memory, and on disk.

@@ -14,13 +14,14 @@ use std::collections::BTreeSet;
 use std::ffi::{c_int, c_void};
 use std::ops::Range;
 use std::ptr;
+use std::sync::atomic::Ordering;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use pgrx::pg_sys;
 use supervision::is_every_processor_taken;
 
-use crate::memory::cache_memory;
+use crate::memory::{cache_memory, sizing};
 use crate::replica::promotion;
 use crate::server::memory_access::{HUGE_PAGE_BYTES, map_shared};
 use crate::server::{process, self_check};
@@ -54,6 +55,11 @@ static SEGMENT: OnceLock<Range<usize>> = OnceLock::new();
 pub fn install() {
     self_check::replace_import("mmap", libc::mmap as _, map_aligned as _);
     self_check::replace_import("sigprocmask", libc::sigprocmask as _, mask_signals as _);
+}
+
+/// Whether PostgreSQL's shared memory is an anonymous mapping without reserved huge pages.
+pub fn is_ordinary_memory() -> bool {
+    SEGMENT.get().is_some()
 }
 
 /// The server's `mmap`. Its one call with these flags makes its shared memory.
@@ -105,18 +111,24 @@ fn start() {
 
 fn run() {
     let (mut huge, mut pause) = (BTreeSet::new(), PAUSE_MIN);
+    let mut known_resize = latest_resize();
     for round in (0..=u32::MAX).cycle() {
         std::thread::sleep(pause);
+        // A resize may have released stretches that were huge pages.
+        if std::mem::replace(&mut known_resize, latest_resize()) != known_resize {
+            huge.clear();
+        }
         let memories: Vec<Range<usize>> = SEGMENT
             .get()
             .cloned()
             .into_iter()
             .chain(cache_memory::addresses())
             .collect();
-        // A cache that is short of memory gives stretches back.
-        huge.retain(|start| memories.iter().any(|memory| memory.contains(start)));
         let (count, mut failures_count) = (huge.len(), 0);
         for start in memories.iter().flat_map(stretches) {
+            if latest_resize() != known_resize {
+                break;
+            }
             if FAILURES_MAX <= failures_count || huge.contains(&start) || !is_used(start, round) {
                 continue;
             }
@@ -138,10 +150,14 @@ fn run() {
     }
 }
 
-/// Where the huge pages of a mapping of [`map_shared`] would begin.
+/// A value that changes when a resize begins or ends.
+fn latest_resize() -> Option<[u32; 2]> {
+    sizing::shared().map(|shared| [&shared.requested, &shared.completed].map(|number| number.load(Ordering::Relaxed)))
+}
+
+/// Where the huge pages would begin that lie wholly within these addresses.
 fn stretches(memory: &Range<usize>) -> impl Iterator<Item = usize> {
-    let first = memory.start;
-    (0..memory.len() / HUGE_PAGE_BYTES).map(move |number| first + number * HUGE_PAGE_BYTES)
+    (memory.start.div_ceil(HUGE_PAGE_BYTES)..memory.end / HUGE_PAGE_BYTES).map(|number| number * HUGE_PAGE_BYTES)
 }
 
 /// Most stretches of a large cache are empty: one page, another in each round, decides whether all are looked at.

@@ -8,7 +8,7 @@
 
 use std::mem::MaybeUninit;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 
 use load_sample::{QueryTable, SharedText};
 use pgrx::pg_sys;
@@ -39,6 +39,8 @@ struct Shared {
     unnoted_truncation: *mut AtomicU64,
     replayed: *mut AtomicU64,
     cache_adopted_at: *mut AtomicU64,
+    cache_limit: *mut AtomicU32,
+    withdrawn_buffers: *mut [AtomicBool],
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
     queries: *mut QueryTable,
@@ -132,6 +134,9 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         unnoted_truncation: arena.take(1),
         replayed: arena.take(1),
         cache_adopted_at: arena.take(1),
+        cache_limit: arena.take(1),
+        // SAFETY: a plain variable that is fixed when the server starts.
+        withdrawn_buffers: arena.zeros(unsafe { pg_sys::NBuffers } as usize),
         held_since: arena.take(1),
         direct_clients: arena.take(1),
         queries: arena.take(1),
@@ -159,9 +164,9 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
     }
 }
 
-/// How many locks there are: the size table's first, then the overlay's, then the one of who moves a fork, then the page cache's.
+/// How many locks there are: the size table's first, then the overlay's, one each for moving a fork and for resizing, then the page cache's.
 fn locks_count() -> i32 {
-    (SIZES_PARTITIONS + overlay_partitions() + 1 + settings::cache_layout().partitions()) as i32
+    (SIZES_PARTITIONS + overlay_partitions() + 2 + settings::cache_layout().partitions()) as i32
 }
 
 /// Asks for memory and locks; called when PostgreSQL collects such wishes.
@@ -258,6 +263,18 @@ pub fn cache_adopted_at() -> &'static AtomicU64 {
     unsafe { &*shared().cache_adopted_at }
 }
 
+/// How many pages the page cache may hold in memory.
+pub fn cache_limit() -> &'static AtomicU32 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().cache_limit }
+}
+
+/// For each shared buffer, whether it is withdrawn from use.
+pub fn withdrawn_buffers() -> &'static [AtomicBool] {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().withdrawn_buffers }
+}
+
 /// When new transactions last began to wait for a failover, by PostgreSQL's clock; zero if they never did.
 pub fn held_since() -> &'static AtomicI64 {
     // SAFETY: as in `counters`.
@@ -315,16 +332,25 @@ fn with_overlay_at<R>(index: usize, lock: bool, body: impl FnOnce(&mut Partition
 
 /// Runs `body` while nobody else is in this partition of the page cache.
 pub fn while_alone_in_cache<R>(partition: usize, body: impl FnOnce() -> R) -> R {
-    let _held = Held::new(SIZES_PARTITIONS + shared().overlay.len() + 1 + partition);
+    let _held = Held::new(SIZES_PARTITIONS + shared().overlay.len() + 2 + partition);
     body()
 }
 
 /// Runs `body`, which may use partitions, while no other process is in here. It may raise errors: PostgreSQL, which cleans
 /// up after one, releases all locks (`LWLockReleaseAll`).
 pub fn while_nobody_else_moves<R>(body: impl FnOnce() -> R) -> R {
+    while_holding(SIZES_PARTITIONS + shared().overlay.len(), body)
+}
+
+/// The same for the resize lock, which is taken before any other lock.
+pub fn while_resizing<R>(body: impl FnOnce() -> R) -> R {
+    while_holding(SIZES_PARTITIONS + shared().overlay.len() + 1, body)
+}
+
+fn while_holding<R>(index: usize, body: impl FnOnce() -> R) -> R {
     // SAFETY: `create` got this many locks, and `body` does not come here again.
     unsafe {
-        let lock = &raw mut (*shared().locks.add(SIZES_PARTITIONS + shared().overlay.len())).lock;
+        let lock = &raw mut (*shared().locks.add(index)).lock;
         pg_sys::LWLockAcquire(lock, pg_sys::LWLockMode::LW_EXCLUSIVE);
         let result = body();
         pg_sys::LWLockRelease(lock);

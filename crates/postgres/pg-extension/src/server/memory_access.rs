@@ -1,6 +1,7 @@
 //! The process's addresses: the server's constant tables are writable for a moment, and shared memory is mapped.
 
 use std::ffi::{c_int, c_void};
+use std::ops::Range;
 use std::{io, ptr};
 
 use crate::server::errors;
@@ -45,4 +46,14 @@ pub fn map_shared(bytes: usize, flags: c_int, file: c_int) -> io::Result<*mut u8
         let place = room.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
         Ok(checked(libc::mmap(place, bytes, access, flags | libc::MAP_FIXED, file, 0))?.cast())
     }
+}
+
+/// Returns the whole memory pages within these addresses to the kernel. They read as zeros afterwards, unless it refuses.
+///
+/// # Safety
+/// The addresses must be shared memory whose contents no process needs.
+pub unsafe fn release(addresses: Range<usize>) -> bool {
+    let pages = addresses.start.next_multiple_of(SMALL_PAGE_BYTES)..addresses.end & !(SMALL_PAGE_BYTES - 1);
+    // SAFETY: see above.
+    unsafe { libc::madvise(pages.start as *mut c_void, pages.len(), libc::MADV_REMOVE) == 0 }
 }

@@ -16,11 +16,11 @@ use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
+use crate::memory::resizing;
 use crate::server::errors;
 use crate::server::shared_catalogs::databases;
 use crate::session::client_socket::Port;
 use crate::session::{builtin_hba, drain};
-use crate::storage::cache;
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
 const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
@@ -31,10 +31,11 @@ const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
 /// `port` must be this process's, and a transaction must have begun.
 pub unsafe fn admit(port: *mut Port) {
     if builtin_hba::is_shipper() {
-        // It also comes when memory is short, and nobody else may look at the cache for long.
-        cache::look();
         // SAFETY: PostgreSQL's own `Port`, with the name that the client sent.
         let user = unsafe { CStr::from_ptr((*port).user_name) }.to_bytes();
+        if user.starts_with(page_cache::sizing::LOGIN.as_bytes()) {
+            resizing::apply();
+        }
         let is_asked_for = |step: &Drain| user.starts_with(drain_login(*step).as_bytes());
         [Drain::Finish, Drain::Hold]
             .into_iter()

@@ -2,10 +2,12 @@
 //!
 //! `functions.sql` tells PostgreSQL about them. In a server that did not preload the library they raise an error.
 
+use std::sync::atomic::Ordering;
+
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, Pg_finfo_record};
 use pgrx::{IntoDatum, PgSqlErrorCode, Spi, pg_guard};
 
-use crate::memory::shared_memory;
+use crate::memory::{shared_memory, sizing};
 use crate::server::errors;
 use crate::storage::{cache, overlay, sizes, storage_manager};
 
@@ -55,6 +57,11 @@ pub extern "C-unwind" fn borealis_counters(_call: FunctionCallInfo) -> Datum {
     let usage = overlay::usage();
     let (cached, on_disk) = cache::usage();
     let (pages_max, disk_pages_max) = cache::pages_max();
+    let pages_max = pages_max.min(sizing::request().sizes.within(sizing::max()).cache_pages as usize);
+    let buffers = shared_memory::withdrawn_buffers().iter();
+    let usable_buffers = buffers
+        .filter(|is_withdrawn| !is_withdrawn.load(Ordering::Relaxed))
+        .count();
     let (known, changed) = sizes::usage();
     let mut all = shared_memory::counters().all();
     all.extend([
@@ -65,6 +72,7 @@ pub extern "C-unwind" fn borealis_counters(_call: FunctionCallInfo) -> Datum {
         ("overlay_pages_of_maps", usage.maps),
         ("overlay_pages_with_command_ids", usage.commands),
         ("overlay_pages_kept_for_vacuum", usage.vacuum),
+        ("usable_buffers", usable_buffers as u64),
         ("cache_pages", cached.pages),
         ("cache_pages_max", pages_max as u64),
         ("cache_hits", cached.hits),

@@ -11,7 +11,7 @@ use std::ops::Range;
 use page_cache::{Facts, Usage};
 use units::{ForkKey, Lsn, PageKey};
 
-use crate::memory::cache_memory::{adopted_at, cuts, for_all_partitions, is_short, with_partition};
+use crate::memory::cache_memory::{adopted_at, cuts, for_all_partitions, with_partition};
 use crate::server::log_position;
 use crate::storage::overlay_retention::is_map;
 use crate::storage::page::{self, PageBytes};
@@ -116,13 +116,6 @@ pub fn remove_blocks(fork: ForkKey, blocks: Range<u32>) {
 pub fn remove_database(database: u32) {
     if let Some(cuts) = cuts() {
         cuts.drop_database(database);
-    }
-}
-
-/// Gives memory back if it is short: each partition does when a backend looks at it.
-pub fn look() {
-    if is_short() {
-        for_all_partitions(|_| {});
     }
 }
 

@@ -23,6 +23,7 @@ use pgrx::{PgSqlErrorCode, PgTryBuilder, pg_guard};
 use units::{PageKey, RelationKey, fork};
 
 use crate::configuration::settings;
+use crate::memory::sizing;
 use crate::server::process;
 use crate::server::shared_catalogs::databases;
 use crate::storage::page_list::PageList;
@@ -106,11 +107,9 @@ fn has_free_buffer() -> bool {
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn borealis_warm_start(_argument: Datum) {
     connect(0);
-    // SAFETY: a signal of this process, and a plain variable that is fixed when the server starts.
-    let buffers = unsafe {
-        pg_sys::pqsignal(libc::SIGINT, Some(SignalHandlerForShutdownRequest));
-        pg_sys::NBuffers as usize
-    };
+    // SAFETY: a signal of this process.
+    unsafe { pg_sys::pqsignal(libc::SIGINT, Some(SignalHandlerForShutdownRequest)) };
+    let buffers = sizing::limits().buffer_pages as usize;
     let (kept, outdated) = cache::names_in_memory();
     let room = buffers.saturating_sub(kept.len());
     for (pages, room, is_of_volume) in [(kept, buffers, false), (outdated, room, true)] {

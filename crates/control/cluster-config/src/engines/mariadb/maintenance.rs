@@ -22,7 +22,7 @@ impl Instance {
             settings: LiveSettings::new(
                 config.directory.clone(),
                 folder,
-                config.cluster_key.is_some(),
+                super::parameters::memory(config),
                 super::parameters::source(config),
             ),
         }

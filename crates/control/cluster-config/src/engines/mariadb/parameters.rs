@@ -7,7 +7,9 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use compute::capacity::CapacityFile;
 use compute::memory::Room;
+use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::SERVER;
 use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
@@ -61,6 +63,15 @@ pub(super) fn source(config: &InstanceConfig) -> InstanceSource {
             lines: lines(&managed.parameters),
         }
     })
+}
+
+/// What the instance's buffer pool is sized from.
+pub(super) fn memory(config: &InstanceConfig) -> MemorySource {
+    MemorySource {
+        is_additional: config.cluster_key.is_some(),
+        range_max: config.range_max.clone(),
+        capacity: CapacityFile::beside(&config.status_socket()),
+    }
 }
 
 impl ParameterRules for Rules {

@@ -1,0 +1,226 @@
+//! Withdraws shared buffers from use, releases their memory, and puts them back.
+//!
+//! A withdrawn buffer has no page, and one pin that belongs to no process. The clock sweep, the free list and the ring strategies skip
+//! it because of the pin, and everything else because it has no tag.
+//!
+//! Invariants:
+//! - Only a clean buffer without a pin is withdrawn. Nothing here waits for a pin or a content lock.
+//! - A buffer's flag in `shared_memory::withdrawn_buffers` changes together with that pin, under the resize lock. There is no other
+//!   state, so a process that ends between two buffers leaves a resize that any other can finish or undo.
+//!
+//! Source: bufmgr.c (`InvalidateBuffer`, `SyncOneBuffer`), freelist.c (`StrategyGetBuffer`) of PostgreSQL 15.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use pgrx::pg_sys::{
+    self, BM_DIRTY, BM_LOCKED, BM_TAG_VALID, BM_VALID, BUF_REFCOUNT_MASK, BUF_REFCOUNT_ONE, BufferDesc, BufferTag,
+    LWLockMode,
+};
+use units::{PAGE_BYTES, PageKey, RelationKey};
+
+use crate::memory::buffer_runs::{self, Run};
+use crate::memory::shared_memory;
+use crate::server::memory_access::{self, HUGE_PAGE_BYTES};
+
+/// Moves towards using `limit` buffers, as long as that `is_wanted`. Returns whether it got there. It needs a transaction, unless
+/// no buffer has a page yet.
+pub fn resize(limit: usize, is_wanted: impl Fn() -> bool) -> bool {
+    let runs = Vec::from_iter(huge_pages().map(|page| survey(&page)));
+    let plan = buffer_runs::plan(&runs, limit);
+    let (kept, released): (Vec<_>, Vec<_>) = huge_pages().zip(runs).zip(plan.keeps).partition(|(_, keeps)| *keeps);
+    // The free list is a stack, so this order makes PostgreSQL fill the buffers from the first one on.
+    for ((page, _), _) in kept.iter().rev().filter(|((_, run), _)| run.withdrawn != 0) {
+        shared_memory::while_resizing(|| beginning_in(page).rev().for_each(Buffer::restore));
+    }
+    let mut is_complete = !plan.exceeds_limit;
+    for ((page, _), _) in released.iter().filter(|((_, run), _)| run.withdrawn < run.buffers) {
+        pg_sys::check_for_interrupts!();
+        if !is_wanted() {
+            return false;
+        }
+        shared_memory::while_resizing(|| {
+            beginning_in(page).for_each(|buffer| is_complete &= buffer.withdraw());
+            release_withdrawn(page);
+        });
+    }
+    is_complete
+}
+
+/// The pages that were used repeatedly. They are read without locks, so they are only a hint.
+pub fn hot_pages() -> impl Iterator<Item = PageKey> {
+    let hot = (0..count())
+        .map(Buffer)
+        .filter(|buffer| 1 < usage_count(buffer.state().load(Ordering::Relaxed)));
+    hot.map(|buffer| key_of(buffer.tag()))
+}
+
+fn count() -> usize {
+    shared_memory::withdrawn_buffers().len()
+}
+
+fn address_of(index: usize) -> usize {
+    // SAFETY: a plain variable that is fixed once shared memory exists.
+    unsafe { pg_sys::BufferBlocks as usize + index * PAGE_BYTES }
+}
+
+/// The addresses of the huge pages in which buffers begin. PostgreSQL 15 aligns its buffers only to cache lines.
+fn huge_pages() -> impl Iterator<Item = Range<usize>> {
+    let numbers = address_of(0) / HUGE_PAGE_BYTES..=address_of(count() - 1) / HUGE_PAGE_BYTES;
+    numbers.map(|number| number * HUGE_PAGE_BYTES..(number + 1) * HUGE_PAGE_BYTES)
+}
+
+fn beginning_in(addresses: &Range<usize>) -> impl DoubleEndedIterator<Item = Buffer> {
+    let index = |address: usize| address.saturating_sub(address_of(0)).div_ceil(PAGE_BYTES).min(count());
+    (index(addresses.start)..index(addresses.end)).map(Buffer)
+}
+
+fn survey(page: &Range<usize>) -> Run {
+    let mut run = Run::default();
+    for buffer in beginning_in(page) {
+        let state = buffer.state().load(Ordering::Relaxed);
+        run.buffers += 1;
+        match buffer.is_withdrawn() {
+            true => run.withdrawn += 1,
+            false => run.pinned += usize::from(state & BUF_REFCOUNT_MASK != 0),
+        }
+        run.usage += usize::from(state & BM_VALID != 0) + usage_count(state);
+    }
+    run
+}
+
+/// Releases what belongs to withdrawn buffers within one huge page, so that no huge page of a run in use is split.
+fn release_withdrawn(page: &Range<usize>) {
+    let overlapping = page.start - PAGE_BYTES..page.end;
+    let withdrawn = Vec::from_iter(beginning_in(&overlapping).filter(|buffer| buffer.is_withdrawn()));
+    for adjacent in withdrawn.chunk_by(|one, next| one.0 + 1 == next.0) {
+        let start = address_of(adjacent[0].0);
+        let end = start + adjacent.len() * PAGE_BYTES;
+        // SAFETY: these buffers have no pages, and the resize lock keeps them withdrawn.
+        unsafe { memory_access::release(start.max(page.start)..end.min(page.end)) };
+    }
+}
+
+fn usage_count(state: u32) -> usize {
+    ((state & pg_sys::BUF_USAGECOUNT_MASK) >> pg_sys::BUF_USAGECOUNT_SHIFT) as usize
+}
+
+fn key_of(tag: BufferTag) -> PageKey {
+    let relation = RelationKey {
+        tablespace: tag.rnode.spcNode.to_u32(),
+        database: tag.rnode.dbNode.to_u32(),
+        relation: tag.rnode.relNode.to_u32(),
+    };
+    relation.fork(tag.forkNum as u8).page(tag.blockNum)
+}
+
+/// The index of a shared buffer. It is below `NBuffers`.
+#[derive(Clone, Copy)]
+struct Buffer(usize);
+
+impl Buffer {
+    fn descriptor(self) -> *mut BufferDesc {
+        // SAFETY: PostgreSQL's array has a descriptor for each buffer.
+        unsafe { pg_sys::BufferDescriptors.add(self.0).cast() }
+    }
+
+    fn state(self) -> &'static AtomicU32 {
+        // SAFETY: an aligned word of shared memory, which PostgreSQL also accesses atomically.
+        unsafe { AtomicU32::from_ptr(&raw mut (*self.descriptor()).state.value) }
+    }
+
+    /// It is consistent only while the header is locked.
+    fn tag(self) -> BufferTag {
+        // SAFETY: plain numbers in shared memory.
+        unsafe { (&raw const (*self.descriptor()).tag).read_volatile() }
+    }
+
+    fn flag(self) -> &'static AtomicBool {
+        &shared_memory::withdrawn_buffers()[self.0]
+    }
+
+    fn is_withdrawn(self) -> bool {
+        self.flag().load(Ordering::Relaxed)
+    }
+
+    /// Runs `body` on the state while it holds the header's spinlock.
+    fn with_header<R>(self, body: impl FnOnce(&mut u32) -> R) -> R {
+        // SAFETY: the descriptor is valid, and the store below is `UnlockBufHdr`.
+        let mut state = unsafe { pg_sys::LockBufHdr(self.descriptor()) };
+        let result = body(&mut state);
+        self.state().store(state & !BM_LOCKED, Ordering::Release);
+        result
+    }
+
+    /// Returns whether the buffer is withdrawn afterwards.
+    fn withdraw(self) -> bool {
+        if self.is_withdrawn() || self.claim(None) {
+            return true;
+        }
+        let (state, mut tag) = self.with_header(|state| (*state, self.tag()));
+        if state & (BUF_REFCOUNT_MASK | BM_TAG_VALID) != BM_TAG_VALID {
+            return false;
+        }
+        if state & BM_DIRTY != 0 {
+            self.write(tag);
+        }
+        // SAFETY: as in `InvalidateBuffer`. While the tag's partition is locked, no process can find the buffer and pin it.
+        unsafe {
+            let hash = pg_sys::BufTableHashCode(&raw mut tag);
+            let index = pg_sys::BUFFER_MAPPING_LWLOCK_OFFSET + hash % pg_sys::NUM_BUFFER_PARTITIONS;
+            let lock = &raw mut (*pg_sys::MainLWLockArray.add(index as usize)).lock;
+            pg_sys::LWLockAcquire(lock, LWLockMode::LW_EXCLUSIVE);
+            let is_claimed = self.claim(Some(key_of(tag)));
+            if is_claimed {
+                pg_sys::BufTableDelete(&raw mut tag, hash);
+            }
+            pg_sys::LWLockRelease(lock);
+            is_claimed
+        }
+    }
+
+    /// Marks the buffer as withdrawn if it is clean, has no pin, and has the `expected` page.
+    fn claim(self, expected: Option<PageKey>) -> bool {
+        self.with_header(|state| {
+            let page = (*state & BM_TAG_VALID != 0).then(|| key_of(self.tag()));
+            let is_unused = page == expected && *state & (BUF_REFCOUNT_MASK | BM_DIRTY) == 0;
+            if is_unused {
+                let cleared = BufferTag {
+                    forkNum: pg_sys::ForkNumber::InvalidForkNumber,
+                    blockNum: pg_sys::InvalidBlockNumber,
+                    ..BufferTag::default()
+                };
+                // SAFETY: this is `CLEAR_BUFFERTAG`, with the header locked and no pin.
+                unsafe { (*self.descriptor()).tag = cleared };
+                *state = BUF_REFCOUNT_ONE;
+                self.flag().store(true, Ordering::Relaxed);
+            }
+            is_unused
+        })
+    }
+
+    /// Writes the page as an eviction does, which flushes its WAL first. It skips a page that is being changed.
+    fn write(self, tag: BufferTag) {
+        let number = self.0 as pg_sys::Buffer + 1;
+        // SAFETY: the buffer is pinned only if it still has this page, and is written under its content lock. After an error, the
+        // transaction releases both.
+        unsafe {
+            if pg_sys::ReadRecentBuffer(tag.rnode, tag.forkNum, tag.blockNum, number) {
+                let lock = &raw mut (*self.descriptor()).content_lock;
+                if pg_sys::LWLockConditionalAcquire(lock, LWLockMode::LW_SHARED) {
+                    pg_sys::FlushOneBuffer(number);
+                    pg_sys::LWLockRelease(lock);
+                }
+                pg_sys::ReleaseBuffer(number);
+            }
+        }
+    }
+
+    fn restore(self) {
+        if self.flag().swap(false, Ordering::Relaxed) {
+            self.with_header(|state| *state -= BUF_REFCOUNT_ONE);
+            // SAFETY: PostgreSQL ignores a buffer that is on the free list already, and checks each one that it takes from there.
+            unsafe { pg_sys::StrategyFreeBuffer(self.descriptor()) };
+        }
+    }
+}

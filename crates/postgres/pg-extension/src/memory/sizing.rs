@@ -1,0 +1,71 @@
+//! The server's side of `page_cache::sizing`: which sizes are requested, and what it reports.
+
+use std::ffi::c_int;
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
+
+use page_cache::sizing::{Request, Shared, Sizes, VARIABLE};
+use pgrx::pg_sys;
+
+use crate::configuration::settings;
+use crate::server::errors;
+use crate::server::memory_access::map_shared;
+
+static SHARED: OnceLock<&Shared> = OnceLock::new();
+
+/// Maps the file, if an instance process has started this server. Runs in the postmaster.
+pub fn install() {
+    let Some(path) = std::env::var_os(VARIABLE) else { return };
+    let file = File::options().read(true).write(true).open(&path);
+    let start = file
+        .and_then(|file| map_shared(size_of::<Shared>(), libc::MAP_SHARED, file.as_raw_fd()))
+        .unwrap_or_else(|error| {
+            errors::die(
+                format!("cannot map the requested sizes {}: {error}", path.display()),
+                "",
+            )
+        });
+    // SAFETY: the mapping is page-aligned and never removed, the file's length is sealed, and any bytes are valid.
+    SHARED.get_or_init(|| unsafe { &*start.cast() });
+}
+
+/// The file, if there is one.
+pub fn shared() -> Option<&'static Shared> {
+    SHARED.get().copied()
+}
+
+/// The latest request.
+pub fn request() -> Request {
+    shared().map_or(Request::UNLIMITED, Shared::request)
+}
+
+/// The sizes with which the server has started.
+pub fn max() -> Sizes {
+    Sizes {
+        // SAFETY: a plain variable that is fixed when the server starts.
+        buffer_pages: unsafe { pg_sys::NBuffers }.cast_unsigned(),
+        cache_pages: settings::cache_layout().pages() as u32,
+    }
+}
+
+/// The limits that follow from the latest request.
+pub fn limits() -> Sizes {
+    request().limits(max())
+}
+
+/// Counts this process as a client's backend until it ends.
+pub fn count_backend() {
+    if let Some(shared) = shared() {
+        // SAFETY: the function lives as long as the library.
+        unsafe { pg_sys::on_proc_exit(Some(uncount_backend), pg_sys::Datum::null()) };
+        shared.backends.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+unsafe extern "C-unwind" fn uncount_backend(_code: c_int, _argument: pg_sys::Datum) {
+    if let Some(shared) = shared() {
+        shared.backends.fetch_sub(1, Ordering::Relaxed);
+    }
+}
