@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use rustix::net::sockopt;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
 /// An empty frame. A node answers it with another one.
 pub const PING: &[u8] = &[0; 12];
@@ -21,6 +22,21 @@ const RECOVERY_TICKS: u32 = 60;
 /// The kernel closes a connection whose data or keepalive probes are not acknowledged for this long.
 const TCP_USER_TIMEOUT_MS: u32 = 10_000;
 const TCP_KEEPALIVE: Duration = Duration::from_secs(5);
+
+thread_local! {
+    /// The links of this thread do not ping while this has a receiver.
+    static SUSPENSIONS: watch::Sender<()> = watch::Sender::new(());
+}
+
+/// Stops the pings of this thread's links until the result is dropped. The kernel still detects a peer that has died.
+pub fn suspend_pings() -> watch::Receiver<()> {
+    SUSPENSIONS.with(watch::Sender::subscribe)
+}
+
+/// Returns once pings are not suspended.
+pub(crate) async fn pings_allowed() {
+    SUSPENSIONS.with(Clone::clone).closed().await;
+}
 
 /// Sets the options that both ends of a storage connection use.
 pub fn configure(stream: &TcpStream) -> io::Result<()> {

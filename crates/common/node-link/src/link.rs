@@ -341,6 +341,7 @@ async fn ping_until_silent(
     is_remote: bool,
 ) -> io::Error {
     loop {
+        keepalive::pings_allowed().await;
         let is_due = match keepalive.tick(has_received.take()) {
             Action::Wait => is_remote,
             Action::Ping => true,

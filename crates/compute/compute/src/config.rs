@@ -40,6 +40,37 @@ impl fmt::Debug for Readers {
     }
 }
 
+/// When a cluster pauses, according to its desired state.
+pub struct PauseSettings {
+    /// The idle time.
+    pub after: Duration,
+    /// The readers that are meant to run.
+    pub readers: Vec<String>,
+    /// What in that state prevents a pause, as short phrases.
+    pub obstacles: Vec<String>,
+}
+
+/// Reads the current [`PauseSettings`]. A cluster without any never pauses.
+#[derive(Clone, Default)]
+pub struct PausePolicy(Option<Arc<dyn Fn() -> io::Result<Option<PauseSettings>> + Send + Sync>>);
+
+impl PausePolicy {
+    /// The function is called about once a second.
+    pub fn new(read: impl Fn() -> io::Result<Option<PauseSettings>> + Send + Sync + 'static) -> PausePolicy {
+        PausePolicy(Some(Arc::new(read)))
+    }
+
+    pub(crate) fn read(&self) -> io::Result<Option<PauseSettings>> {
+        self.0.as_ref().map_or(Ok(None), |read| read())
+    }
+}
+
+impl fmt::Debug for PausePolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PausePolicy")
+    }
+}
+
 /// The file that lists the hosts. It exists only if there are several, and may appear while the instance runs.
 #[derive(Clone, Debug, Default)]
 pub struct HostsFile(pub PathBuf);
@@ -67,6 +98,10 @@ pub struct Instance {
     pub expects_other_volumes: bool,
     /// It holds the volume of a stopped cluster, and starts no server.
     pub is_keeper: bool,
+    /// When its cluster pauses.
+    pub pause_policy: PausePolicy,
+    /// The folder with its server's files.
+    pub folder: PathBuf,
     /// Where it tells its status.
     pub status_socket: PathBuf,
     /// The storage nodes of a new volume: two in each of three zones.

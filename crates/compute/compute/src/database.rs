@@ -13,13 +13,14 @@ use volume::{FlushParts, RecoveredVolume};
 use wire_format::feed::{Drain, StartingPoint};
 use wire_format::{CatalogEntry, SentPage};
 
+use crate::activity::Inspector;
 use crate::catalog::Catalog;
 use crate::ended::Ended;
 use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
 pub use crate::replay::ReplayProgress;
 use crate::state::StateReader;
-use crate::status::InstanceStatus;
+use crate::status::{InstanceStatus, Role};
 
 /// What a new volume begins with.
 pub struct FirstContents {
@@ -120,6 +121,12 @@ pub trait Database {
 
     /// Starts a server that replays log and takes no writes. The start itself is its last step: it awaits nothing after that.
     fn start_standby(&self, start: ReaderStart<'_>) -> impl Future<Output = Result<Self::Standby, Ended>>;
+
+    /// Reports whether one run of a server in this role can pause.
+    fn inspector(&self, role: Role) -> Box<dyn Inspector>;
+
+    /// The writer's server has stopped for a pause. Frees the memory that would otherwise be kept for the next one.
+    fn release_memory(&self);
 
     /// What an operator can do about [`Ended::Refused`].
     fn hint(&self) -> &'static str;

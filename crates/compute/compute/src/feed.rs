@@ -64,7 +64,7 @@ struct Shared {
     /// Tells of what is no log. Each connection has a receiver.
     news: watch::Sender<()>,
     topology: Rc<Topology>,
-    /// Tells the reign that a reader has moved on, or that the agent waits.
+    /// Wakes the writer epoch when a reader has advanced or wants to start, a pin is taken, or the agent waits.
     heard: Notify,
     /// Each pin has a clone.
     pins: Rc<()>,
@@ -193,6 +193,29 @@ impl Feed {
         self.shared.state.borrow_mut().holds.release(reader);
     }
 
+    /// Ends the hold of a reader that has paused.
+    pub(crate) fn release_if_disconnected(&self, reader: &str) {
+        if self
+            .shared
+            .topology
+            .participants
+            .borrow()
+            .iter()
+            .all(|one| one.name != reader)
+        {
+            self.release(reader);
+        }
+    }
+
+    pub(crate) fn has_readers(&self) -> bool {
+        0 < self.shared.news.receiver_count()
+    }
+
+    /// Whether a reader waits for a starting point.
+    pub(crate) fn has_starting_reader(&self) -> bool {
+        !self.shared.state.borrow().starting.is_empty()
+    }
+
     /// Waits until [`Feed::progress`] may have changed, and gives the steps that the agent waits for. Cancel-safe.
     pub(crate) async fn heard(&self) -> Vec<(Drain, watch::Sender<()>)> {
         self.shared.heard.notified().await;
@@ -302,6 +325,7 @@ impl Shared {
         }
         if let Ok(FeedRequest::Pin) = hello {
             let _pin = self.pins.clone();
+            self.heard.notify_one();
             let (durable, floor) = (*self.durable.borrow(), self.state.borrow().floor);
             events
                 .write_all(&encode_fed(&FeedEvent::Progress { durable, floor }))
@@ -414,6 +438,7 @@ impl Shared {
         if hold.is_none() {
             let (asking, answer) = oneshot::channel();
             self.state.borrow_mut().starting.push(asking);
+            self.heard.notify_one();
             let point = answer.await.map_err(io::Error::other)?;
             durable
                 .wait_for(|durable| point.at <= *durable)

@@ -8,6 +8,7 @@ use std::time::Duration;
 use metadata_store::Client;
 use metadata_store::message::{self, BackupHold, DesiredNodeState};
 use node_link::{Caller, NodeLink};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use units::VolumeId;
 use volume::VolumeDescriptor;
@@ -18,6 +19,8 @@ use wire_format::message::{Request, Response, SegmentStatus};
 
 /// How often the control process and the nodes are asked.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// The same for a paused writer that has nothing to do. The holder ignores a report that is older than 15 s.
+pub(crate) const DORMANT_LOOK_PAUSE: Duration = Duration::from_secs(10);
 /// How long a node may take for an answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// How often a link that is not up yet is looked at.
@@ -38,6 +41,10 @@ pub(crate) struct FleetWatch {
     watched: RefCell<BTreeMap<String, Watched>>,
     is_control_asked: Cell<bool>,
     pins_count: Cell<usize>,
+    /// It asks rarely while this has a receiver.
+    slowdowns: watch::Sender<()>,
+    /// Signals each report of the control process.
+    pub(crate) reported: Notify,
     /// The volume that the nodes are asked about, once one is opened.
     volume: Cell<Option<VolumeId>>,
     pub(crate) fleet: RefCell<Fleet>,
@@ -58,6 +65,8 @@ impl FleetWatch {
             watched: RefCell::default(),
             is_control_asked: Cell::new(false),
             pins_count: Cell::new(0),
+            slowdowns: watch::Sender::new(()),
+            reported: Notify::new(),
             volume: Cell::new(None),
             fleet: RefCell::default(),
             registry: RefCell::default(),
@@ -68,12 +77,16 @@ impl FleetWatch {
                 backlog_bytes: u64::MAX,
             })),
         });
-        let weak = Rc::downgrade(&watch);
+        let (weak, slowdowns) = (Rc::downgrade(&watch), watch.slowdowns.clone());
         tokio::task::spawn_local(async move {
             while let Some(watch) = weak.upgrade() {
                 watch.ask();
                 drop(watch);
                 tokio::time::sleep(LOOK_PAUSE).await;
+                tokio::select! {
+                    () = slowdowns.closed() => {}
+                    () = tokio::time::sleep(DORMANT_LOOK_PAUSE - LOOK_PAUSE) => {}
+                }
             }
         });
         watch
@@ -84,6 +97,11 @@ impl FleetWatch {
         if self.volume.replace(Some(volume)).is_some_and(|before| before != volume) {
             self.fleet.borrow_mut().segments.clear();
         }
+    }
+
+    /// Asks only every [`DORMANT_LOOK_PAUSE`] until the result is dropped.
+    pub(crate) fn slow_down(&self) -> watch::Receiver<()> {
+        self.slowdowns.subscribe()
     }
 
     /// The clock of the fleet's times.
@@ -202,6 +220,7 @@ impl FleetWatch {
         self.backtrack.set(told.backtrack);
         self.backup_hold.set(told.backup_hold);
         self.registry.replace(told.nodes);
+        self.reported.notify_one();
     }
 }
 

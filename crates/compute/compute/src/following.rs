@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use units::{ForkKey, Lsn};
@@ -23,6 +23,8 @@ use crate::drain::WRITER_NAMED;
 use crate::ended::{Ended, broken};
 use crate::log::{LogCursor, LogError, Stretch};
 use crate::pauses::{Pauses, Stage};
+use crate::pausing::protocol::Connection;
+use crate::pausing::{self, Pausing};
 use crate::process::{Held, Process};
 use crate::promotion::promote;
 use crate::status::{InstanceState, Role, SharedStatus};
@@ -46,6 +48,7 @@ pub(crate) async fn run<'a, D: Database>(
     instance: &Instance,
     database: &D,
     status: &SharedStatus,
+    pausing: &Pausing,
     process: &LazyCell<Process<'a, D>, impl FnOnce() -> Process<'a, D>>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<Followed<D::Server>, String> {
@@ -55,7 +58,7 @@ pub(crate) async fn run<'a, D: Database>(
     let mut pauses = Pauses::default();
     loop {
         let (began, subscription, standby) = (Instant::now(), Subscription::new(instance), OnceCell::new());
-        let mut is_named = false;
+        let (mut is_named, mut pause) = (false, None);
         let promoting = async {
             subscription.named.notified().await;
             is_named = true;
@@ -70,15 +73,14 @@ pub(crate) async fn run<'a, D: Database>(
             never = subscription.run(&mut writer_named) => match never {},
             Err(ended) = follow(database, &subscription, &standby, status) => Err(ended),
             promoted = promoting => promoted,
+            order = pausing::until_ordered(instance, pausing, database.inspector(Role::Reader)) => {
+                pause = Some(order);
+                Err(Ended::Stopped)
+            }
             () = subscription.left.notified() => Err(Ended::Backtracked),
             _ = stop.wait_for(|stop| *stop) => Err(Ended::Stopped),
         };
-        {
-            let status = &mut *status.borrow_mut();
-            status.state = InstanceState::Starting;
-            (status.postmaster_pid, status.lag_ms, status.replay_lsn) = (None, None, None);
-            status.hears_writer = None;
-        }
+        note_end(status, pause.is_some());
         let mut ended = match promoted {
             Ok((held, promotion)) => {
                 let server = standby
@@ -93,6 +95,14 @@ pub(crate) async fn run<'a, D: Database>(
             && let Err(worse) = standby.end().await
         {
             ended = worse;
+        }
+        if let (Ended::Stopped, Some((hold, writer))) = (&ended, pause) {
+            drop((hold, subscription));
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => {}
+                () = stay_paused(pausing, writer, &mut writer_named) => continue,
+            }
         }
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(Followed::Stopped),
@@ -117,6 +127,26 @@ pub(crate) async fn run<'a, D: Database>(
             _ = stop.wait_for(|stop| *stop) => return Ok(Followed::Stopped),
         }
     }
+}
+
+/// The reader's server no longer replays the log.
+fn note_end(status: &SharedStatus, is_pausing: bool) {
+    let status = &mut *status.borrow_mut();
+    if !is_pausing {
+        (status.state, status.is_paused) = (InstanceState::Starting, false);
+    }
+    (status.postmaster_pid, status.lag_ms, status.replay_lsn) = (None, None, None);
+    status.hears_writer = None;
+}
+
+/// Returns when the writer has resumed, has ended or has been replaced.
+async fn stay_paused(pausing: &Pausing, mut writer: Connection, writer_named: &mut Signal) {
+    pausing.note_stopped();
+    tokio::select! {
+        () = writer.closed() => {}
+        Some(()) = writer_named.recv() => {}
+    }
+    pausing.note_resuming();
 }
 
 /// Starts a server in `standby`, where the caller ends it, and gives it the log.
@@ -203,7 +233,7 @@ async fn watch_over(
         status.epoch = Some(subscription.source.epoch.get().raw());
         status.pages_read = subscription.source.pages_read.get();
         if status.state == InstanceState::Available {
-            status.failure = None;
+            (status.failure, status.is_paused) = (None, false);
             status.activity = silence
                 .as_ref()
                 .map_or_else(String::new, |why| format!("hears no writer ({why})"));

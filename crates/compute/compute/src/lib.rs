@@ -10,6 +10,7 @@
 //! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
 //! | `process`, `writer_epoch`, `epoch`, `idle`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
 //! | [`lease`] | the read lease, on several hosts |
+//! | [`pausing`], [`activity`] | stops the servers of an idle cluster, and starts them again for the next client |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
@@ -28,6 +29,7 @@
 //! | `gc_horizon` | what no reader needs any more |
 //! | [`status`], [`pause_marker`], [`metrics`], `sampling` | what the instance tells about itself |
 
+pub mod activity;
 mod backtrack;
 pub mod broker;
 pub mod capacity;
@@ -63,6 +65,7 @@ pub mod no_standby;
 pub mod pages;
 pub mod pause_marker;
 mod pauses;
+pub mod pausing;
 pub mod pin;
 mod process;
 mod promotion;
@@ -98,6 +101,7 @@ use config::Instance;
 use database::Database;
 use metrics::{INSTANCE, WRITER_EPOCHS, WRITER_EPOCHS_BROKEN};
 use pauses::{Pauses, Stage};
+use pausing::Pausing;
 use process::{Held, Process};
 use status::{InstanceState, InstanceStatus};
 
@@ -145,16 +149,18 @@ pub async fn run(
             }
         }
     });
+    let (pausing, _answering) = Pausing::start(&instance.status_socket, status.clone())
+        .map_err(|error| InstanceError::Fatal(format!("listen for requests to pause and resume: {error}")))?;
     let measured = telemetry::metrics::serve(metrics_address, INSTANCE, |scrape| {
         sampling::look_up(&instance.limits, &status, scrape);
         database.measure(scrape);
     });
     let working = async {
         // A reader does not watch the storage nodes.
-        let process = LazyCell::new(|| Process::new(&instance, &database, status.clone()));
+        let process = LazyCell::new(|| Process::new(&instance, &database, status.clone(), pausing.clone()));
         let mut promoted = None;
         if readers(&instance)?.contains(&instance.name) {
-            let followed = following::run(&instance, &database, &status, &process, stop.clone()).await;
+            let followed = following::run(&instance, &database, &status, &pausing, &process, stop.clone()).await;
             match followed.map_err(InstanceError::Fatal)? {
                 Followed::Stopped => return Ok(()),
                 Followed::Promoted(reign) => promoted = Some(*reign),
@@ -167,6 +173,7 @@ pub async fn run(
         ended = working => ended,
         never = measured => match never {},
     };
+    pausing.end();
     serving.abort();
     ended
 }
@@ -192,6 +199,7 @@ async fn reigns<D: Database>(
             false => process.run_writer_epoch(promoted.take(), stop.clone()).await,
         };
         process.status.borrow_mut().holds_lease = None;
+        process.pausing.end();
         let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),

@@ -9,6 +9,14 @@ telemetry::metrics! {
     pub INSTANCE;
     /// Whether the database server is running and its log is being sent to storage (1) or not (0).
     pub(crate) AVAILABLE: Sampled = Sampled::gauge("instance_available", &[]);
+    /// Whether the database server is paused (1) or not (0). A pause ends when the next server is available.
+    pub(crate) PAUSED: Sampled = Sampled::gauge("instance_paused", &[]);
+    /// Times that the database server was stopped because the cluster was idle.
+    pub(crate) PAUSES: Counter = Counter::new("instance_pauses_total");
+    /// Times that the database server was started after a pause.
+    pub(crate) RESUMES: Counter = Counter::new("instance_resumes_total");
+    /// Time from the first request to resume until the writer is available.
+    pub(crate) RESUME_SECONDS: Histogram<16> = Histogram::seconds("instance_resume_seconds");
     /// Replica lag of a reader: the age of the oldest durable WAL that it has not replayed, or the time since its last
     /// contact with a writer if that is longer.
     pub(crate) LAG_SECONDS: Sampled = Sampled::seconds("instance_reader_lag_seconds", &[]);

@@ -26,6 +26,7 @@ use crate::metadata::Metadata;
 use crate::metrics::OPEN_SECONDS;
 use crate::pages::PageSource;
 use crate::pauses::Stage;
+use crate::pausing::Pausing;
 use crate::shipping::Shipping;
 use crate::state::StateReader;
 use crate::status::SharedStatus;
@@ -42,6 +43,7 @@ pub(crate) struct Process<'a, D> {
     pub(crate) control: Client,
     pub(crate) watch: Rc<FleetWatch>,
     pub(crate) status: SharedStatus,
+    pub(crate) pausing: Rc<Pausing>,
     /// How far the last reign came.
     pub(crate) stage: Cell<Stage>,
     /// The last order for a backtrack that this process has carried out or refused: the control process's report may be older.
@@ -60,7 +62,12 @@ pub(crate) struct Held {
 
 impl<'a, D: Database> Process<'a, D> {
     /// Begins to watch the storage nodes.
-    pub(crate) fn new(instance: &'a Instance, database: &'a D, status: SharedStatus) -> Process<'a, D> {
+    pub(crate) fn new(
+        instance: &'a Instance,
+        database: &'a D,
+        status: SharedStatus,
+        pausing: Rc<Pausing>,
+    ) -> Process<'a, D> {
         let control = instance.control.clone();
         Process {
             watch: FleetWatch::start(&control, &instance.caller),
@@ -68,6 +75,7 @@ impl<'a, D: Database> Process<'a, D> {
             database,
             control,
             status,
+            pausing,
             stage: Cell::new(Stage::Recovering),
             settled_backtrack: Cell::new(0),
         }
@@ -142,6 +150,42 @@ impl<'a, D: Database> Process<'a, D> {
         Ok((reader, catalog))
     }
 
+    /// Reads the catalog at the end of the log, and has `restore` prepare a server there.
+    pub(crate) async fn restore_at<R>(
+        &self,
+        opened: &RecoveredVolume,
+        copies: &Copies,
+        restore: impl AsyncFnOnce(VolumeEnd<'_>) -> Result<(R, FlushParts), Ended>,
+    ) -> Result<(Catalog, R, FlushParts), Ended> {
+        let (reader, catalog) = self.read_end(opened, copies).await?;
+        let log = LogReader::over(
+            &opened.descriptor,
+            opened.path.clone(),
+            copies.read_links.clone(),
+            LOG_LIMIT,
+        );
+        let end = VolumeEnd {
+            opened,
+            catalog: &catalog,
+            reader: &reader,
+            log,
+        };
+        let (restored, flush) = restore(end).await?;
+        Ok((catalog, restored, flush))
+    }
+
+    /// Makes the flush durable with which a server begins.
+    pub(crate) async fn ship_first(&self, shipping: &mut Shipping, flush: FlushParts) -> Result<(), Ended> {
+        let (end, limit) = (flush.end, Duration::from_millis(self.instance.limits.opening_ms_max));
+        shipping.submit(flush)?;
+        match shipping.until(limit, |shipper| end <= shipper.durable()).await? {
+            true => Ok(()),
+            false => Err(Ended::Broken(
+                "no write quorum took the first record of the server".to_owned(),
+            )),
+        }
+    }
+
     /// Opens the volume, and ships the first flush, which `restore` makes.
     pub(crate) async fn hold<R>(
         &self,
@@ -149,26 +193,11 @@ impl<'a, D: Database> Process<'a, D> {
     ) -> Result<(Held, R), Ended> {
         let (opened, copies, holding) = self.open().await?;
         let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
-        let limit = Duration::from_millis(limits.opening_ms_max);
-        let (reader, catalog) = self.read_end(&opened, &copies).await?;
-        let log = LogReader::over(descriptor, opened.path.clone(), copies.read_links.clone(), LOG_LIMIT);
-        let end = VolumeEnd {
-            opened: &opened,
-            catalog: &catalog,
-            reader: &reader,
-            log,
-        };
-        let (restored, flush) = restore(end).await?;
+        let (catalog, restored, flush) = self.restore_at(&opened, &copies, restore).await?;
 
         let gc_horizon = GcHorizon::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
         let mut shipping = Shipping::new(Shipper::of(opened, limits.of_shipper()), copies)?;
-        let end = flush.end;
-        shipping.submit(flush)?;
-        if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {
-            return Err(Ended::Broken(
-                "no write quorum took the first record of the writer epoch".to_owned(),
-            ));
-        }
+        self.ship_first(&mut shipping, flush).await?;
 
         let catalog = Rc::new(RefCell::new(catalog));
         let source = Rc::new(PageSource::new(

@@ -14,6 +14,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     let InstanceStatus {
         role,
         state,
+        is_paused,
         epoch,
         quorum,
         copies,
@@ -31,6 +32,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         ..
     } = &*status.borrow();
     scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
+    scrape.set(&metrics::PAUSED, &[], u64::from(*is_paused));
     scrape.set_known(&metrics::EPOCH, &[], *epoch);
     scrape.set_known(
         &metrics::LAG_SECONDS,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorum::Membership;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
@@ -26,6 +27,8 @@ pub(crate) const TICK: Duration = Duration::from_millis(10);
 pub(crate) struct Shipping {
     pub(crate) shipper: Shipper,
     pub(crate) copies: Copies,
+    /// The engine's marks in the latest flush.
+    pub(crate) last_marks: Bytes,
     durable: watch::Sender<Lsn>,
     began: Instant,
     effects: Vec<ShipperEffect>,
@@ -44,6 +47,7 @@ impl Shipping {
         let mut shipping = Shipping {
             shipper,
             copies,
+            last_marks: Bytes::new(),
             durable,
             began: Instant::now(),
             effects: Vec::new(),
@@ -72,6 +76,7 @@ impl Shipping {
         let log_bytes = parts.end.raw().saturating_sub(self.shipper.sent_end().raw());
         FLUSH_BYTES.observe(log_bytes);
         self.in_flight.begin(parts.boundary, parts.written_at_us);
+        self.last_marks = parts.marks.clone();
         let submitted = self.shipper.submit(parts, &mut self.effects);
         submitted.map_err(|error| broken("the log cannot be sent", &error))?;
         self.perform()

@@ -73,7 +73,7 @@ pub struct InstanceStatus {
     /// What the server's last start has changed that an operator has to know, such as subscriptions that were disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
-    /// Its server is stopped until a client needs it.
+    /// Its server is stopped until a client needs it. The state is `Stopped`, and `Starting` while it resumes.
     #[serde(default)]
     pub is_paused: bool,
     /// Of a writer whose cluster is meant to pause: why it cannot.

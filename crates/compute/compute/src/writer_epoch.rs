@@ -1,6 +1,9 @@
-//! One writer epoch, from volume recovery to the end of its server.
+//! One writer epoch, from volume recovery to the end of its last server. It has several servers only if the cluster pauses.
+
+mod paused;
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,8 +11,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
 use units::{Lsn, Position};
 use volume::Shipper;
-use wire_format::feed::InstanceStanding;
+use wire_format::feed::{InstanceStanding, StartingPoint};
 
+use crate::activity::Hold;
 use crate::catalog::Catalog;
 use crate::database::{Database, Received, Server, VolumeEnd};
 use crate::ended::Ended;
@@ -21,6 +25,8 @@ use crate::holding::Holding;
 use crate::idle::{IDLE_TICK, Idleness};
 use crate::pages::PageSource;
 use crate::pauses::Stage;
+use crate::pausing::protocol::Connection;
+use crate::pausing::{self, Holds};
 use crate::process::{Held, Process};
 use crate::shipping::{Shipping, TICK};
 use crate::status::{InstanceState, Role};
@@ -37,7 +43,6 @@ const SURVEY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 struct WriterEpoch<'a, D: Database> {
     process: &'a Process<'a, D>,
-    server: D::Server,
     shipping: Shipping,
     holding: Holding,
     gc_horizon: GcHorizon,
@@ -50,6 +55,12 @@ struct WriterEpoch<'a, D: Database> {
     idleness: Idleness,
     /// Once the server has started: where the changes end that it made for that.
     start_end: Option<Lsn>,
+    /// The next server reads the log from here on.
+    log_needed_from: Lsn,
+    /// Set while the server stops for a pause.
+    pause_hold: Option<Hold>,
+    /// These readers resume when their connections are dropped.
+    paused_readers: Vec<(String, Connection)>,
 }
 
 impl<D: Database> Process<'_, D> {
@@ -68,23 +79,15 @@ impl<D: Database> Process<'_, D> {
                 _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
             },
         };
-        let mut writer_epoch = match begun {
-            Ok((held, server)) => self.writer_epoch_of(held, server),
+        let (mut writer_epoch, mut server) = match begun {
+            Ok((held, server)) => (self.writer_epoch_of(held), server),
             Err(ended) => return ended,
         };
-        let ended = writer_epoch.ship(&mut stop).await.err().unwrap_or(Ended::Stopped);
-        self.status.borrow_mut().activity = format!("ending {}", D::NAME);
-        // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
-        // is nothing left to kill.
-        if let Err(ended) = writer_epoch.server.kill() {
-            return ended;
-        }
-        if let Err(why) = writer_epoch.end_in_order().await {
-            tracing::warn!(?why, "instance.end: the next writer begins as after a crash");
-        }
-        match ended {
-            Ended::Broken(_) => writer_epoch.server.complaints().map_or(ended, Ended::Refused),
-            ended => ended,
+        loop {
+            server = match writer_epoch.run_until_resumed(server, &mut stop).await {
+                Ok(next) => next,
+                Err(ended) => return ended,
+            };
         }
     }
 
@@ -104,7 +107,7 @@ impl<D: Database> Process<'_, D> {
         Ok((held, server))
     }
 
-    fn writer_epoch_of(&self, held: Held, server: D::Server) -> WriterEpoch<'_, D> {
+    fn writer_epoch_of(&self, held: Held) -> WriterEpoch<'_, D> {
         let Held {
             shipping,
             holding,
@@ -116,11 +119,8 @@ impl<D: Database> Process<'_, D> {
         let mut status = self.status.borrow_mut();
         status.role = Some(Role::Writer);
         status.epoch = Some(shipping.shipper.epoch().raw());
-        status.postmaster_pid = Some(server.pid());
-        status.activity = format!("starting {}", D::NAME);
         WriterEpoch {
             process: self,
-            server,
             shipping,
             holding,
             gc_horizon,
@@ -131,15 +131,66 @@ impl<D: Database> Process<'_, D> {
             next_survey: Instant::now(),
             idleness: Idleness::default(),
             start_end: None,
+            log_needed_from: Lsn::ZERO,
+            pause_hold: None,
+            paused_readers: Vec::new(),
         }
     }
 }
 
 impl<D: Database> WriterEpoch<'_, D> {
+    /// Runs a server to its end. If that is a pause, this returns the next server, and otherwise the end of the epoch.
+    async fn run_until_resumed(
+        &mut self,
+        server: D::Server,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Result<D::Server, Ended> {
+        self.run_until_paused(server, stop).await?;
+        self.process.database.release_memory();
+        self.stay_paused(stop).await?;
+        tokio::select! {
+            resumed = self.resume() => resumed,
+            _ = stop.wait_for(|stop| *stop) => Err(Ended::Stopped),
+        }
+    }
+
+    /// When this returns, every process of the server is gone.
+    async fn run_until_paused(&mut self, mut server: D::Server, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
+        self.process.status.borrow_mut().postmaster_pid = Some(server.pid());
+        self.process.status.borrow_mut().activity = format!("starting {}", D::NAME);
+        let shipped = self.ship(&mut server, stop).await;
+        self.process.status.borrow_mut().activity = format!("ending {}", D::NAME);
+        // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
+        // is nothing left to kill.
+        server.kill()?;
+        let is_pausing = self.pause_hold.take().is_some() && shipped.is_ok() && !*stop.borrow();
+        let is_in_order = self.end_in_order(&mut server).await.unwrap_or_else(|why| {
+            tracing::warn!(?why, "instance.end: the next writer begins as after a crash");
+            false
+        });
+        if is_in_order && !is_pausing {
+            self.announce_end().await;
+        }
+        self.start_end = None;
+        match shipped {
+            Ok(()) if is_pausing && is_in_order => Ok(()),
+            Ok(()) if is_pausing => Err(Ended::Broken(format!("{} did not stop in order for a pause", D::NAME))),
+            Ok(()) => Err(Ended::Stopped),
+            Err(ended @ Ended::Broken(_)) => Err(server.complaints().map_or(ended, Ended::Refused)),
+            Err(ended) => Err(ended),
+        }
+    }
+
     /// Ships the server's log until the server has stopped as it was told, or something ends the writer epoch.
-    async fn ship(&mut self, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
+    async fn ship(&mut self, server: &mut D::Server, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
         let mut ticks = tokio::time::interval(TICK);
         let mut deadline: Option<Instant> = None;
+        let process = self.process;
+        let mut until_idle = pin!(pausing::until_idle(
+            process.instance,
+            &process.pausing,
+            process.database.inspector(Role::Writer)
+        ));
         loop {
             let has_room = self.shipping.shipper.can_submit();
             tokio::select! {
@@ -149,28 +200,29 @@ impl<D: Database> WriterEpoch<'_, D> {
                         self.shipping.event(event)?;
                     }
                 }
-                received = self.server.receive(), if has_room => {
+                received = server.receive(), if has_room => {
                     self.note_work(&mut ticks)?;
                     match received? {
-                        Received::StreamStarted => self.note_start()?,
+                        Received::StreamStarted => self.note_start(server)?,
                         // The writer epoch notices a dead server at once, not with the next tick.
-                        Received::StreamEnded if self.has_ended(deadline.is_some())? => return Ok(()),
+                        Received::StreamEnded if Self::has_ended(server, deadline.is_some())? => return Ok(()),
                         Received::StreamEnded | Received::Log => {}
                     }
-                    self.submit_flushes()?;
+                    self.submit_flushes(server)?;
                 }
                 () = self.shipping.groups.wanting.notified() => self.shipping.wake_wanted()?,
                 steps = self.feed.heard() => for (step, done) in steps {
                     self.note_work(&mut ticks)?;
-                    let draining = self.server.drain(step);
+                    process.pausing.demand(2 * step.limit());
+                    let draining = server.drain(step);
                     tokio::task::spawn_local(async move {
                         draining.await;
                         done.send_replace(());
                     });
                 },
                 _ = ticks.tick() => {
-                    self.tick()?;
-                    if self.has_ended(deadline.is_some())? {
+                    self.tick(server)?;
+                    if Self::has_ended(server, deadline.is_some())? {
                         return Ok(());
                     }
                     if deadline.is_some_and(|deadline| deadline < Instant::now()) {
@@ -184,13 +236,25 @@ impl<D: Database> WriterEpoch<'_, D> {
                 }
                 _ = stop.wait_for(|stop| *stop), if deadline.is_none() => {
                     tracing::info!("instance.stop");
-                    self.process.status.borrow_mut().state = InstanceState::Stopped;
-                    self.server.stop()?;
-                    deadline = Some(Instant::now() + Duration::from_millis(self.process.instance.limits.stop_ms_max));
+                    deadline = Some(self.stop_server(server)?);
+                }
+                Holds { own, readers } = &mut until_idle, if deadline.is_none() && process.stage.get() == Stage::Available => {
+                    (self.pause_hold, self.paused_readers) = (own, readers);
+                    // If the epoch breaks from here on, this process begins the next one, because no reader has a server.
+                    process.stage.set(Stage::Recovering);
+                    self.note_work(&mut ticks)?;
+                    deadline = Some(self.stop_server(server)?);
                 }
             }
-            self.server.report(self.source.durable(), self.feed.progress()).await;
+            server.report(self.source.durable(), self.feed.progress()).await;
         }
+    }
+
+    /// Asks the server to stop in order, and returns the time at which it is killed.
+    fn stop_server(&self, server: &mut D::Server) -> Result<Instant, Ended> {
+        self.process.status.borrow_mut().state = InstanceState::Stopped;
+        server.stop()?;
+        Ok(Instant::now() + Duration::from_millis(self.process.instance.limits.stop_ms_max))
     }
 
     /// Returns to regular ticks. The shipper first gets the time, from which it measures how long the next flush takes.
@@ -210,9 +274,9 @@ impl<D: Database> WriterEpoch<'_, D> {
     }
 
     /// What came at once is a few flushes at most: the writer epoch looks at the window before it takes more.
-    fn submit_flushes(&mut self) -> Result<(), Ended> {
+    fn submit_flushes(&mut self, server: &mut D::Server) -> Result<(), Ended> {
         let written_at_us = now_us().unsigned_abs();
-        while let Some(mut flush) = self.server.next_flush(written_at_us)? {
+        while let Some(mut flush) = server.next_flush(written_at_us)? {
             self.gc_horizon.ride_along(&mut flush);
             self.feed.keep(self.shipping.shipper.sent_end(), &flush);
             self.shipping.submit(flush)?;
@@ -221,20 +285,30 @@ impl<D: Database> WriterEpoch<'_, D> {
     }
 
     /// Whether the server has ended, as it was told to. If it ended by itself, so does the writer epoch.
-    fn has_ended(&mut self, is_stopping: bool) -> Result<bool, Ended> {
-        match self.server.ended()? {
+    fn has_ended(server: &mut D::Server, is_stopping: bool) -> Result<bool, Ended> {
+        match server.ended()? {
             Some(how) if !is_stopping => Err(Ended::Broken(format!("{} ended ({how})", D::NAME))),
             ended => Ok(ended.is_some()),
         }
     }
 
-    fn tick(&mut self) -> Result<(), Ended> {
-        self.process.yield_to_backtrack(&self.feed)?;
+    fn tick(&mut self, server: &mut D::Server) -> Result<(), Ended> {
+        self.log_needed_from = server.log_needed_from(self.source.durable());
+        self.raise_floor();
+        self.shipping.tick()?;
+        self.maintain(|| server.starting_point())?;
+        let status = &mut *self.process.status.borrow_mut();
+        server.tick(status);
+        status.in_flight_bytes = server.log_end().raw().saturating_sub(status.durable.raw());
+        Ok(())
+    }
+
+    fn raise_floor(&mut self) {
         let durable = self.source.durable();
         let needed = self
             .source
             .lowest_read_point()
-            .min(self.server.log_needed_from(durable))
+            .min(self.log_needed_from)
             .min(self.feed.held())
             .min(held_for_backup(
                 self.process.watch.backup_hold.get(),
@@ -246,8 +320,12 @@ impl<D: Database> WriterEpoch<'_, D> {
             .watch_disks(durable, || is_short_of_room(&nodes.borrow(), descriptor));
         let floor = self.gc_horizon.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
-        self.shipping.tick()?;
-        if self.start_end.is_some_and(|end| end <= durable) {
+    }
+
+    /// The part of a tick that repairs the volume and serves the feed, with or without a server.
+    fn maintain(&mut self, starting_point: impl FnOnce() -> Option<StartingPoint>) -> Result<(), Ended> {
+        self.process.yield_to_backtrack(&self.feed)?;
+        if self.start_end.is_some_and(|end| end <= self.source.durable()) {
             self.holding.holder.note_started();
         }
         let is_amended = self
@@ -261,9 +339,8 @@ impl<D: Database> WriterEpoch<'_, D> {
         }
         // A server that starts may log settings that a reader has to start with.
         let has_started = self.process.stage.get() == Stage::Available;
-        self.feed.tick(self.shipping.shipper.floor(), || {
-            has_started.then(|| self.server.starting_point())?
-        });
+        self.feed
+            .tick(self.shipping.shipper.floor(), || has_started.then(starting_point)?);
         if self.copy_changes != self.shipping.copies.changes {
             self.copy_changes = self.shipping.copies.changes;
             self.source.set_copies(self.shipping.copies.reads.clone());
@@ -293,14 +370,12 @@ impl<D: Database> WriterEpoch<'_, D> {
     /// Tells in the status where everything stands.
     fn tell(&mut self) {
         let status = &mut *self.process.status.borrow_mut();
-        self.server.tick(status);
         self.holding.tell(status);
         let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
         let page_bytes = D::ENGINE.page_bytes() as u64;
         (status.durable, status.floor) = (shipper.durable(), shipper.floor());
         status.durable_lsn = Some(status.durable.to_string());
         status.floor_lsn = Some(status.floor.to_string());
-        status.in_flight_bytes = self.server.log_end().raw().saturating_sub(status.durable.raw());
         status.size_bytes = catalog.blocks() * page_bytes;
         status.groups = catalog.stripes.groups_count() as u64;
         status.free_bytes = catalog.stripes.free_blocks() * page_bytes;
@@ -316,14 +391,18 @@ impl<D: Database> WriterEpoch<'_, D> {
         });
     }
 
-    fn note_start(&mut self) -> Result<(), Ended> {
+    fn note_start(&mut self, server: &mut D::Server) -> Result<(), Ended> {
         if self.start_end.is_none() {
-            let report = self.server.start_report()?;
+            let report = server.start_report()?;
             report
                 .notices
                 .iter()
                 .for_each(|notice| tracing::warn!(notice, "instance.start"));
-            self.process.status.borrow_mut().notices = report.notices;
+            let status = &mut *self.process.status.borrow_mut();
+            // The operator may not have seen the notices from before the pause yet.
+            if !status.is_paused || !report.notices.is_empty() {
+                status.notices = report.notices;
+            }
             self.start_end = Some(report.end);
         }
         self.become_available_if_started();
@@ -334,6 +413,8 @@ impl<D: Database> WriterEpoch<'_, D> {
     fn become_available_if_started(&mut self) {
         let has_started = self.start_end.is_some() && self.holding.holder.descriptor().first_start.is_none();
         if has_started && self.process.stage.replace(Stage::Available) != Stage::Available {
+            self.process.pausing.note_available();
+            self.paused_readers.clear();
             let status = &mut *self.process.status.borrow_mut();
             (status.state, status.activity, status.failure) = (InstanceState::Available, String::new(), None);
             tracing::info!("instance.available");
@@ -341,20 +422,24 @@ impl<D: Database> WriterEpoch<'_, D> {
     }
 
     /// Keeps what the server left, if it ended in order or never came to begin.
-    async fn end_in_order(&mut self) -> Result<(), Ended> {
-        if !self.server.complete_log()? {
-            return Ok(());
+    /// Returns whether it did, in which case all its log is durable.
+    async fn end_in_order(&mut self, server: &mut D::Server) -> Result<bool, Ended> {
+        if !server.complete_log()? {
+            return Ok(false);
         }
         let deadline = Instant::now() + COMPLETION_LIMIT;
-        while let Some(flush) = self.server.next_flush(now_us().unsigned_abs())? {
+        while let Some(flush) = server.next_flush(now_us().unsigned_abs())? {
             self.wait_for(deadline, Shipper::can_submit).await?;
             self.shipping.submit(flush)?;
         }
-        let end = self.server.log_end();
+        let end = server.log_end();
         self.wait_for(deadline, |shipper| shipper.durable() == end).await?;
-        self.server
-            .bequeath(Position::new(self.shipping.shipper.epoch(), end))?;
+        server.bequeath(Position::new(self.shipping.shipper.epoch(), end))?;
         tracing::info!(%end, "instance.end: in order");
+        Ok(self.shipping.shipper.sent_end() == end)
+    }
+
+    async fn announce_end(&mut self) {
         match self.shipping.until(LAST_COPIES_LIMIT, Shipper::has_told_the_end).await {
             // The connections send it meanwhile.
             Ok(true) => tokio::time::sleep(2 * TICK).await,
@@ -363,7 +448,6 @@ impl<D: Database> WriterEpoch<'_, D> {
                 "instance.end: storage nodes that end now keep log for each other"
             ),
         }
-        Ok(())
     }
 
     async fn wait_for(&mut self, deadline: Instant, is_reached: impl Fn(&Shipper) -> bool) -> Result<(), Ended> {

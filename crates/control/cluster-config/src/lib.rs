@@ -40,6 +40,7 @@ pub mod place;
 pub mod probe;
 pub mod programs;
 pub mod records;
+pub mod resume;
 pub mod scrape;
 pub mod settings_bundle;
 pub mod setup;

@@ -4,6 +4,7 @@ mod etcd;
 mod heartbeat;
 mod logins;
 pub mod members;
+mod pausing;
 mod peer_proxies;
 mod rebalancing;
 mod server_audit;
@@ -172,6 +173,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 let (falls_back, admitted) = (config.readers_fall_back, config.access.admission.clone());
                 let following = members::follow(layout.clone(), layout.network()?, falls_back, admitted, told, located);
                 tokio::task::spawn_local(following);
+                tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));
                 proxy::run(config, further, network, incoming, metrics, stop).await?;
             }
             Kind::Gateway => {
@@ -185,7 +187,8 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
             },
             Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
-                let config = configuration::of_instance(layout, &cluster, name)?;
+                let mut config = configuration::of_instance(layout, &cluster, name)?;
+                config.pause_policy = pausing::policy(layout.clone());
                 server_audit::serve(&config.instance_directory())?;
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;

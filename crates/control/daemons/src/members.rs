@@ -157,8 +157,9 @@ fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_ba
 fn eligible<'a>(answers: &[Answer<'a>]) -> Vec<&'a InstanceEntry> {
     let (mut fresh, mut without_writer) = (Vec::new(), Vec::new());
     for (entry, status) in answers {
-        // A writer without its lease answers no statement.
-        let is_available = status.state == InstanceState::Available && status.holds_lease != Some(false);
+        // A writer without its lease answers no statement. A paused instance resumes for the clients that wait for it.
+        let is_available =
+            (status.state == InstanceState::Available || status.is_paused) && status.holds_lease != Some(false);
         // Only a writer has no lag. A reader that was named the writer serves reads until it has opened the volume.
         if is_available && status.lag_ms.is_none_or(|lag| lag <= LAG_MS_MAX) {
             fresh.push(*entry);

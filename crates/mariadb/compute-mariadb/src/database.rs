@@ -7,12 +7,14 @@ use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use compute::activity::Inspector;
 use compute::catalog::Catalog;
 use compute::config::Limits;
 use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::no_standby::NoStandby;
 use compute::pages::PageSource;
 use compute::socket::listen;
+use compute::status::Role;
 use compute::system::now_us;
 use compute::task::Task;
 use compute::{Ended, broken, lease};
@@ -30,7 +32,8 @@ use crate::directory::Directory;
 use crate::first_start::{ReplicationReset, last_binlog_number};
 use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
-use crate::maintenance::{APPLIED_OPTIONS, account};
+use crate::maintenance::activity::ServerInspector;
+use crate::maintenance::{APPLIED_OPTIONS, Session, account};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
 use crate::repair::Repairs;
@@ -278,6 +281,13 @@ impl Database for MariaDb {
     async fn start_standby(&self, _: ReaderStart<'_>) -> Result<NoStandby<Running>, Ended> {
         Err(Ended::Unusable("MariaDB has no readers".to_owned()))
     }
+
+    fn inspector(&self, _: Role) -> Box<dyn Inspector> {
+        Box::new(ServerInspector::new(Session::of(&self.config.folder())))
+    }
+
+    /// No memory outlives the server.
+    fn release_memory(&self) {}
 
     fn hint(&self) -> &'static str {
         "correct it, and MariaDB starts automatically; `borealis logs writer` shows more"

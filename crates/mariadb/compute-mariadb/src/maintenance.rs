@@ -1,6 +1,7 @@
 //! What an operator asks of a running MariaDB. Everything here blocks.
 
 pub mod account;
+pub(crate) mod activity;
 pub(crate) mod buffer_pool;
 mod live_settings;
 pub mod master_user;

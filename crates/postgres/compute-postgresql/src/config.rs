@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compute::capacity::RangeMax;
-use compute::config::{HostsFile, Instance, Limits, Readers, StorageAddress};
+use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, StorageAddress};
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
@@ -104,6 +104,9 @@ pub struct InstanceConfig {
     /// The maximum of its capacity range. Not a setting.
     #[serde(skip)]
     pub range_max: RangeMax,
+    /// When the cluster pauses. Not a setting.
+    #[serde(skip)]
+    pub pause_policy: PausePolicy,
     /// The file that lists the hosts. Not a setting.
     #[serde(skip)]
     pub hosts: HostsFile,
@@ -185,6 +188,8 @@ impl InstanceConfig {
             makes_volume: self.cluster_key.is_none() || self.is_being_created,
             expects_other_volumes: self.is_being_created,
             is_keeper: self.is_keeper,
+            pause_policy: self.pause_policy.clone(),
+            folder: self.instance_directory(),
             status_socket: self.status_socket(),
             storage: self.storage.clone(),
             segments: self.segments,

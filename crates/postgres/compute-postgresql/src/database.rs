@@ -5,10 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use compute::activity::Inspector;
 use compute::catalog::Catalog;
 use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::metrics::SPILL_BYTES;
 use compute::pages::PageSource;
+use compute::status::Role;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken};
@@ -24,6 +26,7 @@ use crate::derived_settings::raised_limits;
 use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::first_start::Subscriptions;
 use crate::launched::KILL_LIMIT;
+use crate::maintenance::activity::ServerInspector;
 use crate::server::{Restored, Running};
 use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
@@ -150,6 +153,17 @@ impl Database for PostgreSql {
         let files = user_settings::read(&self.config.directory).map_err(|error| Ended::Refused(error.to_string()))?;
         let settings = checked(&self.config, files, None)?;
         HotStandby::start(self.config.clone(), self.topology.clone(), start, &settings.libraries).await
+    }
+
+    fn inspector(&self, role: Role) -> Box<dyn Inspector> {
+        let config = InstanceConfig::clone(&self.config);
+        Box::new(ServerInspector { config, role })
+    }
+
+    fn release_memory(&self) {
+        if let Err(error) = self.cache.borrow_mut().release_memory() {
+            tracing::warn!(%error, "cache.release: the page cache keeps its memory during the pause");
+        }
     }
 
     fn hint(&self) -> &'static str {

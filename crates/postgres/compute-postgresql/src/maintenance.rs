@@ -1,6 +1,7 @@
 //! What an operator asks of a running PostgreSQL. Everything here blocks, and works only within the instance process.
 
 pub mod account;
+pub(crate) mod activity;
 pub mod master_user;
 mod pending_restart;
 pub mod rotation;

@@ -3,6 +3,7 @@
 pub mod buffer_runs;
 pub mod buffers;
 pub mod cache_memory;
+pub mod client_states;
 pub mod counters;
 pub mod fixed_table;
 pub mod huge_pages;

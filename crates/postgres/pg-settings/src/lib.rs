@@ -6,6 +6,7 @@
 //! `shared_preload_libraries`, where what users name follows our library.
 
 pub mod library;
+pub mod pause;
 pub mod roles;
 
 /// Set in the environment of a trial start, in which the library only sizes its shared memory.

@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::Ends;
 
+use crate::awake::AwakeLock;
 use crate::handover::{Handovers, Session, Wanted};
 use crate::origin::Origin;
 use crate::postmaster::Postmasters;
@@ -28,6 +29,7 @@ pub(crate) struct Backend {
     pub(crate) sent: usize,
     /// Bytes of its answers that the client has.
     pub(crate) answered: usize,
+    _awake: AwakeLock,
 }
 
 /// What a backend did first with a client's message.
@@ -46,6 +48,7 @@ impl Backend {
         handovers: &Arc<Handovers>,
         origin: Option<Origin>,
     ) -> io::Result<Backend> {
+        let awake = postmasters.keep_awake(instance)?;
         let stream = postmasters.connect(instance, origin.is_some()).await?;
         let ends = Ends {
             endpoint: stream.local_addr()?,
@@ -57,6 +60,7 @@ impl Backend {
             session,
             sent: 0,
             answered: 0,
+            _awake: awake,
         })
     }
 

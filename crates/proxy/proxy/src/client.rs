@@ -84,6 +84,8 @@ pub(crate) struct Endpoint {
     pub(crate) pools: Option<Arc<Pools>>,
     /// Has the proxy ask at once who the writer is.
     pub(crate) asking: Arc<Notify>,
+    /// Resumes the cluster if it is paused.
+    pub(crate) demand: Arc<Notify>,
     /// How long a client is held while there is no writer.
     pub(crate) hold: Duration,
     /// How long it waits for a backend.

@@ -9,6 +9,7 @@
 //! A client whose instance is on another host is forwarded to the proxy there (`hosts.rs`).
 
 mod access;
+mod awake;
 mod backend;
 mod client;
 mod doorway;
@@ -106,6 +107,9 @@ pub struct ProxyConfig {
     /// The folder of the instances, by whose files the writer's PostgreSQL is known. Not a setting.
     #[serde(skip)]
     pub instances: PathBuf,
+    /// Notified while a client is held, so that a paused cluster resumes. Not a setting.
+    #[serde(skip)]
+    pub demand: Arc<Notify>,
     /// What clients speak. Not a setting.
     #[serde(skip)]
     pub protocol: Protocol,
@@ -245,6 +249,7 @@ async fn serve(
             pools: pools.clone(),
             wait: Duration::from_millis(config.wait_ms_max),
             asking: asking.clone(),
+            demand: config.demand.clone(),
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),

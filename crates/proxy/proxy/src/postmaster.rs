@@ -17,6 +17,7 @@ use supervision::Listener;
 use tokio::net::TcpStream;
 use wire_format::broker::READER_FILE;
 
+use crate::awake::{AwakeLock, AwakeLocks};
 use crate::lock::locked;
 use crate::origin::connect_forwarded;
 
@@ -25,6 +26,7 @@ pub(crate) struct Postmasters {
     /// The folder of the instances; PostgreSQL's data directory is `NAME/data` in it.
     instances: PathBuf,
     seen: Mutex<Seen>,
+    awake: AwakeLocks,
 }
 
 #[derive(Default)]
@@ -40,6 +42,7 @@ impl Postmasters {
         Postmasters {
             instances,
             seen: Mutex::default(),
+            awake: AwakeLocks::default(),
         }
     }
 
@@ -64,6 +67,11 @@ impl Postmasters {
     /// Whether an instance takes no writes. One that was named the writer is a reader until it is promoted.
     pub(crate) fn is_reader(&self, instance: &Instance) -> bool {
         self.folder(instance).join("data").join(READER_FILE).exists()
+    }
+
+    /// Precedes each connection to an instance's server. Fails if the instance is pausing.
+    pub(crate) fn keep_awake(&self, instance: &Instance) -> io::Result<AwakeLock> {
+        self.awake.acquire(self.folder(instance))
     }
 
     /// Where an instance has its files.

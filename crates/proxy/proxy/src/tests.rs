@@ -81,6 +81,7 @@ impl Instances {
             pools: None,
             wait: Duration::from_secs(10),
             asking: Arc::default(),
+            demand: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),

@@ -8,6 +8,7 @@ use cluster_config::capacity::Reports;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::resume::resume;
 use cluster_config::{parameters, probe};
 use compute::status::InstanceStatus;
 use control_api::instances::ListClients;
@@ -81,6 +82,9 @@ impl Change for SetCapacity {
         self.plan(context)?;
         let layout = context.layout()?;
         agent_protocol::ask::<()>(&layout, AgentRequest::CapacitySet { range: self.range })?;
+        if self.range.is_none_or(|range| range.pause_after_seconds.is_none()) {
+            block_on(resume(&layout))?;
+        }
         let cluster = Cluster::load(&layout)?;
         if let Some(range) = self.range.filter(|_| cluster.serves()) {
             let deadline = Instant::now() + APPLY_TIMEOUT;

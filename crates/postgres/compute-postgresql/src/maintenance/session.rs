@@ -36,6 +36,8 @@ const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 pub(super) struct Session {
     stream: BufReader<UnixStream>,
+    /// The rows that the library has sent during the login.
+    login_rows: Vec<Vec<u8>>,
 }
 
 impl Session {
@@ -57,9 +59,20 @@ impl Session {
         stream.write_all(&request::startup(&format!("{user:_<USER_BYTES$}"), &parameters))?;
         let mut session = Session {
             stream: BufReader::new(stream),
+            login_rows: Vec::new(),
         };
-        session.read_until_ready()?;
+        session.login_rows = session.read_until_ready()?;
         Ok(session)
+    }
+
+    /// The library's answer to a login that asks a question.
+    pub(super) fn login_report(&self) -> io::Result<Vec<String>> {
+        let lines: Option<_> = self
+            .login_rows
+            .iter()
+            .map(|row| columns(row).map(|[line]| line))
+            .collect();
+        lines.ok_or_else(|| io::Error::other("PostgreSQL sent an unexpected row"))
     }
 
     pub(super) fn execute(&mut self, statements: &str) -> io::Result<()> {

@@ -15,6 +15,7 @@ use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
 
 use crate::configuration::settings;
+use crate::memory::client_states::{ClientState, PauseState};
 use crate::memory::counters::Counters;
 use crate::memory::fixed_table::{FixedTable, Place, TableHeader};
 use crate::server::errors;
@@ -45,6 +46,8 @@ struct Shared {
     direct_clients: *mut AtomicU32,
     queries: *mut QueryTable,
     logins: *mut [Login],
+    pause_state: *mut PauseState,
+    client_states: *mut [ClientState],
     sizes: Vec<SizesMemory>,
     overlay: Vec<OverlayMemory>,
     locks: *mut pg_sys::LWLockPadded,
@@ -142,6 +145,9 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         queries: arena.take(1),
         // SAFETY: a plain variable that is fixed when the server starts.
         logins: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
+        pause_state: arena.take(1),
+        // SAFETY: as above.
+        client_states: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
         sizes: (0..SIZES_PARTITIONS)
             .map(|_| SizesMemory {
                 header: arena.one(SizesTable::HEADER),
@@ -237,6 +243,18 @@ pub fn queries() -> &'static QueryTable {
 pub fn logins() -> &'static [Login] {
     // SAFETY: as in `counters`.
     unsafe { &*shared().logins }
+}
+
+/// The server's last activity, and the hold before a pause.
+pub fn pause_state() -> &'static PauseState {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().pause_state }
+}
+
+/// The states of the client backends, by the number of their `PGPROC`.
+pub fn client_states() -> &'static [ClientState] {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().client_states }
 }
 
 /// The last-written LSNs.

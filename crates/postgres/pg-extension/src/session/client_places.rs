@@ -4,6 +4,8 @@ use pgrx::pg_sys::{self, PGPROC};
 
 /// One client's backend.
 pub struct Client {
+    /// Its process.
+    pub pid: i32,
     /// Its own number for its transaction; 0: none.
     pub transaction: u32,
     /// Its wait event; 0: none.
@@ -17,7 +19,9 @@ pub fn all() -> impl Iterator<Item = Option<Client>> {
     unsafe {
         (0..pg_sys::MaxConnections as usize).map(|index| {
             let place: *const PGPROC = (*pg_sys::ProcGlobal).allProcs.add(index);
-            ((&raw const (*place).procLatch.owner_pid).read_volatile() != 0).then(|| Client {
+            let pid = (&raw const (*place).procLatch.owner_pid).read_volatile();
+            (pid != 0).then(|| Client {
+                pid,
                 transaction: (&raw const (*place).lxid).read_volatile(),
                 waits_for: (&raw const (*place).wait_event_info).read_volatile(),
             })

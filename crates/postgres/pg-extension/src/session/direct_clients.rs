@@ -8,6 +8,7 @@ use pgrx::{pg_guard, pg_sys};
 
 use crate::memory::shared_memory;
 use crate::server::process;
+use crate::session::pause::{self, State};
 
 /// This backend is one of those, until it ends. A walsender has a place of another kind.
 pub fn count_in() {
@@ -16,6 +17,11 @@ pub fn count_in() {
         if !process::is_walsender() {
             shared_memory::direct_clients().fetch_add(1, Ordering::Relaxed);
             pg_sys::before_shmem_exit(Some(count_out), pg_sys::Datum::null());
+            pause::publish(State::Unkept);
+            // A login at the instance's own port must not begin a transaction that a pause would abort.
+            pause::wait_while_held(|| {
+                pg_sys::check_for_interrupts!();
+            });
         }
     }
 }
@@ -23,6 +29,7 @@ pub fn count_in() {
 #[pg_guard]
 unsafe extern "C-unwind" fn count_out(_code: c_int, _argument: pg_sys::Datum) {
     shared_memory::direct_clients().fetch_sub(1, Ordering::Relaxed);
+    pause::note_activity();
 }
 
 /// Those that any role may have.

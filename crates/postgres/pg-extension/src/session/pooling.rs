@@ -14,6 +14,7 @@ mod attachment;
 mod caches;
 mod channel;
 pub mod connected;
+mod idleness;
 mod libraries;
 mod library_names;
 mod login;

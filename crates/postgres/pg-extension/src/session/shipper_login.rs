@@ -20,7 +20,7 @@ use crate::memory::resizing;
 use crate::server::errors;
 use crate::server::shared_catalogs::databases;
 use crate::session::client_socket::Port;
-use crate::session::{builtin_hba, drain};
+use crate::session::{builtin_hba, drain, pause};
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
 const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
@@ -41,6 +41,7 @@ pub unsafe fn admit(port: *mut Port) {
             .into_iter()
             .filter(is_asked_for)
             .for_each(drain::take);
+        pause::answer(user);
         // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
         unsafe {
             choose_database(port);

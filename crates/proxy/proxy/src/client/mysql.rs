@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Endpoint;
 use super::forwarding::Remote;
 use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
+use crate::awake::AwakeLock;
 use crate::hosts::mirror::Portable;
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
@@ -30,7 +31,7 @@ const HOST_NOT_ALLOWED: u16 = 1130;
 
 /// A server that takes a client.
 enum Ready {
-    Local(Instance, UnixStream),
+    Local(Instance, UnixStream, AwakeLock),
     Remote(Box<Remote>),
 }
 
@@ -72,8 +73,8 @@ impl Endpoint {
                 }
                 () = gone(&client) => return Ok(()),
             };
-            let (instance, mut line) = match found {
-                Ok(Ready::Local(instance, line)) => (instance, line),
+            let (instance, mut line, _awake) = match found {
+                Ok(Ready::Local(instance, line, awake)) => (instance, line, awake),
                 Ok(Ready::Remote(remote)) => {
                     // The instance's proxy counts the login from here on.
                     login.iter().for_each(PendingLogin::finish);
@@ -117,9 +118,12 @@ impl Endpoint {
                     if relayed.is_none() && self.peers.host_of(&instance).is_some() {
                         return self.open_tunnel(&instance).await.map(Ready::Remote);
                     }
+                    let awake = self.postmasters.keep_awake(&instance)?;
                     let mut line = UnixStream::connect(self.postmasters.folder(&instance).join(CLIENTS)).await?;
                     server_user::verify_peer(&line)?;
-                    line.read_u8().await.map(|_| Ready::Local(instance.clone(), line))
+                    line.read_u8()
+                        .await
+                        .map(|_| Ready::Local(instance.clone(), line, awake))
                 };
                 tokio::select! {
                     ready = asking => match ready {
@@ -129,6 +133,7 @@ impl Endpoint {
                     () = self.unfit(&instance), if relayed.is_none() => continue,
                 }
             }
+            self.demand.notify_one();
             sleep(pause).await;
             pause = (pause + pause / 32).min(RETRY_PAUSE_MAX);
         }

@@ -241,6 +241,7 @@ impl Endpoint {
                     () = self.unfit(&known) => continue,
                 }
             }
+            self.demand.notify_one();
             // A new writer that got them all at once would let none in before it is done with all.
             if first_in_line.is_none() {
                 first_in_line = timeout(LINE_LIMIT, self.line.clone().lock_owned()).await.ok();

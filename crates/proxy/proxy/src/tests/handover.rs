@@ -57,6 +57,7 @@ impl Handing {
             }))),
             wait: Duration::from_secs(10),
             asking: Arc::default(),
+            demand: Arc::default(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),

@@ -149,7 +149,8 @@ fn enter_volume() -> Conversation {
 
 /// Only the writer epoch that follows the commit's knows where that one's transaction ids ended.
 fn verdict_on(commit: Commit) -> Verdict {
-    match attachment::writer_epoch() {
+    // After a pause, the log before this server is of its own epoch, and the commit may be this server's.
+    match attachment::writer_epoch().filter(|writer_epoch| writer_epoch.epoch != commit.epoch) {
         Some(writer_epoch) if writer_epoch.previous_epoch == commit.epoch && log_position::replayed().is_none() => {
             // SAFETY: a recent id below the next one has its status.
             let has_committed = || unsafe { pg_sys::TransactionIdDidCommit((commit.transaction as u32).into()) };

@@ -14,12 +14,14 @@ use pg_session::{Answer, Loss, Topic, message};
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 
-use super::{attachment, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch};
+use super::{
+    attachment, idleness, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch,
+};
 use crate::server::self_check;
 use crate::session::client_socket::FeBeWaitSet;
 use crate::session::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::session::send_guard::{self, METHODS, Methods};
-use crate::session::{drain, introduction};
+use crate::session::{drain, introduction, pause};
 
 /// What the functions answer when the client is gone.
 const EOF: c_int = -1;
@@ -120,6 +122,7 @@ unsafe extern "C-unwind" fn explain(connection: Opaque, result: c_int) -> c_int 
 }
 
 fn read(into: &mut [u8]) -> io::Result<usize> {
+    idleness::before_read();
     if let Some(read) = login::read(into) {
         return read;
     }
@@ -152,6 +155,10 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
             match recall {
                 Some(_) if attachment::has_left() => attachment::close(),
                 Some(_) if would_block && can_move() => {}
+                _ if would_block => {
+                    idleness::before_wait();
+                    return read;
+                }
                 _ => return read,
             }
         }
@@ -268,7 +275,10 @@ fn put(kind: u8, body: &[u8]) -> c_int {
         // Whatever the statement lacks here, the reason is the same.
         message::ERROR if is_doomed => return write(kind, &Loss::Transaction.error()),
         message::COMPLETE => drop(attachment::with(|attachment| attachment.completion = None)),
-        message::READY => session::note_ready(body == b"I"),
+        message::READY => {
+            pause::note_activity();
+            session::note_ready(body == b"I");
+        }
         message::PARSED if !prepared::note_parsed() => return 0,
         _ => {}
     }

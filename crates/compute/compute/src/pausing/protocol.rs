@@ -1,0 +1,72 @@
+//! The socket `DIR/run/NAME.pause` of an instance process, which carries lines of JSON.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+
+use crate::activity::Inspection;
+
+const LINE_BYTES_MAX: u64 = 64 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Request {
+    /// To the writer. It answers at once whether it is paused, and closes the connection when it no longer is.
+    Resume { awake_for: Duration },
+    /// To a reader, which answers with its activity. A hold lasts as long as the connection.
+    Inspect(Inspection),
+    /// Follows a hold. The reader stops its server, and starts the next one when the connection closes.
+    Pause,
+}
+
+/// One connection to that socket.
+pub struct Connection(BufReader<UnixStream>);
+
+/// Resumes the writer with this status socket, or restarts its idle time. It does not pause within `awake_for`. If it was paused, the
+/// result is a connection that closes when the resume has succeeded or failed.
+pub async fn request_resume(status_socket: &Path, awake_for: Duration) -> io::Result<Option<Connection>> {
+    let mut writer = Connection::open(status_socket, Request::Resume { awake_for }).await?;
+    Ok(writer.receive::<bool>().await?.then_some(writer))
+}
+
+pub(super) fn socket(status_socket: &Path) -> PathBuf {
+    status_socket.with_extension("pause")
+}
+
+impl Connection {
+    pub(super) fn new(stream: UnixStream) -> Connection {
+        Connection(BufReader::new(stream))
+    }
+
+    pub(super) async fn open(status_socket: &Path, request: Request) -> io::Result<Connection> {
+        let mut connection = Connection::new(UnixStream::connect(socket(status_socket)).await?);
+        connection.send(&request).await?;
+        Ok(connection)
+    }
+
+    pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+        let line = serde_json::to_string(message)? + "\n";
+        self.0.write_all(line.as_bytes()).await
+    }
+
+    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        let mut line = String::new();
+        match (&mut self.0).take(LINE_BYTES_MAX).read_line(&mut line).await? {
+            0 => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the connection was closed",
+            )),
+            _ => Ok(serde_json::from_str(&line)?),
+        }
+    }
+
+    /// Returns when the other side has closed it. Cancel-safe.
+    pub async fn closed(&mut self) {
+        while self.0.read_u8().await.is_ok() {}
+    }
+}
