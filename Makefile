@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down demo-hosts package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
+.PHONY: linker build up down demo-hosts examples package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -12,6 +12,7 @@ build: dependencies ; @cargo xtask build
 up: linker ; @cargo xtask up $(ARGUMENTS)
 down: ; @cargo xtask down $(ARGUMENTS)
 demo-hosts: linker ; @cargo xtask demo-hosts $(ARGUMENTS)
+examples: linker ; @cargo xtask examples $(ARGUMENTS)
 package: linker ; @cargo xtask package
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check

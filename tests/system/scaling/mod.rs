@@ -2,5 +2,6 @@
 
 mod autoscaling;
 mod capacity;
+mod examples;
 mod memory;
 mod pausing;

@@ -116,19 +116,26 @@ const HOSTS: &[Need] = &[
     },
 ];
 
-/// What the tests and the lints of the API and the console need.
-const API: &[Need] = &[
-    Need {
-        what: "Python's virtual environments, for aws-cli and boto3",
-        files: &["/usr/lib/python3.11/ensurepip"],
-        package: "python3-venv",
-    },
-    Need {
-        what: "Chromium, in which the console is tested",
-        files: &["/usr/bin/chromium"],
-        package: "chromium",
-    },
-];
+/// What Python's packages are installed with.
+const PYTHON: &[Need] = &[Need {
+    what: "Python's virtual environments, for the AWS clients and the examples",
+    files: &["/usr/lib/python3.11/ensurepip"],
+    package: "python3-venv",
+}];
+
+/// What the examples need in addition.
+const EXAMPLES: &[Need] = &[Need {
+    what: "Redis, for the cache-aside example",
+    files: &["/usr/bin/redis-server"],
+    package: "redis-server",
+}];
+
+/// What the tests of the console need.
+const CONSOLE: &[Need] = &[Need {
+    what: "Chromium, in which the console is tested",
+    files: &["/usr/bin/chromium"],
+    package: "chromium",
+}];
 
 /// Many machines have a Node.js that is not Debian's, so this is needed only if `npm` is not on the path.
 const NPM: &[Need] = &[Need {
@@ -295,16 +302,17 @@ pub fn install_for_mariadb_tests() -> Result<()> {
 
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
-    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, API])?;
+    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, PYTHON, CONSOLE])?;
     crate::audit_plugin::install()?;
-    install_python_packages()?;
+    install_python_packages("tests/system/api/requirements.txt")?;
     install_console_linters()?;
     install_s3_server()
 }
 
-/// The same, and MinIO if it can be installed.
+/// The same, with Redis, and with MinIO if it can be installed.
 pub fn install_for_long_tests() -> Result<()> {
     install()?;
+    install_all(&[EXAMPLES])?;
     if let Err(error) = install_minio() {
         println!("{error:#}; the tests use s3s-fs instead");
     }
@@ -317,16 +325,12 @@ fn version_of(program: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn install_python_packages() -> Result<()> {
+fn install_python_packages(requirements: &str) -> Result<()> {
     let pip = format!("{PYTHON_ENVIRONMENT}/bin/pip");
     if !Path::new(&pip).exists() {
         steps::run(&[], "/usr/bin/python3", &["-m", "venv", PYTHON_ENVIRONMENT])?;
     }
-    steps::run(
-        &[],
-        &pip,
-        &["install", "--quiet", "-r", "tests/system/api/requirements.txt"],
-    )
+    steps::run(&[], &pip, &["install", "--quiet", "-r", requirements])
 }
 
 fn install_console_linters() -> Result<()> {
@@ -394,6 +398,12 @@ fn install_minio() -> Result<()> {
     }
     std::fs::create_dir_all(format!("{S3_SERVER_FOLDER}/bin"))?;
     std::os::unix::fs::symlink("../minio/bin/minio", &link).with_context(|| format!("create {link}"))
+}
+
+/// What the program and the examples need.
+pub fn install_for_examples() -> Result<()> {
+    install_all(&[PROGRAM, PYTHON, EXAMPLES])?;
+    install_python_packages("examples/requirements.txt")
 }
 
 /// What the program and its package need.

@@ -4,6 +4,7 @@ mod audit_plugin;
 mod bench_redo;
 mod circles;
 mod dependencies;
+mod examples;
 mod fuzz;
 mod instructions;
 mod manual;
@@ -56,6 +57,8 @@ usage: cargo xtask COMMAND
   up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
   demo-hosts     build, then run a cluster of three hosts in namespaces, with the options of `borealis up` (as root)
+  examples       build the program, then run the example applications on a temporary cluster, each with a failover
+                 (--only NAME; --crash: kill the writer instead)
   package        the Debian package, into target/debian
   fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)
 
@@ -116,6 +119,7 @@ fn main() -> Result<()> {
         ["demo-hosts", options @ ..] => dependencies::install_for_hosts()
             .and_then(|()| steps::build())
             .and_then(|()| steps::built("demo-hosts", &[&["start"], options].concat())),
+        ["examples", options @ ..] => examples::run(options),
         ["package"] => package::make(),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),

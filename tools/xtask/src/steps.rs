@@ -55,6 +55,15 @@ pub fn build() -> Result<()> {
     )
 }
 
+/// Builds `borealis` and nothing else.
+pub fn build_program() -> Result<()> {
+    run(
+        &[],
+        "cargo",
+        &["build", "--release", "--locked", "--package", "borealis"],
+    )
+}
+
 /// Cheapest first: layout, formatting, lints.
 pub fn check() -> Result<()> {
     check_layout()?;

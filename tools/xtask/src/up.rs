@@ -17,11 +17,7 @@ pub fn run(options: &[&str]) -> Result<()> {
     {
         dependencies::install_mariadb()?;
     }
-    steps::run(
-        &[],
-        "cargo",
-        &["build", "--release", "--locked", "--package", "borealis"],
-    )?;
+    steps::build_program()?;
     // Everything is there by now: `install` would ask the registry all the same, and wait for it without a network.
     let install = [
         "install",
