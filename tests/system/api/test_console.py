@@ -1,6 +1,7 @@
 """What a user does in the console, in Chromium. SQL and the command line confirm the effects."""
 
 import contextlib
+import re
 import subprocess
 import threading
 import time
@@ -13,7 +14,19 @@ from installation import until
 from playwright.sync_api import expect
 
 MARKUP = "<img src=x onerror=alert(1)>"
-TABS = ["overview", "performance", "metrics", "recovery", "alarms", "events", "logs", "cost", "security", "settings"]
+TABS = [
+    "overview",
+    "performance",
+    "metrics",
+    "scaling",
+    "recovery",
+    "alarms",
+    "events",
+    "logs",
+    "cost",
+    "security",
+    "settings",
+]
 
 
 @pytest.fixture(scope="module")
@@ -192,6 +205,44 @@ def test_instances_settings_and_alarms(borealis, console):
     console.act("Turn protection off")
     console.act("Start cluster")
     assert borealis.psql(name, "SELECT 1") == "1"
+
+
+@pytest.mark.long
+def test_capacity_a_pause_and_autoscaling(borealis, console):
+    name, page, capacity = "console-serverless", console.page, console.card("Serverless capacity")
+    borealis.run("cluster", "create", name, "--readers", 0)
+    console.visit(f"clusters/{name}/scaling")
+    console.begin("Set capacity", {"Minimum": "8", "Maximum": "2"})
+    expect(console.dialog.get_by_role("alert")).to_contain_text("above the maximum")
+    page.keyboard.press("Escape")
+
+    with subprocess.Popen(borealis.command("sql", "--cluster", name), stdin=subprocess.PIPE, text=True) as pinned:
+        print("CREATE TEMPORARY TABLE t ();", file=pinned.stdin, flush=True)
+        console.act("Set capacity", {"Maximum": "0.5", "Idle": "3"}, shows="0.5-0.5 --pause-after 3s")
+        expect(capacity.get_by_text("stays awake")).to_contain_text("pinned")
+        expect(console.card("Capacity in ACU")).to_contain_text("Writer")
+        console.act("Set autoscaling", {"connections": "50", "scale-out": "0"}, shows="1-3 --cpu 60 --connections 50")
+        expect(console.card("Reader autoscaling")).to_contain_text("added reader-1")
+        tracking = borealis.json("reader", "autoscale", "--cluster", name)["policy"]["connections"]
+        assert tracking | {"target": 50, "scale_out_cooldown_seconds": 0, "scale_in_cooldown_seconds": 300} == tracking
+        console.act("Turn autoscaling off")
+        expect(console.card("Reader autoscaling")).to_contain_text("only on request")
+        console.visit(f"clusters/{name}/overview")
+        writer = page.get_by_role("group", name="instance-1")
+        expect(writer).to_contain_text("0.5 ACU")
+    expect(writer).to_contain_text(re.compile("Auto.paused.* 0 ACU"))
+
+    page.set_viewport_size({"width": 360, "height": 740})
+    for tab in TABS:
+        console.visit(f"clusters/{name}/{tab}")
+        assert page.get_by_role("alert").all_inner_texts() == [], tab
+        assert page.evaluate("() => document.documentElement.scrollWidth") == 360, tab
+        assert borealis.json("capacity", "--cluster", name)["is_paused"], tab
+    console.visit(f"clusters/{name}/cost")
+    expect(page.locator(".figures")).to_contain_text(re.compile("ACU-seconds[1-9]"))
+    console.visit(f"clusters/{name}/scaling")
+    console.act("Turn serverless off")
+    expect(capacity).to_contain_text("fixed sizes")
 
 
 @pytest.mark.long

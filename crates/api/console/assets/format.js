@@ -35,6 +35,11 @@ export function milliseconds(value) {
   return value && value >= 1000 ? `${number(value / 1000)} s` : withUnit(" ms")(value);
 }
 
+/** A capacity, which is not rounded. @param {number} units */
+export function acu(units) {
+  return `${units} ACU`;
+}
+
 /** A period in the largest unit that divides it, as the command line accepts it. @param {number} seconds */
 export function period(seconds) {
   const [unit, size] = Object.entries(SECONDS).find(([, size]) => size <= seconds && seconds % size === 0) ?? ["s", 1];

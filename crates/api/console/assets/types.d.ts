@@ -4,6 +4,8 @@ export interface Queries {
   DescribeBacktrackWindow: BacktrackWindow;
   DescribeCluster: { has_deletion_protection: boolean };
   DescribeEncryption: Encryption;
+  GetAutoscaling: Autoscaling;
+  GetCapacity: Capacity;
   GetCost: { currency: string; prices_file: string; clusters: ClusterCost[]; missing_hosts: string[] };
   GetDefaultMasterKey: { default_key: MasterKey | null };
   GetLoad: Load;
@@ -37,7 +39,7 @@ export type StorageNode = { name: string; host?: string; zone: string; state: st
 export type Series = { unit: string; times: number[]; values: number[] };
 export type ConfigEntry = { key: string; value: any; takes_effect: string };
 export type MasterKey = { key: string; endpoint: string | null; ca_file: string | null; credentials_file: string | null };
-export type Cost = { instances: number; storage: number; io: number; total: number; monthly: number };
+export type Cost = { instances: number; serverless: number; storage: number; io: number; total: number; monthly: number };
 export type BacktrackWindow = { range: { since: string } | null; abandoned: { abandoned_at: string; kept_until: string }[] };
 
 export interface ListedCluster {
@@ -74,10 +76,58 @@ export interface Instance {
   host?: string;
   role: "writer" | "reader" | null;
   state: string;
+  capacity?: InstanceCapacity;
   lag_ms: number | null;
   failure: string | null;
   pending_restart: string[] | null;
   isolation: { isolated: boolean; user_id: number | null; reason: string | null } | null;
+}
+
+export interface Capacity {
+  range: { min_acu: number; max_acu: number; pause_after_seconds: number | null } | null;
+  is_paused: boolean;
+  kept_awake_by: string[];
+  clients: number;
+  backends: number;
+  acu_seconds_today: number;
+  instances: InstanceCapacity[];
+}
+
+export interface InstanceCapacity {
+  name: string;
+  is_writer: boolean;
+  class: string | null;
+  acu: number | null;
+  reason: string | null;
+  cpu_limit: number | null;
+  cpu_unlimited_because: string | null;
+}
+
+export interface Autoscaling {
+  policy: AutoscalingPolicy | null;
+  readers: number;
+  added_readers: string[];
+  draining_reader: string | null;
+  average_cpu_percent: number | null;
+  average_connections: number | null;
+  waits_because: string | null;
+  activities: ClusterEvent[];
+}
+
+export interface AutoscalingPolicy {
+  min_readers: number;
+  max_readers: number;
+  cpu: TargetTracking | null;
+  connections: TargetTracking | null;
+  is_scale_in_suspended: boolean;
+  is_scale_out_suspended: boolean;
+}
+
+export interface TargetTracking {
+  target: number;
+  scale_in_cooldown_seconds: number;
+  scale_out_cooldown_seconds: number;
+  is_scale_in_disabled: boolean;
 }
 
 export interface Encryption {
@@ -148,7 +198,7 @@ export interface Condition {
 
 export interface ClusterCost {
   cluster: string;
-  usage: { hours: number; storage_bytes: number; read_ios: number; write_ios: number };
+  usage: { hours: number; acu_seconds: number; storage_bytes: number; read_ios: number; write_ios: number };
   standard: Cost;
   io_optimized: Cost;
   cheaper: "standard" | "io_optimized";

@@ -91,7 +91,11 @@ const setAlarm = (cluster) => ({
   cluster,
   fields: [
     { name: "name", label: "Name" },
-    { name: "metric", label: "Metric", choices: Object.keys(METRICS).map((metric) => [metric]) },
+    {
+      name: "metric",
+      label: "Metric",
+      choices: [...Object.keys(METRICS), "ServerlessDatabaseCapacity", "ACUUtilization"].map((metric) => [metric]),
+    },
     { name: "comparison", label: "Fires when its average is", choices: [["above"], ["below"]] },
     { name: "threshold", label: "Threshold (sizes in bytes, times in ms)", attributes: { type: "number", step: "any", min: 0 } },
     { name: "minutes", label: "For this many minutes", value: "5", attributes: { type: "number", min: 1 } },

@@ -20,6 +20,7 @@ import { metricsPage } from "./metrics.js";
 import { overviewPage } from "./overview.js";
 import { performancePage } from "./performance.js";
 import { recoveryPage } from "./recovery.js";
+import { scalingPage } from "./scaling.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
 
@@ -28,6 +29,7 @@ const TABS = {
   overview: overviewPage,
   performance: performancePage,
   metrics: metricsPage,
+  scaling: scalingPage,
   recovery: recoveryPage,
   alarms: alarmsPage,
   events: eventsPage,

@@ -44,6 +44,7 @@ function comparison(costs, money) {
   const list = table(costs, "Nothing has been metered in this range.", [
     ["Cluster", ({ cluster }) => h("a", { href: clusterLink(cluster, "cost") }, cluster), "wide"],
     ["Metered", ({ usage }) => `${number(usage.hours)} h`, "number"],
+    ["ACU-seconds", ({ usage }) => number(usage.acu_seconds), "number"],
     ["Storage", ({ usage }) => bytes(usage.storage_bytes), "number"],
     ["I/Os", ({ usage }) => number(usage.read_ios + usage.write_ios), "number"],
     ["Standard, a month", (cost) => money(cost.standard.monthly), "number"],
@@ -55,10 +56,11 @@ function comparison(costs, money) {
 
 /** @type {(cost: ClusterCost, money: Money) => View} */
 function details(cost, money) {
-  const { hours, storage_bytes, read_ios, write_ios } = cost.usage;
+  const { hours, acu_seconds, storage_bytes, read_ios, write_ios } = cost.usage;
   const configurations = table(/** @type {ClusterCost["cheaper"][]} */ (Object.keys(TITLES)), "", [
     ["Configuration", (type) => [TITLES[type], " ", type === cost.cheaper && badge("ok", "Cheaper")], "wide"],
     ["Instances", (type) => money(cost[type].instances), "number"],
+    ["Serverless", (type) => money(cost[type].serverless), "number"],
     ["Storage", (type) => money(cost[type].storage), "number"],
     ["I/O", (type) => money(cost[type].io), "number"],
     ["Total", (type) => money(cost[type].total), "number"],
@@ -74,6 +76,7 @@ function details(cost, money) {
   return [
     labelled("figures", {
       Metered: `${number(hours)} h`,
+      "ACU-seconds": number(acu_seconds),
       Storage: bytes(storage_bytes),
       "Read I/Os": number(read_ios),
       "Write I/Os": number(write_ios),

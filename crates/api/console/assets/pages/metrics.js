@@ -21,7 +21,8 @@ const OF_INSTANCES = {
 };
 /** The title of each charted metric, by its name in CloudWatch. */
 export const METRICS = { ...OF_INSTANCES, VolumeBytesUsed: "Volume size", StorageDiskUtilization: "Storage disks used" };
-const ROLES = [
+/** The lines of a chart of an instance's metric. */
+export const ROLES = [
   { name: "Writer", subject: "writer" },
   { name: "Readers (mean)", subject: "readers" },
 ];

@@ -8,7 +8,7 @@
 import { removeReader, restart, start } from "../actions.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { count, label, milliseconds } from "../format.js";
+import { acu, count, label, milliseconds } from "../format.js";
 import { badge, card, muted, notice } from "../widgets.js";
 
 const ZONES = ["a", "b", "c"];
@@ -48,10 +48,11 @@ export function topology(cluster) {
 }
 
 /** @type {(cluster: Cluster, instance: Instance) => View} */
-function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure }) {
+function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, capacity }) {
   const zone = cluster.status.hosts?.find((listed) => listed.name === host)?.zone;
   const details = [
     role && label(role),
+    capacity?.acu != null && acu(capacity.acu),
     zone && `${host} in zone ${zone}`,
     role === "reader" && lag !== null && `lag ${milliseconds(lag)}`,
   ];
