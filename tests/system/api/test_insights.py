@@ -188,6 +188,58 @@ def own_cluster(borealis, name, *options):
         borealis.run("cluster", "remove", name, "--yes")
 
 
+def acu_seconds(borealis, cluster):
+    return cost(borealis, cluster)["usage"]["acu_seconds"]
+
+
+def latest(borealis, cluster, metric):
+    """The last value of a metric, in a list that is empty if there is none."""
+    return borealis.json("metrics", metric, "--cluster", cluster, "--period", "1s")["series"][0]["values"][-1:]
+
+
+def test_a_serverless_instance_is_charged_by_capacity_instead_of_hours(borealis):
+    name = "elastic"
+    with own_cluster(borealis, name, "--readers", 0):
+        began = time.time()
+        borealis.run("capacity", "0.5", "--cluster", name)
+        until("the capacity is sampled", lambda: latest(borealis, name, "ServerlessDatabaseCapacity") == [0.5])
+        assert latest(borealis, name, "ACUUtilization") == [100]
+        assert latest(borealis, "main", "ACUUtilization") == []
+        until("the capacity is metered", lambda: borealis.json("capacity", "--cluster", name)["acu_seconds_today"])
+        first = until("it is in the report", lambda: (usage := cost(borealis, name)["usage"])["acu_seconds"] and usage)
+        until("the meter is read again", lambda: acu_seconds(borealis, name) > first["acu_seconds"])
+        report = cost(borealis, name)
+        used = report["usage"]["acu_seconds"]
+        assert used <= 0.5 * (time.time() - began)
+        assert report["usage"]["instance_hours"] == first["instance_hours"]
+        for configuration, price in [("standard", 0.12), ("io_optimized", 0.156)]:
+            assert report[configuration]["serverless"] == pytest.approx(used / 3600 * price)
+        assert "ACU-seconds" in borealis.run("cost", "--cluster", name)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ["postgresql", "mariadb"])
+def test_acu_seconds_survive_an_outage_of_the_meter_and_stop_in_a_pause(borealis, engine):
+    name = f"pausing-{engine}"
+
+    def next_reading():
+        before = acu_seconds(borealis, name)
+        return until("the meter is read", lambda: (now := acu_seconds(borealis, name)) > before and now), time.time()
+
+    with own_cluster(borealis, name, "--engine", engine, "--readers", 0):
+        borealis.run("capacity", "2", "--cluster", name)
+        first, began = next_reading()
+        borealis.kill_api()
+        borealis.run("capacity", "--pause-after", "1s", "--cluster", name)
+        until("the cluster pauses", lambda: latest(borealis, name, "ServerlessDatabaseCapacity") == [0])
+        paused = time.time()
+        time.sleep(12)
+        borealis.run("capacity", "--pause-after", "never", "--cluster", name)
+        pause_seconds = time.time() - paused
+        last, ended = next_reading()
+        assert (last - first) / 2 == pytest.approx(ended - began - pause_seconds, abs=4)
+
+
 @pytest.mark.long
 def test_mariadb_charges_reads_to_the_query_and_only_storage_while_stopped(borealis):
     with own_cluster(borealis, "cold", "--engine", "mariadb"):

@@ -128,7 +128,7 @@ def test_an_alarm_fires_and_keeps_its_url_from_read_only_keys(borealis, cloudwat
 
 def test_an_alarm_that_could_not_work_is_refused(cloudwatch):
     for changes in (
-        {"MetricName": "ACUUtilization"},
+        {"MetricName": "EBSByteBalance%"},
         {"Unit": "Percent"},
         {"Dimensions": []},
         {"Period": 45},

@@ -6,6 +6,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::memory::{Room, sharers_count};
@@ -15,6 +16,15 @@ use crate::metrics::{RESIZE_SECONDS, RESIZES};
 pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The least capacity.
 pub const CAPACITY_BYTES_MIN: u64 = 1 << 30;
+const ACU_BYTES: u128 = 2 << 30;
+
+/// The capacity of this process's servers over time.
+static USED_ACU_MICROSECONDS: AtomicU64 = AtomicU64::new(0);
+
+/// The whole ACU-seconds that this process's servers have used.
+pub(crate) fn used_acu_seconds() -> u64 {
+    USED_ACU_MICROSECONDS.load(Ordering::Relaxed) / 1_000_000
+}
 
 /// The file of one instance. An instance of a fixed size has none.
 #[derive(Clone, Debug)]
@@ -84,6 +94,7 @@ pub struct Assignment {
     wanted: Option<u64>,
     wanted_since: Instant,
     applied: Option<u64>,
+    metered_until: Instant,
 }
 
 impl Assignment {
@@ -95,6 +106,7 @@ impl Assignment {
             wanted: None,
             wanted_since: Instant::now(),
             applied: None,
+            metered_until: Instant::now(),
         };
         assignment.applied = assignment.read();
         assignment
@@ -102,6 +114,7 @@ impl Assignment {
 
     /// Reads the capacity that the server should have. While the file is unreadable, the last one stays.
     pub fn read(&mut self) -> Option<u64> {
+        self.meter();
         let read = self.file.read();
         match &read {
             Ok(wanted) if *wanted != self.wanted => (self.wanted, self.wanted_since) = (*wanted, Instant::now()),
@@ -120,6 +133,7 @@ impl Assignment {
     /// The server has the sizes for the capacity that was read last.
     pub fn note_applied(&mut self) {
         if self.applied != self.wanted {
+            self.meter();
             let shrinks = self.wanted.unwrap_or(u64::MAX) < self.applied.unwrap_or(u64::MAX);
             let took = self.wanted_since.elapsed();
             RESIZES.add(usize::from(shrinks), 1);
@@ -127,5 +141,12 @@ impl Assignment {
             tracing::info!(capacity_bytes = self.wanted, ?took, "memory.resize");
             self.applied = self.wanted;
         }
+    }
+
+    /// Adds the time since the last call to the used capacity. A paused instance has no assignment, and therefore uses none.
+    fn meter(&mut self) {
+        let since = std::mem::replace(&mut self.metered_until, Instant::now());
+        let used = (self.metered_until - since).as_micros() * u128::from(self.applied.unwrap_or(0)) / ACU_BYTES;
+        USED_ACU_MICROSECONDS.fetch_add(used as u64, Ordering::Relaxed);
     }
 }

@@ -105,6 +105,8 @@ telemetry::metrics! {
     /// The capacity for which a serverless instance's server is sized, at 2 GiB for each ACU. It is zero during a pause, and absent
     /// for an instance of a fixed size.
     pub(crate) CAPACITY_BYTES: Sampled = Sampled::gauge("instance_capacity_bytes", &[]);
+    /// ACU-seconds that the instance has used while it was serverless and not paused.
+    pub(crate) ACU_SECONDS: Sampled = Sampled::counter("instance_acu_seconds_total", &[]);
     /// The capacity to which the server can grow without a restart.
     pub(crate) CAPACITY_LIMIT_BYTES: Sampled = Sampled::gauge("instance_capacity_limit_bytes", &[]);
     /// The amount of distinct data that the server's buffers and caches can hold in memory at their present sizes.

@@ -2,6 +2,7 @@
 
 use telemetry::metrics::Scrape;
 
+use crate::capacity::used_acu_seconds;
 use crate::config::Limits;
 use crate::metrics;
 use crate::status::{InstanceState, InstanceStatus, Quorum, Role, SharedStatus};
@@ -86,6 +87,7 @@ fn look_up_memory(status: &InstanceStatus, scrape: &mut Scrape) {
         false => status.memory.and_then(|memory| memory.capacity_bytes),
     };
     scrape.set_known(&metrics::CAPACITY_BYTES, &[], capacity);
+    scrape.set(&metrics::ACU_SECONDS, &[], used_acu_seconds());
     let memory = status.memory.unwrap_or_default();
     scrape.set(&metrics::CAPACITY_LIMIT_BYTES, &[], memory.capacity_bytes_max);
     scrape.set(&metrics::CACHEABLE_BYTES, &[], memory.cacheable_bytes);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use compute::capacity::CapacityFile;
 use compute::memory::Room;
 use control_api::scaling::{Acu, InstanceCapacity};
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,14 @@ pub struct Share {
 /// The reports of the hosts that answer. A host that runs an earlier release has none.
 #[derive(Default, Debug, Serialize, Deserialize)]
 pub struct Reports(pub BTreeMap<String, Option<HostCapacity>>);
+
+/// Whether the agent has assigned a capacity to an instance on this host.
+pub fn is_assigned(layout: &Layout, instance: &str) -> bool {
+    matches!(
+        CapacityFile::beside(&layout.status_socket(instance)).read(),
+        Ok(Some(_))
+    )
+}
 
 impl CapacityConfig {
     /// A directory without the file has the defaults.

@@ -41,6 +41,18 @@ pub fn cost(home: &Layout, clusters: &[(Layout, Cluster)], request: &GetCost) ->
     })
 }
 
+/// What a cluster's present and former instances have used since midnight UTC, and the hosts that did not answer.
+pub fn acu_seconds_today(home: &Layout, cluster: &Cluster) -> Result<(u64, Vec<String>)> {
+    let now = window::now();
+    let today = Window {
+        start: now - now % DAY,
+        end: now + 1,
+        period: HOUR,
+    };
+    let gathered = summary::gather(home, &[Selection::queries(&cluster.identity.id, today, Ranking::Io, 0)])?;
+    Ok((gathered.summaries[0].usage.acu_seconds, gathered.missing_hosts))
+}
+
 fn cluster_cost(prices: &Prices, name: &str, selection: &Selection, summary: Summary) -> ClusterCost {
     let (metered, hours) = (summary.usage, |seconds: u64| seconds as f64 / HOUR as f64);
     let usage = Usage {
@@ -50,6 +62,7 @@ fn cluster_cost(prices: &Prices, name: &str, selection: &Selection, summary: Sum
             .into_iter()
             .map(|(class, seconds)| (class, hours(seconds)))
             .collect(),
+        acu_seconds: metered.acu_seconds as f64,
         storage_bytes: (metered.volume_byte_seconds / metered.volume_seconds.max(1) as f64) as u64,
         read_ios: metered.reads,
         write_ios: metered.writes,

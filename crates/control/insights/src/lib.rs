@@ -19,7 +19,7 @@ mod selection;
 mod summary;
 mod window;
 
-pub use cost::cost;
+pub use cost::{acu_seconds_today, cost};
 pub use load::{load, query_text};
 pub use load_sample::Counters;
 pub use meter::billable_writes;

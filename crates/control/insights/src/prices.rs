@@ -11,6 +11,7 @@ use control_api::insights::{Cost, Usage};
 use control_api::parameters::InstanceClass;
 use serde::Deserialize;
 
+use crate::config::HOUR;
 use crate::meter::DEFAULT_CLASS;
 
 const DEFAULTS: &str = include_str!("prices.json");
@@ -27,6 +28,9 @@ pub(crate) struct Prices {
     instance_hour: BTreeMap<String, f64>,
     /// For the classes that are not listed.
     memory_gib_hour: f64,
+    /// A file of an earlier version lacks it.
+    #[serde(default = "default_acu_hour")]
+    acu_hour: f64,
     pub standard: Rates,
     pub io_optimized: Rates,
 }
@@ -38,6 +42,10 @@ pub(crate) struct Rates {
     instance_factor: f64,
     storage_gib_month: f64,
     million_ios: f64,
+}
+
+fn default_acu_hour() -> f64 {
+    0.12
 }
 
 pub(crate) fn file(home: &Layout) -> PathBuf {
@@ -82,7 +90,7 @@ impl Prices {
             .instance_hour
             .values()
             .chain(rates.as_flattened())
-            .chain([&prices.memory_gib_hour])
+            .chain([&prices.memory_gib_hour, &prices.acu_hour])
         {
             ensure!(
                 (0.0..=PRICE_MAX).contains(price),
@@ -99,11 +107,13 @@ impl Prices {
             .fold(0.0, |sum, (class, hours)| sum + hours * self.hourly(class));
         let months = usage.hours / MONTH_HOURS;
         let instances = listed * rates.instance_factor;
+        let serverless = usage.acu_seconds / HOUR as f64 * self.acu_hour * rates.instance_factor;
         let storage = usage.storage_bytes as f64 / GIB * months * rates.storage_gib_month;
         let io = rates.io(usage.read_ios + usage.write_ios);
-        let total = instances + storage + io;
+        let total = instances + serverless + storage + io;
         Cost {
             instances,
+            serverless,
             storage,
             io,
             total,
@@ -137,16 +147,25 @@ mod tests {
         let usage = Usage {
             hours: 365.0,
             instance_hours: [("db.r6g.xlarge".to_owned(), 100.0)].into(),
+            acu_seconds: 1000.0 * 3600.0,
             storage_bytes: 400 << 30,
             read_ios: 900_000_000,
             write_ios: 100_000_000,
         };
         let cents = |rates| {
             let cost = prices.cost(rates, &usage);
-            [cost.instances, cost.storage, cost.io, cost.monthly].map(|amount| (amount * 100.0).round() as u64)
+            [cost.instances, cost.serverless, cost.storage, cost.io, cost.monthly]
+                .map(|amount| (amount * 100.0).round() as u64)
         };
-        assert_eq!(cents(prices.standard), [5200, 2000, 20000, 54400]);
-        assert_eq!(cents(prices.io_optimized), [6760, 4500, 0, 22520]);
+        assert_eq!(cents(prices.standard), [5200, 12000, 2000, 20000, 78400]);
+        assert_eq!(cents(prices.io_optimized), [6760, 15600, 4500, 0, 53720]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_file_without_the_price_of_capacity_gets_the_default() -> Result<()> {
+        let earlier = String::from_iter(DEFAULTS.lines().filter(|line| !line.contains("acu_hour")));
+        assert_eq!(Prices::parse(&earlier)?.acu_hour, Prices::parse(DEFAULTS)?.acu_hour);
         Ok(())
     }
 
@@ -156,6 +175,7 @@ mod tests {
             ("0.20", "-1"),
             ("0.20", "1e300"),
             ("default", "db.t3.small"),
+            ("0.12", "-1"),
             ("r6g", "r6"),
             ("_ios", ""),
         ] {

@@ -109,6 +109,7 @@ impl Record {
         let usage = self.usage.iter().flat_map(|usage| {
             usage.instance_seconds.values().copied().chain([
                 usage.volume_seconds,
+                usage.acu_seconds,
                 usage.reads,
                 usage.writes,
                 usage.wal_bytes,

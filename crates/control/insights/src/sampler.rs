@@ -6,6 +6,7 @@ use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::capacity;
 use cluster_config::isolation;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::parameters;
@@ -83,6 +84,8 @@ impl Sampler {
             Ok(sample) => {
                 *latest.lock().expect("no holder has panicked") = Some((Instant::now(), sample.counters));
                 texts = record.add_sample(sample);
+                // A serverless instance uses capacity also while it is idle.
+                self.has_unmetered_activity |= capacity::is_assigned(&self.layout, &self.history.instance);
             }
             // The server is stopped or starting, which the cluster's status reports.
             Err(error) => tracing::debug!(instance = self.history.instance, %error, "load.sample"),
@@ -99,8 +102,9 @@ impl Sampler {
             .is_none_or(|last| interval <= last.at.abs_diff(record.start));
         if is_due && self.layout.cluster_file().exists() {
             self.meter(&mut record)?;
-            // The first reading measures no time, so the second one follows soon.
-            self.has_unmetered_activity = self.reading.is_none();
+            // The first reading measures no time, so the second one follows soon. So does the last one before a pause.
+            let has_used_capacity = record.usage.as_ref().is_some_and(|usage| 0 < usage.acu_seconds);
+            self.has_unmetered_activity = self.reading.is_none() || has_used_capacity;
         }
         let reading = record.reading.clone();
         if record.has_activity() || reading.is_some() {
@@ -131,10 +135,8 @@ impl Sampler {
             Some(reading) => {
                 let class = parameters::read(&self.layout, cluster.engine, Some(name))?.class;
                 // The instance process of a stopped cluster runs no server.
-                (
-                    reading,
-                    cluster.serves().then(|| class.unwrap_or(DEFAULT_CLASS.to_owned())),
-                )
+                let is_hourly = cluster.serves() && cluster.scaling.range_of(class.as_deref()).is_none();
+                (reading, is_hourly.then(|| class.unwrap_or(DEFAULT_CLASS.to_owned())))
             }
             None => (Reading { at, ..before.clone() }, None),
         };
@@ -159,6 +161,9 @@ impl Sampler {
             pages_read: value("instance_pages_read_total")?,
             flushes: value("volume_flush_bytes_count")?,
             wal_bytes: value("volume_flush_bytes_sum")?,
+            // An instance process of an earlier release has neither metric.
+            acu_seconds: value("instance_acu_seconds_total").unwrap_or(0),
+            is_paused: value("instance_paused") == Some(1),
             volume_bytes: value("volume_size_bytes")
                 .filter(|bytes| 0 < *bytes)
                 .unwrap_or(last_volume_bytes),

@@ -13,6 +13,7 @@ use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::scrape::{PendingScrape, Scrape};
 use control_api::monitoring::Metric;
+use control_api::scaling::{Acu, CapacityRange};
 use control_api::time::Time;
 use insights::Samplers;
 use supervision::Process;
@@ -96,6 +97,9 @@ impl Collector {
                 if is_slow_due && target.has_backup() {
                     add_backup(&mut sample, backup);
                 }
+                if let Some((scrape, range)) = scrape.zip(cluster.scaling.capacity) {
+                    add_capacity(&mut sample, &scrape, range);
+                }
                 self.readings.insert(instance.identity.id.clone(), reading);
                 outcome = outcome.and(files::record(
                     &self.home,
@@ -145,6 +149,15 @@ impl Target<'_> {
         ];
         daemons.map(|daemon| PendingScrape::send(self.layout, self.cluster, daemon?).ok())
     }
+}
+
+fn add_capacity(sample: &mut Sample, scrape: &Scrape, range: CapacityRange) {
+    let bytes = scrape.value("instance_capacity_bytes");
+    let acu = bytes.map(|bytes| f64::from(Acu::within(bytes as u64)));
+    sample.set(Metric::ServerlessDatabaseCapacity, acu);
+    // An instance exceeds a lowered maximum until it has shrunk.
+    let percent = acu.map(|acu| (100.0 * acu / f64::from(range.max_acu)).min(100.0));
+    sample.set(Metric::ACUUtilization, percent);
 }
 
 fn add_backup(sample: &mut Sample, scrape: Option<Scrape>) {

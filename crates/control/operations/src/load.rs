@@ -42,6 +42,13 @@ impl Query for GetCost {
     }
 }
 
+/// What the serverless instances of the call's cluster have used since midnight UTC, on all hosts.
+pub(crate) fn acu_seconds_today(context: &Context<'_>) -> Result<f64> {
+    let (total, missing_hosts) = insights::acu_seconds_today(context.home, &Cluster::load(&context.layout()?)?)?;
+    warn_of_missing(context, &missing_hosts);
+    Ok(total as f64)
+}
+
 fn warn_of_missing(context: &Context<'_>, hosts: &[String]) {
     for host in hosts {
         context.warn(format!(

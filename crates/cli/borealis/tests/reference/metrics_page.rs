@@ -114,7 +114,8 @@ fn names_say_component_and_unit() {
         assert_eq!(name.ends_with("_total"), kind == Kind::Counter, "{name}");
         let has_unit = name.contains("_seconds") || name.contains("_bytes");
         assert!(kind != Kind::Histogram || has_unit, "{name} is of what?");
-        assert_eq!(name.contains("_seconds"), unit == Unit::Nanoseconds, "{name}");
+        let is_duration = name.contains("_seconds") && !name.contains("_acu_seconds");
+        assert_eq!(is_duration, unit == Unit::Nanoseconds, "{name}");
         assert!(help.ends_with('.') && !help.contains('|'), "{name}: {help}");
     }
 }

@@ -14,8 +14,8 @@ use crate::output;
 use crate::session::Session;
 
 const HELP: &str = "\
-Borealis meters instance hours, storage, page reads and WAL writes, and prices them from DIR/prices.json. Edit that file to
-use the prices of your region. Without --cluster, all clusters are shown.
+Borealis meters instance hours, ACU-seconds, storage, page reads and WAL writes, and prices them from DIR/prices.json. Edit
+that file to use the prices of your region. Without --cluster, all clusters are shown.
 
 Examples:
   borealis cost
@@ -75,7 +75,7 @@ fn print_cluster(cost: &ClusterCost) {
         ]
     };
     let instance_hours = usage.instance_hours.values().fold(0.0, |sum, hours| sum + hours);
-    let rows = [
+    let mut rows = vec![
         row("instances", format!("{instance_hours:.2} hours"), |cost| cost.instances),
         row("storage", ByteCount(usage.storage_bytes).to_string(), |cost| {
             cost.storage
@@ -88,6 +88,10 @@ fn print_cluster(cost: &ClusterCost) {
         row("total", format!("{:.2} hours", usage.hours), |cost| cost.total),
         row("month", "at this rate".to_owned(), |cost| cost.monthly),
     ];
+    if 0.0 < usage.acu_seconds {
+        let quantity = format!("{:.0} ACU-seconds", usage.acu_seconds);
+        rows.insert(1, row("serverless", quantity, |cost| cost.serverless));
+    }
     print!(
         "{}",
         output::table(["item", "usage", "Standard", "I/O-Optimized"], rows.into_iter())

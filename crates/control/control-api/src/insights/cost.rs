@@ -68,8 +68,11 @@ pub enum StorageType {
 pub struct Usage {
     /// For how long the cluster was metered within the range.
     pub hours: f64,
-    /// The running time of its instances, by class. `default` stands for instances without one.
+    /// The running time of its instances of a fixed size, by class. `default` stands for instances without one.
     pub instance_hours: BTreeMap<String, f64>,
+    /// The capacity that its serverless instances have had over time.
+    #[serde(default)]
+    pub acu_seconds: f64,
     /// The average size of its volume.
     pub storage_bytes: u64,
     /// Pages read from storage nodes.
@@ -83,11 +86,14 @@ pub struct Usage {
 pub struct Cost {
     /// For instance hours.
     pub instances: f64,
+    /// For ACU-seconds.
+    #[serde(default)]
+    pub serverless: f64,
     /// For the volume's size.
     pub storage: f64,
     /// For reads and writes.
     pub io: f64,
-    /// The sum of the three.
+    /// The sum of the four.
     pub total: f64,
     /// The total, extrapolated from the metered time to a month of 730 hours.
     pub monthly: f64,

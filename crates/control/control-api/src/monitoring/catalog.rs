@@ -161,6 +161,10 @@ catalog! {
     UnreachableHosts: "Borealis", Hosts, Count;
     /// Whether the backup process answers (1) or not (0). A cluster without a backup has no samples.
     BackupAvailable: "Borealis", Cluster, Count;
+    /// Capacity of a serverless instance in ACU. It is 0 while the instance is paused.
+    ServerlessDatabaseCapacity: "AWS/RDS", Instance, Count;
+    /// Capacity of a serverless instance, as a share of the cluster's maximum.
+    ACUUtilization: "AWS/RDS", Instance, Percent;
 }
 
 impl std::str::FromStr for Metric {

@@ -17,6 +17,7 @@ use control_api::scaling::{Capacity, CapacityRange, GetCapacity, InstanceCapacit
 use control_api::{Error, Plan, require};
 
 use crate::context::{Change, Context, Query, block_on};
+use crate::load::acu_seconds_today;
 
 /// How long a change waits for the agents to apply it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ impl Query for GetCapacity {
             kept_awake_by: writer.kept_awake_by,
             clients: pooled_clients(context, &cluster).unwrap_or(backends),
             backends,
-            acu_seconds_today: 0.0,
+            acu_seconds_today: acu_seconds_today(context)?,
             instances: instances.into_iter().map(describe).collect(),
         })
     }
