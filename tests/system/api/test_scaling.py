@@ -19,6 +19,14 @@ def scaling(borealis):
     borealis.run("reader", "autoscale", "off")
 
 
+@pytest.fixture
+def limited_host(borealis):
+    """The host has less than the greatest capacity, however large the machine is."""
+    borealis.run("config", "set", "instance-memory", "4GiB")
+    yield
+    borealis.run("config", "reset", "instance-memory")
+
+
 def target(cluster="main"):
     dimension = {"ServiceNamespace": "rds", "ScalableDimension": "rds:cluster:ReadReplicaCount"}
     return dimension | {"ResourceId": f"cluster:{cluster}"}
@@ -57,7 +65,7 @@ def delete(borealis, cluster, **options):
     until("it is deleted", lambda: cluster not in [one["name"] for one in borealis.json("cluster", "list")])
 
 
-def test_an_invalid_range_creates_no_cluster(rds):
+def test_an_invalid_range_creates_no_cluster(rds, limited_host):
     request = {"DBClusterIdentifier": "invalid", "Engine": "aurora-postgresql", **LOGIN}
     for members, reason in [
         ({"MinCapacity": 8}, "less than or equal"),
@@ -142,7 +150,7 @@ def test_a_target_is_validated_tagged_and_hidden_from_other_keys(borealis, scali
     request = target() | {"MinCapacity": 1, "MaxCapacity": 1}
     for members, reason in [
         ({"MaxCapacity": 16}, "between 0 and 15"),
-        ({"MinCapacity": 2}, "less than minimum"),
+        ({"MinCapacity": 2}, "above the maximum"),
         ({"ServiceNamespace": "ecs"}, "must be rds"),
         ({"RoleARN": "arn:aws:iam::123456789012:role/own"}, "no IAM roles"),
         (target("absent"), "not found"),
@@ -237,3 +245,5 @@ def test_classes_change_and_restores_get_a_range(borealis, rds, engine):
     assert range_of(rds, name) == bounds
     for cluster in f"{name}-copy", name:
         delete(borealis, cluster, DeleteDBInstances=True)
+    if engine == "aurora-mysql":
+        rds.delete_db_cluster_snapshot(DBClusterSnapshotIdentifier=name)

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use api_service::{Action, Call};
 use control_api::clusters::ListEvents;
+use control_api::scaling::Activity;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -16,7 +17,7 @@ pub(super) const ACTIONS: &[Action] = &[
         describe,
         "ServiceNamespace ResourceId ScalableDimension MaxResults NextToken",
     )
-    .differs("An activity is the event of a reader that was added or removed, so it is always `Successful`."),
+    .differs("An activity is listed once it has ended."),
     Action::read(
         "DescribeScheduledActions",
         |call| resource::check_dimension(call.input).map(|()| json!({"ScheduledActions": []})),
@@ -31,10 +32,10 @@ fn describe(call: &Call<'_>) -> Result<Value> {
     let clusters = resource::selected(call)?;
     let events = call.host.run(None, ListEvents { since: None })?;
     let activities = events.iter().filter_map(|event| {
-        let description = match event.kind.as_str() {
-            "reader-scaled-out" => "Adding 1 read replica(s).",
-            "reader-scaled-in" => "Removing 1 read replica(s).",
-            _ => return None,
+        let (description, status) = match Activity::ALL.into_iter().find(|one| one.event_kind() == event.kind)? {
+            Activity::ScaledOut => ("Adding 1 read replica(s).", "Successful"),
+            Activity::ScaledIn => ("Removing 1 read replica(s).", "Successful"),
+            Activity::ScaleInCancelled => ("Removing 1 read replica(s).", "Overridden"),
         };
         // An older event belongs to a deleted cluster of the same name.
         let cluster = clusters
@@ -48,7 +49,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
             "Cause": event.message,
             "StartTime": event.time,
             "EndTime": event.time,
-            "StatusCode": "Successful",
+            "StatusCode": status,
         });
         Some(resource::describe(cluster, members))
     });

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Action, ApiError, Call, Host, Input, refuse};
-use control_api::scaling::TargetTracking;
+use control_api::scaling::{COOLDOWN_SECONDS_MAX, TargetTracking};
 use control_api::time::Time;
 use serde_json::{Value, json};
 
@@ -117,7 +117,7 @@ fn requested(input: Input<'_>) -> Result<(Metric, TargetTracking)> {
     let Some(target) = input.double("TargetValue") else {
         refuse!(INVALID, "TargetValue must be a finite number.");
     };
-    let cooldown = |member| input.integer_within(member, 0, u64::from(u32::MAX));
+    let cooldown = |member| input.integer_within(member, 0, COOLDOWN_SECONDS_MAX);
     let tracking = TargetTracking {
         target,
         scale_in_cooldown_seconds: cooldown("ScaleInCooldown")?.unwrap_or(COOLDOWN_SECONDS_DEFAULT),

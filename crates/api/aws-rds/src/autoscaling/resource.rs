@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use api_service::errors::Recode;
 use api_service::listing::page_after;
 use api_service::{ApiError, Call, Host, Input, refuse};
-use control_api::ErrorCode;
 use control_api::scaling::{AutoscalingPolicy, SetAutoscaling};
 use serde_json::{Value, json};
 
@@ -76,17 +74,23 @@ pub(super) fn change(
         if policy.is_some() && matches!(cluster.status(), Status::Deleting | Status::Failed) {
             refuse!(INVALID, "{}", cluster.invalid_state());
         }
+        // A cluster that is still being created has no dry run.
+        policy.iter().try_for_each(AutoscalingPolicy::check)?;
         if cluster.ready_layout().is_some() {
-            let planned = call.host.plan(Some(&cluster.name), SetAutoscaling { policy });
-            planned.recode(ErrorCode::LimitExceeded, INVALID)?;
+            call.host.plan(Some(&cluster.name), SetAutoscaling { policy })?;
         }
         cluster.enqueue(Status::Available, vec![Task::SetAutoscaling(policy)])?;
         Ok(cluster)
     })?;
-    inventory::wait(call.host, changed, EFFECT_TIMEOUT, |cluster| {
+    let requested = changed.scaling().readers;
+    let cluster = inventory::wait(call.host, changed, EFFECT_TIMEOUT, |cluster| {
         let mut pending = cluster.record.pending(None);
         cluster.status() == Status::Deleting || !pending.any(|task| matches!(task, Task::SetAutoscaling(_)))
-    })
+    })?;
+    match cluster.failure(None).filter(|_| cluster.scaling().readers != requested) {
+        Some(failure) => refuse!("InternalServiceException", "{}", failure.message),
+        None => Ok(cluster),
+    }
 }
 
 /// The clusters that the caller's key and its `ResourceId` or `ResourceIds` admit.

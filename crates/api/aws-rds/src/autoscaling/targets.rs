@@ -3,8 +3,7 @@
 use anyhow::Result;
 use api_service::{Action, ApiError, Call, Host, Input, refuse};
 use cluster_config::engine_name::{EngineFacts, Feature};
-use compute::config::READERS_MAX;
-use control_api::scaling::AutoscalingPolicy;
+use control_api::scaling::{AutoscalingPolicy, READERS_MAX};
 use control_api::time::Time;
 use serde_json::{Value, json};
 
@@ -71,10 +70,7 @@ fn configure(input: Input<'_>, cluster: &mut DbCluster) -> Result<AutoscalingPol
         ("MinCapacity", &mut policy.min_readers),
         ("MaxCapacity", &mut policy.max_readers),
     ] {
-        *bound = input.integer_within(parameter, 0, READERS_MAX as u8)?.unwrap_or(*bound);
-    }
-    if policy.max_readers < policy.min_readers {
-        refuse!(INVALID, "Maximum capacity cannot be less than minimum capacity.");
+        *bound = input.integer_within(parameter, 0, READERS_MAX)?.unwrap_or(*bound);
     }
     for (member, is_suspended) in [
         ("DynamicScalingInSuspended", &mut policy.is_scale_in_suspended),

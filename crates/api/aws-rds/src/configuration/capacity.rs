@@ -1,9 +1,7 @@
 //! The parameter `ServerlessV2ScalingConfiguration`, which is the cluster's capacity range.
 
 use anyhow::Result;
-use api_service::errors::Recode;
 use api_service::{Call, Host, Input, refuse};
-use control_api::ErrorCode;
 use control_api::scaling::{Acu, CapacityRange, PAUSE_AFTER_SECONDS_DEFAULT, PAUSE_AFTER_SECONDS_MAX, SetCapacity};
 use serde_json::{Value, json};
 
@@ -31,8 +29,7 @@ impl Aspect for ServerlessCapacity {
         }
         // The range of a cluster that does not exist yet is checked against the directory's hosts.
         let name = cluster.ready_layout().map(|_| cluster.name.as_str());
-        let planned = call.host.plan(name, SetCapacity { range: Some(range) });
-        planned.recode(ErrorCode::LimitExceeded, INVALID)?;
+        call.host.plan(name, SetCapacity { range: Some(range) })?;
         Ok(vec![Task::SetCapacity(range)])
     }
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, refuse};
-use cluster_config::validation;
+use cluster_config::{autoscaling, validation};
 use control_api::ErrorCode;
 use serde_json::{Value, json};
 
@@ -56,7 +56,8 @@ pub(crate) const ACTIONS: &[Action] = &[
         "DeleteDBCluster",
         delete,
         "DBClusterIdentifier DeleteDBInstances SkipFinalSnapshot FinalDBSnapshotIdentifier DeleteAutomatedBackups",
-    ),
+    )
+    .differs("It also deletes the instances that autoscaling has added."),
     Action::write("StartDBCluster", start, IDENTIFIER),
     Action::write("StopDBCluster", stop, IDENTIFIER).differs("The cluster does not start by itself after seven days."),
     Action::write("FailoverDBCluster", fail_over, "DBClusterIdentifier TargetDBInstanceIdentifier")
@@ -146,7 +147,9 @@ fn delete(call: &Call<'_>) -> Result<Value> {
                 "Cannot delete protected Cluster, please disable deletion protection and try again."
             );
         }
-        if cluster.lasting_instances().next().is_some() && call.input.flag("DeleteDBInstances") != Some(true) {
+        // No client manages the instances that autoscaling has added, so they are deleted with the cluster.
+        let is_added = |instance| cluster.entry(instance).is_some_and(autoscaling::is_added);
+        if !cluster.lasting_instances().all(is_added) && call.input.flag("DeleteDBInstances") != Some(true) {
             refuse!(
                 INVALID_STATE,
                 "Cluster cannot be deleted, it still contains DB instances in non-deleting state."

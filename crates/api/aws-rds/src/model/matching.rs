@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_config::autoscaling;
 use cluster_config::layout::{Cluster, InstanceEntry};
 
 use crate::model::db_cluster::DbCluster;
@@ -94,6 +95,8 @@ fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
         if entry.retired || instances.iter().any(|instance| instance.lineage == lineage) {
             continue;
         }
+        // Autoscaling may add a reader while that task runs.
+        let added = added.filter(|_| !(entry.reader && autoscaling::is_added(entry)));
         match instances
             .iter_mut()
             .find(|instance| instance.lineage.is_none() && Some(&instance.resource_id) == added)
@@ -123,6 +126,7 @@ fn default_instance(cluster: &DbCluster, entry: &InstanceEntry, taken: &mut BTre
 
 #[cfg(test)]
 mod tests {
+    use control_api::scaling::AUTOSCALING_TAG;
     use serde_json::json;
 
     use super::*;
@@ -167,6 +171,19 @@ mod tests {
                 .entry(&later.record.instances[0])
                 .is_some_and(|entry| entry.name == "instance-2")
         );
+    }
+
+    #[test]
+    fn an_instance_that_is_being_created_does_not_claim_a_reader_of_autoscaling() -> serde_json::Result<()> {
+        let record = serde_json::from_value(json!({
+            "instances": [{"identifier": "new", "resource_id": "db-1"}],
+            "queue": [{"id": "1", "status": "creating", "instance": "db-1", "tasks": [{"add-instance": {}}]}],
+        }))?;
+        let mut clusters = actual(false, &[("reader-1", "a"), ("reader-2", "b")]);
+        let added = &mut clusters.get_mut("shop").expect("it exists").instances[0];
+        added.identity.tags.insert(AUTOSCALING_TAG.to_owned(), String::new());
+        assert_eq!(identifiers(&matched(record, clusters).record), ["new", "shop-reader-1"]);
+        Ok(())
     }
 
     #[test]

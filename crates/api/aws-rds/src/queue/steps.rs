@@ -179,9 +179,10 @@ fn remove_instance(step: &Step<'_>) -> Result<()> {
             .iter()
             .filter_map(|other| Some((other, cluster.entry(other)?)));
         let readers = existing.filter(|(_, entry)| entry.reader);
-        let best = readers.min_by_key(|(reader, _)| {
+        let best = readers.min_by_key(|(reader, entry)| {
             (
                 health::of_instance(cluster, reader) != Status::Available,
+                entry.is_draining,
                 cluster.tier(reader),
             )
         });
