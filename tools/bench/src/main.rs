@@ -26,6 +26,7 @@ mod results;
 mod rounds;
 mod security;
 mod segments;
+mod serverless;
 mod soak;
 mod spread;
 mod stock;
@@ -97,6 +98,8 @@ enum Command {
     Mariadb(mariadb::Sizes),
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
     Security(security::Sizes),
+    /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
+    Serverless(serverless::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -116,6 +119,7 @@ fn main() -> Result<()> {
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
+        Some(Command::Serverless(sizes)) => return serverless::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {
