@@ -4,4 +4,5 @@ mod autoscaling;
 mod capacity;
 mod examples;
 mod memory;
+mod paused_operations;
 mod pausing;

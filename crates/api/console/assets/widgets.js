@@ -7,9 +7,11 @@ import { byId, h, render } from "./dom.js";
 import { capitalized, label, withLocalTimes } from "./format.js";
 import { option, redraw, setOption } from "./route.js";
 
+/** The states of a cluster or an instance that accepts clients. */
+export const SERVING = ["available", "auto-paused"];
 const TOAST_MS = 8000;
 const TONES = {
-  good: ["available", "encrypted", "healthy", "ok", "succeeded", "intact"],
+  good: [...SERVING, "encrypted", "healthy", "ok", "succeeded", "intact"],
   warning: ["degraded", "starting", "catching-up", "paused", "unfinished", "running", "draining", "encrypting", "rotating"],
   bad: [
     "unavailable",

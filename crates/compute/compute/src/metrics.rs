@@ -7,7 +7,7 @@ use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
 telemetry::metrics! {
     /// The instance.
     pub INSTANCE;
-    /// Whether the database server is running and its log is being sent to storage (1) or not (0).
+    /// Whether the database server is running and its log is being sent to storage (1) or not (0). An automatic pause counts as 1.
     pub(crate) AVAILABLE: Sampled = Sampled::gauge("instance_available", &[]);
     /// Whether the database server is paused (1) or not (0). A pause ends when the next server is available.
     pub(crate) PAUSED: Sampled = Sampled::gauge("instance_paused", &[]);

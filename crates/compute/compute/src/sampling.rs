@@ -32,7 +32,11 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         holds_lease,
         ..
     } = &*status.borrow();
-    scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
+    scrape.set(
+        &metrics::AVAILABLE,
+        &[],
+        u64::from(*state == InstanceState::Available || *is_paused),
+    );
     scrape.set(&metrics::PAUSED, &[], u64::from(*is_paused));
     scrape.set_known(&metrics::EPOCH, &[], *epoch);
     scrape.set_known(

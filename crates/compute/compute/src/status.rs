@@ -165,6 +165,11 @@ impl InstanceStatus {
             (self.memory, self.backends) = (None, 0);
         }
     }
+
+    /// Whether a client would be served, if necessary after a resume.
+    pub fn accepts_clients(&self) -> bool {
+        self.state == InstanceState::Available || self.is_paused
+    }
 }
 
 /// How much memory a running server has.

@@ -7,6 +7,7 @@ use cluster_config::agent_protocol::FailedOver;
 use cluster_config::layout::Stage;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::instance_status;
+use cluster_config::resume::resume;
 use cluster_config::{frozen, hosts};
 use compute::status::{InstanceState, Role};
 use metadata_store::ControlError;
@@ -30,6 +31,14 @@ const READER_START_POLL: Duration = Duration::from_millis(200);
 
 /// `borealis failover`.
 pub(super) async fn on_request(agent: &Shared, target: Option<String>) -> Result<FailedOver> {
+    // Only a running reader can be promoted. A writer that cannot resume may be the reason for the request.
+    let layout = agent.borrow().layout.clone();
+    if let Err(error) = resume(&layout).await {
+        tracing::warn!(
+            cluster = layout.name(),
+            "writer.failover: the cluster was not resumed: {error:#}"
+        );
+    }
     begin(agent, Cause::Requested { target }).await
 }
 
@@ -40,7 +49,7 @@ pub(super) async fn off_draining_host(agent: &Shared) -> Result<()> {
     for reader in cluster.readers().filter(|_| cluster.serves()) {
         let is_available = async || {
             let status = instance_status(&layout, &reader.name).await;
-            status.is_ok_and(|status| status.state == InstanceState::Available)
+            status.is_ok_and(|status| status.accepts_clients())
         };
         while Instant::now() < deadline && !is_available().await {
             tokio::time::sleep(READER_START_POLL).await;

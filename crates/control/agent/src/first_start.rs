@@ -17,6 +17,7 @@ use cluster_config::engines::postgresql::inherited_hba;
 use cluster_config::layout::{Cluster, Stage};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::instance_status;
+use cluster_config::resume::resume;
 
 const POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -45,6 +46,9 @@ async fn finish(agent: &Shared) -> Result<()> {
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
     let writer = cluster.writer().context("no instance is the writer")?;
     let status = instance_status(&layout, &writer.name).await.unwrap_or_default();
+    if status.is_paused {
+        return resume(&layout).await;
+    }
     let (InstanceState::Available, Some(pid)) = (status.state, status.postmaster_pid) else {
         return Ok(());
     };

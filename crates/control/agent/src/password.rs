@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use compute::status::InstanceState;
 use tokio::sync::Mutex;
 
 use super::auto_pause::Rounds;
@@ -92,7 +91,7 @@ pub(super) async fn available_writer(agent: &Shared) -> Result<String> {
     let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
     let writer = writer.context(error!(InvalidState, "no instance is the writer"))?.name;
     let status = instance_status(&layout, &writer).await.unwrap_or_default();
-    require!(status.state == InstanceState::Available, Unavailable, "the writer is not available"; "`borealis status` shows why");
+    require!(status.accepts_clients(), Unavailable, "the writer is not available"; "`borealis status` shows why");
     super::write_quorum::require(&layout).await?;
     Ok(writer)
 }

@@ -3,6 +3,7 @@
 //! Invariant: nothing about a restart is stored. If the agent dies half-way, the next one starts the daemon like any other that is down.
 
 use anyhow::{Context, Result};
+use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::daemon::Kind;
 use cluster_config::maintenance::{self, Request};
 use planner::restart::Precondition;
@@ -65,6 +66,7 @@ pub(super) async fn shut_down(agent: &Shared, name: &str) -> Result<()> {
     };
     let (layout, limit) = (agent.borrow().layout.clone(), limit_of(&agent.borrow(), name));
     if kind == Kind::Instance
+        && !is_instance_paused(&layout, name)
         && let Err(error) = maintenance::ask::<()>(&layout, name, Request::Drain).await
     {
         tracing::warn!(name, "instance.drain: its transactions are rolled back: {error:#}");

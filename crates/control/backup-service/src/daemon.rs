@@ -12,11 +12,10 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
-use units::Lsn;
 
 use super::jobs::Job;
 use super::protocol::{Reply, Request};
-use super::worker::{Told, Worker};
+use super::worker::{PAUSED_INTERVAL, Told, Worker, WriterState};
 use super::{NAME, config, metrics};
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout};
@@ -39,8 +38,7 @@ const JOBS_MAX: usize = 16;
 struct Desk {
     jobs: mpsc::SyncSender<Job>,
     told: watch::Receiver<Told>,
-    /// Up to where the writer's log is durable.
-    durable: watch::Receiver<Option<Lsn>>,
+    writer: watch::Receiver<WriterState>,
 }
 
 /// Runs until `stop` says so.
@@ -49,10 +47,10 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
     let backlog_bytes = config.settings.backlog_bytes;
     let settings = serde_json::to_vec(&config.settings)?;
     let ((jobs, queue), (tell, told)) = (mpsc::sync_channel(JOBS_MAX), watch::channel(Told::default()));
-    let ((note, durable), (end, ended)) = (watch::channel(None), oneshot::channel());
-    let (own, noted) = (layout.clone(), durable.clone());
+    let ((note, writer), (end, ended)) = (watch::channel(WriterState::default()), oneshot::channel());
+    let (own, noted) = (layout.clone(), writer.clone());
     std::thread::spawn(move || end.send(Worker::run(&own, config, queue, tell, noted)));
-    let desk = Desk { jobs, told, durable };
+    let desk = Desk { jobs, told, writer };
     let socket = layout.status_socket(NAME);
     remove_file(&socket)?;
     let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
@@ -60,7 +58,7 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
     tokio::select! {
         never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
         () = watch_writer(layout, note) => {}
-        changed = settings_change(layout, &settings) => changed?,
+        changed = settings_change(layout, &settings, &desk) => changed?,
         accepted = accept(&listener, &desk) => accepted?,
         ended = ended => ended.context("the thread that writes the archive has ended")??,
         _ = stop.wait_for(|stop| *stop) => {}
@@ -77,9 +75,10 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
 }
 
 /// Returns when other settings have arrived from another host, so that the agent starts the process again with them.
-async fn settings_change(layout: &Layout, in_use: &[u8]) -> Result<()> {
+async fn settings_change(layout: &Layout, in_use: &[u8], desk: &Desk) -> Result<()> {
     loop {
-        tokio::time::sleep(LOOK_PAUSE).await;
+        let interval = interval(*desk.writer.borrow());
+        tokio::time::sleep(interval).await;
         if layout.hosts_file().exists()
             && let Some(config) = config::load(layout)?
             && serde_json::to_vec(&config.settings)? != in_use
@@ -89,16 +88,24 @@ async fn settings_change(layout: &Layout, in_use: &[u8]) -> Result<()> {
     }
 }
 
-async fn watch_writer(layout: &Layout, note: watch::Sender<Option<Lsn>>) {
-    let durable = async || {
+async fn watch_writer(layout: &Layout, note: watch::Sender<WriterState>) {
+    let ask = async || {
         let cluster = Cluster::load(layout).ok()?;
         let status = instance_status(layout, &cluster.writer()?.name).await.ok()?;
-        status.durable_lsn?.parse().ok()
+        Some(WriterState {
+            durable: status.durable_lsn?.parse().ok(),
+            is_paused: status.is_paused,
+        })
     };
     loop {
-        note.send_replace(durable().await);
-        tokio::time::sleep(LOOK_PAUSE).await;
+        let writer = ask().await.unwrap_or_default();
+        note.send_replace(writer);
+        tokio::time::sleep(interval(writer)).await;
     }
+}
+
+fn interval(writer: WriterState) -> Duration {
+    if writer.is_paused { PAUSED_INTERVAL } else { LOOK_PAUSE }
 }
 
 async fn accept(listener: &UnixListener, desk: &Desk) -> Result<()> {
@@ -137,7 +144,7 @@ impl Desk {
     fn report(&self) -> Report {
         let told = self.told.borrow();
         Report {
-            lag_bytes: told.lag_bytes(*self.durable.borrow()),
+            lag_bytes: told.lag_bytes(self.writer.borrow().durable),
             ..told.report.clone()
         }
     }

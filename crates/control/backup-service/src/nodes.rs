@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Keys, Left, Look, Ownership, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
+use compute::status::InstanceState;
 use metadata_store::message::{BackupHold, Histories};
 use node_link::Caller;
 use tokio::runtime::Runtime;
@@ -19,13 +20,14 @@ use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
 use super::{config, envelopes, metrics, sources};
+use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::links::Role;
-use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
+use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor, instance_status_blocking};
 use cluster_config::settings_bundle::Purpose;
 use cluster_config::shared_files;
 use control_api::backups::OmittedFile;
@@ -173,10 +175,19 @@ impl Nodes {
     /// Every commit that was acknowledged by now lies at or below this; `None`: no writer tells.
     fn acknowledged(&self) -> Result<Option<Lsn>> {
         let cluster = Cluster::load(&self.layout)?;
-        let pin = cluster
-            .writer()
-            .map(|writer| self.runtime.block_on(Pin::take(&self.layout.feed_socket(&writer.name))));
-        Ok(pin.and_then(Result::ok).map(|pin| pin.durable))
+        let Some(writer) = cluster.writer() else {
+            return Ok(None);
+        };
+        // A pin would make a paused writer contact its segments again. Without commits, its status is just as recent.
+        if is_instance_paused(&self.layout, &writer.name)
+            && let Ok(status) = instance_status_blocking(&self.layout, &writer.name)
+            && status.state == InstanceState::Stopped
+            && let Some(durable) = status.durable_lsn.and_then(|lsn| lsn.parse().ok())
+        {
+            return Ok(Some(durable));
+        }
+        let pin = self.runtime.block_on(Pin::take(&self.layout.feed_socket(&writer.name)));
+        Ok(pin.ok().map(|pin| pin.durable))
     }
 
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.

@@ -26,6 +26,8 @@ use control_api::time::Time;
 pub const INCREMENT_LOG_BYTES: u64 = 64 << 20;
 /// Between two looks at whether something is due.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// The same while the cluster is paused, and no log accumulates.
+pub(super) const PAUSED_INTERVAL: Duration = Duration::from_secs(5);
 /// Before an increment that failed goes on, and before a long upload does.
 const INCREMENT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -64,6 +66,14 @@ impl Told {
     }
 }
 
+/// What the writer has reported last.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WriterState {
+    /// Up to where its log is durable.
+    pub(super) durable: Option<Lsn>,
+    pub(super) is_paused: bool,
+}
+
 /// The archiver, and when each of its tasks has its next turn.
 pub(super) struct Worker {
     archiver: Archiver,
@@ -92,7 +102,7 @@ impl Worker {
         config: Config,
         queue: Receiver<Job>,
         tell: watch::Sender<Told>,
-        durable: watch::Receiver<Option<Lsn>>,
+        writer: watch::Receiver<WriterState>,
     ) -> Result<()> {
         let (settings, nodes) = (&config.settings, Nodes::new(layout, &config.settings)?);
         if config.is_of_original {
@@ -122,12 +132,17 @@ impl Worker {
                 .values()
                 .min()
                 .map(|at| at.saturating_duration_since(Instant::now()));
-            match queue.recv_timeout(next.unwrap_or(IDLE_PAUSE).min(IDLE_PAUSE)) {
+            let longest = if writer.borrow().is_paused {
+                PAUSED_INTERVAL
+            } else {
+                IDLE_PAUSE
+            };
+            match queue.recv_timeout(next.unwrap_or(longest).min(longest)) {
                 Ok(job) => worker.jobs.push(job),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
-            let is_behind = Some(INCREMENT_LOG_BYTES) <= worker.tell.borrow().lag_bytes(*durable.borrow());
+            let is_behind = Some(INCREMENT_LOG_BYTES) <= worker.tell.borrow().lag_bytes(writer.borrow().durable);
             worker.schedule(is_behind);
             for task in TASKS {
                 if worker.due.get(&task).is_some_and(|at| *at <= Instant::now()) {

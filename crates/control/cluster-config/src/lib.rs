@@ -12,6 +12,7 @@ pub mod autoscaling;
 pub mod backup;
 pub mod broadcast;
 pub mod capacity;
+pub mod cluster_cache;
 pub mod crash_points;
 pub mod daemon;
 pub mod desired;

@@ -25,6 +25,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::engines::Maintenance;
 use crate::files::remove_file;
 use crate::layout::Layout;
+use crate::resume::resume;
 use crate::{broadcast, shared_files};
 
 /// A request may hold two versions of a settings file, as arrays of numbers.
@@ -74,8 +75,21 @@ pub enum Request {
     },
 }
 
+impl Request {
+    /// Whether a paused cluster is resumed for it. Requests that only observe must not keep a cluster awake.
+    fn needs_server(&self) -> bool {
+        !matches!(
+            self,
+            Request::CheckSettings | Request::PendingRestart | Request::Drain | Request::ReplaceAutoSettings { .. }
+        )
+    }
+}
+
 /// Sends a request to an instance. `T` is what the request's method returns.
 pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
+    if request.needs_server() {
+        resume(layout).await?;
+    }
     let code = match request {
         Request::CheckSettings => ErrorCode::InvalidConfiguration,
         _ => ErrorCode::Internal,

@@ -70,6 +70,8 @@ pub struct ListedCluster {
 pub enum ClusterState {
     /// It accepts commits.
     Available,
+    /// It is idle, and its servers are stopped until a client needs one.
+    AutoPaused,
     /// Its writer runs, but has no write quorum.
     Unavailable,
     /// Its writer is starting.

@@ -171,7 +171,16 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 let (located, topology) = watch::channel(members::first_topology(layout, &cluster)?);
                 let (network, incoming) = peer_proxies::connect(layout, topology);
                 let (falls_back, admitted) = (config.readers_fall_back, config.access.admission.clone());
-                let following = members::follow(layout.clone(), layout.network()?, falls_back, admitted, told, located);
+                let following = members::follow(
+                    layout.clone(),
+                    layout.network()?,
+                    falls_back,
+                    admitted,
+                    told,
+                    located,
+                    config.polling.clone(),
+                );
+                members::follow_signals(config.polling.clone())?;
                 tokio::task::spawn_local(following);
                 tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));
                 proxy::run(config, further, network, incoming, metrics, stop).await?;

@@ -6,12 +6,14 @@ use anyhow::Result;
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
 use control_api::membership::HostRole;
 use metadata_store::message::Instance;
-use proxy::{Admission, Members, Topology};
+use proxy::{Admission, Members, Polling, Topology};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
 use cluster_config::admission;
+use cluster_config::auto_pause::{REFRESH_SIGNAL, is_paused_here};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::network::Network;
@@ -21,6 +23,10 @@ use cluster_config::probe::instance_status;
 pub const PAUSE: Duration = Duration::from_millis(100);
 /// Between two polls of an instance on another host, each of which costs a TLS connection.
 const REMOTE_PAUSE: Duration = Duration::from_millis(500);
+/// The interval of the proxy's periodic tasks while the cluster is paused. The agent signals changes and resumes.
+const PAUSED_INTERVAL: Duration = Duration::from_secs(30);
+/// The same with several hosts, where the proxy has to notice a partition by itself.
+const PAUSED_INTERVAL_WITH_HOSTS: Duration = Duration::from_secs(2);
 /// A reader that lags more gets no new clients while a fresher instance exists.
 pub const LAG_MS_MAX: u64 = 30_000;
 
@@ -34,8 +40,9 @@ pub async fn follow(
     admitted: watch::Sender<Admission>,
     told: watch::Sender<Vec<Members>>,
     located: watch::Sender<Option<Topology>>,
+    polling: Polling,
 ) {
-    let mut statuses = Statuses::default();
+    let mut statuses = Statuses::new(polling.clone());
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
@@ -45,6 +52,7 @@ pub async fn follow(
                     Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
                     None => ask_all(&layout, &cluster).await,
                 };
+                polling.set_slow_interval(slow_interval(&layout, &cluster, hosts.as_ref(), &answers));
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let now = of(&cluster, hosts.as_ref(), &answers, falls_back);
@@ -52,7 +60,34 @@ pub async fn follow(
             }
             Err(error) => tracing::debug!("proxy.members: the last ones stand: {error:#}"),
         }
-        tokio::time::sleep(PAUSE).await;
+        polling.wait(PAUSE).await;
+    }
+}
+
+/// Restores the usual rate of polling whenever the agent asks for it.
+pub(crate) fn follow_signals(polling: Polling) -> Result<()> {
+    let mut signals = signal(SignalKind::from_raw(REFRESH_SIGNAL.as_raw()))?;
+    tokio::spawn(async move {
+        while signals.recv().await.is_some() {
+            polling.speed_up();
+        }
+    });
+    Ok(())
+}
+
+fn slow_interval(
+    layout: &Layout,
+    cluster: &Cluster,
+    hosts: Option<&Hosts>,
+    answers: &[Answer<'_>],
+) -> Option<Duration> {
+    let is_paused_writer = |(entry, status): &Answer<'_>| !entry.reader && status.is_paused;
+    match hosts {
+        Some(_) => answers
+            .iter()
+            .any(is_paused_writer)
+            .then_some(PAUSED_INTERVAL_WITH_HOSTS),
+        None => is_paused_here(layout, cluster, None).then_some(PAUSED_INTERVAL),
     }
 }
 

@@ -6,30 +6,46 @@ use std::time::Duration;
 use cluster_config::layout::Layout;
 use cluster_config::probe::instance_status;
 use compute::status::InstanceStatus;
+use proxy::Polling;
 use tokio::sync::watch;
 
 /// See the module. An instance is polled as long as it is asked for.
-#[derive(Default)]
-pub(crate) struct Statuses(BTreeMap<(String, Duration), watch::Receiver<Option<InstanceStatus>>>);
+pub(crate) struct Statuses {
+    polled: BTreeMap<(String, Duration), watch::Receiver<Option<InstanceStatus>>>,
+    polling: Polling,
+}
 
 impl Statuses {
+    pub(crate) fn new(polling: Polling) -> Statuses {
+        Statuses {
+            polled: BTreeMap::new(),
+            polling,
+        }
+    }
+
     /// For each name and pause between polls: the last answer, unless a later poll has failed.
     pub(crate) fn latest(&mut self, layout: &Layout, wanted: Vec<(String, Duration)>) -> Vec<Option<InstanceStatus>> {
-        self.0.retain(|key, _| wanted.contains(key));
+        self.polled.retain(|key, _| wanted.contains(key));
         let start = |(name, pause): &(String, Duration)| {
             let (sender, latest) = watch::channel(None);
-            tokio::spawn(poll(layout.clone(), name.clone(), *pause, sender));
+            tokio::spawn(poll(layout.clone(), name.clone(), *pause, self.polling.clone(), sender));
             latest
         };
         wanted
             .into_iter()
-            .map(|key| self.0.entry(key).or_insert_with_key(start).borrow().clone())
+            .map(|key| self.polled.entry(key).or_insert_with_key(start).borrow().clone())
             .collect()
     }
 }
 
-async fn poll(layout: Layout, name: String, pause: Duration, latest: watch::Sender<Option<InstanceStatus>>) {
+async fn poll(
+    layout: Layout,
+    name: String,
+    pause: Duration,
+    polling: Polling,
+    latest: watch::Sender<Option<InstanceStatus>>,
+) {
     while latest.send(instance_status(&layout, &name).await.ok()).is_ok() {
-        tokio::time::sleep(pause).await;
+        polling.wait(pause).await;
     }
 }

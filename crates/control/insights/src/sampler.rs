@@ -6,6 +6,7 @@ use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::capacity;
 use cluster_config::isolation;
 use cluster_config::layout::{Cluster, Layout};
@@ -27,6 +28,8 @@ const SAMPLE_BYTES_MAX: u64 = 16 << 20;
 /// The time between two meter readings, with and without activity.
 const BUSY_METER_SECONDS: u64 = 5;
 const IDLE_METER_SECONDS: u64 = 30;
+/// How long the thread of a paused instance sleeps, unless it is unparked after a resume.
+const PAUSED_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An instance's latest counters, and when they arrived.
 pub(crate) type Latest = Mutex<Option<(Instant, Counters)>>;
@@ -59,6 +62,9 @@ impl Sampler {
     pub fn run(mut self) {
         let mut is_failing = false;
         loop {
+            if !self.has_unmetered_activity && is_instance_paused(&self.layout, &self.history.instance) {
+                std::thread::park_timeout(PAUSED_INTERVAL);
+            }
             // The middle of the second avoids the moment at which scheduled jobs begin.
             let late_ms = (Time::now().0.subsec_millisecond() + 500)
                 .rem_euclid(1000)

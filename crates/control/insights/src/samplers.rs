@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::auto_pause::is_instance_paused;
+use cluster_config::cluster_cache::ClusterCache;
 use cluster_config::files::remove_folder;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::Layout;
@@ -17,19 +20,22 @@ use crate::{prices, window};
 const COUNTERS_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// By the names of the cluster and the instance. A sampler ends when its entry is removed.
-type Running = BTreeMap<(String, String), (History, Arc<Latest>)>;
+type Running = BTreeMap<(String, String), (History, Arc<Latest>, Thread)>;
 
 /// The samplers of this host.
 #[derive(Default)]
-pub struct Samplers(Mutex<Running>);
+pub struct Samplers {
+    running: Mutex<Running>,
+    clusters: Mutex<ClusterCache>,
+}
 
 impl Samplers {
-    /// Starts the samplers of new instances, and ends those of removed ones.
+    /// Starts the samplers of new instances, wakes those of resumed ones, and ends those of removed ones.
     pub fn reconcile(&self, home: &Layout) -> Result<()> {
         let (hosts, mut wanted) = (Hosts::load(home)?, BTreeMap::new());
-        for (layout, cluster) in home
-            .clusters()?
-            .into_iter()
+        let clusters = self.clusters.lock().expect("no holder has panicked").clusters(home)?;
+        for (layout, cluster) in clusters
+            .iter()
             .filter(|(_, cluster)| cluster.exists() && !cluster.identity.id.is_empty())
         {
             for instance in cluster
@@ -38,22 +44,25 @@ impl Samplers {
                 .filter(|one| !one.retired && hosts::is_local(hosts.as_ref(), &one.host))
             {
                 let history = History::of(home, &cluster.identity.id, instance);
-                wanted.insert(
-                    (layout.name().to_owned(), instance.name.clone()),
-                    (layout.clone(), history),
-                );
+                wanted.insert((layout.name().to_owned(), instance.name.clone()), (layout, history));
             }
         }
         self.running()
-            .retain(|names, (history, _)| wanted.get(names).is_some_and(|(_, wanted)| wanted == history));
-        wanted.retain(|names, _| !self.running().contains_key(names));
+            .retain(|names, (history, ..)| wanted.get(names).is_some_and(|(_, wanted)| wanted == history));
         for (names, (layout, history)) in wanted {
+            if let Some((.., thread)) = self.running().get(&names) {
+                if !is_instance_paused(layout, &history.instance) {
+                    thread.unpark();
+                }
+                continue;
+            }
             let latest = Arc::default();
-            let sampler = Sampler::new(layout, history.clone(), Arc::downgrade(&latest))?;
-            std::thread::Builder::new()
+            let sampler = Sampler::new(layout.clone(), history.clone(), Arc::downgrade(&latest))?;
+            let spawned = std::thread::Builder::new()
                 .name("load-sampler".to_owned())
                 .spawn(|| sampler.run())?;
-            self.running().insert(names, (history, latest));
+            self.running()
+                .insert(names, (history, latest, spawned.thread().clone()));
         }
         Ok(())
     }
@@ -66,7 +75,7 @@ impl Samplers {
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
-        self.0.lock().expect("no holder has panicked")
+        self.running.lock().expect("no holder has panicked")
     }
 }
 

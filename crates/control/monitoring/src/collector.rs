@@ -1,13 +1,16 @@
-//! Samples this host's instances once a second.
+//! Samples this host's instances once a second, and paused ones less often.
 
 mod host;
 mod instance;
 mod processes;
+mod schedule;
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::auto_pause::is_instance_paused;
+use cluster_config::cluster_cache::ClusterCache;
 use cluster_config::engine_name::EngineFacts;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
@@ -23,19 +26,24 @@ use crate::files;
 use crate::ring::Sample;
 use instance::Reading;
 pub use processes::CpuMeter;
+use schedule::Schedule;
 
 /// A daemon that takes longer has no sample in this second.
 const SCRAPE_TIMEOUT: Duration = Duration::from_millis(800);
 /// The storage disks, the other hosts and the backups are sampled at this interval.
 const SLOW_INTERVAL_SECONDS: u64 = 5;
+/// The other metrics of a database server have no samples during a pause.
+const ZERO_WHILE_PAUSED: [Metric; 3] = [Metric::CPUUtilization, Metric::DatabaseConnections, Metric::DBLoad];
 
 /// What the next sample needs from the previous one.
 pub struct Collector {
     home: Layout,
+    clusters: ClusterCache,
     cpus_count: f64,
     cpu: CpuMeter,
     /// By the instance's ID.
     readings: HashMap<String, Reading>,
+    schedules: HashMap<String, Schedule>,
     slow_sampled_at: i64,
 }
 
@@ -43,6 +51,9 @@ struct Target<'a> {
     layout: &'a Layout,
     cluster: &'a Cluster,
     instance: &'a InstanceEntry,
+    is_paused: bool,
+    skipped_seconds: u8,
+    /// The root of the processes whose CPU time is measured.
     pid: Option<u32>,
 }
 
@@ -52,9 +63,11 @@ impl Collector {
         let cpus_count = std::thread::available_parallelism()?.get() as f64;
         Ok(Collector {
             home,
+            clusters: ClusterCache::default(),
             cpus_count,
             cpu: CpuMeter::default(),
             readings: HashMap::new(),
+            schedules: HashMap::new(),
             slow_sampled_at: 0,
         })
     }
@@ -66,13 +79,17 @@ impl Collector {
         let (time, hosts, clusters) = (
             Time::now().0.as_second(),
             Hosts::load(&self.home)?,
-            self.home.clusters()?,
+            self.clusters.clusters(&self.home)?,
         );
         let is_slow_due = SLOW_INTERVAL_SECONDS <= time.abs_diff(self.slow_sampled_at);
-        let (targets, memory) = (targets(&clusters, hosts.as_ref()), host::memory()?);
+        let (targets, memory) = (
+            targets(&clusters, hosts.as_ref(), &mut self.schedules, time),
+            host::memory()?,
+        );
         self.cpu
             .measure(&Vec::from_iter(targets.iter().filter_map(|target| target.pid)))?;
-        let (mut previous, mut outcome) = (std::mem::take(&mut self.readings), Ok(()));
+        self.readings.retain(|id, _| self.schedules.contains_key(id));
+        let mut outcome = Ok(());
         for batch in targets.chunks(CONCURRENT_SCRAPES_MAX) {
             let pending = Vec::from_iter(batch.iter().map(|target| target.request(is_slow_due)));
             let deadline = Instant::now() + SCRAPE_TIMEOUT;
@@ -81,20 +98,25 @@ impl Collector {
                 let [scrape, backup] = pending.map(|pending| pending?.receive(deadline).ok());
                 let mut sample = Sample {
                     is_reader: instance.reader,
+                    skipped_seconds: target.skipped_seconds,
                     values: memory.values.clone(),
                 };
-                let mut reading = previous.remove(&instance.identity.id).unwrap_or_default();
+                let mut reading = self.readings.remove(&instance.identity.id).unwrap_or_default();
                 reading.add_daemon(
                     &mut sample,
                     scrape.as_ref(),
                     cluster.engine.facts().id.page_bytes() as f64,
                     Instant::now(),
                 );
-                if let Some((at, counters)) = samplers.counters(target.layout.name(), &instance.name) {
+                if target.is_paused {
+                    ZERO_WHILE_PAUSED
+                        .into_iter()
+                        .for_each(|metric| sample.set(metric, Some(0.0)));
+                } else if let Some((at, counters)) = samplers.counters(target.layout.name(), &instance.name) {
                     reading.add_engine(&mut sample, &counters, at);
                 }
                 self.add_surroundings(&mut sample, target);
-                if is_slow_due && target.has_backup() {
+                if target.is_backup_due(is_slow_due) {
                     add_backup(&mut sample, backup);
                 }
                 if let Some((scrape, range)) = scrape.zip(cluster.scaling.capacity) {
@@ -137,15 +159,15 @@ impl Collector {
 
 impl Target<'_> {
     /// The backup process runs beside the writer, and has an address while the cluster is backed up.
-    fn has_backup(&self) -> bool {
-        !self.instance.reader && self.cluster.metrics.contains_key("backup")
+    fn is_backup_due(&self, is_slow_due: bool) -> bool {
+        (is_slow_due || self.is_paused) && !self.instance.reader && self.cluster.metrics.contains_key("backup")
     }
 
     /// Requests the metrics of the instance process and of the backup process.
-    fn request(&self, with_backup: bool) -> [Option<PendingScrape>; 2] {
+    fn request(&self, is_slow_due: bool) -> [Option<PendingScrape>; 2] {
         let daemons = [
             Some(self.instance.name.as_str()),
-            (with_backup && self.has_backup()).then_some("backup"),
+            self.is_backup_due(is_slow_due).then_some("backup"),
         ];
         daemons.map(|daemon| PendingScrape::send(self.layout, self.cluster, daemon?).ok())
     }
@@ -171,22 +193,36 @@ fn add_backup(sample: &mut Sample, scrape: Option<Scrape>) {
     }
 }
 
-/// The instances that should be running on this host.
-fn targets<'a>(clusters: &'a [(Layout, Cluster)], hosts: Option<&Hosts>) -> Vec<Target<'a>> {
-    let mut targets = Vec::new();
+/// The instances that should be running on this host, and whose sample is due.
+fn targets<'a>(
+    clusters: &'a [(Layout, Cluster)],
+    hosts: Option<&Hosts>,
+    schedules: &mut HashMap<String, Schedule>,
+    time: i64,
+) -> Vec<Target<'a>> {
+    let (mut targets, mut previous) = (Vec::new(), std::mem::take(schedules));
     for (layout, cluster) in clusters.iter().filter(|(_, cluster)| cluster.serves()) {
         for instance in cluster
             .instances
             .iter()
             .filter(|one| !one.retired && hosts::is_local(hosts, &one.host))
         {
+            let (id, is_paused) = (&instance.identity.id, is_instance_paused(layout, &instance.name));
+            let schedule = schedules
+                .entry(id.clone())
+                .or_insert(previous.remove(id).unwrap_or_default());
+            let Some(skipped_seconds) = schedule.step(time, is_paused) else {
+                continue;
+            };
             let pid =
                 Process::from_file(&layout.pid_file(&instance.name), layout.directory()).map(|process| process.pid());
             targets.push(Target {
                 layout,
                 cluster,
                 instance,
-                pid,
+                is_paused,
+                skipped_seconds,
+                pid: pid.filter(|_| !is_paused),
             });
         }
     }

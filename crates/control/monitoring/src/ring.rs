@@ -34,6 +34,8 @@ pub(crate) enum Resolution {
 #[derive(Default)]
 pub(crate) struct Sample {
     pub(crate) is_reader: bool,
+    /// The seconds before it that it also stands for. Without this weight, averages would leave out most of a pause.
+    pub(crate) skipped_seconds: u8,
     pub(crate) values: Vec<(Metric, f32)>,
 }
 
@@ -146,6 +148,7 @@ pub(crate) fn add(path: &Path, resolution: Resolution, time: i64, sample: &Sampl
         let merged = Row(&row)
             .get(metric)
             .into_iter()
+            .chain(std::iter::repeat_n(Summary::of(value), sample.skipped_seconds.into()))
             .fold(Summary::of(value), Summary::merge);
         // Only a clock that is set back repeatedly fills a cell.
         let Ok(count) = u8::try_from(merged.count) else {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask_host};
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_config::resume::resume;
 use cluster_config::upgrade::UpgradeRequest;
 use cluster_config::{engines, hosts, maintenance, parameters, software, validation};
 use compute_postgresql::config::Managed;
@@ -265,6 +266,10 @@ impl Target {
         let after = change(&before)?;
         if after == before {
             return self.reload(context);
+        }
+        // A running server checks the change before any start depends on it.
+        if let Err(error) = block_on(resume(&self.layout)) {
+            context.warn(format!("no running server checks the change: {error:#}"));
         }
         self.write(context, after)?;
         let reloaded = self.reload(context).map_err(Error::from);

@@ -20,6 +20,7 @@ mod logins;
 pub mod metrics;
 mod origin;
 mod passage;
+mod polling;
 mod pool;
 mod pooled_session;
 mod postmaster;
@@ -39,6 +40,7 @@ pub use hosts::keeper;
 pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
 pub use hosts::topology::Topology;
+pub use polling::Polling;
 pub use rebalancing::Rebalancing;
 pub use sessions::{ClientSession, Selection, Termination};
 pub use spread::Members;
@@ -98,6 +100,9 @@ pub struct ProxyConfig {
     /// Remote access. Not a setting.
     #[serde(skip)]
     pub access: Arc<Access>,
+    /// The rate of the periodic tasks. Not a setting.
+    #[serde(skip)]
+    pub polling: Polling,
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
@@ -221,6 +226,7 @@ async fn serve(
         config.writer_file,
         asking.clone(),
         peers.clone(),
+        config.polling.clone(),
     ));
     let handovers = Arc::new(Handovers::new(config.access.clone()));
     let at_most = |limit: Option<NonZeroUsize>| limit.map_or(usize::MAX, NonZeroUsize::get);
@@ -232,7 +238,11 @@ async fn serve(
         moves_always: config.moves_always,
     };
     let pools = Arc::new(Pools::new(limits).with_pooling(config.pooling));
-    let retiring = tokio::spawn(pools.clone().retire_after(Duration::from_millis(config.idle_ms_max)));
+    let retiring = tokio::spawn(
+        pools
+            .clone()
+            .retire_after(Duration::from_millis(config.idle_ms_max), config.polling),
+    );
     let pools = config.handover_socket.as_ref().map(|_| pools);
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
     let logins = Logins::new(config.connections_max);
@@ -334,6 +344,7 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
         listening
             .extract_if(|address, _| !wanted.contains(address))
             .for_each(|(_, task)| task.abort());
+        let wanted_count = wanted.len();
         for address in wanted {
             let Entry::Vacant(entry) = listening.entry(address.clone()) else {
                 continue;
@@ -349,7 +360,7 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
         tokio::select! {
             Ok(()) = additional.changed() => {}
             Some(_) = tasks.join_next() => {}
-            () = tokio::time::sleep(LISTEN_PAUSE) => {}
+            () = tokio::time::sleep(LISTEN_PAUSE), if listening.len() < wanted_count => {}
         }
     }
 }

@@ -14,6 +14,7 @@ use wire_format::handover::{Handover, Server, TimeSlice};
 
 use crate::handover::PooledBackend;
 use crate::lock::locked;
+use crate::polling::Polling;
 use crate::pooled_session::PooledSession;
 use crate::sessions::Sessions;
 use crate::slots::{Grant, Limits, PoolKey, Slots};
@@ -86,9 +87,9 @@ impl Pools {
     }
 
     /// Ends each backend that was free for this long, for ever.
-    pub(crate) async fn retire_after(self: Arc<Pools>, idle: Duration) {
+    pub(crate) async fn retire_after(self: Arc<Pools>, idle: Duration, polling: Polling) {
         loop {
-            tokio::time::sleep(TICK).await;
+            polling.wait(TICK).await;
             let pools: Vec<_> = locked(&self.pools).values().cloned().collect();
             for pool in pools {
                 pool.change(|slots, now| now.checked_sub(idle).into_iter().for_each(|since| slots.retire(since)));

@@ -8,10 +8,11 @@ use std::time::Duration;
 use metadata_store::Client;
 use metadata_store::message::Instance;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::hosts::peers::Peers;
 use crate::metrics::{WRITER_CHANGES, WRITER_UNKNOWN};
+use crate::polling::Polling;
 
 /// How often the control process is asked who the writer is, while no client is held.
 const WRITER_PAUSE: Duration = Duration::from_millis(50);
@@ -42,6 +43,7 @@ pub(crate) async fn follow_writer(
     file: Option<PathBuf>,
     asking: Arc<Notify>,
     peers: Arc<Peers>,
+    polling: Polling,
 ) {
     let mut known_epoch = 0;
     loop {
@@ -63,8 +65,8 @@ pub(crate) async fn follow_writer(
             }
         }
         tokio::select! {
-            () = sleep(WRITER_PAUSE) => {}
-            () = asking.notified() => {}
+            () = polling.wait(WRITER_PAUSE) => {}
+            () = asking.notified() => polling.speed_up(),
         }
     }
 }

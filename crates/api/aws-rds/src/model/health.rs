@@ -1,9 +1,9 @@
-//! The statuses that clients see. A resource is `available` only while its server says so.
+//! The statuses that clients see. A resource is `available` only while its server says so, or is paused.
 
 use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::InstanceEntry;
 use cluster_config::probe::instance_status_blocking;
-use compute::status::{InstanceState, Quorum};
+use compute::status::Quorum;
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::records::InstanceRecord;
@@ -60,7 +60,7 @@ pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
         Ok(Ok(report)) if !entry.reader && report.quorum.write == Quorum::Lost && !report.quorum.missing.is_empty() => {
             Status::StorageFailure
         }
-        Ok(Ok(report)) if report.state == InstanceState::Available => Status::Available,
+        Ok(Ok(report)) if report.accepts_clients() => Status::Available,
         _ if matches!(cluster.layout().and_then(keys::current), Ok(KeyState::Waiting(_))) => {
             Status::InaccessibleEncryptionCredentialsRecoverable
         }

@@ -11,7 +11,7 @@ import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { ENGINES, label } from "../format.js";
 import { clusterLink } from "../route.js";
-import { badge, empty, heading, muted, notice, orFailure } from "../widgets.js";
+import { SERVING, badge, empty, heading, muted, notice, orFailure } from "../widgets.js";
 import { alarmsPage } from "./alarms.js";
 import { costPage } from "./cost.js";
 import { eventsPage } from "./events.js";
@@ -69,7 +69,7 @@ export async function clusterPage(name, tab) {
 function controls({ name, engine, state, status }) {
   if (state === "stopped") return actionButton(startCluster(name), { kind: "primary" });
   const readers = status.instances
-    .filter(({ role, state }) => role === "reader" && state === "available")
+    .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
     .map(({ name }) => name);
   return [
     engine === "postgresql" && actionButton(addReader(name)),

@@ -6,7 +6,7 @@ import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { ENGINES, count } from "../format.js";
 import { clusterLink } from "../route.js";
-import { badge, card, heading, labelled, muted, notice, prose, search, table, tagList } from "../widgets.js";
+import { SERVING, badge, card, heading, labelled, muted, notice, prose, search, table, tagList } from "../widgets.js";
 
 export async function clustersPage() {
   const [{ status }, alarms, jobs] = await Promise.all([
@@ -17,7 +17,7 @@ export async function clustersPage() {
   const firing = alarms.filter((alarm) => alarm.state === "alarm");
   const running = jobs.filter((job) => job.state === "running");
   const figures = {
-    "Clusters available": share(status.clusters, (cluster) => cluster.state === "available"),
+    "Clusters available": share(status.clusters, (cluster) => SERVING.includes(cluster.state)),
     "Hosts reachable": status.hosts ? share(status.hosts, (host) => host.reachable) : "1 of 1",
     "Storage nodes available": share(status.storage, (node) => node.state === "available"),
     "Alarms firing": firing.length,

@@ -17,7 +17,7 @@ import { attempt, query, slowQuery } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { period } from "../format.js";
-import { badge, card, muted, notice, orFailure, table } from "../widgets.js";
+import { SERVING, badge, card, muted, notice, orFailure, table } from "../widgets.js";
 
 const MIB = 2 ** 20;
 const onOrOff = (/** @type {boolean} */ isOn) => (isOn ? "on" : "off");
@@ -124,7 +124,7 @@ function changeSetting(cluster, { key, value, takes_effect }) {
 function removalCard({ name, state }, isProtected) {
   const obstacle = isProtected
     ? "A protected cluster cannot be removed."
-    : state === "available" && "Stop the cluster before you remove it.";
+    : SERVING.includes(state) && "Stop the cluster before you remove it.";
   const buttons = [
     actionButton(setDeletionProtection(name, !isProtected)),
     actionButton(removeCluster(name), { kind: "danger", disabledBecause: obstacle }),

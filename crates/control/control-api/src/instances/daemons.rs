@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum State {
     /// It serves requests.
     Available,
+    /// An idle instance whose server is stopped until a client needs it.
+    AutoPaused,
     /// A storage node that is fetching log or segments from its peers.
     CatchingUp,
     /// It does not serve requests yet.

@@ -147,7 +147,7 @@ catalog! {
     VolumeWriteIOPs: "AWS/RDS", Cluster, Count;
     /// Size of the continuous backup, excluding what only snapshots need.
     BackupRetentionPeriodStorageUsed: "AWS/RDS", Cluster, Bytes;
-    /// Whether the database server is running (1) or not (0).
+    /// Whether the database server is running or automatically paused (1), or not (0).
     InstanceAvailable: "Borealis", Instance, Count;
     /// Whether the writer has a write quorum (1) or not (0).
     WriteQuorum: "Borealis", Cluster, Count;

@@ -73,7 +73,7 @@ impl Change for Backtrack {
                 to: target.fork_point(),
                 time: Time(target.time),
                 from_volume: timelines.present.descriptor.volume.to_string(),
-                was_available: status.is_ok_and(|status| status.state == InstanceState::Available),
+                was_available: status.is_ok_and(|status| status.accepts_clients()),
             };
             // `timelines` keeps the target's page versions meanwhile.
             jobs::submit(context, Task::Backtrack(task), None).await
@@ -195,7 +195,7 @@ impl BacktrackTask {
                     return Err(Error::from_text(ErrorCode::InvalidConfiguration, &text).into());
                 }
                 Some(failure) => context.warn(format!("the writer still does not start: {failure}")),
-                None if status.state == InstanceState::Available => {
+                None if status.accepts_clients() => {
                     notices = status.notices;
                     if let Err(error) = self.keep_rotated_password(&layout) {
                         context.warn(format!(
@@ -310,7 +310,7 @@ async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatu
             let status = instance_status(layout, &instance.name).await.ok();
             let is_there = status
                 .as_ref()
-                .map(|status| status.state == working && Some(epoch) <= status.epoch);
+                .map(|status| (status.state == working || status.is_paused) && Some(epoch) <= status.epoch);
             match instance.reader {
                 true => has_readers &= is_there != Some(false) || READERS_TIMEOUT < began.elapsed(),
                 false => writer = status.filter(|status| is_there == Some(true) || status.failure.is_some()),

@@ -8,7 +8,7 @@ use cluster_config::identity::Identity;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status;
 use cluster_config::{desired, events};
-use compute::status::{InstanceState, Quorum};
+use compute::status::{InstanceState, InstanceStatus, Quorum};
 use control_api::clusters::{
     ChangeTags, ClusterDescription, ClusterState, DescribeCluster, Described, Event, Job, ListClusters, ListEvents,
     ListJobs, ListTags, ListedCluster,
@@ -97,12 +97,13 @@ impl Query for ListEvents {
     }
 }
 
-pub(super) fn state_of(cluster: &Cluster, writer: Option<InstanceState>) -> ClusterState {
+fn state_of(cluster: &Cluster, writer: Option<&InstanceStatus>) -> ClusterState {
     match (cluster.stage(), writer) {
         (Stage::Unfinished, _) => ClusterState::Unfinished,
         (Stage::Removed, _) => ClusterState::Removed,
         _ if cluster.is_stopped => ClusterState::Stopped,
-        (Stage::Ready, Some(InstanceState::Available)) => ClusterState::Available,
+        (Stage::Ready, Some(writer)) if writer.is_paused => ClusterState::AutoPaused,
+        (Stage::Ready, Some(writer)) if writer.state == InstanceState::Available => ClusterState::Available,
         (_, Some(_)) => ClusterState::Starting,
         (_, None) => ClusterState::Down,
     }
@@ -134,8 +135,8 @@ async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
     Ok(ListedCluster {
         name: layout.name().to_owned(),
         engine: cluster.engine,
-        state: match state_of(&cluster, status.map(|status| status.state)) {
-            ClusterState::Available if lacks_quorum => ClusterState::Unavailable,
+        state: match state_of(&cluster, status.as_ref()) {
+            ClusterState::Available | ClusterState::AutoPaused if lacks_quorum => ClusterState::Unavailable,
             state => state,
         },
         endpoint,

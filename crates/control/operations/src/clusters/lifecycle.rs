@@ -7,7 +7,7 @@ use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status_blocking;
-use cluster_config::{daemon, engines, keys};
+use cluster_config::{daemon, keys};
 use compute::status::InstanceState;
 use control_api::clusters::{
     ClusterName, ClusterState, DeletionProtection, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster,
@@ -18,10 +18,10 @@ use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
 
-use super::description::state_of;
 use super::jobs::{self, Progress, Task};
 use crate::context::{Change, Context, block_on};
 use crate::instances::wait_for_readers;
+use crate::instances::waiting::is_endpoint_ready;
 
 /// How long an operation waits for a cluster. The agent goes on trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -221,15 +221,18 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
             .context(error!(InvalidState, "no instance is the writer"))?;
         // An instance that does not answer is still starting.
         let status = instance_status_blocking(layout, &writer.name).unwrap_or_default();
-        if let Some(failure) = status.failure {
+        if let Some(failure) = &status.failure {
             return Err(Error::from_text(ErrorCode::InvalidConfiguration, &format!("{name}: {failure}")).into());
         }
         let is_there = match wanted {
             // It is stopped all the same while too few storage nodes answer.
-            ClusterState::Stopped => status.state == InstanceState::Stopped || KEEPER_TIMEOUT < began.elapsed(),
+            ClusterState::Stopped => {
+                (status.state == InstanceState::Stopped && !status.is_paused) || KEEPER_TIMEOUT < began.elapsed()
+            }
             _ => {
-                state_of(&cluster, Some(status.state)) == wanted
-                    && (!has_endpoints(layout)? || engines::of(cluster.engine).answers(cluster.port)?)
+                cluster.serves()
+                    && status.accepts_clients()
+                    && (!has_endpoints(layout)? || is_endpoint_ready(&cluster, status.is_paused)?)
             }
         };
         if is_there {

@@ -10,7 +10,7 @@ use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use cluster_config::probe;
 use cluster_config::setup::arrival::mark_at_rest;
-use compute::status::{InstanceState, Role};
+use compute::status::Role;
 use control_api::hosts::{HostStopped, StopHost};
 use control_api::{Plan, require, word};
 use rustix::process::Signal;
@@ -103,8 +103,7 @@ fn hand_over_writer(layout: &Layout, cluster: &Cluster, hosts: &Hosts) -> Result
     let mut readers: Vec<&InstanceEntry> = cluster.readers().filter(|reader| !is_local(reader)).collect();
     readers.sort_by_key(|reader| reader.tier.unwrap_or(USUAL_TIER));
     let is_available = |reader: &&InstanceEntry| {
-        probe::instance_status_blocking(layout, &reader.name)
-            .is_ok_and(|status| status.state == InstanceState::Available)
+        probe::instance_status_blocking(layout, &reader.name).is_ok_and(|status| status.accepts_clients())
     };
     let Some(reader) = readers.into_iter().find(is_available) else {
         return Ok(None);

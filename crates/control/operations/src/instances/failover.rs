@@ -71,8 +71,9 @@ fn followers_count(layout: &Layout) -> Result<usize> {
     let (cluster, daemons, began) = (Cluster::load(layout)?, daemon::list(layout)?, Instant::now());
     let is_disabled = |name: &str| daemons.iter().any(|daemon| daemon.name == name && !daemon.is_enabled());
     let follows = |name: &str| loop {
-        let follows = probe::instance_status_blocking(layout, name)
-            .is_ok_and(|status| status.state == InstanceState::Available && status.hears_writer == Some(true));
+        let follows = probe::instance_status_blocking(layout, name).is_ok_and(|status| {
+            status.is_paused || (status.state == InstanceState::Available && status.hears_writer == Some(true))
+        });
         if follows || FOLLOWING_TIMEOUT < began.elapsed() {
             return follows;
         }

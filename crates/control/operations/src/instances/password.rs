@@ -4,7 +4,6 @@ use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{daemon, maintenance, passwords, probe, setup, validation};
-use compute::status::InstanceState;
 use control_api::hosts::ConnectionString;
 use control_api::instances::{
     GetPasswordSchedule, MasterPrivileges, Named, NewPassword, PasswordRotated, PasswordSchedule, ResetPassword,
@@ -165,7 +164,7 @@ fn available_writer<'a>(layout: &Layout, cluster: &'a Cluster) -> Result<&'a str
     daemon::list(layout)?;
     let writer = &validation::writer(cluster)?.name;
     let status = probe::instance_status_blocking(layout, writer);
-    require!(status.is_ok_and(|status| status.state == InstanceState::Available),
+    require!(status.is_ok_and(|status| status.accepts_clients()),
         Unavailable, "the writer is not available"; "`borealis status` shows why");
     Ok(writer)
 }

@@ -6,15 +6,15 @@ use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::hosts::{self, FIRST_HOST, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use cluster_config::{daemon, probe, validation};
-use compute::status::InstanceState;
 use control_api::instances::{
-    AddReader, ListReaders, Named, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier, State,
+    AddReader, ListReaders, Named, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
 };
 use control_api::membership::HostRole;
 use control_api::{Plan, error, require};
 
 use super::waiting::wait_for_readers;
 use crate::context::{Change, Context, Query};
+use crate::status::instances::reported_state;
 
 impl Query for ListReaders {
     fn run(self, context: &Context<'_>) -> Result<Vec<Reader>> {
@@ -125,10 +125,7 @@ fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::List
     let hosts = Hosts::load(layout)?;
     let running = listed.filter(|daemon| daemon.can_answer());
     let status = running.and_then(|_| probe::instance_status_blocking(layout, &entry.name).ok());
-    let reported = status.as_ref().map(|status| match status.state {
-        InstanceState::Starting => State::Starting,
-        InstanceState::Available | InstanceState::Stopped => State::Available,
-    });
+    let reported = status.as_ref().map(reported_state);
     Ok(Reader {
         host: hosts::host_of(hosts.as_ref(), &entry.host),
         name: entry.name.clone(),

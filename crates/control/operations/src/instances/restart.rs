@@ -12,7 +12,6 @@ use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration;
 use cluster_config::{api, probe, validation};
-use compute::status::InstanceState;
 use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons, Restarted};
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 
@@ -204,7 +203,7 @@ fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str
 
 pub(crate) async fn is_available(layout: &Layout, instance: &str) -> bool {
     let status = probe::instance_status(layout, instance).await;
-    status.is_ok_and(|status| status.state == InstanceState::Available)
+    status.is_ok_and(|status| status.accepts_clients())
 }
 
 async fn wait_until_ready(layout: &Layout, kind: Kind, name: &str) -> Result<()> {
@@ -229,7 +228,7 @@ pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<
             if let Some(failure) = status.failure {
                 return Err(start_failure(name, &failure).into());
             }
-            status.state == InstanceState::Available
+            status.accepts_clients()
         }
         Kind::Storage => {
             let host = Cluster::load(layout)?;

@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cluster_config::engines;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe::instance_status_blocking;
-use compute::status::{InstanceState, Role};
+use compute::status::Role;
 use control_api::{Error, ErrorCode, error, fail};
 use daemons::members;
+use supervision::Listener;
 
 /// How long an operation waits for an instance. The instance itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,7 +34,7 @@ pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
     loop {
         let answer = instance_status_blocking(layout, name);
         if let Ok(status) = &answer {
-            if (status.role, status.state) == (Some(role), InstanceState::Available) {
+            if status.role == Some(role) && status.accepts_clients() {
                 return Ok(());
             }
             if let Some(failure) = &status.failure {
@@ -51,6 +53,14 @@ pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
             return Err(timeout.into());
         }
         std::thread::sleep(POLL.max(began.elapsed() / 32));
+    }
+}
+
+/// Whether the cluster endpoint on this host answers. A greeting would resume a paused cluster, so its port only has to be open.
+pub(crate) fn is_endpoint_ready(cluster: &Cluster, is_paused: bool) -> Result<bool> {
+    match is_paused {
+        true => Ok(Listener::at(([127, 0, 0, 1], cluster.port).into())?.is_some()),
+        false => engines::of(cluster.engine).answers(cluster.port),
     }
 }
 

@@ -134,7 +134,7 @@ fn host_problems(status: &Status) -> Vec<String> {
 
 fn state_problem(subject: &str, state: State, probe_error: Option<&str>) -> Option<String> {
     match (state, probe_error) {
-        (State::Available, _) => None,
+        (State::Available | State::AutoPaused, _) => None,
         (State::Failed, _) => Some(format!("{subject} keeps failing")),
         (State::Starting, Some(why)) => Some(format!("{subject} does not answer ({why})")),
         _ => Some(format!("{subject} is {}", word(&state).replace('-', " "))),

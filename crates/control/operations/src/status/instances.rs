@@ -116,6 +116,16 @@ fn is_frozen(listed: &Listed) -> bool {
         .is_some_and(|process| process.is_stopped())
 }
 
+/// The state that an instance's own answer stands for.
+pub(crate) fn reported_state(answer: &InstanceStatus) -> State {
+    match answer.state {
+        _ if answer.is_paused => State::AutoPaused,
+        InstanceState::Starting => State::Starting,
+        // Only the agent's list decides whether an instance is stopped.
+        InstanceState::Available | InstanceState::Stopped => State::Available,
+    }
+}
+
 fn describe(answer: InstanceStatus) -> Instance {
     Instance {
         role: answer.role.map(|role| match role {
@@ -123,11 +133,7 @@ fn describe(answer: InstanceStatus) -> Instance {
             status::Role::Reader => Role::Reader,
         }),
         pid: answer.postmaster_pid,
-        state: match answer.state {
-            InstanceState::Starting => State::Starting,
-            // Only the agent's list decides whether an instance is stopped.
-            InstanceState::Available | InstanceState::Stopped => State::Available,
-        },
+        state: reported_state(&answer),
         replay_lsn: answer.replay_lsn,
         lag_ms: answer.lag_ms,
         hears_writer: answer.hears_writer,

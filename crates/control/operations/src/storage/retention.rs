@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe;
+use compute::pin::Pin;
 use compute::status::Role;
 use control_api::storage::{GetRetention, Retention, SetRetention, describe_retention};
 use control_api::{Plan, error, require};
@@ -58,6 +59,13 @@ pub(crate) fn set_retention(layout: &Layout, seconds: u64) -> Result<()> {
     check(seconds)?;
     let control = layout.control();
     block_on(async { control.set_retention(seconds).await.with_context(control_unavailable) })?;
+    if let Some(writer) = Cluster::load(layout)?.writer()
+        && probe::instance_status_blocking(layout, &writer.name).is_ok_and(|status| status.is_paused)
+    {
+        // A paused writer rarely reads the metadata store, but does so after a request for a pin.
+        block_on(async { Ok(Pin::take(&layout.feed_socket(&writer.name)).await.map(drop)?) })
+            .context("the period is stored, but the paused writer does not answer")?;
+    }
     let deadline = Instant::now() + APPLY_TIMEOUT;
     while applied_seconds(layout)? != Some(seconds) {
         require!(Instant::now() < deadline, Timeout, "no writer has applied the new retention period yet";

@@ -214,7 +214,7 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
     for instance in instances {
         // A writer whose commits wait is not shown as available.
         let state = match (instance.role, instance.state, volume.quorum.write) {
-            (Some(Role::Writer), State::Available, Quorum::Lost) => "no-quorum".to_owned(),
+            (Some(Role::Writer), State::Available | State::AutoPaused, Quorum::Lost) => "no-quorum".to_owned(),
             _ => word(&instance.state),
         };
         let activity = instance.activity.clone().filter(|activity| !activity.is_empty());

@@ -9,7 +9,6 @@ use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::Network;
 use cluster_config::{engines, probe};
 use compute::config::READERS_MAX;
-use compute::status::InstanceState;
 use control_api::hosts::{PORTS_COUNT_MIN, PortRange, Scope, StartHost};
 use control_api::membership::HostRole;
 use control_api::{error, fail, require};
@@ -185,7 +184,7 @@ fn is_starting(home: &Layout) -> bool {
         return false;
     };
     let is_available = cluster.writer().is_some_and(|writer| {
-        probe::instance_status_blocking(home, &writer.name).is_ok_and(|status| status.state == InstanceState::Available)
+        probe::instance_status_blocking(home, &writer.name).is_ok_and(|status| status.accepts_clients())
     });
     cluster.exists() && !cluster.is_stopped && !is_available
 }

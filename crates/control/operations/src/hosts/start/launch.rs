@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use cluster_config::daemon::{self, Listed};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{engines, probe, validation};
+use cluster_config::{probe, validation};
 use compute::status::InstanceState;
 use control_api::membership::TOKEN_VARIABLE;
 use control_api::storage::describe_retention;
@@ -20,6 +20,7 @@ use supervision::Process;
 use super::{installation, master_key, member, systemd};
 use crate::context::Context;
 use crate::hosts::processes;
+use crate::instances::waiting::is_endpoint_ready;
 use crate::stores::SECRET_VARIABLES;
 
 /// How long the agent may take to listen.
@@ -131,7 +132,7 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
                     ));
                     return Ok(true);
                 }
-                if status.state == InstanceState::Available && engines::of(cluster.engine).answers(cluster.port)? {
+                if status.accepts_clients() && is_endpoint_ready(&cluster, status.is_paused)? {
                     return Ok(true);
                 }
             }

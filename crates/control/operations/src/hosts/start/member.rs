@@ -9,13 +9,13 @@ use cluster_config::desired::settings;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, engines, probe};
-use compute::status::InstanceState;
+use cluster_config::{daemon, probe};
 use control_api::hosts::{AdditionalCluster, RunningHost};
 use control_api::membership::HostRole;
 
 use super::systemd;
 use crate::context::{Context, block_on};
+use crate::instances::waiting::is_endpoint_ready;
 use crate::membership::listing;
 
 /// How long the start waits while a majority of the hosts answers.
@@ -90,6 +90,7 @@ fn obstacle(home: &Layout, hosts: &Hosts) -> Result<Option<String>> {
     let readers = cluster
         .readers()
         .filter(|reader| hosts::is_local(Some(hosts), &reader.host) && !is_stopped(&reader.name));
+    let mut is_paused = false;
     for name in cluster
         .writer()
         .into_iter()
@@ -98,11 +99,12 @@ fn obstacle(home: &Layout, hosts: &Hosts) -> Result<Option<String>> {
     {
         // An instance that does not answer is still starting.
         let status = probe::instance_status_blocking(home, name).unwrap_or_default();
-        if status.state != InstanceState::Available {
+        is_paused |= status.is_paused;
+        if !status.accepts_clients() {
             let reason = status.failure.map_or(String::new(), |failure| format!(" ({failure})"));
             return Ok(Some(format!("{name} is not available{reason}")));
         }
     }
-    let is_awaited = hosts.has_role(HostRole::Endpoint) && !engines::of(cluster.engine).answers(cluster.port)?;
+    let is_awaited = hosts.has_role(HostRole::Endpoint) && !is_endpoint_ready(&cluster, is_paused)?;
     Ok(is_awaited.then(|| "this host's endpoint does not answer".to_owned()))
 }

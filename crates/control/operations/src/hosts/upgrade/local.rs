@@ -196,7 +196,7 @@ async fn examine(layout: &Layout, cluster: &Cluster, listed: &Listed) -> (Condit
             } else {
                 InstanceState::Available
             };
-            status.state == wanted && status.hears_writer != Some(false)
+            status.is_paused || (status.state == wanted && status.hears_writer != Some(false))
         })),
         kind => restart::is_ready(layout, kind, name).await,
     };
