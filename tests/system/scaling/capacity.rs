@@ -111,6 +111,24 @@ fn instances_follow_their_connections_and_their_writer_within_the_hosts_budget()
         .try_for_each(|session| session.sql("SELECT 1").map(drop))
 }
 
+#[test]
+#[ignore = "loads 600 MB"]
+fn the_capacity_grows_with_the_working_set() -> Result<()> {
+    let cluster = Cluster::up_without_reader("working-set", &[])?;
+    cluster.pgbench(&["-i", "-s", "40"])?;
+    cluster.borealis(&["capacity", "0.5"])?;
+    cluster.log_with("instance-1", "memory.resize")?;
+    cluster.borealis(&["capacity", "0.5-8"])?;
+    // This rate needs little CPU.
+    cluster.pgbench(&["-n", "-S", "-M", "prepared", "-R", "400", "-T", "10"])?;
+    let capacity = cluster.borealis(&SHOW)?;
+    assert_eq!(
+        [column(&capacity, "acu")?, column(&capacity, "reason")?],
+        [json!([1.0]), json!(["working set"])]
+    );
+    Ok(())
+}
+
 /// A new child of the tests' own cgroup of version 1.
 struct Delegated(PathBuf);
 

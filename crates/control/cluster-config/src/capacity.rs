@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use compute::capacity::CapacityFile;
 use compute::memory::Room;
+use compute::status::InstanceStatus;
 use control_api::scaling::{Acu, InstanceCapacity};
 use serde::{Deserialize, Serialize};
 
@@ -91,8 +92,20 @@ impl Reports {
         agent_protocol::ask(&layout.home(), AgentRequest::CapacityReports)
     }
 
-    /// The share of the instance with this id, if it is serverless and its host answers.
-    pub fn share(&self, id: &str) -> Option<&Share> {
-        self.0.values().flatten().find_map(|host| host.instances.get(id))
+    /// The capacity of the instance with this id, if it is serverless and its host answers. The agent notices a pause or a resume
+    /// a moment later than the instance reports it, so the instance's status takes precedence there.
+    pub fn capacity_of(&self, id: &str, status: Option<&InstanceStatus>) -> Option<InstanceCapacity> {
+        let share = self.0.values().flatten().find_map(|host| host.instances.get(id))?;
+        let (acu, reason) =
+            match status.map(|status| (status.is_paused, status.memory.and_then(|memory| memory.capacity_bytes))) {
+                Some((true, _)) => (Acu::ZERO, "paused"),
+                Some((false, Some(bytes))) if share.capacity.acu == Some(Acu::ZERO) => (Acu::within(bytes), "resumed"),
+                _ => return Some(share.capacity.clone()),
+            };
+        Some(InstanceCapacity {
+            acu: Some(acu),
+            reason: Some(reason.to_owned()),
+            ..share.capacity.clone()
+        })
     }
 }

@@ -33,17 +33,17 @@ impl Query for GetCapacity {
         let instances = instances(&layout, &cluster)?;
         let statuses = block_on(statuses(&layout, &instances))?;
         let backends = statuses.iter().flatten().map(|status| status.backends).sum();
-        let writer = statuses.into_iter().next().flatten().unwrap_or_default();
-        let describe = |(entry, class): Classified| {
-            let share = cluster
+        let writer = statuses.first().cloned().flatten().unwrap_or_default();
+        let describe = |((entry, class), status): (Classified, Option<InstanceStatus>)| {
+            let capacity = cluster
                 .scaling
                 .range_of(class.as_deref())
-                .and(reports.share(&entry.identity.id));
+                .and(reports.capacity_of(&entry.identity.id, status.as_ref()));
             InstanceCapacity {
                 name: entry.name,
                 is_writer: !entry.reader,
                 class,
-                ..share.map(|share| share.capacity.clone()).unwrap_or_default()
+                ..capacity.unwrap_or_default()
             }
         };
         Ok(Capacity {
@@ -53,7 +53,7 @@ impl Query for GetCapacity {
             clients: pooled_clients(context, &cluster).unwrap_or(backends),
             backends,
             acu_seconds_today: acu_seconds_today(context)?,
-            instances: instances.into_iter().map(describe).collect(),
+            instances: instances.into_iter().zip(statuses).map(describe).collect(),
         })
     }
 }

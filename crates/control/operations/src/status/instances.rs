@@ -57,6 +57,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
         let role = is_writer
             .then_some(Role::Writer)
             .or(entry.reader.then_some(Role::Reader));
+        let capacity = reports.capacity_of(&entry.identity.id, answer.as_ref());
         // An instance that has not yet taken its new role is starting.
         let reported = answer.map(describe).filter(|reported| {
             let roles = reported.role.zip(role);
@@ -79,7 +80,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
             host: hosts::host_of(survey.hosts.as_ref(), &entry.host),
             address: hosts::address_of(survey.hosts.as_ref(), &entry.host, entry.port),
             metrics: cluster.metrics.get(&entry.name).cloned(),
-            capacity: reports.share(&entry.identity.id).map(|share| share.capacity.clone()),
+            capacity,
             promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
             activity: why_unresponsive.or_else(|| reported.as_ref()?.activity.clone()),
             ..reported.unwrap_or_default()
