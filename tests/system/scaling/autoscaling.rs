@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::wire::{Wire, encrypted};
+use harness::wire::{Wire, encrypted, parse};
 use harness::{Cluster, SOON, hosts, signal};
 use serde_json::{Value, json};
 
-use crate::pooling::shared_backends::value;
 use crate::sessions::kept_clients::{SETUP, all_answers, furnished};
 
 const COUNTER: &str = "CREATE TABLE public.counter AS SELECT 0 n; GRANT ALL ON public.counter TO tenant";
@@ -108,6 +107,21 @@ fn repeating<T: Send>(
     })
 }
 
+/// A session that moves between the writer and a reader gets a `ParameterStatus` message.
+fn without_role_change(answer: &str) -> String {
+    answer
+        .replace("S in_hot_standby=on, ", "")
+        .replace("S in_hot_standby=off, ", "")
+}
+
+fn value(wire: &mut Wire, query: &str) -> Result<String> {
+    let answer = without_role_change(&wire.sql(query)?);
+    let value = answer
+        .strip_prefix("T, D ")
+        .and_then(|rest| rest.strip_suffix(", C SELECT 1, Z I"));
+    Ok(value.with_context(|| format!("{query}: {answer}"))?.to_owned())
+}
+
 /// A session with settings and prepared statements, which reads a counter that only grows.
 struct Client {
     wire: Wire,
@@ -127,13 +141,14 @@ impl Client {
     }
 
     fn check(&mut self) -> Result<()> {
-        let answers = all_answers(&mut self.wire)?;
+        let answers = Vec::from_iter(all_answers(&mut self.wire)?.iter().map(|one| without_role_change(one)));
         ensure!(answers == self.answers, "{answers:?} instead of {:?}", self.answers);
         let counter = value(&mut self.wire, "TABLE public.counter")?.parse()?;
         ensure!(self.counter <= counter, "{counter} after {}", self.counter);
         self.counter = counter;
         // That query has dropped the unnamed statement, which this prepares again.
-        all_answers(&mut self.wire).map(drop)
+        ensure!(without_role_change(&self.wire.ask(&[parse("", "SELECT n + 1 FROM t")])?) == "1, Z I");
+        Ok(())
     }
 }
 
@@ -160,7 +175,7 @@ fn under_load(
 
 /// A cluster without readers, and the URL of its reader endpoint.
 fn cluster_with_policy(name: &str) -> Result<(Cluster, String)> {
-    let cluster = Cluster::up_without_reader(name, &["shared_buffers=16MB"])?;
+    let cluster = Cluster::up_without_reader(name, &["shared_buffers=16MB", "ssl=on"])?;
     cluster.sql(&format!("{SETUP}; {COUNTER}"))?;
     cluster.borealis(&["reader", "autoscale", "0-2"])?;
     let url = cluster.endpoint("reader")?;
