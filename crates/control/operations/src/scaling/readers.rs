@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::capacity::Reports;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::{autoscaling, daemon, events};
+use cluster_config::{autoscaling, events};
 use control_api::clusters::Event;
 use control_api::scaling::{Activity, Autoscaling, AutoscalingStatus, GetAutoscaling, SetAutoscaling};
-use control_api::{Error, Plan};
+use control_api::{Error, Plan, require};
 
 use crate::context::{Change, Context, Query};
 
@@ -47,7 +48,10 @@ impl Change for SetAutoscaling {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let layout = context.layout()?;
         autoscaling::set_policy(&layout, &mut Cluster::load(&layout)?, self.policy)?;
-        daemon::list(&layout)?;
+        // An agent without capacity reports could not decode the policy in the desired state either.
+        for (host, report) in Reports::ask(context.home)?.0.iter().filter(|_| self.policy.is_some()) {
+            require!(report.is_some(), Unsupported, "{host} runs a release without reader autoscaling"; "complete `borealis upgrade` first");
+        }
         Ok(Plan::new(match self.policy {
             Some(policy) => format!("keep {policy}"),
             None => "turn reader autoscaling off, and keep the present readers".to_owned(),
