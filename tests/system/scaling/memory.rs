@@ -279,6 +279,33 @@ fn a_server_works_with_a_sixty_fourth_of_its_buffers_and_reports_its_ceiling() -
     require_small(&Session::open(cluster.url())?)
 }
 
+#[test]
+#[ignore = "It waits for a pause."]
+fn a_pause_releases_the_page_cache_and_keeps_its_disk_tier() -> Result<()> {
+    const SUMS: &str = "SELECT count(*), sum(aid), sum(abalance) FROM pgbench_accounts";
+    let settings = [
+        "shared_buffers=1MB",
+        "borealis.cache_size=4MB",
+        "borealis.warm_start=off",
+    ];
+    let mut cluster = Cluster::prepare("paused-cache", &settings)?.without_reader();
+    cluster.start_with(&["--cache-disk", "100MB"])?;
+    cluster.pgbench(&["-i"])?;
+    cluster.pgbench(&["-t", "200"])?;
+    let sums = cluster.sql(SUMS)?;
+    cluster.borealis(&["capacity", "0.5", "--pause-after", "1s"])?;
+    cluster.wait_for("the pause", SOON, |cluster| {
+        Ok(report(cluster, WRITER)?["is_paused"] == true)
+    })?;
+    cluster.borealis(&["capacity", "0.5", "--pause-after", "never"])?;
+    let session = Session::open(cluster.url())?;
+    let pages = counter(&session, "cache_pages")?;
+    ensure!(pages < 400, "{pages} of 512 pages are in memory");
+    ensure!(session.sql(SUMS)? == sums);
+    ensure!(1000 < counter(&session, "cache_disk_hits")?);
+    Ok(())
+}
+
 fn mariadb(cluster: &Cluster, statements: &str) -> Result<String> {
     let output = cluster
         .borealis_command(&["sql"])
@@ -301,27 +328,21 @@ fn mariadb_follows_its_capacity_under_load() -> Result<()> {
     sql(
         "CREATE DATABASE shop; USE shop; CREATE TABLE accounts (id int PRIMARY KEY, n int) AS SELECT seq AS id, 0 AS n FROM seq_1_to_10000",
     )?;
-    let grow_and_shrink = |round: u32| {
+    let grow_and_shrink = |_| {
         resize(&cluster, WRITER, Some(LARGE))?;
         ensure!(pool_mib()? == "1024");
-        let fills = round.is_multiple_of(10);
-        if fills {
-            sql(FILL)?;
-        }
+        sql(FILL)?;
         let before = process_bytes(&pid, "RssAnon:")?;
         resize(&cluster, WRITER, Some(SMALL))?;
         let after = process_bytes(&pid, "RssAnon:")?;
         println!("{} MiB, then {} MiB", before / MIB, after / MIB);
-        ensure!(
-            !fills || after + 64 * MIB < before,
-            "{before} resident bytes became {after}"
-        );
+        ensure!(after + 64 * MIB < before, "{before} resident bytes became {after}");
         ensure!(pool_mib()? == "256");
         Ok(())
     };
     during(
         || sql(TRANSFER).map(drop),
-        || (0..scaled(2, 50)).try_for_each(grow_and_shrink),
+        || (0..scaled(1, 50)).try_for_each(grow_and_shrink),
     )?;
     ensure!(sql("SELECT count(*), sum(n), sum(n <> 0) FROM shop.accounts")? == "10000\t0\t100");
     let memory = &report(&cluster, WRITER)?["memory"];

@@ -61,8 +61,8 @@ impl Resizer {
         status.memory = report.map(|report| MemoryStatus {
             capacity_bytes: self.state.assignment.borrow().applied(),
             capacity_bytes_max: self.capacity_bytes_max,
-            cacheable_bytes: bytes(report.data_pages) + bytes(report.free_pages),
-            cached_bytes: bytes(report.data_pages),
+            cacheable_bytes: bytes(report.total_pages),
+            cached_bytes: bytes(report.total_pages.saturating_sub(report.free_pages)),
         });
     }
 }

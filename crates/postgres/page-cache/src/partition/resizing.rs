@@ -34,9 +34,10 @@ impl Partition<'_, &mut [PageBytes]> {
         }
         // Among equally old pages, those that need not move come first.
         pages.sort_unstable_by_key(|(slot, entry)| (self.header.clock.wrapping_sub(entry.used_at), *slot));
-        // For each slot, the rank of the page in it that has no new place yet.
+        // For each slot, the rank of the page in it that has no new place yet. With more sets most pages move anyway, so they ignore
+        // the ranks and take the lowest slots, whose memory is resident already.
         let mut ranks = vec![usize::MAX; before.slots.max(after.slots)];
-        for (rank, (slot, _)) in pages.iter().enumerate() {
+        for (rank, (slot, _)) in pages.iter().enumerate().filter(|_| after.sets <= before.sets) {
             ranks[*slot] = rank;
         }
         let mut destinations = vec![None; ranks.len()];

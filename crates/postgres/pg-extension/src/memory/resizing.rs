@@ -37,20 +37,31 @@ pub fn apply() {
     let Some(shared) = sizing::shared() else { return };
     for _ in 0..ATTEMPTS_MAX {
         let (number, limits) = (shared.requested.load(SeqCst), sizing::limits());
-        if limits.cache_pages < cache_memory::limit() {
+        let is_wanted = || shared.requested.load(SeqCst) == number;
+        // The quicker step comes first: adding buffers moves no page, and shrinking the cache writes none.
+        let shrinks = limits.cache_pages < cache_memory::limit();
+        if shrinks {
             // The cache has not seen the hits in shared buffers, so it would take the hottest pages for cold ones.
             for key in buffers::hot_pages() {
                 cache_memory::with_partition(&key, |tiers| tiers.memory.touch(&key));
             }
+            resize_cache(limits.cache_pages);
         }
-        cache_memory::set_limit(limits.cache_pages);
-        // A partition takes the new limit when a process enters it.
-        cache_memory::for_all_partitions(|_| {});
-        if resize_buffers(limits.buffer_pages, || shared.requested.load(SeqCst) == number) {
+        let is_complete = resize_buffers(limits.buffer_pages, is_wanted);
+        if !shrinks {
+            resize_cache(limits.cache_pages);
+        }
+        if is_complete {
             return shared.completed.store(number, SeqCst);
         }
         std::thread::sleep(RETRY_PAUSE);
     }
+}
+
+/// A partition takes the new limit when any process enters it.
+fn resize_cache(limit: u32) {
+    cache_memory::set_limit(limit);
+    cache_memory::for_all_partitions(|_| {});
 }
 
 /// Reserved huge pages stay in use. A released one would lose its reservation, and the next access could end with `SIGBUS`.
