@@ -196,7 +196,7 @@ impl Endpoint {
         let (mut declined, mut declined_at, mut held) = (None, None, Duration::ZERO);
         let is_answer_known = locked(&self.declines_until).is_some_and(|until| Instant::now() < until);
         if startup.asks_for_encryption() && has_place && !is_answer_known {
-            let place = self.doorway.enter().await;
+            let place = self.doorway.enter(self.hold / 3).await;
             // PostgreSQL's answer is the endpoint's.
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
                 Found::New(routed) => routed,

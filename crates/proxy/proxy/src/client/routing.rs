@@ -242,6 +242,7 @@ impl Endpoint {
                 }
             }
             self.demand.notify_one();
+            self.doorway.note_held();
             // A new writer that got them all at once would let none in before it is done with all.
             if first_in_line.is_none() {
                 first_in_line = timeout(LINE_LIMIT, self.line.clone().lock_owned()).await.ok();
