@@ -28,6 +28,12 @@ const SUPPLEMENTS: [&str; 7] = [
     "BACKTRACE",
     "STATEMENT",
 ];
+/// Every clean stop and start causes these, and a cluster that pauses has many of those.
+const ROUTINE: [&str; 3] = [
+    "the database system is starting up",
+    "terminating connection due to administrator command",
+    "terminating walreceiver process due to administrator command",
+];
 /// The form of `%t` and `%m` in `log_line_prefix`, up to the seconds. Each zero stands for a digit.
 const TIMESTAMP_FORM: &[u8] = b"0000-00-00 00:00:00";
 
@@ -38,6 +44,9 @@ const TIMESTAMP_FORM: &[u8] = b"0000-00-00 00:00:00";
 pub(crate) fn level_of(line: &str, previous: Level) -> Level {
     let mut heads = line.match_indices(":  ").map(|(at, _)| &line[..at]);
     let level = heads.find_map(|head| {
+        if head.ends_with("FATAL") && ROUTINE.contains(&&line[head.len() + ":  ".len()..]) {
+            return Some(Level::INFO);
+        }
         let severity = SEVERITIES.iter().find(|(label, _)| head.ends_with(label));
         let is_supplement = SUPPLEMENTS.iter().any(|label| head.ends_with(label));
         severity.map(|(_, level)| *level).or(is_supplement.then_some(previous))
@@ -75,6 +84,7 @@ mod tests {
             ("10.0.0.1(5000):bob@shop:[7]:ERROR:  division by zero", Level::ERROR),
             ("[7] LOG:  statement: SELECT 'PANIC:  no'", Level::INFO),
             ("[7] STATEMENT:  SELECT 'PANIC:  no'", Level::WARN),
+            ("[7] FATAL:  the database system is starting up", Level::INFO),
             ("cp: cannot stat", Level::INFO),
         ] {
             assert_eq!(level_of(line, Level::WARN), level, "{line}");
