@@ -10,5 +10,5 @@ mod metadata;
 mod operations;
 mod placement;
 mod read_quorum;
-mod sessions;
+pub mod sessions;
 mod upgrades;

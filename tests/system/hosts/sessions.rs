@@ -50,7 +50,7 @@ fn urls(host: &Host) -> Result<[String; 2]> {
     Ok([host.url()?, encrypted(&host.url()?, &host.directory())])
 }
 
-fn health(host: &Host, path: &str) -> Result<u16> {
+pub fn health(host: &Host, path: &str) -> Result<u16> {
     let (mut stream, mut response) = (TcpStream::connect((host.address(), HEALTH_PORT))?, String::new());
     stream.set_read_timeout(Some(SOON))?;
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;

@@ -1,23 +1,27 @@
 //! An idle cluster pauses, and the next client resumes it without noticing anything but the delay.
 
+mod history;
 mod observation;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use harness::exposition::{get, scrape};
+use anyhow::{Context, Result};
+use harness::exposition::scrape;
 use harness::wire::{TLS_1_2, Wire, encrypted, query};
 use harness::{Cluster, SOON, Session, hosts, random_below, signal};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use test_support::scaled;
 
+use crate::hosts::sessions::health;
 use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished};
-use observation::{PAUSE_SOON, entries_count, is_paused, kept_awake_by, paused, status, writer, writer_when};
+use observation::{
+    PAUSE_SOON, entries_count, is_paused, kept_awake_by, mariadb, mariadb_sql, paused, status, writer, writer_when,
+};
 
 const INSERTED: &str = "C INSERT 0 1, Z I";
 const UNKEPT: &str = "sessions that the endpoint cannot keep";
@@ -33,7 +37,7 @@ fn metric(cluster: &Cluster, name: &str) -> Result<f64> {
 fn stall_pause(cluster: &Cluster) -> Result<String> {
     let session = Session::open(cluster.url())?;
     let checkpointer = session.sql("BEGIN; SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")?;
-    signal("STOP", &checkpointer)?;
+    signal("-STOP", &checkpointer)?;
     drop(session);
     writer_when(cluster.directory(), "a pause to begin", |status| {
         status["state"] == "stopped"
@@ -77,7 +81,7 @@ fn sessions_and_unlogged_tables_survive_a_pause() -> Result<()> {
 
     let checkpointer = stall_pause(&cluster)?;
     client.send(&query(INSERT))?;
-    signal("CONT", &checkpointer)?;
+    signal("-CONT", &checkpointer)?;
     assert_eq!(client.answer()?, INSERTED, "a request while the server stops");
 
     first_messages_with_a_zone_down(&cluster)?;
@@ -157,22 +161,10 @@ fn mariadb_pauses_without_connections_events_and_memory_rows() -> Result<()> {
     let mut cluster = Cluster::prepare("pause-maria", &[])?.without_reader();
     cluster.start_with(&["--engine", "mariadb"])?;
     let (directory, epoch) = (cluster.directory(), cluster.epoch()?);
-    let client = || {
-        let mut client = Command::new("mariadb");
-        client.args("--no-defaults -BN --skip-reconnect --skip-ssl -uadmin -h127.0.0.1".split(' '));
-        client
-            .arg(format!("-P{}", cluster.port()))
-            .env("MYSQL_PWD", cluster.password());
-        client
-    };
-    let sql = |statements: &str| {
-        let output = client().args(["-e", statements]).output()?;
-        ensure!(output.status.success(), "{output:?}");
-        Ok(String::from_utf8(output.stdout)?)
-    };
+    let sql = |statements: &str| mariadb_sql(cluster.url(), statements);
     sql("CREATE DATABASE shop; USE shop; CREATE TABLE orders (n int); CREATE TABLE notes (n int) ENGINE = Aria;
          CREATE TABLE carts ENGINE = MEMORY SELECT 1 n; CREATE EVENT daily ON SCHEDULE EVERY 1 DAY DO DO 1; SET GLOBAL event_scheduler = ON")?;
-    let mut idle = client().stdin(Stdio::piped()).spawn()?;
+    let mut idle = mariadb(cluster.url())?.stdin(Stdio::piped()).spawn()?;
     cluster.borealis(PAUSE_SOON)?;
     kept_awake_by(directory, &["open connections", "scheduled jobs (events)"])?;
     writeln!(idle.stdin.take().context("its input")?, "DROP EVENT shop.daily;")?;
@@ -186,7 +178,7 @@ fn mariadb_pauses_without_connections_events_and_memory_rows() -> Result<()> {
         })?;
         assert_eq!(
             sql("SELECT count(*) FROM shop.orders, shop.notes")?,
-            format!("{}\n", count * count)
+            (count * count).to_string()
         );
     }
     assert_eq!(cluster.epoch()?, epoch);
@@ -211,7 +203,7 @@ fn a_kill_while_pausing_loses_no_commit_and_no_session() -> Result<()> {
             true => stall_pause(&cluster).and_then(|_| status(directory, &writer(directory)?))?,
             false => paused(directory)?,
         };
-        signal("KILL", &before[victim].to_string())?;
+        signal("-KILL", &before[victim].to_string())?;
         let count = client.sql("SELECT count(*) FROM ledger")?;
         assert_eq!(count, format!("T, D {acknowledged}, C SELECT 1, Z I"), "{victim}");
         assert!(before["epoch"].as_u64() < Some(cluster.epoch()?));
@@ -292,6 +284,24 @@ fn clients_that_race_with_pauses_see_no_error() -> Result<()> {
     );
     assert_eq!(cluster.sql("SELECT count(*) FROM ledger")?, ROUNDS_COUNT.to_string());
     Ok(())
+}
+
+#[test]
+#[ignore = "opens hundreds of connections"]
+fn more_tls_logins_than_the_server_has_room_for_wait_for_a_slow_resume() -> Result<()> {
+    let cluster = Cluster::up_without_reader("pause-logins", &["ssl=on", "max_connections=20"])?;
+    cluster.set_failure_timeout(None)?;
+    cluster.borealis(PAUSE_SOON)?;
+    let (checkpointer, url) = (stall_pause(&cluster)?, encrypted(cluster.url(), cluster.directory()));
+    std::thread::scope(|scope| {
+        let clients = Vec::from_iter((0..200).map(|_| scope.spawn(|| Wire::open(&url)?.sql("SELECT 1"))));
+        std::thread::sleep(Duration::from_secs(3));
+        signal("-CONT", &checkpointer)?;
+        for client in clients {
+            assert_eq!(client.join().expect("a client does not panic")?, ONE);
+        }
+        Ok(())
+    })
 }
 
 /// What pauses could make grow, each with the growth that is noise.
@@ -382,8 +392,8 @@ fn any_of_three_hosts_resumes_the_cluster() -> Result<()> {
         first.borealis(PAUSE_SOON)?;
         let epoch = paused(&first.directory())?["epoch"].clone();
         for (host, wire) in hosts.iter().zip(&mut wires) {
-            assert_eq!(get(&format!("{}:5481", host.address()), "/ready")?.0, 200);
-            assert_eq!(get(&format!("{}:5481", first.address()), "/writer")?.0, 200);
+            assert_eq!(health(host, "/ready")?, 200);
+            assert_eq!(health(&first, "/writer")?, 200);
             assert_eq!(all_answers(wire)?, answers);
             paused(&first.directory())?;
             assert_eq!(

@@ -2,6 +2,7 @@
 
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -53,6 +54,22 @@ pub fn kept_awake_by(directory: &Path, reasons: &[&str]) -> Result<()> {
         reported.is_some_and(|reported| reasons.iter().all(|reason| reported.contains(&Value::from(*reason))))
     };
     writer_when(directory, &reasons.join(", "), has_all).map(drop)
+}
+
+/// MariaDB's client for an endpoint on this host.
+pub fn mariadb(url: &str) -> Result<Command> {
+    let (account, address) = url.split_once("@127.0.0.1:").context("a local URL")?;
+    let mut client = Command::new("mariadb");
+    client.args("--no-defaults -BN --skip-reconnect --skip-ssl -uadmin -h127.0.0.1 -P".split(' '));
+    client.args(address.split('/').next());
+    client.env("MYSQL_PWD", account.rsplit_once(':').context("a password")?.1);
+    Ok(client)
+}
+
+pub fn mariadb_sql(url: &str, statements: &str) -> Result<String> {
+    let output = mariadb(url)?.args(["-e", statements]).output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 /// The files and folders below a folder. One that is being removed counts as empty.
