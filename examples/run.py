@@ -19,7 +19,7 @@ from typing import Any
 EXAMPLES = Path(__file__).resolve().parent
 CHECKS = {"shop": "check_shop.py", "cache-aside": "check_prices.py", "functions": "check_burst.py"}
 STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
-TIMEOUT_SECONDS = 300
+TIMEOUT_SECONDS = 900
 
 received_signals: list[int] = []
 

@@ -11,7 +11,8 @@ from transactions import transact
 REPLICA_WAIT_MS = 2000
 
 writer = ConnectionPool(os.environ["WRITER_URL"], min_size=1, max_size=8, open=False)
-readers = ConnectionPool(os.environ["READER_URL"], min_size=1, max_size=8, open=False)
+# A session stays on its reader when that is promoted. The short lifetime moves the reads off the new writer.
+readers = ConnectionPool(os.environ["READER_URL"], min_size=1, max_size=8, max_lifetime=60, open=False)
 
 
 class Order(NamedTuple):
