@@ -219,7 +219,7 @@ def test_capacity_a_pause_and_autoscaling(borealis, console):
     with subprocess.Popen(borealis.command("sql", "--cluster", name), stdin=subprocess.PIPE, text=True) as pinned:
         print("CREATE TEMPORARY TABLE t ();", file=pinned.stdin, flush=True)
         console.act("Set capacity", {"Maximum": "0.5", "Idle": "3"}, shows="0.5-0.5 --pause-after 3s")
-        expect(capacity.get_by_text("stays awake")).to_contain_text("pinned")
+        expect(capacity.get_by_text("kept awake")).to_contain_text("pinned")
         expect(console.card("Capacity in ACU")).to_contain_text("Writer")
         console.act("Set autoscaling", {"connections": "50", "scale-out": "0"}, shows="1-3 --cpu 60 --connections 50")
         expect(console.card("Reader autoscaling")).to_contain_text("added reader-1")

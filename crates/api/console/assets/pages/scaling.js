@@ -61,7 +61,7 @@ function capacityCard(cluster, capacity) {
     }),
     notice(
       "info",
-      reasons.length > 0 && `The cluster stays awake: ${reasons.join("; ")}.`,
+      reasons.length > 0 && `The cluster is kept awake by ${reasons.join("; ")}.`,
       ...[...unlimited].map((reason) => reason && `Only memory scales: ${reason}.`),
     ),
     instanceTable(capacity.instances),
