@@ -312,6 +312,10 @@ fn footprint(cluster: &Cluster) -> Result<BTreeMap<String, (u64, u64)>> {
     std::thread::sleep(Duration::from_secs(3));
     let mut sizes = BTreeMap::from([
         ("epoch".to_owned(), (cluster.epoch()?, 0)),
+        (
+            "events".to_owned(),
+            (cluster.borealis(&["events"])?.lines().count() as u64, 5),
+        ),
         ("files".to_owned(), (entries_count(&directory.join("instances")), 10)),
         (
             "metadata bytes".to_owned(),
@@ -408,6 +412,8 @@ fn any_of_three_hosts_resumes_the_cluster() -> Result<()> {
         );
         paused(&first.directory())?;
         first.kill()?;
+        // A request that is forwarded to a lost host has an unknown outcome, with or without a pause.
+        network.wait_for("a failover", || Ok(network.sql("SELECT 1")? == "1"))?;
         for (host, wire) in hosts.iter().zip(&mut wires) {
             if host.name()? != name {
                 assert_eq!(

@@ -69,8 +69,11 @@ fn postgresql_has_one_history_across_pauses() -> Result<()> {
     paused(directory)?;
 
     // A resume needs neither the agent nor the metadata store.
-    let status = cluster.status()?;
-    let pids = ["agent", "control"].map(|daemon| status[daemon]["pid"].to_string());
+    let pid = |daemon: &str| {
+        let text = std::fs::read_to_string(directory.join(format!("run/{daemon}.pid")))?;
+        anyhow::Ok(text.split_whitespace().next().context("a process ID")?.to_owned())
+    };
+    let pids = [pid("agent")?, pid("control")?];
     pids.iter().try_for_each(|pid| signal("-STOP", pid))?;
     let answer = cluster.sql("TABLE scratch");
     pids.iter().rev().try_for_each(|pid| signal("-CONT", pid))?;
