@@ -202,6 +202,7 @@ fn a_writer_moves_to_a_host_that_has_its_minimum() -> Result<()> {
             let reader = &readers()?[0];
             Ok(reader["host"] == "host-2" && reader["state"] == "available")
         })?;
+        all[0].borealis(&["reader", "remove", "reader-2"])?;
         for (host, memory) in all.iter().zip(["2GiB", "4GiB", "8GiB"]) {
             host.borealis(&["config", "set", "instance-memory", memory])?;
         }
