@@ -82,7 +82,6 @@ fn a_paused_cluster_is_healthy_and_resumes_only_for_what_needs_a_server() -> Res
             cluster.wait_for(command, SOON, |_| Ok(run(&cluster, command)?.contains("auto-paused")))?;
         }
         for command in [
-            "up",
             "capacity",
             "clients",
             "insights",
@@ -92,6 +91,7 @@ fn a_paused_cluster_is_healthy_and_resumes_only_for_what_needs_a_server() -> Res
         ] {
             run(&cluster, command)?;
         }
+        assert!(cluster.refusal(&["up"])?.contains("running already"));
         wait_for_metric(&cluster, "CPUUtilization", 0.0)?;
         wait_for_metric(&cluster, "InstanceAvailable", 1.0)?;
         cluster.back_up_beside()?;
