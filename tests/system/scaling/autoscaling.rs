@@ -254,7 +254,7 @@ fn readers_follow_the_connections_and_sessions_follow_the_readers() -> Result<()
 #[test]
 #[ignore = "keeps the CPUs busy"]
 fn readers_follow_the_cpu_through_a_failover_and_the_death_of_the_agent() -> Result<()> {
-    let (cluster, url) = cluster_with_policy("autoscaling-cpu")?;
+    let (cluster, url) = cluster_with_policy("by-cpu")?;
     let operator = Operator(|arguments: &[&str]| cluster.borealis(arguments));
     let mut wires = [Wire::open(&url)?, Wire::open(&url)?];
     // A tenth of one CPU.
