@@ -40,6 +40,14 @@ impl Gossip {
     }
 }
 
+/// At the longest pause, all segments of a node ask at the same times, so that their questions share messages and wake-ups.
+fn next_question_after(now: Duration, pause: Duration) -> Duration {
+    match pause < PAUSE_MAX {
+        true => now + pause,
+        false => Duration::from_secs((now.as_secs() + 1).next_multiple_of(PAUSE_MAX.as_secs())),
+    }
+}
+
 impl Segment {
     /// Asks a peer how far it is, if the writer has not been heard for long.
     pub(crate) fn listen(&mut self, now: Duration, effects: &mut Vec<Effect>) {
@@ -52,7 +60,7 @@ impl Segment {
         if now < not_before {
             return;
         }
-        self.gossip.not_before = Some(now + self.gossip.pause);
+        self.gossip.not_before = Some(next_question_after(now, self.gossip.pause));
         self.gossip.pause = (2 * self.gossip.pause).clamp(PAUSE_MIN, PAUSE_MAX);
         self.ask_for_standing(effects);
     }
