@@ -21,6 +21,8 @@ use wire_format::message::{Request, Response, SegmentStatus};
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// The same for a paused writer that has nothing to do. The holder ignores a report that is older than 15 s.
 pub(crate) const DORMANT_LOOK_PAUSE: Duration = Duration::from_secs(10);
+/// How often that writer asks the nodes themselves, while all of them are in order.
+const DORMANT_NODES_PAUSE: Duration = Duration::from_secs(60);
 /// How long a node may take for an answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// How often a link that is not up yet is looked at.
@@ -31,6 +33,19 @@ struct Watched {
     address: String,
     link: Rc<NodeLink>,
     is_asked: bool,
+}
+
+/// Lets a periodic task run rarely while the writer is paused and has nothing to do.
+pub(crate) struct Dormancy(watch::Sender<()>);
+
+impl Dormancy {
+    /// Waits while the writer is dormant, but at most for `limit`.
+    pub(crate) async fn wait(&self, limit: Duration) {
+        tokio::select! {
+            () = self.0.closed() => {}
+            () = tokio::time::sleep(limit) => {}
+        }
+    }
 }
 
 /// Keeps a [`Fleet`] up to date until it is dropped.
@@ -77,16 +92,21 @@ impl FleetWatch {
                 backlog_bytes: u64::MAX,
             })),
         });
-        let (weak, slowdowns) = (Rc::downgrade(&watch), watch.slowdowns.clone());
+        let (weak, dormancy) = (Rc::downgrade(&watch), watch.dormancy());
         tokio::task::spawn_local(async move {
+            let mut nodes_asked_at = Instant::now();
             while let Some(watch) = weak.upgrade() {
-                watch.ask();
+                watch.ask_control();
+                if watch.slowdowns.is_closed()
+                    || !watch.are_nodes_in_order()
+                    || DORMANT_NODES_PAUSE <= nodes_asked_at.elapsed()
+                {
+                    nodes_asked_at = Instant::now();
+                    watch.ask_nodes();
+                }
                 drop(watch);
                 tokio::time::sleep(LOOK_PAUSE).await;
-                tokio::select! {
-                    () = slowdowns.closed() => {}
-                    () = tokio::time::sleep(DORMANT_LOOK_PAUSE - LOOK_PAUSE) => {}
-                }
+                dormancy.wait(DORMANT_LOOK_PAUSE - LOOK_PAUSE).await;
             }
         });
         watch
@@ -97,6 +117,10 @@ impl FleetWatch {
         if self.volume.replace(Some(volume)).is_some_and(|before| before != volume) {
             self.fleet.borrow_mut().segments.clear();
         }
+    }
+
+    pub(crate) fn dormancy(&self) -> Dormancy {
+        Dormancy(self.slowdowns.clone())
     }
 
     /// Asks only every [`DORMANT_LOOK_PAUSE`] until the result is dropped.
@@ -179,9 +203,19 @@ impl FleetWatch {
         }
     }
 
-    /// Asks the control process and every node, but for those that have not answered yet.
-    fn ask(self: &Rc<FleetWatch>) {
-        self.ask_control();
+    /// Whether every node is alive, is to keep its segments, and has reported that all of them count.
+    fn are_nodes_in_order(&self) -> bool {
+        let reports = &self.fleet.borrow().segments;
+        self.registry.borrow().iter().all(|node| {
+            let is_intact = reports
+                .get(&node.name)
+                .is_some_and(|all| all.values().all(|segment| segment.vouches));
+            node.is_alive && node.wish == DesiredNodeState::Keep && is_intact
+        })
+    }
+
+    /// Asks every node, but for those that have not answered yet.
+    fn ask_nodes(self: &Rc<FleetWatch>) {
         for (name, node) in self.watched.borrow_mut().iter_mut() {
             if !std::mem::replace(&mut node.is_asked, true) {
                 tokio::task::spawn_local(ask_node(

@@ -28,6 +28,7 @@ use wire_format::Member;
 
 use crate::config::{HostsFile, Instance};
 use crate::ended::{Ended, broken};
+use crate::fleet::{DORMANT_LOOK_PAUSE, Dormancy};
 use crate::metrics::LEASE_WAIT_SECONDS;
 use crate::shipping::fenced;
 use crate::task::Task;
@@ -81,7 +82,12 @@ fn lead_group(descriptor: &VolumeDescriptor) -> (Membership, Vec<Member>) {
 
 impl Lease {
     /// Begins to renew as soon as the epoch is taken, so that a writer that is starting does not seem silent.
-    pub(crate) fn request(instance: &Instance, epoch: Epoch, descriptor: &VolumeDescriptor) -> Result<Lease, Ended> {
+    pub(crate) fn request(
+        instance: &Instance,
+        epoch: Epoch,
+        descriptor: &VolumeDescriptor,
+        dormancy: Dormancy,
+    ) -> Result<Lease, Ended> {
         let (membership, members) = lead_group(descriptor);
         let shared = Arc::new(Shared {
             volume: descriptor.volume,
@@ -111,6 +117,10 @@ impl Lease {
                 loop {
                     renewer.tick(&shared);
                     sleep(WATCH_INTERVAL).await;
+                    // A dormant writer has no server that needs a lease, and this wait ends as soon as a resume begins.
+                    if !renewer.is_in_force() {
+                        dormancy.wait(DORMANT_LOOK_PAUSE).await;
+                    }
                 }
             }),
         })

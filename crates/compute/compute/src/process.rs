@@ -119,7 +119,7 @@ impl<'a, D: Database> Process<'a, D> {
         let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
         let metadata = Metadata::new(control, epoch, taken.revision);
         let limit = Duration::from_millis(instance.limits.opening_ms_max);
-        let lease = Lease::request(instance, epoch, &descriptor)?;
+        let lease = Lease::request(instance, epoch, &descriptor, self.watch.dormancy())?;
         let opened = recovery::recover(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
         status.borrow_mut().activity = "acquiring the read lease".to_owned();
         lease.acquire(&opened.descriptor, limit).await?;
