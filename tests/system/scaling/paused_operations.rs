@@ -68,7 +68,7 @@ fn wait_for_metric(cluster: &Cluster, metric: &str, wanted: f64) -> Result<()> {
 
 #[test]
 fn a_paused_cluster_is_healthy_and_resumes_only_for_what_needs_a_server() -> Result<()> {
-    let cluster = paused_cluster("paused-commands")?;
+    let cluster = paused_cluster("paused")?;
     without_resume(&cluster, || {
         cluster.wait_for("health", SOON, |_| run(&cluster, "status --check").map(|_| true))?;
         let volume = cluster.status_with("the volume", |status| {
@@ -154,7 +154,7 @@ fn changes_and_failures_of_paused_clusters() -> Result<()> {
         "kill instance-1",
         "kill proxy",
     ];
-    let mut cluster = Cluster::prepare("paused-changes", &[])?.without_reader();
+    let mut cluster = Cluster::prepare("pauses", &[])?.without_reader();
     cluster.take_more_ports();
     cluster.start_with(&[])?;
     cluster.sql(CREATE)?;
