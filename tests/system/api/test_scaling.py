@@ -247,3 +247,29 @@ def test_classes_change_and_restores_get_a_range(borealis, rds, engine):
         delete(borealis, cluster, DeleteDBInstances=True)
     if engine == "aurora-mysql":
         rds.delete_db_cluster_snapshot(DBClusterSnapshotIdentifier=name)
+
+
+@pytest.mark.long
+def test_a_paused_cluster_is_available_and_accepts_changes(borealis, rds):
+    def is_paused():
+        return borealis.json("capacity", "--cluster", "idle")["is_paused"]
+
+    name = {"DBClusterIdentifier": "idle"}
+    rds.create_db_cluster(**name, Engine="aurora-postgresql", **LOGIN)
+    add_instance(borealis, "idle", 1, "db.host")
+    borealis.run("capacity", "0-2", "--pause-after", "2s", "--cluster", "idle")
+    for change in [
+        lambda: rds.modify_db_cluster(**name, MasterUserPassword="another-password"),
+        lambda: add_instance(borealis, "idle", 2),
+        lambda: rds.delete_db_instance(DBInstanceIdentifier="idle-1"),
+        lambda: rds.modify_db_cluster(**name, **{RANGE: {"MinCapacity": 0.5}}),
+    ]:
+        until("the cluster is paused", is_paused)
+        assert rds.describe_db_clusters(**name)["DBClusters"][0]["Status"] == "available"
+        change()
+        borealis.wait("db_cluster_available", **name)
+        until("it is applied", lambda: {one["DBInstanceStatus"] for one in instances_of(rds, "idle")} == {"available"})
+        for one in rds.describe_db_clusters(**name)["DBClusters"] + instances_of(rds, "idle"):
+            assert not one.get("StatusInfos")
+    until("the cluster has resumed", lambda: not is_paused())
+    delete(borealis, "idle", DeleteDBInstances=True)
