@@ -4,35 +4,29 @@
 //! - No reader hears of log that is not durable.
 //! - The writer waits for no reader, but in commits that ask for it. What one misses, it reads from the storage nodes.
 
+mod connection;
+
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
-use tokio::net::unix::{ReadHalf, WriteHalf};
+use bytes::Bytes;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
-use units::{GroupId, Lsn};
+use units::Lsn;
 use volume::holds::Holds;
 use volume::{FlushParts, VolumeDescriptor};
 use wire_format::Item;
-use wire_format::feed::{
-    Directive, Drain, FEED_VERSION, FEED_VERSIONS_ACCEPTED, FedFlush, FeedEvent, FeedRequest, InstanceStanding,
-    Participant, StartingPoint,
-};
-use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
+use wire_format::feed::{Drain, FedFlush, FeedEvent, InstanceStanding, Participant, StartingPoint};
+use wire_format::frame::encode_fed;
 
 use crate::config::{Instance, READERS_MAX};
 use crate::database::ReplayProgress;
 use crate::groups::Groups;
 use crate::log::Records;
-use crate::pin::PIN_LIMIT;
-use crate::socket::{accept, hear, listen};
+use crate::socket::{accept, listen};
 use crate::system::now_us;
 use crate::task::Task;
 use crate::topology::Topology;
@@ -41,15 +35,11 @@ use crate::topology::Topology;
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Log kept for readers on either side of the feed, in bytes.
 pub(crate) const KEPT_BYTES_MAX: usize = 32 << 20;
-/// Bytes sent at once, about.
-const SEND_BYTES: usize = 1 << 20;
 /// A reader may call again before the end of its last connection is noticed.
 const CONNECTIONS_MAX: usize = 2 * READERS_MAX;
 
 /// How long commits that wait for the readers wait for one that has not called in this reign.
 const FIRST_CALL_LIMIT: Duration = Duration::from_secs(2);
-/// The longest name of a reader: the topology has to fit into one answer of the page broker.
-const NAME_BYTES_MAX: usize = 63;
 
 /// One reign's feed. Dropping it ends every connection.
 pub(crate) struct Feed {
@@ -84,15 +74,6 @@ struct State {
     /// Steps that the agent waits for.
     draining: Vec<(Drain, watch::Sender<()>)>,
     sessions_count: u32,
-}
-
-/// What one reader was told.
-#[derive(Default)]
-struct Told {
-    descriptor: Option<Rc<VolumeDescriptor>>,
-    groups: BTreeMap<GroupId, Lsn>,
-    log: Lsn,
-    topology_at: Option<Instant>,
 }
 
 /// The writer's own number among the sessions.
@@ -195,14 +176,8 @@ impl Feed {
 
     /// Ends the hold of a reader that has paused.
     pub(crate) fn release_if_disconnected(&self, reader: &str) {
-        if self
-            .shared
-            .topology
-            .participants
-            .borrow()
-            .iter()
-            .all(|one| one.name != reader)
-        {
+        let participants = &self.shared.topology.participants;
+        if participants.borrow().iter().all(|one| one.name != reader) {
             self.release(reader);
         }
     }
@@ -306,205 +281,5 @@ impl State {
             self.kept_bytes -= frame.len();
             self.kept.pop_front();
         }
-    }
-}
-
-impl Shared {
-    async fn serve(self: Rc<Shared>, mut stream: UnixStream) -> io::Result<()> {
-        let (mut requests, mut events) = stream.split();
-        let mut buffer = BytesMut::new();
-        let hello = timeout(self.lease, hear(&mut requests, &mut buffer, HELLO_BYTES_MAX)).await?;
-        if let Ok(FeedRequest::Drain(step)) = hello {
-            let (asking, mut answer) = watch::channel(());
-            self.state.borrow_mut().draining.push((step, asking));
-            self.topology.expect_failover();
-            self.news.send_replace(());
-            self.heard.notify_one();
-            answer.changed().await.map_err(io::Error::other)?;
-            return events.write_all(&encode_fed(&FeedEvent::Drained)).await;
-        }
-        if let Ok(FeedRequest::Pin) = hello {
-            let _pin = self.pins.clone();
-            self.heard.notify_one();
-            let (durable, floor) = (*self.durable.borrow(), self.state.borrow().floor);
-            events
-                .write_all(&encode_fed(&FeedEvent::Progress { durable, floor }))
-                .await?;
-            return timeout(PIN_LIMIT, requests.read(&mut [0])).await?.map(drop);
-        }
-        let (name, hold) = match hello.and_then(|hello| self.admit(hello)) {
-            Ok(reader) => reader,
-            Err(error) => {
-                events
-                    .write_all(&encode_fed(&FeedEvent::Refused(error.to_string())))
-                    .await?;
-                return Err(error);
-            }
-        };
-        tracing::info!(reader = name, "feed.begin");
-        let session = self.enrol(&name, hold.unwrap_or(*self.durable.borrow()));
-        let ended = tokio::select! {
-            ended = self.take_requests(&name, session, requests, buffer) => ended,
-            ended = self.tell(session, hold, events) => ended,
-        };
-        self.topology
-            .participants
-            .borrow_mut()
-            .retain(|one| one.session != session);
-        ended.map_err(|error| io::Error::other(format!("{name}: {error}")))
-    }
-
-    /// A reader takes the place of its last connection.
-    fn enrol(&self, name: &str, hold: Lsn) -> u32 {
-        self.renew(name, hold);
-        let (mut state, mut participants) = (self.state.borrow_mut(), self.topology.participants.borrow_mut());
-        state.sessions_count += 1;
-        let standing = InstanceStanding {
-            durable: hold,
-            replayed: hold,
-            hold,
-            ..InstanceStanding::default()
-        };
-        participants.retain(|one| one.name != name || one.session == WRITER);
-        // One that is being promoted stands there as the writer.
-        if participants.iter().all(|one| one.name != name) {
-            participants.push(participant(name, state.sessions_count, standing));
-        }
-        state.sessions_count
-    }
-
-    fn note(&self, session: u32, standing: InstanceStanding) {
-        if let Some(known) = self
-            .topology
-            .participants
-            .borrow_mut()
-            .iter_mut()
-            .find(|one| one.session == session)
-        {
-            (known.heard_at_us, known.standing) = (now_us().unsigned_abs(), standing);
-        }
-    }
-
-    fn admit(&self, hello: FeedRequest) -> io::Result<(String, Option<Lsn>)> {
-        let durable = *self.durable.borrow();
-        Err(io::Error::other(match hello {
-            FeedRequest::Hello { version, .. } if !FEED_VERSIONS_ACCEPTED.contains(&version) => {
-                format!("the reader speaks version {version} of the feed, the writer version {FEED_VERSION}")
-            }
-            FeedRequest::Hello { hold: Some(hold), .. } if durable < hold => {
-                format!("the reader is at {hold}, beyond this writer's {durable}")
-            }
-            FeedRequest::Hello { name, .. } if NAME_BYTES_MAX < name.len() => {
-                format!("a name has {NAME_BYTES_MAX} bytes at most")
-            }
-            FeedRequest::Hello { name, hold, .. } => return Ok((name, hold)),
-            _ => "a feed begins with a greeting".to_owned(),
-        }))
-    }
-
-    fn renew(&self, reader: &str, at: Lsn) {
-        self.state.borrow_mut().holds.renew(self.began.elapsed(), reader, at);
-    }
-
-    async fn take_requests(
-        &self,
-        reader: &str,
-        session: u32,
-        mut requests: ReadHalf<'_>,
-        mut buffer: BytesMut,
-    ) -> io::Result<()> {
-        loop {
-            match timeout(self.lease, hear(&mut requests, &mut buffer, HELLO_BYTES_MAX)).await?? {
-                FeedRequest::Standing(standing) => {
-                    self.renew(reader, standing.hold);
-                    self.note(session, standing);
-                    self.heard.notify_one();
-                }
-                FeedRequest::Wake(group) => self.groups.want(group),
-                FeedRequest::Hello { .. } | FeedRequest::Drain(_) | FeedRequest::Pin => {
-                    return Err(io::Error::other("a second greeting"));
-                }
-            }
-        }
-    }
-
-    async fn tell(&self, session: u32, hold: Option<Lsn>, mut events: WriteHalf<'_>) -> io::Result<()> {
-        let mut directives = self.topology.directives.subscribe();
-        let (mut news, mut durable) = (self.news.subscribe(), self.durable.clone());
-        let mut told = Told {
-            log: hold.unwrap_or_default(),
-            ..Told::default()
-        };
-        if hold.is_none() {
-            let (asking, answer) = oneshot::channel();
-            self.state.borrow_mut().starting.push(asking);
-            self.heard.notify_one();
-            let point = answer.await.map_err(io::Error::other)?;
-            durable
-                .wait_for(|durable| point.at <= *durable)
-                .await
-                .map_err(io::Error::other)?;
-            told.log = point.at;
-            events.write_all(&self.untold(&mut told, point.at)).await?;
-            events.write_all(&encode_fed(&FeedEvent::Start(point))).await?;
-        }
-        loop {
-            let through = *durable.borrow_and_update();
-            events.write_all(&self.untold(&mut told, through)).await?;
-            if told.log < through {
-                continue;
-            }
-            if let Some(gathering) = self.topology.gathering(session)
-                && timeout(gathering, news.changed()).await.is_ok()
-            {
-                news.mark_changed();
-            }
-            tokio::select! {
-                // A directive goes before the log of the statements behind it.
-                biased;
-                Ok(directive) = directives.recv() => match directive {
-                    Directive::Stall { session: meant, .. } if ![WRITER, session].contains(&meant) => {}
-                    _ => events.write_all(&encode_fed(&FeedEvent::Directive(directive))).await?,
-                },
-                Ok(()) = durable.changed() => {}
-                Ok(()) = news.changed() => {}
-                () = sleep(HEARTBEAT) => {}
-            }
-        }
-    }
-
-    /// The next frames for a reader, with log up to `durable` at most.
-    fn untold(&self, told: &mut Told, durable: Lsn) -> Vec<u8> {
-        let (state, mut frames) = (self.state.borrow(), Vec::new());
-        let before = told.descriptor.replace(state.descriptor.clone());
-        if !before.is_some_and(|before| Rc::ptr_eq(&before, &state.descriptor)) {
-            frames.extend_from_slice(&encode_fed(&FeedEvent::Descriptor(state.descriptor.to_text())));
-        }
-        for (&group, &durable) in self.groups.awake().iter() {
-            if told.groups.insert(group, durable) != Some(durable) {
-                frames.extend_from_slice(&encode_fed(&FeedEvent::Group { group, durable }));
-            }
-        }
-        if told.topology_at.is_none_or(|at| HEARTBEAT <= at.elapsed()) {
-            told.topology_at = Some(Instant::now());
-            let mut participants = self.topology.participants.borrow().clone();
-            // A reader on another host takes the volume's time from the writer's entry.
-            participants[0].heard_at_us = now_us().unsigned_abs();
-            frames.extend_from_slice(&encode_fed(&FeedEvent::Topology(participants)));
-        }
-        let first = state.kept.partition_point(|(end, _)| *end <= told.log);
-        told.log = durable;
-        for (end, frame) in state.kept.range(first..).take_while(|(end, _)| *end <= durable) {
-            frames.extend_from_slice(frame);
-            if SEND_BYTES <= frames.len() {
-                told.log = *end;
-                break;
-            }
-        }
-        frames.extend_from_slice(&encode_fed(&FeedEvent::Progress {
-            durable: told.log,
-            floor: state.floor,
-        }));
-        frames
     }
 }

@@ -12,14 +12,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::capacity::{CapacityConfig, HostCapacity, Reports};
-use cluster_config::layout::{InstanceEntry, Stage};
+use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
 use cluster_config::{hosts, parameters};
 use compute::capacity::CapacityFile;
 use control_api::scaling::{Acu, CapacityRange};
 use monitoring::CpuMeter;
+use planner::relocation::Offer;
 use scaling::budget::{self, Claim};
 use scaling::capacity::SAMPLE_INTERVAL;
 use telemetry::metrics::Scrape;
+use units::ByteCount;
 
 use super::requests::Shared;
 use super::{Agent, metrics};
@@ -202,6 +204,22 @@ impl Agent {
         let has_volume = matches!(self.cluster.stage(), Stage::Newborn | Stage::Ready);
         let instances = self.cluster.instances.iter();
         instances.filter(move |one| has_volume && !one.retired && self.is_local(&one.host))
+    }
+
+    /// What another host can give to the writer.
+    fn offer_of(&self, host: &str) -> Option<Offer> {
+        let report = self.capacity_of_peer(host)?;
+        let readers = self
+            .cluster
+            .readers()
+            .filter_map(|one| Some((one, report.instances.get(&one.identity.id)?)));
+        let running = readers.filter(|(_, share)| 0 < share.ceiling.steps());
+        let best = running.min_by_key(|(reader, _)| reader.tier.unwrap_or(USUAL_TIER));
+        let acu = best.map_or(report.free, |(_, share)| share.ceiling.min(report.free + share.needed));
+        Some(Offer {
+            memory: ByteCount(acu.bytes()),
+            reader: best.map(|(reader, _)| reader.name.clone()),
+        })
     }
 
     /// Lets an instance that is about to start begin small if it is serverless, and with its full size otherwise.

@@ -34,6 +34,7 @@ mod rendering;
 mod requests;
 mod restart;
 mod routing;
+mod sampling;
 mod settings;
 mod silence;
 mod storage;
@@ -54,7 +55,6 @@ use planner::{Change, Generation, Observed, ProcessState};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use supervision::Process;
-use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -72,9 +72,7 @@ use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at
 use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
 use control_api::clusters::Event;
-use control_api::scaling::Acu;
-use control_api::scaling::AutoscalingStatus;
-use control_api::word;
+use control_api::scaling::{Acu, AutoscalingStatus};
 use control_api::{error, fail, require};
 use daemons::metrics_address;
 pub use keys::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};
@@ -367,7 +365,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     idle_looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let address = metrics_address(&agent.borrow().cluster, "agent")?;
     let measured = telemetry::metrics::serve(address, metrics::AGENT, |scrape| {
-        look_up(&agent.borrow(), scrape);
+        sampling::look_up(&agent.borrow(), scrape);
     });
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
@@ -494,32 +492,4 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<
     text.push(b'\n');
     writer.write_all(&text).await?;
     Ok(())
-}
-
-/// How the daemons are just now.
-fn look_up(agent: &Agent, scrape: &mut Scrape) {
-    agent
-        .further
-        .iter()
-        .for_each(|further| look_up(&further.borrow(), scrape));
-    agent.sample_keys(scrape);
-    agent.sample_capacity(scrape);
-    agent.sample_autoscaling(scrape);
-    for host in agent.host_names().filter(|_| agent.layout.is_home()) {
-        scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
-    }
-    password_rotation::look_up(&agent.layout, scrape);
-    for component in &agent.components {
-        let name = match agent.layout.is_home() {
-            true => component.name.clone(),
-            false => format!("{}/{}", agent.layout.name(), component.name),
-        };
-        let labels = [name.as_str(), &word(&component.kind)];
-        scrape.set(&metrics::DAEMON_UP, &labels, u64::from(component.is_alive()));
-        let is_failing = component.is_failing(agent.began.elapsed());
-        scrape.set(&metrics::DAEMON_FAILING, &labels, u64::from(is_failing));
-        let is_unresponsive = component.unresponsive.is_some();
-        scrape.set(&metrics::DAEMON_UNRESPONSIVE, &labels, u64::from(is_unresponsive));
-        scrape.set(&metrics::DAEMON_STARTS, &labels, component.starts);
-    }
 }

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
+use compute::status::{InstanceState, InstanceStatus};
 use control_api::instances::State;
 use control_api::{Error, ErrorCode, require};
 use serde::{Deserialize, Serialize};
@@ -107,6 +108,16 @@ pub fn state(listed: Option<&Listed>, reported: Option<State>) -> State {
         (Some(listed), Some(reported)) if listed.pid.is_some() => reported,
         (Some(listed), _) if listed.failing => State::Failed,
         (Some(_), _) => State::Starting,
+    }
+}
+
+/// The state that an instance's own answer stands for.
+pub fn reported_state(answer: &InstanceStatus) -> State {
+    match answer.state {
+        _ if answer.is_paused => State::AutoPaused,
+        InstanceState::Starting => State::Starting,
+        // Only the agent's list decides whether an instance is stopped.
+        InstanceState::Available | InstanceState::Stopped => State::Available,
     }
 }
 

@@ -40,7 +40,6 @@ use crate::passage::OneWay;
 use crate::pool::{PoolSlot, Pools};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::postmaster::Postmasters;
-use crate::rebalancing::Placement;
 use crate::refusals;
 use crate::shared_state_file::SharedStateFile;
 use crate::shutdown::Shutdown;
@@ -387,12 +386,6 @@ impl Endpoint {
             }
         }
         Ok(None)
-    }
-
-    /// Counts a client on this instance. One of another host is counted by the proxy there.
-    fn place(&self, instance: &Instance, relayed: Option<&Arc<Relayed>>) -> Placement {
-        let spread = self.spread.as_ref().filter(|_| relayed.is_none());
-        spread.map(|spread| spread.balancer.place(instance)).unwrap_or_default()
     }
 
     /// Whether an authenticated client may begin a session on this instance.

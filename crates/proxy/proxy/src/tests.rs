@@ -262,6 +262,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     let instances = Instances::new("remembered-instances");
     let config = super::ProxyConfig {
         access: Arc::default(),
+        demand: Arc::default(),
         polling: crate::Polling::default(),
         backends_max: None,
         role_backends_max: None,

@@ -1,17 +1,15 @@
-//! Describes the other hosts' free memory to [`planner::relocation`], and carries out its failovers.
+//! Carries out the failovers with which [`planner::relocation`] moves a writer to a larger host.
 
 use std::collections::BTreeMap;
 
-use cluster_config::layout::USUAL_TIER;
 use control_api::clusters::Event;
 use planner::failover::Cause;
-use planner::relocation::{Offer, relocate};
-use units::ByteCount;
+use planner::relocation::relocate;
 
 use super::instance::Instance;
 use super::serverless::HostSize;
+use crate::failover;
 use crate::requests::Shared;
-use crate::{Agent, failover};
 
 /// Moves at most one writer. The memory that it leaves may end the others' shortages, so these begin again.
 pub(super) fn begin_if_due(instances: &mut BTreeMap<String, Instance>, host: HostSize) {
@@ -24,7 +22,7 @@ pub(super) fn begin_if_due(instances: &mut BTreeMap<String, Instance>, host: Hos
             .filter(|_| agent.may_move_instances())?;
         let offers = agent
             .host_names()
-            .filter_map(|host| Some((host.to_owned(), offer(&agent, host)?)));
+            .filter_map(|host| Some((host.to_owned(), agent.offer_of(host)?)));
         Some((
             writer.cluster.clone(),
             relocate(&agent.placement(), shortage, &offers.collect())?,
@@ -36,21 +34,6 @@ pub(super) fn begin_if_due(instances: &mut BTreeMap<String, Instance>, host: Hos
         }
         tokio::task::spawn_local(move_writer(agent, cause));
     }
-}
-
-fn offer(agent: &Agent, host: &str) -> Option<Offer> {
-    let report = agent.capacity_of_peer(host)?;
-    let readers = agent
-        .cluster
-        .readers()
-        .filter_map(|one| Some((one, report.instances.get(&one.identity.id)?)));
-    let running = readers.filter(|(_, share)| 0 < share.ceiling.steps());
-    let best = running.min_by_key(|(reader, _)| reader.tier.unwrap_or(USUAL_TIER));
-    let acu = best.map_or(report.free, |(_, share)| share.ceiling.min(report.free + share.needed));
-    Some(Offer {
-        memory: ByteCount(acu.bytes()),
-        reader: best.map(|(reader, _)| reader.name.clone()),
-    })
 }
 
 async fn move_writer(agent: Shared, cause: Cause) {

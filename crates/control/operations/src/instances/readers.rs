@@ -14,7 +14,6 @@ use control_api::{Plan, error, require};
 
 use super::waiting::wait_for_readers;
 use crate::context::{Change, Context, Query};
-use crate::status::instances::reported_state;
 
 impl Query for ListReaders {
     fn run(self, context: &Context<'_>) -> Result<Vec<Reader>> {
@@ -125,7 +124,7 @@ fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::List
     let hosts = Hosts::load(layout)?;
     let running = listed.filter(|daemon| daemon.can_answer());
     let status = running.and_then(|_| probe::instance_status_blocking(layout, &entry.name).ok());
-    let reported = status.as_ref().map(reported_state);
+    let reported = status.as_ref().map(daemon::reported_state);
     Ok(Reader {
         host: hosts::host_of(hosts.as_ref(), &entry.host),
         name: entry.name.clone(),

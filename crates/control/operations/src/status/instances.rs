@@ -7,7 +7,7 @@ use cluster_config::capacity::Reports;
 use cluster_config::daemon::{self, Listed};
 use cluster_config::layout::{Layout, USUAL_TIER};
 use cluster_config::{hosts, maintenance, probe};
-use compute::status::{self, InstanceState, InstanceStatus};
+use compute::status::{self, InstanceStatus};
 use control_api::instances::State;
 use control_api::status::{Cache, Instance, Isolation, Role};
 use supervision::Process;
@@ -117,16 +117,6 @@ fn is_frozen(listed: &Listed) -> bool {
         .is_some_and(|process| process.is_stopped())
 }
 
-/// The state that an instance's own answer stands for.
-pub(crate) fn reported_state(answer: &InstanceStatus) -> State {
-    match answer.state {
-        _ if answer.is_paused => State::AutoPaused,
-        InstanceState::Starting => State::Starting,
-        // Only the agent's list decides whether an instance is stopped.
-        InstanceState::Available | InstanceState::Stopped => State::Available,
-    }
-}
-
 fn describe(answer: InstanceStatus) -> Instance {
     Instance {
         role: answer.role.map(|role| match role {
@@ -134,7 +124,7 @@ fn describe(answer: InstanceStatus) -> Instance {
             status::Role::Reader => Role::Reader,
         }),
         pid: answer.postmaster_pid,
-        state: reported_state(&answer),
+        state: daemon::reported_state(&answer),
         replay_lsn: answer.replay_lsn,
         lag_ms: answer.lag_ms,
         hears_writer: answer.hears_writer,

@@ -1,6 +1,7 @@
 //! Finding a backend for a client: first an instance that takes clients, then a pool slot there.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata_store::message::Instance;
@@ -16,6 +17,7 @@ use crate::logins::PendingLogin;
 use crate::metrics::{HELD, Reason, WAITING};
 use crate::pool::{Granted, GroupSender, PoolSlot, Ticket};
 use crate::pooled_session::Notes;
+use crate::rebalancing::Placement;
 use crate::refusals;
 use crate::slots::{Grant, PoolKey};
 use crate::startup::{Startup, StartupError, fatal};
@@ -102,6 +104,12 @@ enum Step {
 }
 
 impl Endpoint {
+    /// Counts a client on this instance. One of another host is counted by the proxy there.
+    pub(super) fn place(&self, instance: &Instance, relayed: Option<&Arc<Relayed>>) -> Placement {
+        let spread = self.spread.as_ref().filter(|_| relayed.is_none());
+        spread.map(|spread| spread.balancer.place(instance)).unwrap_or_default()
+    }
+
     /// Waits until a remote client's address may start another login. `false`: the wait took too long, or the client gave up.
     pub(super) async fn start_login(&self, login: &PendingLogin, client: &TcpStream) -> bool {
         tokio::select! {
