@@ -361,6 +361,8 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
             Ok(()) = additional.changed() => {}
             Some(_) = tasks.join_next() => {}
             () = tokio::time::sleep(LISTEN_PAUSE), if listening.len() < wanted_count => {}
+            // There is no additional endpoint, and none can be added. The writer's endpoint continues.
+            else => std::future::pending().await,
         }
     }
 }
