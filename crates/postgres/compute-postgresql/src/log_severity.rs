@@ -29,8 +29,9 @@ const SUPPLEMENTS: [&str; 7] = [
     "STATEMENT",
 ];
 /// Every clean stop and start causes these, and a cluster that pauses has many of those.
-const ROUTINE: [&str; 3] = [
+const ROUTINE: [&str; 4] = [
     "the database system is starting up",
+    "terminating autovacuum process due to administrator command",
     "terminating connection due to administrator command",
     "terminating walreceiver process due to administrator command",
 ];
