@@ -188,7 +188,7 @@ fn changes_and_failures_of_paused_clusters() -> Result<()> {
 #[test]
 #[ignore = "restarts every daemon"]
 fn paused_clusters_of_both_engines_are_upgraded() -> Result<()> {
-    let cluster = paused_cluster("paused-upgrade")?;
+    let cluster = paused_cluster("p-upgrade")?;
     run(&cluster, "cluster create maria --engine mariadb")?;
     run(&cluster, &format!("{} --cluster maria", PAUSE_SOON.join(" ")))?;
     wait_for_pause(&cluster, "maria")?;
