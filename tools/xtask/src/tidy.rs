@@ -26,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("replication-protocol", &["units"]),
     ("segment", &["units", "timeline", "wire-format"]),
     ("volume", &["units", "timeline", "quorum", "wire-format"]),
+    ("global-state", &["units"]),
     ("planner", &["units", "volume"]),
     ("scaling", &["control-api"]),
     ("io", &["units"]),
@@ -80,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute",
         &[
+            "global-state",
             "server-user",
             "lease-deadline",
             "io",
@@ -136,6 +138,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "proxy",
         &[
+            "global-state",
             "server-user",
             "audit-log",
             "metadata-store",
@@ -192,9 +195,9 @@ const ARROWS: &[(&str, &[&str])] = &[
 
 /// The crates that put the others to work. Each may depend on every crate of an earlier group, and on these of its own.
 const SHELLS: &[(&str, &[&str])] = &[
-    ("cluster-config", &["control-api", "planner"]),
+    ("cluster-config", &["global-state", "control-api", "planner"]),
     ("backup-service", &["control-api", "cluster-config"]),
-    ("gateway", &["cluster-config"]),
+    ("gateway", &["global-state", "cluster-config"]),
     ("sql-client", &["control-api", "cluster-config"]),
     (
         "insights",
@@ -207,11 +210,18 @@ const SHELLS: &[(&str, &[&str])] = &[
     ),
     (
         "daemons",
-        &["control-api", "cluster-config", "backup-service", "gateway"],
+        &[
+            "global-state",
+            "control-api",
+            "cluster-config",
+            "backup-service",
+            "gateway",
+        ],
     ),
     (
         "operations",
         &[
+            "global-state",
             "control-api",
             "planner",
             "cluster-config",
@@ -225,6 +235,7 @@ const SHELLS: &[(&str, &[&str])] = &[
     (
         "agent",
         &[
+            "global-state",
             "control-api",
             "planner",
             "scaling",
