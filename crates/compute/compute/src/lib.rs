@@ -23,6 +23,7 @@
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
 //! | [`saved_volume`] | the descriptor for a reader that starts without the metadata store |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
+//! | [`global`] | the other regions of a global database, and an epoch that receives the primary's log |
 //! | [`topology`] | the cluster as statements see it |
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
 //! | [`memory`], [`capacity`] | how much memory the host has, and how much of it is assigned to this instance |
@@ -50,6 +51,7 @@ pub mod fleet;
 mod following;
 pub mod fork;
 mod gc_horizon;
+pub mod global;
 mod groups;
 mod holding;
 mod idle;

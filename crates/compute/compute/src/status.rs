@@ -76,6 +76,9 @@ pub struct InstanceStatus {
     /// Its server is stopped until a client needs it. The state is `Stopped`, and `Starting` while it resumes.
     #[serde(default)]
     pub is_paused: bool,
+    /// It holds the epoch of a secondary region, and runs no server. Its role is `Writer`, and it is `Available` once it has a volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_receiver: bool,
     /// Of a writer whose cluster is meant to pause: why it cannot.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_awake_by: Vec<String>,

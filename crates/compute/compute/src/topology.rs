@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
+use global_state::report::View;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 use wire_format::feed::{Directive, Participant};
@@ -33,6 +34,8 @@ pub struct Topology {
     own_name: String,
     /// The writer first.
     pub(crate) participants: RefCell<Vec<Participant>>,
+    /// The global database as this region sees it, if the cluster is a member of one.
+    pub(crate) global: RefCell<Option<View>>,
     pub(crate) directives: broadcast::Sender<Directive>,
     processor: Cell<ProcessorUse>,
     /// Until then a reader may be promoted at any moment.
@@ -55,6 +58,7 @@ impl Topology {
         Topology {
             own_name: own_name.to_owned(),
             participants: RefCell::default(),
+            global: RefCell::default(),
             directives: broadcast::Sender::new(DIRECTIVES_MAX),
             failover_by: Cell::new(Instant::now()),
             processor: Cell::new(ProcessorUse {

@@ -1,5 +1,7 @@
 //! Asking the control process.
 
+mod global;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -135,6 +135,7 @@ impl<'a> Cluster<'a> {
             discarded::add(update, volume)?;
         }
         update.delete(keys::cluster_state(self.key));
+        update.delete(keys::global_record_key(self.key));
         if self.key == MAIN_CLUSTER {
             update.put(keys::MAIN_REMOVED.to_owned(), &true);
         }
@@ -144,6 +145,12 @@ impl<'a> Cluster<'a> {
     /// The record, which refers to descriptors without containing them.
     pub(crate) fn record(&self) -> Result<ClusterRecord, Rejection> {
         self.with_record(|_, record| Ok(record.clone()))
+    }
+
+    /// The revision of its record as a member of a global database, if it has one.
+    pub(crate) fn global_revision(&self) -> Result<Option<u64>, StoreError> {
+        let key = keys::global_record_key(self.key);
+        Ok(self.store.read(&key)?.get(&key).map(|entry| entry.revision))
     }
 
     pub(crate) fn read(&self) -> Result<StoredVolume, Rejection> {

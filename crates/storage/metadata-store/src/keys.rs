@@ -54,6 +54,11 @@ pub(crate) fn cluster_state(cluster: &str) -> String {
     format!("{CLUSTERS}{cluster}/state")
 }
 
+/// The key of a cluster's record as a member of a global database.
+pub fn global_record_key(cluster: &str) -> String {
+    format!("regions/clusters/{cluster}")
+}
+
 /// The prefix of a cluster's segments that an operator wants replaced. The node's name and a chunk number follow.
 pub(crate) fn replacements(cluster: &str) -> String {
     format!("{CLUSTERS}{cluster}/replace/")

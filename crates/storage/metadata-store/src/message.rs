@@ -366,6 +366,9 @@ pub struct Roster {
     /// What the cluster's backup still has to fetch, if it has one.
     #[serde(default)]
     pub backup_hold: Option<BackupHold>,
+    /// The revision of the cluster's record as a member of a global database, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_revision: Option<u64>,
 }
 
 /// When copies move away from full and slow disks by themselves: one at a time, and only where another disk is clearly better.

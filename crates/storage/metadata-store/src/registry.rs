@@ -159,6 +159,7 @@ impl Registry {
             retention_seconds: None,
             backtrack: None,
             backup_hold: None,
+            global_revision: None,
         })
     }
 

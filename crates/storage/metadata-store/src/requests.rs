@@ -191,6 +191,7 @@ impl Handler<'_> {
             retention_seconds: record.retention_seconds,
             backtrack: record.backtrack.map(|backtrack| backtrack.number),
             backup_hold: record.backup_hold,
+            global_revision: self.cluster.global_revision()?,
             ..roster
         })
     }

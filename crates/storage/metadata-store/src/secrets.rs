@@ -18,7 +18,7 @@ use value::StoredValue;
 
 /// The keys whose values stay unencrypted, with everything below them. `*` matches one segment. Starting, supervising and failing
 /// over a cluster needs no others.
-const UNENCRYPTED: [&str; 18] = [
+const UNENCRYPTED: [&str; 21] = [
     "api-coordinator",
     "audit",
     "clusters",
@@ -35,6 +35,9 @@ const UNENCRYPTED: [&str; 18] = [
     "imported",
     "keys",
     "nodes",
+    "regions/clusters",
+    "regions/own",
+    "regions/peers",
     "settings/*/index",
     "unreferenced",
 ];

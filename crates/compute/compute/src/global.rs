@@ -1,0 +1,3 @@
+//! The instance's part in a global database (`docs/internals/global-database.md`).
+
+pub(crate) mod source;
