@@ -25,6 +25,7 @@ pub mod monitoring;
 mod notice;
 pub mod notifications;
 pub mod parameters;
+pub mod regions;
 pub mod scaling;
 mod service;
 pub mod status;

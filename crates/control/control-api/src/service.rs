@@ -17,6 +17,7 @@ use crate::notice::Observer;
 use crate::notifications::NotificationRequest;
 use crate::operation::{Effect, Operation};
 use crate::parameters::ParameterRequest;
+use crate::regions::RegionRequest;
 use crate::scaling::ScalingRequest;
 use crate::status::StatusRequest;
 use crate::storage::StorageRequest;
@@ -61,6 +62,8 @@ areas! {
     Host(HostRequest),
     /// An operation on the set of hosts.
     Membership(MembershipRequest),
+    /// An operation on the set of regions.
+    Region(RegionRequest),
     /// An operation on access keys and the API process.
     Access(AccessRequest),
     /// An operation on the audit log.

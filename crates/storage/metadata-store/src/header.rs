@@ -6,11 +6,29 @@ use serde_json::{Map, Value};
 
 use crate::error::StoreError;
 use crate::keys;
-use crate::kv::{Snapshot, Store};
+use crate::kv::{Snapshot, Store, Transaction};
 use crate::update::{decode, encode};
 
 /// The feature of a store whose secrets are or were encrypted.
 const ENCRYPTED_SECRETS: &str = "encrypted-secrets";
+/// The feature of a region's store. An earlier build would start a writer on a secondary's volume.
+const REGIONS: &str = "regions";
+
+/// Adds to a transaction that the store assigns only the epochs that leave the remainder `index` when divided by `count`.
+pub fn share_epochs(
+    store: &dyn Store,
+    transaction: &mut Transaction,
+    index: u64,
+    count: u64,
+) -> Result<(), StoreError> {
+    let mut header = Header::read(store)?;
+    header.epoch_share = EpochShare { index, count };
+    header.required_features.retain(|feature| feature != REGIONS);
+    header.required_features.push(REGIONS.to_owned());
+    transaction.expect.push(header.condition());
+    transaction.put.push((keys::HEADER.to_owned(), encode(&header)));
+    Ok(())
+}
 
 /// The value of the key `header`. An absent key or field has its default.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -63,7 +81,8 @@ impl Header {
 
     /// Fails if the store needs something that this build lacks.
     pub(crate) fn require_supported(mut self) -> Result<(), StoreError> {
-        self.required_features.retain(|feature| feature != ENCRYPTED_SECRETS);
+        self.required_features
+            .retain(|feature| feature != ENCRYPTED_SECRETS && feature != REGIONS);
         match self.required_features.is_empty() {
             true => Ok(()),
             false => Err(StoreError::Features(self.required_features)),

@@ -57,6 +57,7 @@ pub use config::ControlConfig;
 pub use connection::Connection;
 pub use error::{FORMAT_VERSION, StoreError};
 pub use file::RedbStore;
+pub use header::share_epochs;
 pub use incarnation::Incarnation;
 pub use keys::{MAIN_CLUSTER, global_record_key};
 pub use kv::{Entry, Outcome, Snapshot, Store, Transaction};

@@ -44,6 +44,8 @@ pub enum JobKind {
     Clone,
     /// It restores a backup.
     Restore,
+    /// It creates a secondary cluster of a global database.
+    Attach,
     /// It backtracks a cluster.
     Backtrack,
     /// It removes a cluster.

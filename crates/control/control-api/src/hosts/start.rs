@@ -10,6 +10,7 @@ use crate::clusters::RestoreSource;
 use crate::encryption::MasterKeyOptions;
 use crate::engine::EngineName;
 use crate::membership::JoinOptions;
+use crate::regions::RegionJoinOptions;
 
 /// Each daemon takes two ports, and a new writer takes new ones.
 pub const PORTS_COUNT_MIN: u16 = 32;
@@ -37,6 +38,8 @@ pub struct StartHost {
     pub endpoint_name: Option<String>,
     /// A new directory joins existing hosts, and gets their clusters instead of a new one.
     pub join: Option<JoinOptions>,
+    /// A new directory becomes a region whose first cluster is a secondary of a global database.
+    pub region_join: Option<RegionJoinOptions>,
     /// What only a new cluster uses.
     pub creation: CreationOptions,
     /// The backup from which the first cluster is restored.

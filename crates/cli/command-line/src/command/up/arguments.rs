@@ -153,6 +153,7 @@ impl UpArguments {
             gateway_port: network.gateway_port,
             endpoint_name: network.endpoint_name,
             join: None,
+            region_join: None,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,
