@@ -27,6 +27,7 @@ use wire_format::handover::{Handover, Server};
 
 use crate::access::Access;
 use crate::backend::{Backend, First};
+use crate::boxed::boxed;
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
 use crate::handover::{Handovers, Introduced, Login, Wanted};
 use crate::hosts::mirror::Portable;
@@ -143,10 +144,10 @@ impl Endpoint {
         relayed: Option<&Arc<Relayed>>,
     ) -> Result<(), StartupError> {
         if self.protocol == Protocol::Mysql {
-            return Ok(Box::pin(self.serve_mysql(client, has_place, relayed.map(Arc::as_ref))).await?);
+            return Ok(boxed(self.serve_mysql(client, has_place, relayed.map(Arc::as_ref))).await?);
         }
         // A client that was let in keeps no memory of that.
-        match Box::pin(self.begin(client, has_place, relayed)).await? {
+        match boxed(self.begin(client, has_place, relayed)).await? {
             Some((next, pooled)) => self.watch(next, pooled).await,
             None => Ok(()),
         }
@@ -168,7 +169,7 @@ impl Endpoint {
             return Ok(None);
         };
         loop {
-            let (mut waiting, first, remote) = match Box::pin(self.admit(client, startup, has_place)).await? {
+            let (mut waiting, first, remote) = match boxed(self.admit(client, startup, has_place)).await? {
                 Admission::Local(session) => return Ok(session.map(|both| (Next::Attached(both.0), both.1))),
                 Admission::Remote(client, first, remote) => (client, first, remote),
             };
@@ -177,7 +178,7 @@ impl Endpoint {
                 login.finish();
             }
             let (state, instance) = (Portable::New(first.message().to_vec()), remote.instance.clone());
-            startup = match Box::pin(self.forward(&mut waiting, state, *remote)).await? {
+            startup = match boxed(self.forward(&mut waiting, state, *remote)).await? {
                 Some(Portable::New(message)) => Startup::read_any(&mut &message[..]).await?,
                 returned => return Ok(self.take_back(waiting, returned, instance)?),
             };

@@ -11,6 +11,7 @@
 mod access;
 mod awake;
 mod backend;
+mod boxed;
 mod client;
 mod doorway;
 mod handover;

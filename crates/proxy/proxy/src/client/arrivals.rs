@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::attachment::Next;
 use super::detached::Detached;
 use super::{Endpoint, Protocol};
+use crate::boxed::boxed;
 use crate::hosts::keeper::Deposit;
 use crate::hosts::link::{Connection, Frame, Link, unexpected};
 use crate::hosts::peers::{Arrival, OPEN_TIMEOUT, Tunnel, becomes};
@@ -36,7 +37,7 @@ impl Endpoint {
                 instance,
                 host_address,
             } => self.relay(tunnel, &instance, host_address).await,
-            Arrival::Aliased(client, _place) => Box::pin(self.serve(client, true)).await,
+            Arrival::Aliased(client, _place) => boxed(self.serve(client, true)).await,
             Arrival::Cancel(mut link, request) => {
                 let request = Startup::of(request).filter(Startup::is_cancel).ok_or_else(unexpected)?;
                 if !self.cancel_pooled(&request).await {

@@ -21,6 +21,7 @@ use super::forwarding::Remote;
 use super::multiplexing::{self, NewGroup};
 use super::routing::{Found, RouteRequest};
 use crate::backend::First;
+use crate::boxed::boxed;
 use crate::handover::{Login, PooledBackend, Rejoined, Wanted};
 use crate::hosts::keeper::{self, Deposit};
 use crate::hosts::link::unexpected;
@@ -114,7 +115,7 @@ impl Attached {
         while !self.is_recalled {
             let must_leave = async {
                 match &pooled.notes.relayed {
-                    Some(relayed) => Box::pin(relayed.recalled()).await,
+                    Some(relayed) => boxed(relayed.recalled()).await,
                     None => {
                         // The backend would bring this client to the next proxy.
                         let _counted = shutdown.count_safe();
@@ -222,7 +223,7 @@ impl Endpoint {
                     }
                 }
                 Next::Forwarded(kept, remote) => {
-                    let Some((next, returned)) = Box::pin(self.forward_session(kept, pooled, *remote)).await? else {
+                    let Some((next, returned)) = boxed(self.forward_session(kept, pooled, *remote)).await? else {
                         return Ok(());
                     };
                     pooled = returned;
@@ -351,10 +352,10 @@ impl Endpoint {
                 }
                 found = self.find_when_needed(&mut kept, pooled) => break found?,
             };
-            Box::pin(kept.cancel(receipt, pooled)).await?;
+            boxed(kept.cancel(receipt, pooled)).await?;
         };
         match found {
-            Some(found) => Box::pin(self.attach(kept, *found, pooled)).await,
+            Some(found) => boxed(self.attach(kept, *found, pooled)).await,
             None => Ok(None),
         }
     }
@@ -390,7 +391,7 @@ impl Endpoint {
             has_backlog: !kept.backlog.is_empty(),
         };
         // Most clients are idle, and need no room for either.
-        Ok(Some(Box::new(Box::pin(self.find(kept.client(), route_request)).await?)))
+        Ok(Some(Box::new(boxed(self.find(kept.client(), route_request)).await?)))
     }
 
     async fn attach(
@@ -421,7 +422,7 @@ impl Endpoint {
             }
             Found::Remote(remote) => return Ok(Some(Next::Forwarded(kept, remote))),
             Found::Elsewhere => {
-                Box::pin(self.hand_on(kept, pooled)).await?;
+                boxed(self.hand_on(kept, pooled)).await?;
                 return Ok(None);
             }
             Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Endpoint;
+use crate::boxed::boxed;
 use crate::hosts::link::{Connection, Frame, read_chunk};
 use crate::hosts::mirror::{Effect, Mirror, Portable};
 use crate::hosts::peers::{Tunnel, becomes};
@@ -35,7 +36,7 @@ enum End {
 
 impl Endpoint {
     pub(super) async fn open_tunnel(&self, instance: &Instance) -> io::Result<Box<Remote>> {
-        let tunnel = Box::pin(self.peers.open(self.port, instance)).await?;
+        let tunnel = boxed(self.peers.open(self.port, instance)).await?;
         Ok(Box::new(Remote {
             instance: instance.clone(),
             tunnel,

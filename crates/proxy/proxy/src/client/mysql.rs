@@ -18,6 +18,7 @@ use super::Endpoint;
 use super::forwarding::Remote;
 use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
 use crate::awake::AwakeLock;
+use crate::boxed::boxed;
 use crate::hosts::mirror::Portable;
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
@@ -78,7 +79,7 @@ impl Endpoint {
                 Ok(Ready::Remote(remote)) => {
                     // The instance's proxy counts the login from here on.
                     login.iter().for_each(PendingLogin::finish);
-                    match Box::pin(self.forward(&mut client, Portable::New(Vec::new()), *remote)).await? {
+                    match boxed(self.forward(&mut client, Portable::New(Vec::new()), *remote)).await? {
                         Some(_) => continue,
                         None => return Ok(()),
                     }

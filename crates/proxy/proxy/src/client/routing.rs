@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::Endpoint;
 use super::forwarding::Remote;
 use crate::backend::{Backend, First};
+use crate::boxed::boxed;
 use crate::handover::{Introduced, PooledBackend};
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
@@ -141,7 +142,7 @@ impl Endpoint {
         let Some(relayed) = relayed else {
             return std::future::pending().await;
         };
-        Box::pin(async {
+        boxed(async {
             tokio::select! {
                 () = relayed.recalled() => {}
                 () = self.unfit(&relayed.instance) => {}
