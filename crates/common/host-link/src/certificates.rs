@@ -72,6 +72,11 @@ impl Authority {
         Authority::generate(&self.cluster)
     }
 
+    /// Its certificate in PEM format, for other regions to trust.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
     /// The SHA-256 hash of its certificate, as 64 hexadecimal digits.
     pub fn fingerprint(&self) -> Result<String> {
         let certificate = CertificateDer::from_pem_slice(self.certificate.as_bytes()).map_err(Error::other)?;

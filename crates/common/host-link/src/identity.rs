@@ -5,6 +5,8 @@ use std::fmt;
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
+use crate::region::split_host;
+
 const DOMAIN: &str = "borealis";
 
 /// The kind of process that holds a certificate.
@@ -53,13 +55,18 @@ impl fmt::Display for Role {
 pub struct Identity {
     /// The ID that all hosts share.
     pub cluster: String,
-    /// Such as `host-2`.
+    /// Such as `host-2`, or `eu/host-2` in another region.
     pub host: String,
     /// The kind of process.
     pub role: Role,
 }
 
 impl Identity {
+    /// Its region, unless that is this one.
+    pub fn region(&self) -> Option<&str> {
+        split_host(&self.host).0
+    }
+
     /// Reads the name without verifying the certificate.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Identity> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;

@@ -29,6 +29,12 @@ pub enum Refusal {
     /// A host is not in the list of members.
     #[error("{0} is not a member of the cluster: it was removed, or has not finished joining")]
     NotMember(String),
+    /// A region is not in the list of peers. The name may come from an unauthenticated client.
+    #[error("the region {0:?} is not a peer of this one: it was removed, or has not finished joining")]
+    NotPeer(String),
+    /// A peer region requests data of a cluster that is not replicated to it.
+    #[error("the region {0} is not in the global database: it was removed, or has not finished joining")]
+    NotShared(String),
     /// One side's clock is outside the validity of the other's certificate.
     #[error("the certificate has expired or is not valid yet; check the clocks and the agents of both hosts")]
     Expired,

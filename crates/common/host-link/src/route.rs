@@ -34,6 +34,13 @@ pub enum Service {
     Heartbeat,
     /// The admission of a new host.
     Join,
+    /// The instance that holds the epoch of a global database's cluster, for other regions.
+    Global {
+        /// The ID of the global database.
+        database: String,
+    },
+    /// The agent, for other regions.
+    Region,
 }
 
 impl fmt::Display for Service {
@@ -43,6 +50,8 @@ impl fmt::Display for Service {
             Service::Proxy { .. } => "a proxy",
             Service::Tunnel | Service::Heartbeat => "a gateway",
             Service::Join => "the join service",
+            Service::Global { .. } => "a global database",
+            Service::Region => "the region service",
         })
     }
 }
@@ -66,6 +75,9 @@ pub struct Route {
     pub(crate) versions: Versions,
     /// The service that the client requests.
     pub service: Service,
+    /// The region that the client claims to be in, unless that is the server's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) region: Option<String>,
 }
 
 impl Route {
@@ -73,6 +85,7 @@ impl Route {
         Route {
             versions: VERSIONS,
             service,
+            region: None,
         }
     }
 

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 use crate::identity::Identity;
+use crate::route::Service;
 
 const USER_TIMEOUT_MS: u32 = 10_000;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
@@ -25,6 +26,7 @@ const READ_BYTES: usize = 32 << 10;
 pub struct Stream {
     pub(crate) tls: Box<TlsStream<BufReader<TcpStream>>>,
     pub(crate) peer: Identity,
+    pub(crate) service: Service,
 }
 
 impl Stream {

@@ -34,10 +34,7 @@ impl Credentials {
         let load = || -> Result<Credentials, Box<dyn Error>> {
             let text = std::fs::read(role_file(folder, role))?;
             let chain = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>()?;
-            let mut trusted = RootCertStore::empty();
-            for authority in CertificateDer::pem_file_iter(folder.join(TRUSTED_FILE))? {
-                trusted.add(authority?)?;
-            }
+            let trusted = parse_authorities(&std::fs::read(folder.join(TRUSTED_FILE))?)?;
             Ok(Credentials {
                 identity: chain.first().and_then(Identity::of).ok_or("it names no host")?,
                 key: PrivateKeyDer::from_pem_slice(&text)?,
@@ -51,6 +48,12 @@ impl Credentials {
                 folder.display()
             ))
         })
+    }
+
+    /// Trusts these authorities instead of this region's.
+    pub(crate) fn trust_only(&mut self, authorities: &str) -> io::Result<()> {
+        self.trusted = parse_authorities(authorities.as_bytes())?;
+        Ok(())
     }
 
     pub(crate) fn connector(self) -> io::Result<TlsConnector> {
@@ -77,6 +80,16 @@ impl Credentials {
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config).into())
     }
+}
+
+fn parse_authorities(pem: &[u8]) -> io::Result<RootCertStore> {
+    let mut trusted = RootCertStore::empty();
+    for authority in CertificateDer::pem_slice_iter(pem) {
+        trusted
+            .add(authority.map_err(io::Error::other)?)
+            .map_err(io::Error::other)?;
+    }
+    Ok(trusted)
 }
 
 pub(crate) fn client_builder() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use host_link::{HostLink, Service};
+use host_link::{HostLink, Service, foreign_host};
 use tokio::net::TcpStream;
 
 use crate::credentials::Credentials;
@@ -25,6 +25,29 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// This caller, for the storage nodes of another region. `host_of` names a node's host within that region, such as `host-1`.
+    pub fn for_region(
+        &self,
+        link: HostLink,
+        region: &str,
+        host_of: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
+    ) -> Caller {
+        let region = region.to_owned();
+        let mut addresses = Addresses::known_to(move |node| {
+            let host = host_of(node).ok_or_else(|| io::Error::other(format!("the region {region} has no {node}")))?;
+            Ok(Location::Remote(
+                link.clone(),
+                foreign_host(&region, &host),
+                Distance::OtherRegion,
+            ))
+        });
+        addresses.is_other_region = true;
+        Caller {
+            credentials: self.credentials.clone(),
+            addresses,
+        }
+    }
+
     /// Connects to a node and greets it. `recorded` is the address that a volume's descriptor has for it.
     pub async fn connect(&self, node: &str, recorded: Option<&str>) -> io::Result<Stream> {
         Ok(self.connect_timed(node, recorded).await?.0)
@@ -76,6 +99,8 @@ pub enum Distance {
     SameZone,
     /// It runs in another zone.
     OtherZone,
+    /// It runs in another region.
+    OtherRegion,
 }
 
 type Find = dyn Fn(&str) -> io::Result<Location> + Send + Sync;
@@ -84,6 +109,8 @@ type Find = dyn Fn(&str) -> io::Result<Location> + Send + Sync;
 #[derive(Clone, Default)]
 pub struct Addresses {
     find: Option<Arc<Find>>,
+    /// Links to another region have longer timeouts.
+    pub(crate) is_other_region: bool,
 }
 
 impl Addresses {
@@ -91,6 +118,7 @@ impl Addresses {
     pub fn known_to(find: impl Fn(&str) -> io::Result<Location> + Send + Sync + 'static) -> Addresses {
         Addresses {
             find: Some(Arc::new(find)),
+            is_other_region: false,
         }
     }
 

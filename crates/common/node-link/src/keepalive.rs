@@ -16,6 +16,8 @@ pub const PING: &[u8] = &[0; 12];
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Ticks for which a ping may go unanswered.
 const TIMEOUT_TICKS_MIN: u32 = 2;
+/// The same between regions, where a ping may wait behind other traffic.
+const REGION_TIMEOUT_TICKS_MIN: u32 = 5;
 const TIMEOUT_TICKS_MAX: u32 = 64;
 /// After this many ticks without a late answer, the timeout returns to its minimum.
 const RECOVERY_TICKS: u32 = 60;
@@ -69,14 +71,20 @@ pub(crate) enum Action {
 pub(crate) struct Keepalive {
     silent_ticks: u32,
     timeout_ticks: u32,
+    timeout_ticks_min: u32,
     ticks_since_late: u32,
 }
 
 impl Keepalive {
-    pub(crate) fn new() -> Keepalive {
+    pub(crate) fn new(is_other_region: bool) -> Keepalive {
+        let timeout_ticks_min = match is_other_region {
+            true => REGION_TIMEOUT_TICKS_MIN,
+            false => TIMEOUT_TICKS_MIN,
+        };
         Keepalive {
             silent_ticks: 0,
-            timeout_ticks: TIMEOUT_TICKS_MIN,
+            timeout_ticks: timeout_ticks_min,
+            timeout_ticks_min,
             ticks_since_late: 0,
         }
     }
@@ -84,14 +92,14 @@ impl Keepalive {
     /// `has_received` tells whether any byte has arrived since the last tick.
     pub(crate) fn tick(&mut self, has_received: bool) -> Action {
         self.silent_ticks = if has_received { 0 } else { self.silent_ticks + 1 };
-        let is_late = TIMEOUT_TICKS_MIN < self.silent_ticks;
+        let is_late = self.timeout_ticks_min < self.silent_ticks;
         self.ticks_since_late = if is_late {
             0
         } else {
             self.ticks_since_late.saturating_add(1)
         };
         if RECOVERY_TICKS <= self.ticks_since_late {
-            self.timeout_ticks = TIMEOUT_TICKS_MIN;
+            self.timeout_ticks = self.timeout_ticks_min;
         }
         match self.silent_ticks {
             1 => Action::Ping,
@@ -119,12 +127,13 @@ mod tests {
 
     #[test]
     fn the_timeout_grows_for_a_slow_node_and_returns_once_pings_are_answered() {
-        let mut keepalive = Keepalive::new();
+        let mut keepalive = Keepalive::new(false);
         for expected in [2, 4, 8, 16, 32, 64, 64] {
             assert_eq!(timeout(&mut keepalive), Some(expected));
         }
         assert!((0..RECOVERY_TICKS).all(|tick| keepalive.tick(tick % 2 == 0) != Action::Reconnect));
         assert_eq!(timeout(&mut keepalive), Some(2));
+        assert_eq!(timeout(&mut Keepalive::new(true)), Some(5));
     }
 
     #[test]

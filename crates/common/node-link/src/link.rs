@@ -119,7 +119,7 @@ impl NodeLink {
             recorded: recorded.to_owned(),
             queue,
             pings: link.outgoing.downgrade(),
-            keepalive: Keepalive::new(),
+            keepalive: Keepalive::new(caller.addresses.is_other_region),
             connected,
             round_trip: link.round_trip.clone(),
             distance: link.distance.clone(),
@@ -216,8 +216,12 @@ impl LinkTask {
     /// Keeps the connection up until the last handle is dropped.
     async fn run(mut self) {
         let mut pause = RECONNECT_PAUSE_MIN;
+        let limit = match self.caller.addresses.is_other_region {
+            true => host_link::REGION_HANDSHAKE_TIMEOUT + CONNECT_LIMIT,
+            false => CONNECT_LIMIT,
+        };
         loop {
-            match tokio::time::timeout(CONNECT_LIMIT, self.connect()).await {
+            match tokio::time::timeout(limit, self.connect()).await {
                 Ok(Ok(stream)) => {
                     pause = RECONNECT_PAUSE_MIN;
                     self.connected.set(true);

@@ -4,6 +4,18 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use control_api::error;
+use serde::de::DeserializeOwned;
+
+/// Decodes a file, if it is there.
+pub(crate) fn load_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    let text = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text.with_context(|| format!("read {}", path.display()))?,
+    };
+    let invalid = || error!(InvalidConfiguration, "{} cannot be understood", path.display());
+    serde_json::from_slice(&text).map(Some).with_context(invalid)
+}
 
 /// Removes a file, if it is there.
 pub fn remove_file(path: &Path) -> Result<()> {

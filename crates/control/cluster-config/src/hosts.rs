@@ -4,19 +4,17 @@
 //! the store. A directory that has neither invited nor joined another host has no such file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
-use control_api::error;
+use anyhow::Result;
 use control_api::membership::HostRole;
 use metadata_store::{Entry, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Layout, write_atomically};
 use crate::network::{Network, bracketed};
-use crate::records;
 use crate::software::Software;
+use crate::{files, records};
 
 /// The port on which a host's gateway listens by default.
 pub const DEFAULT_PORT: u16 = 5480;
@@ -138,13 +136,7 @@ impl Host {
 impl Hosts {
     /// `None` on a single host.
     pub fn load(layout: &Layout) -> Result<Option<Hosts>> {
-        let path = layout.hosts_file();
-        let text = match std::fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text.with_context(|| format!("read {}", path.display()))?,
-        };
-        let invalid = || error!(InvalidConfiguration, "{} cannot be understood", path.display());
-        serde_json::from_slice(&text).map(Some).with_context(invalid)
+        files::load_json(&layout.hosts_file())
     }
 
     /// Replaces the file.

@@ -1,4 +1,4 @@
-//! How the processes of a directory reach storage nodes and other hosts.
+//! How the processes of a directory reach storage nodes, other hosts and other regions.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -6,12 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use host_link::HostLink;
 pub use host_link::Role;
+use host_link::{HostLink, PeerRegion};
 use node_link::{Addresses, Distance, Location};
 
+use crate::global;
 use crate::hosts::{self, DEFAULT_PORT, Hosts};
 use crate::layout::{Cluster, Layout};
+use crate::regions::Regions;
 
 /// The socket on which a storage node or a proxy receives connections of other hosts from the gateway.
 pub fn direct_socket(layout: &Layout, daemon: &str) -> PathBuf {
@@ -21,6 +23,11 @@ pub fn direct_socket(layout: &Layout, daemon: &str) -> PathBuf {
 /// The socket on which the agent serves hosts that want to join.
 pub fn join_socket(layout: &Layout) -> PathBuf {
     layout.home().directory().join("run/join.sock")
+}
+
+/// The socket on which the agent serves the agents of other regions.
+pub fn region_socket(layout: &Layout) -> PathBuf {
+    layout.home().directory().join("run/region.sock")
 }
 
 /// The folder with this host's keys and certificates.
@@ -45,13 +52,15 @@ impl Layout {
     /// Connections to and from other hosts for a process of this role. A single host may get others while the process runs.
     pub fn host_link(&self, role: Role) -> HostLink {
         let home = self.home();
-        HostLink::new(certificates_folder(self), role, move || {
+        let link = HostLink::new(certificates_folder(self), role, move || {
             let members = Hosts::load(&home)
                 .map_err(to_io)?
                 .into_iter()
                 .flat_map(|hosts| hosts.members);
             Ok(members.map(|(name, host)| (name, (host.address, host.port))).collect())
-        })
+        });
+        let home = self.home();
+        link.with_regions(move |name| find_region(&home, name).map_err(to_io))
     }
 
     /// Where a process of this role finds the storage nodes. The files are read for each connection.
@@ -59,6 +68,20 @@ impl Layout {
         let home = self.home();
         Addresses::known_to(move |node| locate(&home, node, role).map_err(to_io))
     }
+}
+
+fn find_region(home: &Layout, name: &str) -> Result<Option<PeerRegion>> {
+    let found = Regions::load(home)?.and_then(|mut regions| Some((regions.peers.remove(name)?, regions.own)));
+    let Some((peer, own)) = found else {
+        return Ok(None);
+    };
+    Ok(Some(PeerRegion {
+        own_region: own.name,
+        cluster: peer.cluster,
+        trusted: peer.trusted,
+        hosts: peer.hosts,
+        shared_clusters: global::shared_with(home, name)?,
+    }))
 }
 
 fn locate(home: &Layout, node: &str, role: Role) -> Result<Location> {

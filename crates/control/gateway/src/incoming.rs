@@ -15,7 +15,7 @@ use crate::config::{ACCEPT_PAUSE, JOIN_BYTES_MAX, JOIN_TIMEOUT};
 use crate::metrics::{EVICTED, PASSED, REFUSED};
 use crate::routes::Target;
 use crate::state::Gateway;
-use crate::tunnel;
+use crate::{foreign, tunnel};
 
 pub(crate) async fn serve(gateway: Rc<Gateway>, listener: TcpListener) {
     loop {
@@ -66,10 +66,14 @@ async fn dispatch(gateway: Rc<Gateway>, mut socket: TcpStream, source: IpAddr) -
             Err(error) => tracing::debug!(service = ?route.service, %error, "connection.pass"),
         },
         Service::Join => spawn_unauthenticated(&gateway.joins, source, relay_join(gateway.clone(), socket)),
-        service @ (Service::Tunnel | Service::Heartbeat) => {
+        service @ (Service::Tunnel | Service::Heartbeat | Service::Global { .. } | Service::Region) => {
             let stream = gateway.link.accept(socket, route).await?;
             spawn_local(async move {
-                if let Err(error) = serve_member(&gateway, stream, &service).await {
+                let served = match stream.peer().region() {
+                    Some(_) => foreign::relay(&gateway, stream, &service).await,
+                    None => serve_member(&gateway, stream, &service).await,
+                };
+                if let Err(error) = served {
                     tracing::debug!(%source, %error, "connection.end");
                 }
             });

@@ -1,14 +1,15 @@
 //! The gateway: the daemon behind the one port through which other hosts reach this host.
 //!
 //! It passes connections for storage nodes and proxies to those daemons, makes the Unix sockets of remote daemons appear in the local
-//! directory, and relays the requests of joining hosts to the agent.
+//! directory, and relays the requests of joining hosts to the agent. Other regions use the same port.
 //!
 //! Invariants:
 //! - No storage traffic and no client's traffic flows through it, so its restart interrupts neither.
 //! - Another host can reach only the sockets in the routing table. No path is built from what a peer sends.
-//! - A forwarded connection is never forwarded again.
+//! - A forwarded connection is never forwarded again. Another region cannot open a tunnel.
 
 pub mod config;
+mod foreign;
 mod forward;
 mod incoming;
 pub mod metrics;

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use cluster_config::global;
 use cluster_config::host_queries::Topic;
 use cluster_config::hosts::{self, Hosts, remote_socket};
 use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::links::direct_socket;
+use cluster_config::links::{direct_socket, region_socket};
 use compute_postgresql::config::ENDPOINT_SOCKET;
+use global_state::protocol::SOCKET_EXTENSION;
 use host_link::Service;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,8 @@ pub(crate) struct Routes {
     pub(crate) hosts: BTreeSet<String>,
     /// The sockets to which connections are passed.
     pub(crate) direct: BTreeMap<Service, PathBuf>,
+    /// The sockets to which the connections of other regions are relayed.
+    pub(crate) foreign: BTreeMap<Service, PathBuf>,
     /// The sockets of local daemons that other hosts may reach.
     pub(crate) local: BTreeMap<Target, PathBuf>,
     /// The sockets on which the gateway listens, each with the host and the socket that it leads to.
@@ -62,6 +66,7 @@ impl Routes {
             };
             self.direct.insert(service, direct_socket(home, &node.name));
         }
+        self.foreign.insert(Service::Region, region_socket(home));
         self.add_on_every_host(hosts, home, "agent", home.agent_socket());
         self.add_on_every_host(hosts, home, "control", home.control_socket());
         for topic in Topic::ALL {
@@ -83,7 +88,7 @@ impl Routes {
             .insert(Service::Proxy { cluster: layout.key() }, direct_socket(layout, "proxy"));
         self.add_on_every_host(hosts, layout, "endpoint", layout.directory().join(ENDPOINT_SOCKET));
         for instance in &cluster.instances {
-            for kind in ["status", "feed", "maintenance", "pause"] {
+            for kind in ["status", "feed", "maintenance", "pause", SOCKET_EXTENSION] {
                 let path = layout.status_socket(&instance.name).with_extension(kind);
                 self.add(
                     hosts,
@@ -95,6 +100,7 @@ impl Routes {
             }
         }
         if let Some(writer) = cluster.writer() {
+            self.add_global(layout, &writer.name);
             self.add(
                 hosts,
                 hosts::name_of(&writer.host),
@@ -102,6 +108,19 @@ impl Routes {
                 "backup.status",
                 layout.status_socket("backup"),
             );
+        }
+    }
+
+    /// A damaged file does not affect the other routes.
+    fn add_global(&mut self, layout: &Layout, writer: &str) {
+        match global::load(layout) {
+            Ok(Some(record)) => {
+                let database = record.shared.id;
+                self.foreign
+                    .insert(Service::Global { database }, global::socket(layout, writer));
+            }
+            Ok(None) => {}
+            Err(error) => tracing::error!("gateway.configure: {error:#}"),
         }
     }
 
@@ -144,7 +163,8 @@ impl Sources {
             hosts: Hosts::load(home)?,
             // `Layout::clusters` reports a file that has become unreadable.
             clusters: layouts
-                .map(|layout| std::fs::read(layout.cluster_file()).ok())
+                .flat_map(|layout| [layout.cluster_file(), global::file(&layout)])
+                .map(|file| std::fs::read(file).ok())
                 .collect(),
         };
         if current == *self {

@@ -8,8 +8,9 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result};
 use host_link::{HostLink, Pending};
+use tokio::sync::Semaphore;
 
-use crate::config::{HANDSHAKES_MAX, JOINS_MAX};
+use crate::config::{FOREIGN_MAX, HANDSHAKES_MAX, JOINS_MAX};
 use crate::forward::Forward;
 use crate::peer::Peer;
 use crate::routes::Routes;
@@ -21,6 +22,8 @@ pub(crate) struct Gateway {
     pub(crate) peers: RefCell<BTreeMap<String, Rc<Peer>>>,
     pub(crate) handshakes: RefCell<Pending>,
     pub(crate) joins: RefCell<Pending>,
+    /// Limits the relayed connections of other regions.
+    pub(crate) foreign: Semaphore,
     forwards: RefCell<BTreeMap<PathBuf, Forward>>,
 }
 
@@ -33,6 +36,7 @@ impl Gateway {
             peers: RefCell::default(),
             handshakes: Pending::new(HANDSHAKES_MAX).into(),
             joins: Pending::new(JOINS_MAX).into(),
+            foreign: Semaphore::new(FOREIGN_MAX),
             forwards: RefCell::default(),
         }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use host_link::{HostLink, Listener, Role, Service};
+use host_link::{HostLink, Identity, Listener, Service};
 use node_core::reads::is_read;
 use node_link::keepalive::{self, PING, take_pings};
 use node_link::stream::Reader;
@@ -220,19 +220,18 @@ impl Connection {
         let (number, place) = (self.number, self.place);
         let _counted = CONNECTIONS.hold();
         let peer = self.stream.remote_peer().cloned();
-        let role = peer.as_ref().map(|peer| peer.role);
-        let removal = async {
-            let host = peer?.host;
-            served.hosts.as_ref()?.removed(&host).await;
-            Some(host_link::Refusal::NotMember(host))
+        let revocation = match (&self.stream, &served.hosts) {
+            (Stream::Remote(stream), Some(hosts)) => Some(hosts.revocation(stream)),
+            _ => None,
         };
+        let removal = async { Some(revocation?.await) };
         let reader = match self.stream.into_current_runtime() {
             Ok(stream) => {
                 let (reader, writer) = stream.into_split();
                 let (answers, writing) = Answers::new(writer);
                 let (answers, writing) = (Arc::new(answers), tokio::spawn(writing));
                 let ended = tokio::select! {
-                    ended = answer_all(reader, role, self.buffer, self.first, number, answers.clone(), &served) => ended,
+                    ended = answer_all(reader, peer, self.buffer, self.first, number, answers.clone(), &served) => ended,
                     Some(refusal) = removal => Err(refusal.into()),
                     () = answers.stuck.notified() => Err(io::Error::other("cut off: its answers are not read")),
                 };
@@ -250,7 +249,7 @@ impl Connection {
 
 async fn answer_all(
     mut reader: Reader,
-    remote_role: Option<Role>,
+    remote: Option<Identity>,
     mut buffer: BytesMut,
     first: (u64, Request),
     connection: u64,
@@ -265,7 +264,7 @@ async fn answer_all(
                 number,
                 answers: answers.clone(),
             };
-            if let Some(role) = remote_role.filter(|role| !role.may_send(&request)) {
+            if let Some(Identity { role, .. }) = remote.as_ref().filter(|peer| !peer.may_send(&request)) {
                 let what = format!("the role {role} may not send this request");
                 tracing::warn!(connection, "request.refuse: {what}");
                 reply.send(&Response::Refused(wire_format::Refusal::Malformed { what }));
