@@ -17,11 +17,19 @@ pub struct Term {
     pub failover_epoch: Epoch,
     /// The region that writes.
     pub primary: String,
+    /// Its member ID, because a region can be removed and admitted again. `None` stands for the region's first member.
+    pub member: Option<String>,
     /// The term keeps the earlier log up to here, which is the end of a flush and of a record.
     #[serde(with = "text")]
     pub start: Lsn,
     /// When the flush that ends at `start` was written, by its writer's clock. No decision depends on it.
     pub start_written_at_us: u64,
+}
+
+impl Term {
+    pub(crate) fn belongs_to(&self, region: &str, member: &str) -> bool {
+        self.primary == region && self.member.as_ref().is_none_or(|own| own == member)
+    }
 }
 
 /// The terms that have produced one log, oldest first. It is never empty, and its epochs rise.
@@ -33,7 +41,9 @@ impl TryFrom<Vec<Term>> for History {
     type Error = &'static str;
 
     fn try_from(terms: Vec<Term>) -> Result<History, Self::Error> {
-        let is_valid = !terms.is_empty() && terms.is_sorted_by(|earlier, later| earlier.epoch < later.epoch);
+        let is_valid = !terms.is_empty()
+            && terms.is_sorted_by(|earlier, later| earlier.epoch < later.epoch)
+            && terms.iter().all(|term| term.failover_epoch <= term.epoch);
         is_valid
             .then_some(History(terms))
             .ok_or("a history needs at least one term, and rising epochs")
@@ -47,6 +57,7 @@ impl History {
             epoch: Epoch::ZERO,
             failover_epoch: Epoch::ZERO,
             primary,
+            member: None,
             start: Lsn::ZERO,
             start_written_at_us: 0,
         }])
@@ -70,6 +81,10 @@ impl History {
         // A lagging region's failover can start below the start of the term before it.
         let later = self.0.iter().chain(&other.0).filter(|term| common.epoch < term.epoch);
         later.map(|term| term.start).min().unwrap_or(Lsn::MAX)
+    }
+
+    pub(crate) fn latest(&self, is_wanted: impl Fn(&Term) -> bool) -> Option<&Term> {
+        self.0.iter().rfind(|term| is_wanted(term))
     }
 
     pub(crate) fn contains(&self, term: Epoch) -> bool {

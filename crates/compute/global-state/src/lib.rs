@@ -14,6 +14,8 @@ pub mod protocol;
 mod record;
 pub mod report;
 mod serialization;
+#[cfg(test)]
+mod tests;
 
 pub use history::{History, Term};
 pub use members::{Member, Settings, Shared};

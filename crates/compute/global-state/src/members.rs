@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::History;
+use crate::history::{History, Term};
 
 /// One region's cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -58,10 +58,24 @@ impl Shared {
 
     /// Whether a region has a member that has not been removed.
     pub fn has_region(&self, region: &str) -> bool {
-        self.active_members().any(|member| member.region == region)
+        self.member_of(region).is_some()
+    }
+
+    pub(crate) fn member_of(&self, region: &str) -> Option<&String> {
+        let mut active = self.members.iter().filter(|(_, member)| !member.is_removed);
+        active.find(|(_, member)| member.region == region).map(|(id, _)| id)
+    }
+
+    /// Whether the primary of a term has been removed.
+    pub(crate) fn is_vacant(&self, term: &Term) -> bool {
+        let mut removed = self.members.iter().filter(|(_, member)| member.is_removed);
+        removed.any(|(id, member)| term.belongs_to(&member.region, id))
     }
 
     pub(crate) fn merge(&mut self, other: &Shared) {
+        if self.id != other.id {
+            return;
+        }
         let version = |shared: &Shared| (shared.history.rank(), shared.settings.version);
         if version(self) < version(other) {
             self.history = other.history.clone();

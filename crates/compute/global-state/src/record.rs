@@ -3,6 +3,7 @@
 //! Invariants:
 //! - The results of [`Record::begin`] and [`Record::hand_over`] count only once they are stored, on condition that their epoch is
 //!   still the cluster's latest. No earlier epoch can have appended above the recovered end by then, and no later one exists.
+//!   This also applies to a result that leaves the record unchanged.
 //! - The volume's history changes only before the first flush of an epoch, so an epoch's log belongs to one history.
 
 use serde::{Deserialize, Serialize};
@@ -131,7 +132,7 @@ impl Record {
 
     /// Whether this region is the primary, as far as it knows.
     pub fn is_primary(&self) -> bool {
-        self.shared.primary() == self.region
+        self.shared.history.current().belongs_to(&self.region, &self.member)
     }
 
     /// Whether this cluster has been removed from the global database.
@@ -144,7 +145,8 @@ impl Record {
     pub fn merge(&mut self, other: &Shared) {
         let rank = self.shared.history.rank();
         self.shared.merge(other);
-        if rank < self.shared.history.rank() {
+        let has_lost_target = matches!(&self.intent, Some(Intent::Switchover(to)) if !self.shared.has_region(to));
+        if rank < self.shared.history.rank() || has_lost_target {
             self.intent = None;
         }
     }
@@ -157,12 +159,16 @@ impl Record {
         if self.is_removed() {
             return Duty::Detach;
         }
+        if opened.end == Lsn::ZERO {
+            // A failover to a volume that has not been seeded would empty every region.
+            self.intent.take_if(|intent| *intent == Intent::Failover);
+        }
         let latest = self.shared.history.current().epoch;
         let latest = latest.max(self.volume_history.current().epoch);
-        if self.intent.is_some() && opened.epoch <= latest {
+        if (self.intent.is_some() || self.must_fail_over()) && opened.epoch <= latest {
             return Duty::SkipEpochs(latest);
         }
-        if self.intent == Some(Intent::Failover) {
+        if self.must_fail_over() {
             self.begin_term(self.region.clone(), opened.epoch, opened);
         }
         let common_end = self.volume_history.common_end(&self.shared.history);
@@ -172,13 +178,17 @@ impl Record {
             return Duty::Rewind(common_end);
         }
         self.volume_history = self.shared.history.clone();
+        if self.must_fail_over() {
+            // The adopted history has made this region the successor of a removed primary.
+            return self.begin(opened);
+        }
         self.steady_duty()
     }
 
     /// Whether an epoch that writes, receives or hands over may continue to do so.
     pub fn permits(&self, duty: &Duty) -> bool {
         !self.is_removed()
-            && self.intent != Some(Intent::Failover)
+            && !self.must_fail_over()
             && self.volume_history.rank() == self.shared.history.rank()
             && *duty == self.steady_duty()
     }
@@ -187,7 +197,9 @@ impl Record {
     /// Returns whether it has. Once that is stored, the switchover can no longer be cancelled.
     pub fn hand_over(&mut self, opened: Opened, to: &str, term: Epoch, durable: Lsn) -> bool {
         let current = self.shared.history.current();
-        let is_due = self.permits(&Duty::HandOver(to.to_owned())) && (term, durable) == (current.epoch, opened.end);
+        let is_due = self.permits(&Duty::HandOver(to.to_owned()))
+            && current.epoch < opened.epoch
+            && (term, durable) == (current.epoch, opened.end);
         if is_due {
             self.begin_term(to.to_owned(), current.failover_epoch, opened);
         }
@@ -201,14 +213,17 @@ impl Record {
 
     /// Records a request. Repeating it, also after its completion, changes nothing.
     pub fn request(&mut self, intent: Intent) -> Result<(), Refusal> {
+        if self.intent.as_ref().is_some_and(|pending| *pending != intent) {
+            return Err(Refusal::Busy);
+        }
         match &intent {
             Intent::Switchover(to) if to == self.shared.primary() => return Ok(()),
             Intent::Switchover(to) => self.require_region(to).and(self.require_primary())?,
             Intent::Failover if self.is_primary() => return Ok(()),
             Intent::Failover => {}
         }
-        let pending = self.intent.get_or_insert(intent.clone());
-        (*pending == intent).then_some(()).ok_or(Refusal::Busy)
+        self.intent = Some(intent);
+        Ok(())
     }
 
     /// Cancels a pending switchover, and returns whether there was one.
@@ -220,6 +235,7 @@ impl Record {
     /// Admits a member. Repeating it changes nothing.
     pub fn admit(&mut self, id: String, member: Member) -> Result<(), Refusal> {
         self.require_primary()?;
+        self.require_region(&self.region)?;
         if self.shared.members.contains_key(&id) {
             return Ok(());
         }
@@ -254,8 +270,22 @@ impl Record {
     pub fn configure(&mut self, change: impl FnOnce(&mut Settings)) -> Result<(), Refusal> {
         self.require_primary()?;
         change(&mut self.shared.settings);
-        self.shared.settings.version += 1;
+        self.shared.settings.version = self.shared.settings.version.saturating_add(1);
         Ok(())
+    }
+
+    fn must_fail_over(&self) -> bool {
+        self.intent == Some(Intent::Failover) || self.succeeds_removed_primary()
+    }
+
+    /// A removal can race with the switchover or failover that makes the same region the primary. The latest primary that is
+    /// still a member then takes over. A volume that has diverged follows its own history, so that its commits are kept.
+    fn succeeds_removed_primary(&self) -> bool {
+        let best = &self.shared.history;
+        let has_diverged = !best.contains(self.volume_history.current().epoch);
+        let history = if has_diverged { &self.volume_history } else { best };
+        let latest = history.latest(|term| !self.shared.is_vacant(term));
+        self.shared.is_vacant(best.current()) && latest.is_some_and(|term| term.belongs_to(&self.region, &self.member))
     }
 
     fn steady_duty(&self) -> Duty {
@@ -267,10 +297,13 @@ impl Record {
     }
 
     fn begin_term(&mut self, primary: String, failover_epoch: Epoch, opened: Opened) {
+        let own = (primary == self.region).then_some(&self.member);
+        let member = own.or(self.shared.member_of(&primary)).cloned();
         self.volume_history = self.volume_history.extended(Term {
             epoch: opened.epoch,
             failover_epoch,
             primary,
+            member,
             start: opened.end,
             start_written_at_us: opened.written_at_us,
         });
