@@ -48,7 +48,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Console and AWS API", &["console", "api", "key"]),
-    ("Hosts", &["host", "join", "metadata", "ca"]),
+    ("Hosts and regions", &["host", "join", "metadata", "ca", "global"]),
     (
         "Clusters and recovery",
         &[

@@ -63,6 +63,12 @@ enum Command {
         #[command(subcommand)]
         what: command::ca::CaCommand,
     },
+    /// Replicate the cluster to other regions, and switch or fail over between them.
+    #[command(after_help = command::global::HELP)]
+    Global {
+        #[command(subcommand)]
+        what: Option<command::global::GlobalCommand>,
+    },
     /// Stop all daemons, and keep the data.
     #[command(after_help = command::down::HELP)]
     Down,
@@ -294,6 +300,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Join(arguments) => command::join::run(&session, *arguments),
         Command::Host { what } => command::host::run(&session, what),
         Command::Ca { what } => command::ca::run(&session, what),
+        Command::Global { what } => command::global::run(&session, what),
         Command::Down => command::down::run(&session),
         Command::Config { what } => command::config::run(&session, what),
         Command::Status { check } => command::status::run(&session, check),

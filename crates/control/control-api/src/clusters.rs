@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::EngineName;
+use crate::global::GlobalMembership;
 pub use backtrack::{
     AbandonedTimeline, Backtrack, BacktrackRange, BacktrackWindow, Backtracked, DescribeBacktrackWindow,
 };
@@ -60,6 +61,9 @@ pub struct ListedCluster {
     pub directory: PathBuf,
     /// What a clone or a restored cluster was made of, in words.
     pub origin: Option<String>,
+    /// Its part in a global database, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global: Option<GlobalMembership>,
     /// Its tags.
     pub tags: BTreeMap<String, String>,
 }

@@ -16,6 +16,7 @@ pub mod clusters;
 pub mod encryption;
 pub mod engine;
 mod error;
+pub mod global;
 pub mod hosts;
 pub mod insights;
 pub mod instances;

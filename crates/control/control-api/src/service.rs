@@ -8,6 +8,7 @@ use crate::backups::BackupRequest;
 use crate::clusters::ClusterRequest;
 use crate::encryption::EncryptionRequest;
 use crate::error::Error;
+use crate::global::GlobalRequest;
 use crate::hosts::HostRequest;
 use crate::insights::InsightRequest;
 use crate::instances::InstanceRequest;
@@ -72,6 +73,8 @@ areas! {
     Parameter(ParameterRequest),
     /// An operation on serverless capacity and reader autoscaling.
     Scaling(ScalingRequest),
+    /// An operation on a global database.
+    Global(GlobalRequest),
     /// An operation on metric history and alarms.
     Monitoring(MonitoringRequest),
     /// An operation on database load and its cost.

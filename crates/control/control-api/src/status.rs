@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
 use crate::encryption::Encryption;
+use crate::global::GlobalDatabase;
 use crate::membership::ListedHost;
 pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
@@ -91,6 +92,9 @@ pub struct Status {
     /// The cluster's encryption at rest.
     #[serde(default)]
     pub encryption: Encryption,
+    /// The global database to which the cluster belongs, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global: Option<GlobalDatabase>,
     /// Restored data that is still read from a backup. It is null once the nodes that answer have everything.
     pub unfetched: Option<Unfetched>,
 }

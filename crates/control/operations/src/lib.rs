@@ -9,6 +9,7 @@ mod backups;
 mod clusters;
 mod context;
 mod encryption;
+mod global;
 mod hosts;
 mod instances;
 mod key_options;
@@ -89,6 +90,7 @@ fn dispatch(context: &Context<'_>, request: Request) -> anyhow::Result<Value> {
         Request::Access(request) => access::dispatch(context, request),
         Request::Audit(request) => audit::dispatch(context, request),
         Request::Scaling(request) => scaling::dispatch(context, request),
+        Request::Global(request) => global::dispatch(context, request),
         Request::Parameter(request) => parameters::dispatch(context, request),
         Request::Monitoring(request) => metrics::dispatch(context, request),
         Request::Insight(request) => load::dispatch(context, request),

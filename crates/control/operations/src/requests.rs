@@ -20,7 +20,7 @@ use crate::context::Context;
 const PREFIX: &str = "requests/";
 const KEY_BYTES_MAX: usize = 128;
 /// The fields of a request that name what it concerns. No other field gets into the event log, because it may be a secret.
-const SUBJECT_FIELDS: [&str; 3] = ["name", "zone", "key"];
+const SUBJECT_FIELDS: [&str; 4] = ["name", "zone", "key", "region"];
 
 /// What is known of the request that first used a key.
 #[derive(Serialize, Deserialize)]

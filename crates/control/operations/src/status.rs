@@ -15,7 +15,7 @@ use cluster_config::desired::settings;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry};
 use cluster_config::probe::{self, ProbeError};
-use cluster_config::{api, daemon};
+use cluster_config::{api, daemon, global};
 use compute::status::InstanceStatus;
 use control_api::instances::State;
 use control_api::membership::ListedHost;
@@ -118,6 +118,7 @@ fn survey(context: &Context<'_>) -> Result<Survey> {
         }
     }
     Ok(Survey {
+        global: global::load(&layout)?.and_then(|record| crate::global::description::observe(&layout, record)),
         observed,
         hosts,
         layout,
@@ -184,6 +185,7 @@ async fn collect(survey: &Survey) -> Result<Topology> {
         clusters: clusters.context("list the clusters")?,
         backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
         encryption,
+        global: survey.global.clone(),
         unfetched: nodes.unfetched,
     };
     status.health = health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped));

@@ -166,11 +166,12 @@ fn print_list(listed: &[ListedCluster]) {
         // Additional clusters are in `clusters/NUMBER`.
         let number = one.directory.file_name().filter(|_| one.name != "main");
         let folder = number.map_or("./".to_owned(), |number| format!("./clusters/{}", number.display()));
-        let (state, engine, origin) = (
-            word(&one.state),
-            word(&one.engine),
-            one.origin.as_deref().unwrap_or_default(),
-        );
+        let role = one
+            .global
+            .iter()
+            .map(|global| format!("{} of the global database {}", word(&global.role), global.name));
+        let origin = Vec::from_iter(one.origin.iter().cloned().chain(role)).join("; ");
+        let (state, engine) = (word(&one.state), word(&one.engine));
         let line = format!(
             "{:<width$} {state:<11} {:>5}  {folder:<12} {engine:<10} {origin}",
             one.name, one.port

@@ -18,6 +18,7 @@ pub mod down;
 pub mod encryption;
 pub mod endpoint;
 pub mod events;
+pub mod global;
 pub mod host;
 pub mod insights;
 pub mod join;

@@ -11,7 +11,7 @@ use control_api::{Error, ErrorCode, Request, word};
 use crate::layout::FIRST_NAME;
 
 /// The fields of a request that name its subject. No other field is recorded, because it may be a secret.
-const SUBJECT_FIELDS: [&str; 6] = ["name", "user", "role", "instance", "zone", "endpoint"];
+const SUBJECT_FIELDS: [&str; 7] = ["name", "user", "role", "instance", "zone", "endpoint", "region"];
 
 /// The entry for a request, without its caller. `cluster` is the one that the call names.
 pub fn entry(cluster: Option<&str>, request: &Request) -> Entry {

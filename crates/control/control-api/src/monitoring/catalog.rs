@@ -165,6 +165,20 @@ catalog! {
     ServerlessDatabaseCapacity: "AWS/RDS", Instance, Count;
     /// Capacity of a serverless instance, as a share of the cluster's maximum.
     ACUUtilization: "AWS/RDS", Instance, Percent;
+    /// Lag of a secondary region. In the primary region, that of the secondary that is furthest behind.
+    AuroraGlobalDBReplicationLag: "AWS/RDS", Cluster, Milliseconds;
+    /// Span of the commits that a failover to a secondary region would lose. In the primary region, the least such span.
+    AuroraGlobalDBRPOLag: "AWS/RDS", Cluster, Milliseconds;
+    /// Lag of a secondary region's volume. The primary region has no samples.
+    AuroraGlobalDBProgressLag: "AWS/RDS", Cluster, Milliseconds;
+    /// WAL that a secondary region has received in each second, after compression.
+    AuroraGlobalDBDataTransferBytes: "AWS/RDS", Cluster, Bytes;
+    /// Metered write I/Os that a secondary region has replicated in each second.
+    AuroraGlobalDBReplicatedWriteIO: "AWS/RDS", Cluster, Count;
+    /// Regions of the global database whose reports do not arrive.
+    UnreachableRegions: "Borealis", Cluster, Count;
+    /// Whether commits wait because every secondary region is further behind than the RPO (1), or not (0).
+    RPOExceeded: "Borealis", Cluster, Count;
 }
 
 impl std::str::FromStr for Metric {

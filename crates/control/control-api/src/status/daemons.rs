@@ -96,6 +96,9 @@ pub struct Instance {
     pub tags: BTreeMap<String, String>,
     /// Its role; null for a former writer that is ending.
     pub role: Option<Role>,
+    /// It has the writer's role in a secondary region, where it receives the primary's log and runs no server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_receiver: bool,
     /// Its database server: PostgreSQL's postmaster, or mariadbd.
     pub pid: Option<u32>,
     /// The instance process.

@@ -143,6 +143,7 @@ async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
         port: cluster.port,
         directory: layout.directory().to_owned(),
         origin: cluster.further.map(|additional| additional.origin),
+        global: crate::global::description::membership(&layout)?,
         id: cluster.identity.id,
         tags: cluster.identity.tags,
     })

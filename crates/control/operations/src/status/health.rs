@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use control_api::backups::Backup;
+use control_api::global::{GlobalDatabase, Region, RegionState};
 use control_api::instances::State;
 use control_api::status::{Health, HealthState, Instance, Quorum, Role, Status, Storage};
 use control_api::word;
 use daemons::members::LAG_MS_MAX;
 
 use crate::membership::survival;
+
+/// A secondary region that is further behind needs attention.
+const REGION_LAG_MS_MAX: u64 = 30_000;
 
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
@@ -47,6 +51,7 @@ fn outages(status: &Status) -> Vec<String> {
         .iter()
         .find(|instance| instance.role == Some(Role::Writer))
     {
+        Some(one) if one.is_receiver => instance_problem(&format!("the receiver {}", one.name), one),
         Some(writer) => instance_problem(&format!("the writer {}", writer.name), writer),
         None => Some("no instance is the writer".to_owned()),
     };
@@ -55,7 +60,9 @@ fn outages(status: &Status) -> Vec<String> {
         .proxy
         .as_ref()
         .and_then(|proxy| state_problem("the proxy", proxy.state, None));
-    [quorum, writer, proxy].into_iter().flatten().collect()
+    let rpo = status.global.as_ref().filter(|global| global.is_rpo_exceeded);
+    let rpo = rpo.map(|_| "commits wait, because every secondary region is further behind than the RPO".to_owned());
+    [quorum, writer, proxy, rpo].into_iter().flatten().collect()
 }
 
 /// What reduces redundancy or needs attention, while commits may still succeed.
@@ -101,11 +108,46 @@ fn impairments(status: &Status) -> Vec<String> {
     if volume.is_some_and(|volume| volume.is_retention_reduced == Some(true)) {
         reasons.push("a storage node's disk is nearly full".to_owned());
     }
+    reasons.extend(status.global.iter().flat_map(region_problems));
     reasons.extend(status.backup.iter().flat_map(backup_problems));
     if status.unfetched.as_ref().is_some_and(|rest| rest.error.is_some()) {
         reasons.push("restored data cannot be fetched from the backup".to_owned());
     }
     reasons
+}
+
+/// A secondary's health does not depend on the other secondaries.
+fn region_problems(global: &GlobalDatabase) -> Vec<String> {
+    let matters =
+        |region: &&Region| !global.is_secondary() || [&global.region, &global.primary].contains(&&region.name);
+    let problem = |region: &Region| {
+        let state = match (region.state, region.lag_ms) {
+            (RegionState::Streaming, Some(ms)) if REGION_LAG_MS_MAX < ms => format!("{} s behind", ms / 1000),
+            (RegionState::Writing | RegionState::Streaming | RegionState::Unknown, _) => return None,
+            (state, _) => word(&state).replace('-', " "),
+        };
+        let why = region
+            .problem
+            .as_ref()
+            .map(|why| format!(" ({why})"))
+            .unwrap_or_default();
+        Some(format!(
+            "the {} region {} is {state}{why}",
+            word(&region.role),
+            region.name
+        ))
+    };
+    let unknown = global
+        .probe_error
+        .iter()
+        .map(|_| "the state of the regions is unknown".to_owned());
+    global
+        .regions
+        .iter()
+        .filter(matters)
+        .filter_map(problem)
+        .chain(unknown)
+        .collect()
 }
 
 fn host_problems(status: &Status) -> Vec<String> {

@@ -8,6 +8,7 @@ use cluster_config::daemon::{self, Listed};
 use cluster_config::layout::{Layout, USUAL_TIER};
 use cluster_config::{hosts, maintenance, probe};
 use compute::status::{self, InstanceStatus};
+use control_api::global::GlobalDatabase;
 use control_api::instances::State;
 use control_api::status::{Cache, Instance, Isolation, Role};
 use supervision::Process;
@@ -71,6 +72,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
             id: entry.identity.id.clone(),
             tags: entry.identity.tags.clone(),
             role,
+            is_receiver: is_writer && survey.global.as_ref().is_some_and(GlobalDatabase::is_secondary),
             process_pid: survey.pid(&entry.name),
             state: daemon::state(
                 listed.filter(|_| !cluster.is_stopped),
@@ -94,7 +96,7 @@ pub(crate) async fn add_pending_restarts(layout: &Layout, instances: &mut [Insta
     let mut asked = Vec::new();
     for instance in instances
         .iter_mut()
-        .filter(|instance| instance.state == State::Available)
+        .filter(|instance| instance.state == State::Available && !instance.is_receiver)
     {
         let (layout, name) = (layout.clone(), instance.name.clone());
         let answer = async move { maintenance::ask(&layout, &name, maintenance::Request::PendingRestart).await };

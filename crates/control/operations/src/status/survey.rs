@@ -1,8 +1,9 @@
-//! What the directory and the agent know, before any other daemon is probed.
+//! What is known about a cluster before its daemons are asked for their states.
 
 use cluster_config::daemon::{Listed, Observed};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
+use control_api::global::GlobalDatabase;
 
 pub(super) struct Survey {
     /// The cluster's layout, or the host's if there is no cluster.
@@ -14,6 +15,8 @@ pub(super) struct Survey {
     pub observed: Observed,
     /// `None` on a single host.
     pub hosts: Option<Hosts>,
+    /// `None` for a standalone cluster.
+    pub global: Option<GlobalDatabase>,
 }
 
 impl Survey {

@@ -10,7 +10,7 @@ use control_api::status::{
 };
 use control_api::word;
 
-use crate::command::{backup, encryption, host};
+use crate::command::{backup, encryption, global, host};
 
 pub(super) fn of(status: &Status) -> String {
     let mut out = match &status.volume {
@@ -26,6 +26,12 @@ pub(super) fn of(status: &Status) -> String {
             Vec::from_iter(status.metadata_hosts.keys().cloned()).join(", ")
         );
     }
+    out.extend(
+        status
+            .global
+            .iter()
+            .map(|database| format!("\n{}", global::text(database))),
+    );
     out += &storage_nodes(&status.storage);
     if let Some(volume) = &status.volume {
         out += &instances(&status.instances, volume);
@@ -224,7 +230,11 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
         out += &format!(
             "{:<12} {:<8} {state:<12} {:>8}  {:<21} {}\n",
             instance.name,
-            word(&instance.role),
+            if instance.is_receiver {
+                "receiver".to_owned()
+            } else {
+                word(&instance.role)
+            },
             word(&instance.process_pid),
             instance.host.as_ref().unwrap_or(&instance.address),
             activity.or(lag).unwrap_or_default(),

@@ -1,0 +1,143 @@
+//! Requests to the instance that holds the cluster's epoch, which is its writer or its receiver.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::ProbeError;
+use cluster_config::{daemon, global};
+use control_api::{Error, ErrorCode, error, fail};
+use global_state::protocol::{Order, Reply, Request};
+use global_state::report::View;
+use global_state::{Record, Refusal};
+
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The instance process restarts for each epoch, so a request is repeated for this long.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a region may stay unreachable before that counts. Its connections break whenever it takes an epoch.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const REPLY_BYTES_MAX: u64 = 4 << 20;
+pub(super) const POLL: Duration = Duration::from_millis(20);
+
+/// The stored record, or this host's copy of it while the metadata store does not answer.
+pub(super) fn record(layout: &Layout) -> Result<Option<Record>> {
+    Cluster::load(layout)?;
+    layout
+        .store()
+        .and_then(|store| global::read(&store, layout))
+        .or_else(|_| global::load(layout))
+}
+
+/// A view in which no region is observed.
+pub(super) fn stored_view(record: Record) -> View {
+    View {
+        record,
+        regions: BTreeMap::new(),
+        is_rpo_exceeded: false,
+    }
+}
+
+/// What the instance knows at this moment. It does not need the metadata store for that.
+pub(super) fn observe(layout: &Layout) -> Result<Option<View>, ProbeError> {
+    let reply = exchange(layout, &Request::Watch, VIEW_TIMEOUT)?;
+    reply.map_err(|refusal| ProbeError::InvalidAnswer(refusal.to_string()))
+}
+
+/// The view on which a change is based. It fails for a standalone cluster.
+pub(crate) fn view(layout: &Layout) -> Result<View> {
+    record(layout)?.ok_or_else(|| standalone(layout))?;
+    let view = ask(layout, &Request::View)?.map_err(explain)?;
+    Ok(view.ok_or_else(|| standalone(layout))?)
+}
+
+/// The same, once it satisfies a condition, or the regions have had the time to reconnect.
+pub(super) fn view_when(layout: &Layout, is_settled: impl Fn(&View) -> bool) -> Result<View> {
+    let began = Instant::now();
+    loop {
+        let view = view(layout)?;
+        if is_settled(&view) || RECONNECT_TIMEOUT < began.elapsed() {
+            return Ok(view);
+        }
+        std::thread::sleep(POLL.max(began.elapsed() / 8));
+    }
+}
+
+/// Returns once the region that carries an order out has recorded it, or has kept refusing it.
+pub(super) fn order(layout: &Layout, order: Order) -> Result<Reply> {
+    let (request, began) = (Request::Order(order), Instant::now());
+    loop {
+        let reply = ask(layout, &request)?;
+        let may_pass = matches!(reply, Err(Refusal::Unreachable(_) | Refusal::NotReady { .. }));
+        if !may_pass || RECONNECT_TIMEOUT < began.elapsed() {
+            return Ok(reply);
+        }
+        std::thread::sleep(POLL.max(began.elapsed() / 8));
+    }
+}
+
+/// Gives a refusal its code and its hint.
+pub(crate) fn explain(refusal: Refusal) -> Error {
+    let (code, hint) = match &refusal {
+        Refusal::NotPrimary(_) => (
+            ErrorCode::InvalidState,
+            "the primary has just changed; repeat the command",
+        ),
+        Refusal::IsPrimary(_) => (
+            ErrorCode::InvalidState,
+            "remove the secondary regions first, or run `borealis global switchover REGION`",
+        ),
+        Refusal::UnknownRegion(_) => (ErrorCode::NotFound, "`borealis global` lists the regions"),
+        Refusal::RegionExists(_) => (ErrorCode::AlreadyExists, "`borealis global` lists the regions"),
+        Refusal::TooManyRegions => (ErrorCode::LimitExceeded, "`borealis global remove REGION` removes one"),
+        Refusal::Busy => (
+            ErrorCode::Busy,
+            "wait for it, or run `borealis global switchover --cancel`",
+        ),
+        Refusal::Unreachable(_) => (
+            ErrorCode::Unavailable,
+            "check the link and `borealis status` in that region, and repeat the command",
+        ),
+        Refusal::NotReady { .. } => (
+            ErrorCode::InvalidState,
+            "`borealis global` shows its state and its lag; repeat the command later",
+        ),
+    };
+    Error::new(code, refusal.to_string()).with_hint(hint)
+}
+
+pub(super) fn standalone(layout: &Layout) -> Error {
+    error!(InvalidState, "{} is not part of a global database", layout.name();
+        "`borealis global invite REGION` adds a secondary region, and --cluster NAME selects another cluster")
+}
+
+/// Repeats a request while the instance restarts. No order has a second effect.
+fn ask(layout: &Layout, request: &Request) -> Result<Reply> {
+    let began = Instant::now();
+    loop {
+        match exchange(layout, request, ORDER_TIMEOUT) {
+            Ok(reply) => return Ok(reply),
+            Err(ProbeError::NotRunning) if began.elapsed() < RESTART_TIMEOUT => {
+                // Without the agent, nothing restarts it.
+                daemon::list(layout)?;
+                std::thread::sleep(POLL.max(began.elapsed() / 8));
+            }
+            Err(cause) => fail!(Unavailable, "this region's writer or receiver does not answer: {cause}";
+                "`borealis status` shows what it lacks; the command can be repeated, also in another region"),
+        }
+    }
+}
+
+fn exchange(layout: &Layout, request: &Request, timeout: Duration) -> Result<Reply, ProbeError> {
+    let cluster = Cluster::load(layout).map_err(|error| ProbeError::Connection(format!("{error:#}")))?;
+    let holder = cluster.writer().ok_or(ProbeError::NotRunning)?;
+    let mut stream = UnixStream::connect(global::socket(layout, &holder.name))?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.write_all(format!("{}\n", serde_json::json!(request)).as_bytes())?;
+    let mut line = String::new();
+    BufReader::new(stream.take(REPLY_BYTES_MAX)).read_line(&mut line)?;
+    Ok(serde_json::from_str(&line).map_err(std::io::Error::from)?)
+}
