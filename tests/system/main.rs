@@ -6,6 +6,7 @@ mod backup;
 mod control;
 mod encryption;
 mod failover;
+mod global;
 mod hosts;
 mod network;
 mod operations;

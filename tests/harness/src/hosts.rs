@@ -9,6 +9,7 @@
 //! - A host is disconnected before it is killed, because a dead machine sends no TCP resets.
 
 mod clients;
+mod delay_line;
 mod faults;
 mod host;
 mod isolation;
@@ -16,6 +17,7 @@ mod lan;
 mod ledger;
 mod membership;
 mod network;
+mod wan;
 
 pub use clients::PORT;
 pub use host::{DIRECTORY, DISK, Host};
@@ -23,3 +25,4 @@ pub use isolation::{isolated, isolated_program};
 pub use ledger::Ledger;
 pub use membership::Invitation;
 pub use network::Network;
+pub(crate) use wan::Link;

@@ -17,6 +17,7 @@ pub mod marker;
 mod object_ids;
 mod ports;
 mod programs;
+pub mod regions;
 mod session;
 mod small_disk;
 pub mod small_table;

@@ -1,14 +1,15 @@
 //! What can go wrong with one host: its link, its clock, its power and its disk.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
+use super::delay_line;
 use super::host::Host;
 use super::lan::{Loss, locked, run_script};
-use crate::{Lines, SOON, run_tool, signal};
+use crate::{run_tool, signal};
 
 impl Host {
     /// Silently drops all packets from and to this host, including those of clients.
@@ -44,20 +45,8 @@ impl Host {
     /// Delays the packets that this host sends to other hosts, until it is killed. Packets to clients are not delayed.
     pub fn delay(&self, delay: Duration) -> Result<()> {
         ensure!(self.state().delay_line.is_none(), "{self:?} already has a delay");
-        let program = self.lan.root.join("delay_line");
-        if !program.exists() {
-            let source = program.with_extension("c");
-            std::fs::write(&source, include_str!("delay_line.c"))?;
-            run_tool(Command::new("cc").args(["-O", "-o"]).args([&program, &source]))?;
-        }
-        let mut line = self
-            .command(program)
-            .arg(delay.as_nanos().to_string())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = Lines::of(line.stdout.take().context("the output of the delay line")?);
+        let line = delay_line::start(&self.lan.root, |program| self.command(program), "delay", delay)?;
         self.state().delay_line = Some(line);
-        output.wait_for("that the delay line is ready", SOON, |_| true)?;
         let address = self.address();
         let (family, hosts) = if address.is_ipv4() {
             ("-4", "192.0.2.0/25")

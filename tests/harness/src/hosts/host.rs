@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use anyhow::{Context, Result, ensure};
 
 use super::lan::{Lan, create_public_folder, interface_script, locked, run_script};
+use super::wan;
 use crate::{Lines, SOON, checked, program};
 
 /// Where each host sees its own disk.
@@ -32,6 +33,7 @@ pub struct Host {
     pub(super) number: u8,
     address: IpAddr,
     zone: String,
+    region: Option<u8>,
     state: Arc<Mutex<State>>,
 }
 
@@ -49,12 +51,13 @@ pub(super) struct State {
 }
 
 impl Host {
-    pub(super) fn create(lan: Arc<Lan>, number: u8, address: IpAddr, zone: &str) -> Result<Host> {
+    pub(super) fn create(lan: Arc<Lan>, number: u8, address: IpAddr, zone: &str, region: Option<u8>) -> Result<Host> {
         let host = Host {
             lan,
             number,
             address,
             zone: zone.to_owned(),
+            region,
             state: Arc::default(),
         };
         create_public_folder(&host.disk())?;
@@ -85,7 +88,9 @@ impl Host {
         ))?;
         self.state().init = Some((holder, pid));
         self.state().is_cut = false;
-        self.shell(&interface_script("eth0", self.number)).map(drop)
+        self.shell(&interface_script("eth0", self.number))?;
+        self.region
+            .map_or(Ok(()), |region| self.shell(&wan::route_script(region)).map(drop))
     }
 
     /// The address at which Borealis listens.

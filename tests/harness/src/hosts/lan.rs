@@ -14,7 +14,7 @@ use crate::run_tool;
 /// Hosts are numbered from 1 to this.
 pub const HOSTS_COUNT_MAX: u8 = 32;
 /// The number in the addresses of the bridge, from which the scenario's clients connect.
-const CLIENTS: u8 = 254;
+pub const CLIENTS: u8 = 254;
 
 pub struct Lan {
     pub root: PathBuf,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 
 use super::clients::{PORT, Verdict};
-use super::lan::{Lan, locked};
+use super::lan::locked;
 use super::network::Network;
 use crate::{PAUSE, SOON, Troubles};
 
@@ -40,8 +40,8 @@ impl Ledger {
         )?;
         let record = Arc::<Mutex<Record>>::default();
         let start = |number| {
-            let (lan, record) = (network.lan.clone(), record.clone());
-            std::thread::spawn(move || run_client(&lan, number, &record))
+            let (network, record) = (network.clone(), record.clone());
+            std::thread::spawn(move || run_client(&network, number, &record))
         };
         Ok(Ledger {
             clients: (0..clients_count).map(start).collect(),
@@ -73,12 +73,23 @@ impl Ledger {
         locked(&self.record).last_error.clone()
     }
 
-    /// Stops the clients, and checks that every acknowledged row exists and no row that was reported as failed does.
-    pub fn settle(mut self, network: &Network) -> Result<()> {
+    /// The IDs of the rows that were acknowledged so far.
+    pub fn acknowledged(&self) -> BTreeSet<u64> {
+        locked(&self.record).acknowledged.clone()
+    }
+
+    /// Stops the clients, and waits for their last statements.
+    pub fn stop(&mut self) -> Result<()> {
         locked(&self.record).is_stopped = true;
         for client in self.clients.drain(..) {
             client.join().map_err(|_| anyhow!("a ledger client panicked"))?;
         }
+        Ok(())
+    }
+
+    /// Stops the clients, and checks that every acknowledged row exists and no row that was reported as failed does.
+    pub fn settle(mut self, network: &Network) -> Result<()> {
+        self.stop()?;
         let mut rows = String::new();
         network.wait_for("the rows of the ledger", || {
             rows = network.sql("SELECT id FROM ledger.entry")?;
@@ -135,9 +146,9 @@ impl Record {
     }
 }
 
-fn run_client(lan: &Lan, mut position: usize, record: &Mutex<Record>) {
+fn run_client(network: &Network, mut position: usize, record: &Mutex<Record>) {
     while !locked(record).is_stopped {
-        if let Err(error) = run_session(lan, position, record) {
+        if let Err(error) = run_session(network, position, record) {
             locked(record).troubles.dropped += 1;
             locked(record).last_error = Some(format!("{error:#}"));
             position += 1;
@@ -147,11 +158,14 @@ fn run_client(lan: &Lan, mut position: usize, record: &Mutex<Record>) {
 }
 
 /// Inserts rows until the connection ends, the ledger stops or a host is added.
-fn run_session(lan: &Lan, position: usize, record: &Mutex<Record>) -> Result<()> {
-    let known = locked(&lan.endpoints).clone();
+fn run_session(network: &Network, position: usize, record: &Mutex<Record>) -> Result<()> {
+    let known = network.endpoints();
     let address = known[position.checked_rem(known.len()).context("no endpoint is running")?];
-    let mut connection = lan.account()?.connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
-    while locked(&lan.endpoints).iter().all(|address| known.contains(address)) {
+    let mut connection = network
+        .lan
+        .account()?
+        .connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
+    while network.endpoints().iter().all(|address| known.contains(address)) {
         let Some(id) = locked(record).begin() else { break };
         let outcome = connection.sql(&format!("INSERT INTO ledger.entry VALUES ({id}, repeat('x', 100))"));
         locked(record)

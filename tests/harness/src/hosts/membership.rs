@@ -20,6 +20,14 @@ pub struct Invitation {
 impl Host {
     /// Creates a cluster that admits the private network. Clients need no TLS unless the arguments require it.
     pub fn up(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.install(&[&["up"], arguments].concat())?;
+        let account = Account::from_url(self.borealis(&["connection-string"])?.trim());
+        locked(&self.lan.account).get_or_insert(account.context("a URL with a password")?);
+        Ok(output)
+    }
+
+    /// Runs a command that creates the first host of an installation.
+    pub(crate) fn install(&self, command: &[&str]) -> Result<String> {
         let allowed = if self.address().is_ipv4() {
             "192.0.2.0/24"
         } else {
@@ -27,10 +35,7 @@ impl Host {
         };
         let port = PORT.to_string();
         let defaults = [["--allow", allowed], ["--port", &port], ["--require-tls", "off"]];
-        let output = self.become_member(&with_defaults(&[&["up"], arguments].concat(), &defaults))?;
-        let account = Account::from_url(self.borealis(&["connection-string"])?.trim());
-        locked(&self.lan.account).get_or_insert(account.context("a URL with a password")?);
-        Ok(output)
+        self.become_member(&with_defaults(command, &defaults))
     }
 
     /// Runs `borealis host invite`.

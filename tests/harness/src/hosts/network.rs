@@ -9,21 +9,39 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 
 use super::host::Host;
-use super::lan::{self, HOSTS_COUNT_MAX, Lan, Loss, locked};
+use super::lan::{self, Lan, Loss, locked};
+use super::wan::{self, Link};
 use crate::{SOON, pause};
 
-/// The private network of a scenario.
+/// The private network of a scenario, or one region of it.
+#[derive(Clone)]
 pub struct Network {
     pub(super) lan: Arc<Lan>,
-    hosts: Mutex<Vec<Host>>,
+    hosts: Arc<Mutex<Vec<Host>>>,
+    region: Option<u8>,
 }
 
 impl Network {
     pub(super) fn create(root: &Path) -> Result<Network> {
         Ok(Network {
             lan: Arc::new(Lan::create(root)?),
-            hosts: Mutex::default(),
+            hosts: Arc::default(),
+            region: None,
         })
+    }
+
+    /// The part of it that is the region with this number, from 1 on.
+    pub(crate) fn region(&self, number: u8) -> Network {
+        Network {
+            region: Some(number),
+            ..self.clone()
+        }
+    }
+
+    /// Lets the hosts of this region send to those of another one.
+    pub(crate) fn link_to(&self, other: &Network, delay: Duration) -> Result<Link> {
+        let (from, to) = self.region.zip(other.region).context("a link connects two regions")?;
+        Link::start(&self.lan, from, to, delay)
     }
 
     /// Boots a host with an empty disk. The Nth host has the addresses 192.0.2.N and 2001:db8::N.
@@ -38,12 +56,11 @@ impl Network {
 
     fn add(&self, zone: &str, address: fn(u8) -> IpAddr) -> Result<Host> {
         let mut hosts = locked(&self.hosts);
-        let number = u8::try_from(hosts.len() + 1)?;
-        ensure!(
-            number <= HOSTS_COUNT_MAX,
-            "a network has at most {HOSTS_COUNT_MAX} hosts"
-        );
-        let host = Host::create(self.lan.clone(), number, address(number), zone)?;
+        let is_free = |number: &u8| hosts.iter().all(|host| host.number != *number);
+        let number = wan::host_numbers(self.region)
+            .find(is_free)
+            .context("no address is left for another host")?;
+        let host = Host::create(self.lan.clone(), number, address(number), zone, self.region)?;
         hosts.push(host.clone());
         Ok(host)
     }
@@ -74,7 +91,15 @@ impl Network {
 
     /// All hosts in the order in which they were added, including dead ones.
     pub fn hosts(&self) -> Vec<Host> {
-        locked(&self.hosts).clone()
+        let is_own = |host: &&Host| wan::host_numbers(self.region).contains(&host.number);
+        locked(&self.hosts).iter().filter(is_own).cloned().collect()
+    }
+
+    /// The addresses of the running members that serve endpoints.
+    pub(super) fn endpoints(&self) -> Vec<IpAddr> {
+        let (hosts, mut endpoints) = (self.hosts(), locked(&self.lan.endpoints).clone());
+        endpoints.retain(|address| hosts.iter().any(|host| host.address() == *address));
+        endpoints
     }
 
     /// A folder that the scenario and all hosts see under the same path.
@@ -113,7 +138,7 @@ impl Network {
         answer
     }
 
-    fn connected_members(&self) -> impl Iterator<Item = Host> {
+    pub(crate) fn connected_members(&self) -> impl Iterator<Item = Host> {
         self.hosts().into_iter().filter(|host| {
             let state = host.state();
             state.is_member && !state.is_cut && !self.lan.is_isolated(host.number)
@@ -189,7 +214,7 @@ impl Network {
     pub(super) fn save_status(&self) -> Result<()> {
         for host in self.hosts() {
             if host.state().init.is_some() && host.directory().exists() {
-                let script = "for command in status events 'status --json'; do timeout 20 borealis $command; done 2>&1";
+                let script = "for command in status events 'status --json' 'global --json'; do timeout 20 borealis $command; done 2>&1";
                 let output = host.command("sh").args(["-c", script]).output()?;
                 std::fs::write(host.log_folder()?.join("status.txt"), output.stdout)?;
             }

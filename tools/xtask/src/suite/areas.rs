@@ -20,6 +20,7 @@ const AREAS: &[Area] = &[
     Area::new("control", "agent cluster-config control-api daemons operations planner"),
     Area::new("encryption", "encryption key-service"),
     Area::new("failover", "compute metadata-store node-link supervision"),
+    Area::new("global", "global-state"),
     Area::new("hosts", "gateway host-link"),
     Area::new(
         "mariadb",

@@ -1,0 +1,3 @@
+//! Global databases, whose regions `harness::regions` builds from namespaces.
+
+mod links;
