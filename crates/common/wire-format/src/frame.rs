@@ -162,7 +162,7 @@ pub fn decode_hello_proof(frame: Frame) -> Result<HelloProof, CodecError> {
     decode(frame, |input| HelloProof::read(input, "proof"))
 }
 
-/// A message of the [feed](crate::feed). None has an attachment.
+/// A message of the [feed](crate::feed) or of a [stream](crate::stream). None has an attachment.
 pub fn encode_fed(message: &impl Element) -> Bytes {
     let [head, _] = encode(None, message);
     head

@@ -22,6 +22,7 @@ pub mod message;
 mod message_codec;
 mod sent_page;
 mod status;
+pub mod stream;
 pub mod versions;
 pub mod writer_epoch;
 

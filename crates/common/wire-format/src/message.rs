@@ -249,6 +249,8 @@ pub enum Request {
     ReleaseLease { volume: VolumeId, epoch: Epoch },
     /// List the members of the segment's group. A reader checks a saved descriptor against them.
     ListMembers { segment: SegmentId },
+    /// Turn the connection into a [stream](crate::stream) of the volume's batches. It must be the connection's first request.
+    OpenStream { volume: VolumeId },
 }
 
 impl Request {
@@ -279,6 +281,7 @@ impl Request {
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
             Request::Status
             | Request::VolumeStatus { .. }
+            | Request::OpenStream { .. }
             | Request::Scrub
             | Request::LeaseStatus { .. }
             | Request::ReleaseLease { .. } => None,
@@ -439,4 +442,6 @@ pub enum Response {
     LeaseStatus(Vec<LeaseStatus>),
     /// The members that the epoch holder last installed.
     Members(Vec<Member>),
+    /// Compressed updates follow.
+    StreamOpened,
 }

@@ -40,6 +40,7 @@ layout! {
         22 => LeaseStatus { volume },
         23 => ReleaseLease { volume, epoch },
         24 => ListMembers { segment },
+        25 => OpenStream { volume },
         40 => FetchHistory { segment, after, through, from, bytes_max },
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },
@@ -69,6 +70,7 @@ layout! {
         18 => LeaseGranted(grant),
         19 => LeaseStatus(segments),
         20 => Members(members),
+        21 => StreamOpened,
         40 => Flushes(flushes),
         41 => SegmentFilled,
     }

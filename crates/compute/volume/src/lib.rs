@@ -29,6 +29,7 @@ pub mod rebalancing;
 pub mod reconciliation;
 mod recovered;
 mod recovery;
+pub mod replication;
 pub mod rescue;
 pub mod retention;
 mod shipper;

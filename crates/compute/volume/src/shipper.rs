@@ -148,6 +148,10 @@ pub struct Shipper {
     /// Other groups that know everything but that the floor has passed their last batch, which takes as long as versions are
     /// kept.
     lagging: BTreeSet<GroupId>,
+    /// Segments keep the batches above this LSN for other regions.
+    journal_hold: Lsn,
+    /// Other groups that fell silent while their last batch, which ends at this LSN, was held.
+    held: BTreeMap<GroupId, Lsn>,
     floor_announced_at: Duration,
     retained_bytes: u64,
     /// The last flush: the next one links to it.
@@ -191,6 +195,8 @@ impl Shipper {
             kept: BTreeSet::new(),
             loud: BTreeSet::new(),
             lagging: BTreeSet::new(),
+            journal_hold: Lsn::MAX,
+            held: BTreeMap::new(),
             floor_announced_at: Duration::ZERO,
             retained_bytes: 0,
             last,

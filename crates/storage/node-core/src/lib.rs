@@ -14,6 +14,7 @@ pub mod reads;
 pub mod repairer;
 mod rest;
 mod segments;
+pub mod subscriber;
 
 pub use engines::Engines;
 pub use group_commit::{GroupCommit, Question};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use page_store::{Horizon, JournalEntry, PageStore, RecoveredBatch, RecoveredSegment};
 use segment::{CopySlots, Effect, Forgets, Link, PartId, RepairStep, Segment, SegmentState, StateError, Taken};
-use units::{Epoch, GroupId, Position, SegmentId, VolumeId};
+use units::{Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
 use wire_format::message::{Refusal, Request, Response};
 
 use crate::engines::Engines;
@@ -22,6 +22,8 @@ pub struct Segments {
     rest: Rest,
     /// What was to be forgotten, and whether the node was crowded, when the resting segments had nothing to forget.
     rests_under: Option<(Forgets, bool)>,
+    /// For each streamed volume, the LSN above which batches stay in a crowded journal.
+    spared_above: BTreeMap<VolumeId, Lsn>,
     slots: CopySlots,
     engines: Engines,
 }
@@ -255,6 +257,11 @@ impl Segments {
         Ok(())
     }
 
+    /// Sets the LSNs above which a crowded journal keeps the batches of streamed volumes.
+    pub fn spare_above(&mut self, volumes: BTreeMap<VolumeId, Lsn>) {
+        self.spared_above = volumes;
+    }
+
     /// Time passes. If the segments are to forget what is due, the store has to hear how far each is that has changed; `crowded`:
     /// there is too much to remember.
     pub fn tick<R>(
@@ -279,6 +286,8 @@ impl Segments {
             if let Some(due) = forgets {
                 let horizon = segment.horizon();
                 segment.set_crowded(crowded);
+                let spared_above = self.spared_above.get(&segment.volume()).filter(|_| crowded);
+                let is_sparing = segment.spare_above(spared_above.copied());
                 let recycle_through = segment.forget_due(due, &mut effects);
                 notices.push(StoreNotice {
                     segment: *id,
@@ -291,7 +300,7 @@ impl Segments {
                     },
                     journal_unneeded_through: segment.journal_unneeded_through(),
                 });
-                if effects.is_empty() {
+                if effects.is_empty() && !is_sparing {
                     // The store hears all of it, and another such tick would tell the same.
                     resting.extend(segment.rests_until().map(|until| (*id, until)));
                 }

@@ -10,10 +10,11 @@ pub(crate) mod journal;
 mod lease;
 mod reads;
 pub(crate) mod repair;
+mod streaming;
 mod tail;
 
 use timeline::Path;
-use units::{EngineId, Epoch, GroupId, Position, SegmentId, VolumeId};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
 use wire_format::EncodedBatch;
 use wire_format::message::{Member, Promised, Refusal, Request, Response};
 
@@ -50,6 +51,8 @@ pub struct Segment {
     vouches: bool,
     /// The shell has no room for log that nobody will ever acknowledge or read.
     crowded: bool,
+    /// A subscriber is about to take the batches above this LSN, so they stay in a crowded journal.
+    spared_above: Option<Lsn>,
     /// What the journal lost, and nobody needs: to be forgotten once everything that is held is synced.
     forgone: Option<Position>,
     catch_up: CatchUp,
@@ -121,6 +124,7 @@ impl Segment {
             durable_kept: state.durable,
             grants: Grants::default(),
             crowded: false,
+            spared_above: None,
             forgone: None,
             chain: Chain::starting_at(state.complete),
             catch_up: CatchUp::default(),
@@ -237,6 +241,7 @@ impl Segment {
             | Request::ReadFlushHeader { .. } => self.permit(request).map(Effect::Read),
             Request::Status
             | Request::VolumeStatus { .. }
+            | Request::OpenStream { .. }
             | Request::Scrub
             | Request::RenewLease { .. }
             | Request::LeaseStatus { .. }

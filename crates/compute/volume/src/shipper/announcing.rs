@@ -130,6 +130,19 @@ impl Shipper {
         }
     }
 
+    /// Makes the segments keep the batches above an LSN, as they do for a lagging segment, while their journals have room. `None` ends
+    /// the hold. Segments never take back what they have released, so an epoch holds [`Lsn::ZERO`] from before its first tick until it
+    /// knows how far the other regions are.
+    pub fn hold_journals(&mut self, above: Option<Lsn>) {
+        let hold = above.unwrap_or(Lsn::MAX);
+        if std::mem::replace(&mut self.journal_hold, hold) < hold {
+            let released = self.held.iter().filter(|(_, last)| **last <= hold);
+            self.loud.extend(released.map(|(group, _)| *group));
+            self.held.retain(|_, last| hold < *last);
+        }
+        self.check();
+    }
+
     /// Whether the copies were told the last there is: that every one of them has all of the log.
     pub fn has_told_the_end(&self) -> bool {
         self.sent_end() <= self.announced_complete && self.loud.is_empty()
@@ -169,7 +182,10 @@ impl Shipper {
         if !all_there || !has_passed(group.durable.lsn) {
             return;
         }
-        let is_lagging = !has_passed(floor);
+        if !has_passed(self.journal_hold) {
+            self.held.insert(id, group.durable.lsn);
+        }
+        let is_lagging = !has_passed(floor.min(self.journal_hold));
         self.loud.remove(&id);
         if is_lagging {
             self.lagging.insert(id);
@@ -186,7 +202,7 @@ impl Shipper {
                     epoch,
                     durable,
                     floor: Position::new(epoch, self.floor.min(durable.lsn)),
-                    all_complete: Position::new(epoch, group.all_complete()),
+                    all_complete: Position::new(epoch, group.all_complete().min(self.journal_hold)),
                     on_every_full: Position::new(epoch, group.on_every_full()),
                 },
             });

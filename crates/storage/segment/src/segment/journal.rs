@@ -76,7 +76,7 @@ impl Segment {
         let all_complete = self.horizon().all_complete;
         let outcome = match due {
             Forgets::WhatAllHave => self.forget_but(0, all_complete, effects),
-            Forgets::WhatNobodyAsksFor if self.crowded => self.forget(self.durable_here(), effects),
+            Forgets::WhatNobodyAsksFor if self.crowded => self.forget(self.expendable(), effects),
             Forgets::WhatNobodyAsksFor => self.forget(all_complete, effects),
         };
         self.check();
