@@ -4,6 +4,7 @@
 //! connects, and knows where; [`Outbox`] is how what is said gets written.
 
 mod caller;
+pub mod compression;
 mod credentials;
 pub mod handshake;
 pub mod keepalive;
