@@ -16,6 +16,7 @@ impl Identity {
         matches!(
             request,
             Request::VolumeStatus { .. }
+                | Request::OpenStream { .. }
                 | Request::TellStanding { .. }
                 | Request::TellReach { .. }
                 | Request::FetchHistory { .. }

@@ -84,7 +84,9 @@ mod tests {
     use super::*;
 
     fn noise(length: u32) -> Bytes {
-        (0..length).map(|at| crc32c::crc32c(&at.wrapping_pow(3).to_le_bytes()) as u8).collect()
+        (0..length)
+            .map(|at| crc32c::crc32c(&at.wrapping_pow(3).to_le_bytes()) as u8)
+            .collect()
     }
 
     #[test]
@@ -92,7 +94,13 @@ mod tests {
         for read_bytes in [7, 1460, usize::MAX] {
             let (mut sender, mut receiver) = (Compressor::default(), Decompressor::default());
             let zeros = |length| Bytes::from(vec![0; length]);
-            for message in [zeros(STEP_BYTES - 15), noise(1), noise(200_000), zeros(1 << 20), noise(0)] {
+            for message in [
+                zeros(STEP_BYTES - 15),
+                noise(1),
+                noise(200_000),
+                zeros(1 << 20),
+                noise(0),
+            ] {
                 let (mut input, mut arrived) = (BytesMut::new(), Vec::new());
                 for read in sender.compress(&encode_fed(&message)).chunks(read_bytes) {
                     input.extend_from_slice(read);

@@ -136,4 +136,8 @@ telemetry::metrics! {
     /// Size of the spill file, which holds pages that do not fit in the overlay in PostgreSQL's shared memory. `SELECT
     /// borealis_counters()` reports the rest of the overlay.
     pub SPILL_BYTES: Sampled = Sampled::gauge("instance_overlay_spill_bytes", &[]);
+    /// Compressed WAL and heartbeats that a secondary region has received from the primary's storage nodes.
+    pub(crate) STREAM_RECEIVED_BYTES: Counter = Counter::new("instance_stream_received_bytes_total");
+    /// Times that a secondary region gave up a segment of the primary because it was silent, was behind or refused.
+    pub(crate) STREAM_SWITCHES: Counter = Counter::new("instance_stream_switches_total");
 }

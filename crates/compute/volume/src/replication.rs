@@ -108,7 +108,8 @@ impl Replication {
     /// The nodes to which the shell keeps a connection, with their recorded addresses.
     pub fn nodes(&self) -> BTreeMap<&str, &str> {
         let full = self.source.listed().filter(|member| member.kind == SegmentKind::Full);
-        full.map(|member| (member.node.as_str(), member.address.as_str())).collect()
+        full.map(|member| (member.node.as_str(), member.address.as_str()))
+            .collect()
     }
 
     /// Whether a node with a full segment of group 0 is being heard.
@@ -197,7 +198,10 @@ impl Replication {
         let Some(lead) = self.groups[&GroupId::LEAD].first()?.cloned() else {
             return Ok(None);
         };
-        let header = lead.header.as_ref().expect("a batch of group 0 is accepted only with a header");
+        let header = lead
+            .header
+            .as_ref()
+            .expect("a batch of group 0 is accepted only with a header");
         for id in &header.groups {
             if self.groups[id].first()?.is_none() {
                 return Ok(None);
@@ -283,7 +287,10 @@ impl Replication {
     /// The group's full segments take turns, as far as their nodes are heard.
     fn choose(&self, now: Duration, id: GroupId) -> Option<MemberDescriptor> {
         let previous = self.groups[&id].last_chosen;
-        let heard = self.full_segments(id).into_iter().filter(|member| self.is_heard(now, &member.node));
+        let heard = self
+            .full_segments(id)
+            .into_iter()
+            .filter(|member| self.is_heard(now, &member.node));
         heard.min_by_key(|member| (Some(member.segment) <= previous, member.segment))
     }
 
@@ -302,7 +309,10 @@ impl Replication {
     }
 
     fn follow(&mut self, node: &str, effects: &mut Vec<ReplicationEffect>) {
-        let lead = self.full_segments(GroupId::LEAD).into_iter().find(|member| member.node == node);
+        let lead = self
+            .full_segments(GroupId::LEAD)
+            .into_iter()
+            .find(|member| member.node == node);
         let (path, lead) = (self.path.clone(), lead.map(|member| member.segment));
         self.send(node, Command::Follow { path, lead }, effects);
     }
@@ -330,19 +340,28 @@ impl Replication {
     }
 
     fn is_heard(&self, now: Duration, node: &str) -> bool {
-        self.connections.get(node).is_some_and(|connection| connection.is_heard(now))
+        self.connections
+            .get(node)
+            .is_some_and(|connection| connection.is_heard(now))
     }
 
     fn group_mut(&mut self, id: GroupId) -> &mut FollowedGroup {
-        self.groups.get_mut(&id).expect("a group is followed while a flush needs it")
+        self.groups
+            .get_mut(&id)
+            .expect("a group is followed while a flush needs it")
     }
 
     fn connection_mut(&mut self, node: &str) -> &mut Connection {
-        self.connections.get_mut(node).expect("commands go only to connected nodes")
+        self.connections
+            .get_mut(node)
+            .expect("commands go only to connected nodes")
     }
 
     fn check(&self) {
-        assert!(self.taken <= self.groups[&GroupId::LEAD].received, "only what has arrived is taken");
+        assert!(
+            self.taken <= self.groups[&GroupId::LEAD].received,
+            "only what has arrived is taken"
+        );
         if cfg!(test) || units::checks::are_thorough() {
             for group in self.groups.values() {
                 group.check(self.window());
@@ -360,6 +379,8 @@ impl Replication {
 fn has_valid_header(batch: &Batch) -> bool {
     batch.header.as_ref().is_some_and(|header| {
         let distinct = BTreeSet::from_iter(&header.groups);
-        header.groups.first() == Some(&GroupId::LEAD) && distinct.len() == header.groups.len() && header.boundary <= batch.end
+        header.groups.first() == Some(&GroupId::LEAD)
+            && distinct.len() == header.groups.len()
+            && header.boundary <= batch.end
     })
 }

@@ -48,6 +48,7 @@ pub mod scrape;
 pub mod settings_bundle;
 pub mod setup;
 pub mod shared_files;
+mod shared_volumes;
 pub mod software;
 pub mod upgrade;
 mod urls;

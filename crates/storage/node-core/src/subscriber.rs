@@ -56,11 +56,6 @@ impl Subscriber {
         }
     }
 
-    /// The receiver's latest window.
-    pub fn window(&self) -> Window {
-        self.window
-    }
-
     /// Whether a change of the segments can give it batches to send.
     pub fn has_subscriptions(&self) -> bool {
         !self.sent.is_empty()
@@ -109,11 +104,16 @@ impl Subscriber {
 
     /// Reads and decrypts the oldest batches of a plan, and counts them as sent.
     pub fn read(&mut self, plan: Plan, store: &PageStore) -> Update {
-        let Plan { mut update, mut batches } = plan;
+        let Plan {
+            mut update,
+            mut batches,
+        } = plan;
         batches.sort_unstable();
         let (planned_count, mut bytes) = (batches.len(), 0);
         for (position, id) in batches {
-            let read = store.read_batch(id, position).map_err(|error| refusal(error, position.epoch));
+            let read = store
+                .read_batch(id, position)
+                .map_err(|error| refusal(error, position.epoch));
             match read.and_then(|batch| batch.ok_or(Refusal::LogCollected { oldest: position })) {
                 Ok(batch) => {
                     bytes += batch.bytes().len();

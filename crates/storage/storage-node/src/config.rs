@@ -1,6 +1,7 @@
 //! The configuration of a storage node.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use host_link::HostLink;
@@ -9,6 +10,7 @@ use page_store::StoreConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::error::StorageError;
+use crate::sharing::Sharing;
 
 /// The configuration of one storage node: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
 /// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
@@ -37,6 +39,9 @@ pub struct StorageConfig {
     /// Its identity towards other hosts, and the socket on which the gateway passes their connections. Not a setting.
     #[serde(skip)]
     pub remote: Option<(HostLink, PathBuf)>,
+    /// Which volumes other regions may read; without it, none. Not a setting.
+    #[serde(skip)]
+    pub sharing: Option<Arc<dyn Sharing>>,
     /// Memory that memtables, caches and queues may take, in bytes. At least 64 MiB.
     #[serde(default = "default_memory")]
     pub memory_bytes: u64,

@@ -201,7 +201,14 @@ fn tick(node: &Node, group_commit: &mut GroupCommit, forgets: Option<Forgets>) {
     let mut segments = node.segments();
     let is_crowded = forgets.is_some() && {
         let links: usize = segments.values().map(Segment::links_held).sum();
-        LINKS_MAX < links || node.journal_retained_bytes_max < node.store.journal_bytes()
+        let (bytes, bytes_max) = (node.store.journal_bytes(), node.journal_retained_bytes_max);
+        // Regions that keep up may take the journal to one and a half times its limits, and no further.
+        let has_reserve = links <= LINKS_MAX + LINKS_MAX / 2 && bytes <= bytes_max.saturating_add(bytes_max / 2);
+        segments.spare_above(match has_reserve {
+            true => node.subscribers.spared_above(bytes_max / 2),
+            false => BTreeMap::new(),
+        });
+        LINKS_MAX < links || bytes_max < bytes
     };
     if forgets.is_some() {
         segments.keep_durable(group_commit);
@@ -239,6 +246,7 @@ fn finish(node: &Node, mut group_commit: GroupCommit, questions: &mpsc::Sender<Q
         }
     }
     send(std::mem::take(&mut group_commit.answers));
+    node.subscribers.note_group_commit();
     for question in group_commit.take_questions(&node.store) {
         // A question that finds the queue full is asked again by a tick, when the segment no longer waits for its answer.
         let _ = questions.try_send(question);

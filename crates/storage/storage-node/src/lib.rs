@@ -17,6 +17,8 @@
 //! | `farewell` | the end of a node that is asked to end |
 //! | `reads`, `read_queue` | the reading threads, and what waits for them |
 //! | `network`, `answers` | connections of instances and peers, and the way back on each |
+//! | `permission`, `sharing` | what other hosts and regions may request |
+//! | `streaming`, `subscribers` | the threads that send batches to other regions |
 //! | `peers` | questions to other nodes |
 //! | `copies` | the threads that give and take the versions of whole segments |
 //! | `archives` | the way to archives, and the reads that wait for them |
@@ -46,12 +48,16 @@ mod network;
 mod node;
 mod passes;
 mod peers;
+mod permission;
 mod read_queue;
 mod reads;
 pub mod reencryption;
 mod repair;
 mod sampling;
 mod scrub;
+mod sharing;
+mod streaming;
+mod subscribers;
 mod ticks;
 mod upkeep;
 mod work;
@@ -82,6 +88,7 @@ use network::Served;
 use node::Node;
 pub use page_store::STORE_VERSION;
 use read_queue::ReadQueue;
+pub use sharing::{Sharing, SharingAnswer};
 
 /// Runs the node, and serves its metrics on their address, until `stop` says so. Everything acknowledged is on disk at any moment: a farewell only spares the next start some reading.
 pub fn run(

@@ -116,6 +116,12 @@ telemetry::metrics! {
     pub(crate) CATCH_UP_BYTES: Counter = Counter::new("storage_catch_up_received_bytes_total");
     /// WAL sent to peers.
     pub(crate) CATCH_UP_SERVED_BYTES: Counter = Counter::new("storage_catch_up_served_bytes_total");
+    /// Open streams to the secondary regions of global databases, including those on standby.
+    pub(crate) STREAMS: Gauge = Gauge::new("storage_streams");
+    /// WAL batches sent to secondary regions, before compression.
+    pub(crate) STREAM_BATCH_BYTES: Counter = Counter::new("storage_stream_batch_bytes_total");
+    /// WAL batches and heartbeats sent to secondary regions, after compression.
+    pub(crate) STREAM_SENT_BYTES: Counter = Counter::new("storage_stream_sent_bytes_total");
     /// Page versions received from peers' layer files and written, for rebuilds and catch-up.
     pub(crate) REPAIR_BYTES: Counter = Counter::new("storage_repair_received_bytes_total");
     /// Page versions sent to peers from this node's layer files.

@@ -12,7 +12,9 @@ use node_link::{Credentials, Stream, handshake};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use units::VolumeId;
 use wire_format::Request;
+use wire_format::frame::encode_response;
 use wire_format::message::Response;
 
 use crate::answers::Answers;
@@ -22,8 +24,8 @@ use crate::handshakes::PendingHandshakes;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
 use crate::read_queue::ReadQueue;
-use crate::reads;
 use crate::work::{ReadWork, ReplyTo, Work};
+use crate::{permission, reads, streaming};
 
 /// How long a caller may take for its greeting.
 pub const GREETING_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
@@ -183,7 +185,11 @@ impl Caller {
             Ok(connection) => connection,
             Err(error) => return note_end(number, &error),
         };
-        if is_log(&opened.first.1) {
+        if let Request::OpenStream { volume } = opened.first.1 {
+            if let Err(error) = opened.stream_batches(volume, &served).await {
+                note_end(number, &error);
+            }
+        } else if is_log(&opened.first.1) {
             if logs.send(opened).await.is_err() {
                 tracing::debug!(connection = number, "connection.end: the node ends");
             }
@@ -215,16 +221,45 @@ impl Caller {
 }
 
 impl Connection {
-    /// Serves the caller until it goes, on the thread that calls this.
-    pub(crate) async fn converse(self, served: Served) {
-        let (number, place) = (self.number, self.place);
-        let _counted = CONNECTIONS.hold();
-        let peer = self.stream.remote_peer().cloned();
+    /// Ends when the caller's host or region is removed, and at once with `None` for a caller on this host.
+    fn removal(&self, served: &Served) -> impl Future<Output = Option<host_link::Refusal>> + use<> {
         let revocation = match (&self.stream, &served.hosts) {
             (Stream::Remote(stream), Some(hosts)) => Some(hosts.revocation(stream)),
             _ => None,
         };
-        let removal = async { Some(revocation?.await) };
+        async { Some(revocation?.await) }
+    }
+
+    /// Opens a stream if the caller may read the volume, and serves it for as long as that is so.
+    async fn stream_batches(mut self, volume: VolumeId, served: &Served) -> io::Result<()> {
+        let _counted = CONNECTIONS.hold();
+        let (peer, removal) = (self.stream.remote_peer().cloned(), self.removal(served));
+        let (number, request) = self.first;
+        let denied = |refusal| io::Error::new(io::ErrorKind::PermissionDenied, refusal);
+        let permitted = permission::check(&served.node, peer.as_ref(), &request).await;
+        let response = permitted
+            .clone()
+            .err()
+            .map_or(Response::StreamOpened, Response::Refused);
+        self.stream
+            .duplex()
+            .write_all(&encode_response(number, &response).concat())
+            .await?;
+        self.stream.duplex().flush().await?;
+        permitted.map_err(denied)?;
+        tokio::select! {
+            ended = streaming::serve(served.node.clone(), self.number, volume, self.stream, self.buffer) => ended,
+            Some(refusal) = removal => Err(refusal.into()),
+            refusal = permission::revocation(&served.node, peer.as_ref(), &request) => Err(denied(refusal)),
+        }
+    }
+
+    /// Serves the caller until it goes, on the thread that calls this.
+    pub(crate) async fn converse(self, served: Served) {
+        let removal = self.removal(&served);
+        let (number, place) = (self.number, self.place);
+        let _counted = CONNECTIONS.hold();
+        let peer = self.stream.remote_peer().cloned();
         let reader = match self.stream.into_current_runtime() {
             Ok(stream) => {
                 let (reader, writer) = stream.into_split();
@@ -264,10 +299,9 @@ async fn answer_all(
                 number,
                 answers: answers.clone(),
             };
-            if let Some(Identity { role, .. }) = remote.as_ref().filter(|peer| !peer.may_send(&request)) {
-                let what = format!("the role {role} may not send this request");
-                tracing::warn!(connection, "request.refuse: {what}");
-                reply.send(&Response::Refused(wire_format::Refusal::Malformed { what }));
+            if let Err(refusal) = permission::check(&served.node, remote.as_ref(), &request).await {
+                tracing::warn!(connection, "request.refuse: {refusal}");
+                reply.send(&Response::Refused(refusal));
                 next = next_request(&mut buffer, &answers)?;
                 continue;
             }
@@ -280,6 +314,7 @@ async fn answer_all(
                     reply.send(&Response::Status(served.node.status_of(Some(volume))));
                     true
                 }
+                Request::OpenStream { .. } => return Err(io::Error::other("only a first request opens a stream")),
                 Request::Scrub => {
                     served.node.scrub.ask();
                     reply.send(&Response::Status(served.node.status()));

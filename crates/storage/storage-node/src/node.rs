@@ -15,6 +15,8 @@ use crate::StorageConfig;
 use crate::archives::{Archives, Fetching};
 use crate::error::StorageError;
 use crate::passes::Passes;
+use crate::sharing::Sharing;
+use crate::subscribers::Subscribers;
 
 /// Links of batches held in memory, at most, by all segments together; beyond it the oldest durable ones are forgotten.
 pub(crate) const LINKS_MAX: usize = 150_000;
@@ -48,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) fetching: Fetching,
     /// Wakes the repair thread while a segment is damaged.
     pub(crate) damage: Notify,
+    pub(crate) sharing: Option<Arc<dyn Sharing>>,
+    pub(crate) subscribers: Subscribers,
 }
 
 impl Node {
@@ -80,6 +84,8 @@ impl Node {
             scrub: Passes::default(),
             fetching: Fetching::new(archives),
             damage: Notify::new(),
+            sharing: config.sharing.clone(),
+            subscribers: Subscribers::default(),
         };
         Ok(node)
     }

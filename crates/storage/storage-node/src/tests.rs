@@ -91,6 +91,7 @@ fn config(folder: &FilePath, copy: u8, address: &str) -> StorageConfig {
         cluster_secret_file: folder.join("secret"),
         addresses: Default::default(),
         remote: None,
+        sharing: None,
         memory_bytes: 64 << 20,
         journal_retained_bytes_max: 64 << 20,
         repair_bytes_per_second_busy: 32 << 20,

@@ -158,6 +158,9 @@ impl FollowedGroup {
     pub(super) fn check(&self, window: Window) {
         assert!(self.received <= window.limit, "batches lie within the window");
         let mut pairs = self.batches.iter().zip(&self.named);
-        assert!(pairs.all(|(batch, end)| batch.end == *end), "batches agree with the headers");
+        assert!(
+            pairs.all(|(batch, end)| batch.end == *end),
+            "batches agree with the headers"
+        );
     }
 }

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::engine_name::EngineFacts;
+use crate::shared_volumes::SharedVolumes;
 use anyhow::{Context, Result};
 use compute::capacity::RangeMax;
 use compute::config::Readers;
@@ -72,6 +74,7 @@ pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Stor
         cluster_secret_file: layout.cluster_secret_file(),
         addresses: layout.addresses(Role::Storage),
         remote: Some((layout.host_link(Role::Storage), direct_socket(layout, name))),
+        sharing: Some(Arc::new(SharedVolumes::new(layout.home()))),
         ..settings
     })
 }

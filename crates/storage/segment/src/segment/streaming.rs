@@ -44,7 +44,9 @@ impl Segment {
             return Ok(Vec::new());
         }
         let through = path.position_of(due.min(self.complete_and_synced().lsn));
-        let held = self.chain.visible_between(path, path.position_of(after), through, count_max);
+        let held = self
+            .chain
+            .visible_between(path, path.position_of(after), through, count_max);
         let mut last = after;
         let follows = |end: &Position| {
             let before = std::mem::replace(&mut last, end.lsn);
