@@ -6,6 +6,7 @@ mod logins;
 pub mod members;
 mod pausing;
 mod peer_proxies;
+mod primary_region;
 mod rebalancing;
 mod server_audit;
 mod statuses;
@@ -165,26 +166,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 .await?;
             }
             Kind::Etcd => etcd::run(layout, stop).await?,
-            Kind::Proxy => {
-                let config = configuration::of_proxy(layout, &cluster)?;
-                let (told, further) = watch::channel(Vec::new());
-                let (located, topology) = watch::channel(members::first_topology(layout, &cluster)?);
-                let (network, incoming) = peer_proxies::connect(layout, topology);
-                let (falls_back, admitted) = (config.readers_fall_back, config.access.admission.clone());
-                let following = members::follow(
-                    layout.clone(),
-                    layout.network()?,
-                    falls_back,
-                    admitted,
-                    told,
-                    located,
-                    config.polling.clone(),
-                );
-                members::follow_signals(config.polling.clone())?;
-                tokio::task::spawn_local(following);
-                tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));
-                proxy::run(config, further, network, incoming, metrics, stop).await?;
-            }
+            Kind::Proxy => serve_proxy(layout, &cluster, metrics, stop).await?,
             Kind::Gateway => {
                 tokio::task::spawn_local(peer_proxies::keep_clients(layout.clone()));
                 gateway::run(layout, metrics, stop).await?;
@@ -216,4 +198,18 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
     runtime.shutdown_background();
     audit_log::flush();
     served
+}
+
+async fn serve_proxy(layout: &Layout, cluster: &Cluster, metrics: Option<SocketAddr>, stop: watch::Receiver<bool>) -> Result<()> {
+    let config = configuration::of_proxy(layout, cluster)?;
+    let (told, additional) = watch::channel(Vec::new());
+    let (located, topology) = watch::channel(members::first_topology(layout, cluster)?);
+    let mut primary = primary_region::PrimaryRegion::default();
+    primary.refresh(layout, cluster);
+    let (network, incoming) = peer_proxies::connect(layout, topology, primary.subscribe());
+    let following = members::follow(layout.clone(), layout.network()?, config.clone(), told, located, primary);
+    members::follow_signals(config.polling.clone())?;
+    tokio::task::spawn_local(following);
+    tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));
+    Ok(proxy::run(config, additional, network, incoming, metrics, stop).await?)
 }

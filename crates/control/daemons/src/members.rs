@@ -6,10 +6,11 @@ use anyhow::Result;
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
 use control_api::membership::HostRole;
 use metadata_store::message::Instance;
-use proxy::{Admission, Members, Polling, Topology};
+use proxy::{Members, Polling, ProxyConfig, Topology};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use crate::primary_region::PrimaryRegion;
 use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
 use cluster_config::admission;
@@ -32,22 +33,26 @@ pub const LAG_MS_MAX: u64 = 30_000;
 
 type Answer<'a> = (&'a InstanceEntry, InstanceStatus);
 
-/// Keeps the proxy informed, for ever. `falls_back`: the writer stands in while no reader is available.
-pub async fn follow(
+/// Keeps the proxy informed, for ever.
+pub(crate) async fn follow(
     layout: Layout,
     network: Network,
-    falls_back: bool,
-    admitted: watch::Sender<Admission>,
+    config: ProxyConfig,
     told: watch::Sender<Vec<Members>>,
     located: watch::Sender<Option<Topology>>,
-    polling: Polling,
+    mut primary: PrimaryRegion,
 ) {
+    let (admitted, polling) = (&config.access.admission, &config.polling);
     let mut statuses = Statuses::new(polling.clone());
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
                 let now = admission::of(&network, &cluster);
                 admitted.send_if_modified(|known| std::mem::replace(known, now) != *known);
+                // Only a directory with a list of hosts can have peer regions.
+                if hosts.is_some() {
+                    primary.refresh(&layout, &cluster);
+                }
                 let answers = match &hosts {
                     Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
                     None => ask_all(&layout, &cluster).await,
@@ -55,7 +60,8 @@ pub async fn follow(
                 polling.set_slow_interval(slow_interval(&layout, &cluster, hosts.as_ref(), &answers));
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
-                let now = of(&cluster, hosts.as_ref(), &answers, falls_back);
+                let available = eligible(&answers, primary.is_remote());
+ let now = of(&cluster, hosts.as_ref(), &answers, &available, config.readers_fall_back);
                 told.send_if_modified(|known| std::mem::replace(known, now) != *known);
             }
             Err(error) => tracing::debug!("proxy.members: the last ones stand: {error:#}"),
@@ -167,8 +173,8 @@ async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
     answers
 }
 
-fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_back: bool) -> Vec<Members> {
-    let available = eligible(answers);
+/// `falls_back`: the writer stands in while no reader is available.
+fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], available: &[&InstanceEntry], falls_back: bool) -> Vec<Members> {
     let members = |port: u16, is_member: &dyn Fn(&InstanceEntry) -> bool| {
         let chosen = without_draining(available.iter().copied().filter(|entry| is_member(entry)).collect());
         Members {
@@ -188,17 +194,18 @@ fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_ba
     custom.chain(reader).collect()
 }
 
-/// The instances that may get new clients. If none is fresh, those that have lost their writer keep reads available.
-fn eligible<'a>(answers: &[Answer<'a>]) -> Vec<&'a InstanceEntry> {
+/// The instances that may get new clients. If none is fresh, those that have lost their writer keep reads available. So do all
+/// readers of a secondary region, which has no writer to stand in for them.
+fn eligible<'a>(answers: &[Answer<'a>], is_secondary: bool) -> Vec<&'a InstanceEntry> {
     let (mut fresh, mut without_writer) = (Vec::new(), Vec::new());
-    for (entry, status) in answers {
+    for (entry, status) in answers.iter().filter(|(_, status)| !status.is_receiver) {
         // A writer without its lease answers no statement. A paused instance resumes for the clients that wait for it.
         let is_available =
             (status.state == InstanceState::Available || status.is_paused) && status.holds_lease != Some(false);
         // Only a writer has no lag. A reader that was named the writer serves reads until it has opened the volume.
         if is_available && status.lag_ms.is_none_or(|lag| lag <= LAG_MS_MAX) {
             fresh.push(*entry);
-        } else if status.hears_writer == Some(false) && (is_available || !entry.reader) {
+        } else if (is_secondary && is_available) || (status.hears_writer == Some(false) && (is_available || !entry.reader)) {
             without_writer.push(*entry);
         }
     }
@@ -236,11 +243,17 @@ mod tests {
                     status(InstanceState::Available, Some(lag_ms), Some(hears_writer)),
                 ),
             ];
-            eligible(&answers).iter().map(|entry| entry.port).collect::<Vec<_>>()
+            eligible(&answers, false).iter().map(|entry| entry.port).collect::<Vec<_>>()
         };
         assert_eq!(ports(InstanceState::Available, LAG_MS_MAX, false), [1, 2]);
         assert_eq!(ports(InstanceState::Available, LAG_MS_MAX + 1, false), [1]);
         assert_eq!(ports(InstanceState::Starting, LAG_MS_MAX + 1, false), [2]);
         assert!(ports(InstanceState::Starting, LAG_MS_MAX + 1, true).is_empty());
+
+        let mut receiver = status(InstanceState::Available, None, None);
+        receiver.is_receiver = true;
+        let stale = status(InstanceState::Available, Some(LAG_MS_MAX + 1), Some(true));
+        let in_secondary = eligible(&[(&writer, receiver), (&reader, stale)], true);
+        assert_eq!(Vec::from_iter(in_secondary.iter().map(|entry| entry.port)), [2]);
     }
 }

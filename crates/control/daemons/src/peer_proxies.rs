@@ -1,4 +1,4 @@
-//! Connects a cluster's proxy to those of the other hosts.
+//! Connects a cluster's proxy to those of the other hosts and regions.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -9,8 +9,8 @@ use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 use cluster_config::links::direct_socket;
 use cluster_config::programs::Programs;
-use host_link::{Role, Service};
-use proxy::{Dialling, Incoming, Network, Topology};
+use host_link::{Role, Service, split_host};
+use proxy::{Dialling, Incoming, Network, Regions, Topology};
 use rustix::net::sockopt;
 use tokio::sync::{mpsc, watch};
 
@@ -23,17 +23,26 @@ const KEEPALIVE_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) fn connect(
     layout: &Layout,
     topology: watch::Receiver<Option<Topology>>,
+    regions: watch::Receiver<Option<Regions>>,
 ) -> (Network, mpsc::Receiver<Incoming>) {
-    let (link, service) = (layout.host_link(Role::Proxy), Service::Proxy { cluster: layout.key() });
+    let (link, own_key, known) = (layout.host_link(Role::Proxy), layout.key(), regions.clone());
     let (accepted, incoming) = mpsc::channel(INCOMING_MAX);
     tokio::task::spawn_local(accept(layout.clone(), topology.clone(), accepted));
     let dial = move |host: &str| -> Dialling {
-        let (link, service, host) = (link.clone(), service.clone(), host.to_owned());
-        Box::pin(async move { prepare(link.dial(&host, &service).await?) })
+        let key = match split_host(host) {
+            (None, _) => Some(own_key.clone()),
+            (Some(_), _) => known.borrow().as_ref().and_then(|known| known.cluster_key_at(host).cloned()),
+        };
+        let (link, host) = (link.clone(), host.to_owned());
+        Box::pin(async move {
+            let cluster = key.ok_or_else(|| io::Error::other("its region has not been heard yet"))?;
+            prepare(link.dial(&host, &Service::Proxy { cluster }).await?)
+        })
     };
     (
         Network {
             topology,
+            regions,
             dial: Box::new(dial),
             keeper_socket: keeper_socket(layout),
             upgrade_marker: Programs::of(&layout.home()).previous,

@@ -1,4 +1,4 @@
-//! What the proxies of several hosts need to serve each other's instances.
+//! What the proxies of several hosts and regions need to serve each other's instances.
 //!
 //! The *endpoint's proxy* has the client's socket. The *instance's proxy* treats a local socket as that client, and relays it.
 //! docs/internals/decisions/0012-sessions-across-hosts.md explains the design.
@@ -8,5 +8,6 @@ pub mod keeper;
 pub(crate) mod link;
 pub(crate) mod mirror;
 pub(crate) mod peers;
+pub(crate) mod regions;
 pub(crate) mod relay;
 pub(crate) mod topology;

@@ -6,7 +6,7 @@
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy. Clients of MariaDB are held and cut, too, but never detached (`client/mysql.rs`).
 //!
-//! A client whose instance is on another host is forwarded to the proxy there (`hosts.rs`).
+//! A client whose instance is on another host, or in another region, is forwarded to the proxy there (`hosts.rs`).
 
 mod access;
 mod awake;
@@ -40,6 +40,7 @@ pub use client::Protocol;
 pub use hosts::keeper;
 pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
+pub use hosts::regions::Regions;
 pub use hosts::topology::Topology;
 pub use polling::Polling;
 pub use rebalancing::Rebalancing;
@@ -79,7 +80,7 @@ use sessions::Sessions;
 use shutdown::Shutdown;
 use slots::Limits;
 use startup::StartupError;
-use writer::{follow_writer, remembered};
+use writer::{across_regions, follow_writer, remembered};
 
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -207,10 +208,12 @@ async fn serve(
 ) -> Result<(), ListenError> {
     let listener = Listeners::bind(&config.listen, &config.access)?;
     tracing::info!(address = %config.listen, "proxy.start");
-    let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
+    let (told, designated) = watch::channel(config.writer_file.as_deref().and_then(remembered));
+    let writer = across_regions(designated, network.regions.clone());
     let control = Client::new(&config.control_socket).of_cluster(config.cluster_key.clone());
     let asking = Arc::<Notify>::default();
-    let (peers, is_main) = (Peers::new(network, writer.clone()), config.cluster_key.is_none());
+    let is_main = config.cluster_key.is_none();
+    let peers = Peers::new(network, writer.clone(), listener.port);
     let shutdown = Shutdown::new(config.cluster_key.unwrap_or_default());
     let monitoring = tokio::spawn(peers.clone().monitor());
     let answering = tokio::spawn(peers.clone().serve(incoming));

@@ -48,13 +48,13 @@ telemetry::metrics! {
     pub(crate) TERMINATED: Counter = Counter::new("proxy_connections_terminated_total");
     /// Connections closed because the writer changed.
     pub(crate) CUT: Counter = Counter::new("proxy_connections_cut_total");
-    /// Clients of this host's endpoints that are forwarded to an instance on another host.
+    /// Clients of this host's endpoints that are forwarded to an instance on another host or in another region.
     pub(crate) FORWARDED: Gauge = Gauge::new("proxy_connections_forwarded");
     /// Clients of other hosts' endpoints that an instance on this host serves.
     pub(crate) RELAYED: Gauge = Gauge::new("proxy_connections_relayed");
     /// Forwarded clients whose instance's host failed or fell silent, by whether their state was `recovered` or `lost`.
     pub(crate) INTERRUPTED: CounterBy<2> = CounterBy::new("proxy_forwarding_failures_total", &["result"], ["recovered", "lost"]);
-    /// Other hosts whose proxy has not been heard for a second.
+    /// Other hosts of this region whose proxy has not been heard for a second.
     pub(crate) SILENT_PEERS: Sampled = Sampled::gauge("proxy_peers_silent", &[]);
     /// 1 if the endpoints accept clients on their listen addresses; 0 if the host is cut off or lacks the endpoint role.
     pub(crate) READY: Sampled = Sampled::gauge("proxy_ready", &[]);

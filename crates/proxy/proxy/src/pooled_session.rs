@@ -171,6 +171,11 @@ impl PooledSession {
         }
     }
 
+    /// The session is in another region, and is only listed and terminated here.
+    pub(crate) fn note_forwarded(&self) {
+        self.change(|entry| entry.is_forwarded = true);
+    }
+
     /// The backend with this pid has the client.
     pub(crate) fn note_backend(&self, pid: Option<i32>, stay: Stay) {
         self.change(|entry| entry.set_backend(pid, Some(stay)));

@@ -102,6 +102,8 @@ pub(crate) struct Entry {
     pub(crate) identity: Option<Identity>,
     /// The port of its instance; `None` for a session of the cluster endpoint, which follows the writer.
     pub(crate) port: Option<u16>,
+    /// The session is in another region, whose proxy carries out its cancel requests.
+    pub(crate) is_forwarded: bool,
     cancel: Option<Receipt>,
     termination: Option<Receipt>,
     wakeup: Arc<Notify>,
@@ -186,6 +188,7 @@ impl Sessions {
             stay: None,
             identity: None,
             port,
+            is_forwarded: false,
             cancel: None,
             termination: None,
             wakeup: wakeup.clone(),
@@ -207,13 +210,13 @@ impl Sessions {
         locked(&self.0).entries.contains_key(&key)
     }
 
-    /// Cancels the request of the session with this key, and returns when that cannot hit a later one. `false`: there is no such session.
+    /// Cancels the request of the session with this key, and returns when that cannot hit a later one. `false`: the session is not here.
     pub(crate) async fn cancel(&self, key: CancelKey) -> bool {
         let request = |entry: &mut Entry| {
             entry.wake();
-            entry.cancel.get_or_insert_default().subscribe()
+            (!entry.is_forwarded).then(|| entry.cancel.get_or_insert_default().subscribe())
         };
-        let Some(done) = self.change(key, request) else {
+        let Some(done) = self.change(key, request).flatten() else {
             return false;
         };
         is_done_by(Instant::now() + EFFECT_TIMEOUT, done).await;

@@ -96,6 +96,7 @@ impl Instances {
 fn single_host() -> crate::Network {
     crate::Network {
         topology: watch::channel(None).1,
+        regions: watch::channel(None).1,
         dial: Box::new(|_| unreachable!("there is one host")),
         keeper_socket: PathBuf::new(),
         upgrade_marker: PathBuf::new(),
@@ -103,7 +104,7 @@ fn single_host() -> crate::Network {
 }
 
 fn no_peers() -> Arc<crate::Peers> {
-    crate::Peers::new(single_host(), watch::channel(None).1)
+    crate::Peers::new(single_host(), watch::channel(None).1, 0)
 }
 
 type Serving = JoinHandle<Result<(), StartupError>>;

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::hosts::peers::Peers;
+use crate::hosts::regions::Regions;
 use crate::metrics::{WRITER_CHANGES, WRITER_UNKNOWN};
 use crate::polling::Polling;
 
@@ -34,6 +35,38 @@ pub(crate) fn remember(file: &Path, writer: &Instance) -> std::io::Result<()> {
     let next = file.with_extension("next");
     std::fs::write(&next, format!("{} {}\n", writer.name, writer.address))?;
     std::fs::rename(&next, file)
+}
+
+/// The instance to which the cluster endpoint leads. In a secondary region that is the primary's writer, and never the `designated`
+/// instance, which is the receiver. The result is kept current for as long as the designation is.
+pub(crate) fn across_regions(
+    mut designated: watch::Receiver<Option<Instance>>,
+    mut regions: watch::Receiver<Option<Regions>>,
+) -> watch::Receiver<Option<Instance>> {
+    let select = |designated: &Option<Instance>, regions: &Option<Regions>| {
+        regions.as_ref().and_then(Regions::foreign_writer).or_else(|| designated.clone())
+    };
+    let (sender, writer) = watch::channel(select(&designated.borrow(), &regions.borrow()));
+    tokio::spawn(async move {
+        loop {
+            let is_global_change = tokio::select! {
+                changed = designated.changed() => match changed {
+                    Ok(()) => false,
+                    Err(_) => return,
+                },
+                Ok(()) = regions.changed() => true,
+            };
+            let now = select(&designated.borrow(), &regions.borrow());
+            if *sender.borrow() != now {
+                if let Some(writer) = now.as_ref().filter(|_| is_global_change) {
+                    tracing::info!(writer = %writer.name, "proxy.route");
+                    WRITER_CHANGES.increment();
+                }
+                sender.send_replace(now);
+            }
+        }
+    });
+    writer
 }
 
 /// Keeps asking who the writer is. While nobody can tell, the last answer stands.

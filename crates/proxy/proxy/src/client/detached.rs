@@ -58,11 +58,8 @@ impl Detached {
 
     /// Closes the client with these whole messages. One that does not read, or is amid another message, gets none.
     pub(super) fn close_with(&mut self, messages: &[u8]) {
-        let heads = self.detached_session.heads();
-        if let Some(client) = self.client.take().filter(|_| heads.outlook().may_be_told())
-            && let Err(error) = rustix::net::send(client, &heads.last_words(messages), SendFlags::NOSIGNAL)
-        {
-            tracing::debug!(%error, "proxy.disconnect");
+        if let Some(client) = self.client.take() {
+            send_last(&client, &self.detached_session, messages);
         }
     }
 
@@ -134,7 +131,24 @@ impl Detached {
 
 impl Drop for Detached {
     fn drop(&mut self) {
-        self.close("57P01", "terminating connection due to administrator command");
+        if let Some(client) = &self.client {
+            report_termination(client, &self.detached_session);
+        }
+    }
+}
+
+/// Sends a client that is about to be closed the error of `pg_terminate_backend`.
+pub(super) fn report_termination(client: &TcpStream, session: &DetachedSession) {
+    let error = fatal("57P01", "terminating connection due to administrator command");
+    send_last(client, session, &error);
+}
+
+fn send_last(client: &TcpStream, session: &DetachedSession, messages: &[u8]) {
+    let heads = session.heads();
+    if heads.outlook().may_be_told()
+        && let Err(error) = rustix::net::send(client, &heads.last_words(messages), SendFlags::NOSIGNAL)
+    {
+        tracing::debug!(%error, "proxy.disconnect");
     }
 }
 

@@ -1,6 +1,7 @@
-//! The endpoint's side of a client whose instance is on another host.
+//! The endpoint's side of a client whose instance is on another host, or in another region.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
@@ -11,12 +12,15 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Endpoint;
+use super::detached::report_termination;
 use crate::boxed::boxed;
-use crate::hosts::link::{Connection, Frame, read_chunk};
+use crate::hosts::link::{Connection, Frame, read_chunk, unexpected};
 use crate::hosts::mirror::{Effect, Mirror, Portable};
 use crate::hosts::peers::{Tunnel, becomes};
+use crate::hosts::regions::{Regions, foreign_region};
 use crate::hosts::topology::{Contact, Liveness};
 use crate::metrics::{FORWARDED, INTERRUPTED};
+use crate::pooled_session::{Notes, PooledSession};
 use crate::shutdown::TRANSACTION_GRACE;
 
 /// How long the host of a replaced writer may take to return a client. It may not have learnt of the failover.
@@ -32,6 +36,8 @@ pub(super) struct Remote {
 enum End {
     Orderly(Option<Portable>),
     Failed(io::Error),
+    /// An operator has ended the session.
+    Terminated,
 }
 
 impl Endpoint {
@@ -70,6 +76,12 @@ impl Endpoint {
         let (mut mirror, mut output) = (Mirror::new(state), Vec::new());
         let state = match self.exchange(client, remote, &mut mirror, &mut output).await? {
             End::Orderly(state) => state,
+            End::Terminated => {
+                if let Some(Portable::Session { session, .. }) = mirror.recover().filter(|_| output.is_empty()) {
+                    report_termination(client, &session);
+                }
+                return Ok(None);
+            }
             End::Failed(error) => {
                 let state = mirror.recover();
                 tracing::info!(%error, client = %address, is_kept = state.is_some(), "proxy.forward");
@@ -100,12 +112,17 @@ impl Endpoint {
         });
         let (mut from_client, mut to_client) = client.split();
         let (mut has_input_ended, mut is_recalled) = (false, false);
+        let (is_foreign, mut listed) = (foreign_region(&remote.instance.name).is_some(), None);
         loop {
+            if let Some(notes) = mirror.notes().filter(|_| is_foreign && listed.is_none()) {
+                listed = Some(self.list_forwarded(notes, &remote.instance, from_client.peer_addr().ok())?);
+            }
             // A request that stays in the client's socket can run on the next server.
             let is_heard = contact.borrow_and_update().liveness() == Liveness::Heard;
             let may_forward = is_heard && !has_input_ended && link.is_flushed() && mirror.has_room();
             tokio::select! {
                 biased;
+                Some(_) = async { Some(listed.as_ref()?.interrupted().await) } => return Ok(End::Terminated),
                 written = to_client.write(output), if !output.is_empty() => *output = output.split_off(written?),
                 frame = link.advance(output.is_empty()) => match frame {
                     Ok(Some(frame)) => match mirror.step(frame, SystemTime::now()).inspect_err(report)? {
@@ -117,7 +134,7 @@ impl Endpoint {
                 },
                 reason = &mut abandoned => return Ok(End::Failed(io::Error::other(reason))),
                 // Only a session can be handed on, so a login finishes first.
-                () = &mut must_return, if !is_recalled && mirror.has_session() => {
+                () = &mut must_return, if !is_recalled && mirror.notes().is_some() => {
                     is_recalled = true;
                     link.queue(&Frame::Recall);
                 }
@@ -135,6 +152,15 @@ impl Endpoint {
                 },
             }
         }
+    }
+
+    /// Enters a session in this proxy's table, because `borealis clients` does not ask the proxies of other regions.
+    fn list_forwarded(&self, notes: &[u8], instance: &Instance, address: Option<SocketAddr>) -> io::Result<PooledSession> {
+        let mut notes = Notes::decode(notes).ok_or_else(unexpected)?;
+        notes.instance = instance.clone();
+        let listed = self.register(notes, address);
+        listed.note_forwarded();
+        Ok(listed)
     }
 
     /// Returns when the instance's proxy is no longer waited for, and why.
@@ -163,7 +189,12 @@ impl Endpoint {
             self.shutdown.begun().await;
             sleep(TRANSACTION_GRACE).await;
         };
+        // The old primary may not know of the failover, and would acknowledge commits that are lost.
+        let mut regions = self.peers.network.regions.clone();
+        let failover_epoch = regions.borrow().as_ref().map(Regions::failover_epoch);
+        let has_failed_over = regions.wait_for(|now| now.as_ref().map(Regions::failover_epoch) != failover_epoch);
         tokio::select! {
+            Ok(_) = has_failed_over, if foreign_region(&instance.name).is_some() => "the instance's region is no longer the primary",
             () = is_lost => "the instance's host is silent",
             () = is_unfit => "the instance has left the endpoint, and its host has not returned the client",
             () = is_stopping => "the proxy is stopping",

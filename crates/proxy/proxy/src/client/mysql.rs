@@ -51,6 +51,9 @@ impl Endpoint {
         if !has_place {
             return refuse(client, address, Refusal::without_place()).await;
         }
+        if self.is_headless() {
+            return refuse(client, address, self.without_server()).await;
+        }
         let login = if address.is_loopback() {
             None
         } else {

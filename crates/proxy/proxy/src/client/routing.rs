@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use metadata_store::message::Instance;
 use tokio::net::TcpStream;
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout};
 
 use super::Endpoint;
@@ -13,6 +14,7 @@ use super::forwarding::Remote;
 use crate::backend::{Backend, First};
 use crate::boxed::boxed;
 use crate::handover::{Introduced, PooledBackend};
+use crate::hosts::regions::foreign_region;
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
 use crate::metrics::{HELD, Reason, WAITING};
@@ -250,11 +252,14 @@ impl Endpoint {
                     () = self.unfit(&known) => continue,
                 }
             }
+            if self.is_headless() {
+                return Step::Found(Found::Nothing(self.without_server()));
+            }
             self.demand.notify_one();
             self.doorway.note_held();
             // A new writer that got them all at once would let none in before it is done with all.
             if first_in_line.is_none() {
-                first_in_line = timeout(LINE_LIMIT, self.line.clone().lock_owned()).await.ok();
+                first_in_line = self.wait_in_line().await;
                 continue;
             }
             // During a promotion the writer's name is known, and the control process has better things to do.
@@ -266,6 +271,18 @@ impl Endpoint {
                 () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
                 Ok(()) = writer.changed() => pause = RETRY_PAUSE_MIN,
             }
+        }
+    }
+
+    /// `None`: the client tries by itself. All do so at a new writer in another region, because each tunnel takes several round trips.
+    async fn wait_in_line(&self) -> Option<OwnedMutexGuard<()>> {
+        let (mut writer, before) = (self.writer.clone(), self.writer.borrow().clone());
+        let is_new_and_foreign = |now: &Option<Instance>| {
+            *now != before && now.as_ref().is_some_and(|now| foreign_region(&now.name).is_some())
+        };
+        tokio::select! {
+            first = timeout(LINE_LIMIT, self.line.clone().lock_owned()) => first.ok(),
+            Ok(_) = writer.wait_for(is_new_and_foreign) => None,
         }
     }
 
@@ -372,10 +389,20 @@ impl Endpoint {
         }
     }
 
+    /// Whether this endpoint needs a server in a region that has none, so that it would hold its clients in vain.
+    pub(super) fn is_headless(&self) -> bool {
+        let regions = self.peers.network.regions.borrow();
+        self.spread.is_some() && regions.as_ref().is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
+    }
+
     pub(super) fn without_server(&self) -> Refusal {
-        let text = match self.spread {
-            Some(_) => "no instance of this endpoint is available",
-            None => "there is no writer: a failover takes longer than the endpoint holds connections",
+        let writer = self.writer.borrow();
+        let primary = writer.as_ref().and_then(|writer| foreign_region(&writer.name));
+        let text = match (&self.spread, primary) {
+            _ if self.is_headless() => "this secondary region has no readers: connect to its cluster endpoint",
+            (Some(_), _) => "no instance of this endpoint is available",
+            (None, Some(primary)) => &format!("the writer in the primary region, {primary}, is unreachable"),
+            (None, None) => "there is no writer: a failover takes longer than the endpoint holds connections",
         };
         Refusal {
             reason: Reason::NoWriter,

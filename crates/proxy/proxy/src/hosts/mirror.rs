@@ -61,8 +61,9 @@ impl Mirror {
         }
     }
 
-    pub(crate) fn has_session(&self) -> bool {
-        self.notes.is_some()
+    /// `None` until the client has logged in.
+    pub(crate) fn notes(&self) -> Option<&[u8]> {
+        self.notes.as_deref()
     }
 
     pub(crate) fn has_room(&self) -> bool {

@@ -1,6 +1,8 @@
 //! The proxies of the other hosts: connections to and from them, and heartbeats.
+//!
+//! A host of another region is a peer only while it has the writer or shares a tunnel with this one. Its silence never cuts this host off.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::keeper::Deposit;
 use super::link::{CHUNK_BYTES, Frame, Link, Purpose, Stream, unexpected};
+use super::regions::{Regions, foreign_region};
 use super::topology::{Contact, HEARTBEAT_PAUSE, Liveness, Topology};
 use crate::lock::locked;
 
@@ -37,6 +40,8 @@ pub type Dialling = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + S
 pub struct Network {
     /// `None` as long as there is one host.
     pub topology: watch::Receiver<Option<Topology>>,
+    /// `None` unless the cluster is a member of a global database.
+    pub regions: watch::Receiver<Option<Regions>>,
     /// Connects to this cluster's proxy on the host with this name.
     pub dial: Box<dyn Fn(&str) -> Dialling + Send + Sync>,
     /// Where [`keeper::serve`](super::keeper::serve) listens.
@@ -83,6 +88,8 @@ pub(crate) struct Peers {
     /// Whether the endpoints accept clients beyond loopback.
     pub(crate) is_public: watch::Sender<bool>,
     writer: watch::Receiver<Option<Instance>>,
+    /// The port of the cluster endpoint, which differs between regions.
+    cluster_port: u16,
     contacts: Mutex<HashMap<String, watch::Sender<Contact>>>,
     /// For a tunnel within this process. It never becomes silent.
     own_contact: watch::Sender<Contact>,
@@ -95,7 +102,7 @@ pub(crate) async fn becomes(mut contact: watch::Receiver<Contact>, liveness: Liv
 }
 
 impl Peers {
-    pub(crate) fn new(network: Network, writer: watch::Receiver<Option<Instance>>) -> Arc<Peers> {
+    pub(crate) fn new(network: Network, writer: watch::Receiver<Option<Instance>>, cluster_port: u16) -> Arc<Peers> {
         let is_public = network
             .topology
             .borrow()
@@ -106,6 +113,7 @@ impl Peers {
             store_answers: AtomicBool::new(true),
             is_public: watch::Sender::new(is_public),
             writer,
+            cluster_port,
             contacts: Mutex::default(),
             own_contact: watch::Sender::default(),
             endpoints: Mutex::default(),
@@ -124,6 +132,9 @@ impl Peers {
 
     /// `None` if the instance runs here.
     pub(crate) fn host_of(&self, instance: &Instance) -> Option<String> {
+        if foreign_region(&instance.name).is_some() {
+            return Some(instance.address.clone());
+        }
         self.network
             .topology
             .borrow()
@@ -142,10 +153,33 @@ impl Peers {
     }
 
     pub(crate) fn silent_count(&self) -> usize {
-        locked(&self.contacts)
-            .values()
-            .filter(|contact| contact.borrow().liveness() != Liveness::Heard)
-            .count()
+        let contacts = self.local_contacts().into_values();
+        contacts.filter(|contact| contact.liveness() != Liveness::Heard).count()
+    }
+
+    /// The other hosts of this region.
+    fn local_contacts(&self) -> HashMap<String, Contact> {
+        let contacts = locked(&self.contacts);
+        let local = contacts.iter().filter(|(host, _)| foreign_region(host).is_none());
+        local.map(|(host, contact)| (host.clone(), *contact.borrow())).collect()
+    }
+
+    /// The writer's host, if it is in another region.
+    fn foreign_writer_host(&self) -> Option<String> {
+        Some(self.network.regions.borrow().as_ref()?.foreign_writer()?.address)
+    }
+
+    fn is_foreign_member(&self, host: &str) -> bool {
+        let regions = self.network.regions.borrow();
+        regions.as_ref().is_some_and(|regions| regions.includes(host))
+    }
+
+    /// The hosts of other regions with which heartbeats are needed.
+    fn foreign_peers(&self) -> BTreeSet<String> {
+        let contacts = locked(&self.contacts);
+        let in_use = contacts.iter().filter(|(_, contact)| 0 < contact.receiver_count());
+        let hosts = in_use.map(|(host, _)| host.clone()).chain(self.foreign_writer_host());
+        hosts.filter(|host| self.is_foreign_member(host)).collect()
     }
 
     /// What arrives for the endpoint with this port from now on.
@@ -205,11 +239,12 @@ impl Peers {
         accepted(near).await
     }
 
-    /// Has all other proxies carry out a cancel request, and waits for those that are not silent.
+    /// Has all proxies that may have the session carry out a cancel request, and waits for those that are not silent.
     pub(crate) async fn cancel(self: &Arc<Peers>, port: u16, request: &[u8]) {
         let mut requests = JoinSet::new();
-        for host in locked(&self.contacts).keys() {
-            let (peers, host, request) = (self.clone(), host.clone(), request.to_vec());
+        let foreign = self.foreign_writer_host().filter(|_| port == self.cluster_port);
+        for host in self.local_contacts().into_keys().chain(foreign) {
+            let (peers, request) = (self.clone(), request.to_vec());
             requests.spawn(async move {
                 if let Err(error) = peers.request(&host, Purpose::Cancel { port, request }).await {
                     tracing::debug!(host, %error, "proxy.cancel");
@@ -220,7 +255,7 @@ impl Peers {
     }
 
     async fn request(&self, host: &str, purpose: Purpose) -> io::Result<Tunnel> {
-        let contact = self.contact(host)?.subscribe();
+        let contact = self.subscribe(host)?;
         let is_silent = becomes(contact.clone(), Liveness::Silent);
         let requesting = async {
             accepted(Tunnel {
@@ -240,6 +275,14 @@ impl Peers {
         let mut link = Link::new((self.network.dial)(host).await?);
         link.queue(&Frame::Open(purpose));
         Ok(link)
+    }
+
+    /// Follows the liveness of a host for a tunnel.
+    fn subscribe(&self, host: &str) -> io::Result<watch::Receiver<Contact>> {
+        if self.is_foreign_member(host) {
+            return Ok(locked(&self.contacts).entry(host.to_owned()).or_default().subscribe());
+        }
+        Ok(self.contact(host)?.subscribe())
     }
 
     fn contact(&self, host: &str) -> io::Result<watch::Sender<Contact>> {
@@ -264,7 +307,7 @@ impl Peers {
         let Some(writer) = self.writer.borrow().clone() else {
             return Liveness::Silent;
         };
-        let Some(host) = self.host_of(&writer) else {
+        let Some(host) = self.host_of(&writer).filter(|host| foreign_region(host).is_none()) else {
             return Liveness::Heard;
         };
         self.contact(&host)
@@ -291,19 +334,26 @@ impl Peers {
             return Err(unexpected());
         };
         self.change_contact(&host, |contact| contact.silent_ticks = 0);
+        // Another region reaches only the cluster endpoint, and only while it is a member.
+        let is_admitted = || foreign_region(&host).is_none() || self.is_foreign_member(&host);
+        let local_port = |port| foreign_region(&host).map_or(port, |_| self.cluster_port);
         match purpose {
-            Purpose::Heartbeats => loop {
-                self.receive_heartbeat(&host, &mut link).await?;
-                link.queue(&self.heartbeat());
-            },
-            Purpose::Cancel { port, request } => self.deliver(port, Arrival::Cancel(link, request)).await,
+            _ if !is_admitted() => Err(io::Error::other("its region is not a member of the global database")),
+            Purpose::Heartbeats => {
+                while is_admitted() {
+                    self.receive_heartbeat(&host, &mut link).await?;
+                    link.queue(&self.heartbeat());
+                }
+                Ok(())
+            }
+            Purpose::Cancel { port, request } => self.deliver(local_port(port), Arrival::Cancel(link, request)).await,
             Purpose::Client { port, instance } => {
                 let tunnel = Tunnel {
                     link,
-                    contact: self.contact(&host)?.subscribe(),
+                    contact: self.subscribe(&host)?,
                 };
                 self.deliver(
-                    port,
+                    local_port(port),
                     Arrival::Client {
                         tunnel,
                         instance,
@@ -356,12 +406,13 @@ impl Peers {
         let (mut tasks, mut running) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
         let mut topologies = self.network.topology.clone();
         while let Ok(Some(topology)) = topologies.wait_for(Option::is_some).await.map(|known| known.clone()) {
-            for (host, task) in running.extract_if(|host, _| !topology.peers.contains(host)) {
+            let hosts = &topology.peers | &self.foreign_peers();
+            for (_, task) in running.extract_if(|host, _| !hosts.contains(host)) {
                 task.abort();
-                locked(&self.contacts).remove(&host);
             }
+            locked(&self.contacts).retain(|host, _| hosts.contains(host));
             while tasks.try_join_next().is_some() {}
-            for host in &topology.peers {
+            for host in &hosts {
                 locked(&self.contacts).entry(host.clone()).or_default();
                 running
                     .entry(host.clone())
@@ -370,10 +421,7 @@ impl Peers {
                     contact.silent_ticks = contact.silent_ticks.saturating_add(1)
                 });
             }
-            let contacts: Vec<Contact> = locked(&self.contacts)
-                .values()
-                .map(|contact| *contact.borrow())
-                .collect();
+            let contacts = Vec::from_iter(self.local_contacts().into_values());
             let is_cut_off = topology.is_cut_off(
                 &contacts,
                 self.writer_host(),
