@@ -1,11 +1,14 @@
 //! The cluster as statements see it: who takes part, and what they may ask of the readers.
 
+mod regions;
+
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use global_state::report::View;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
+use units::Epoch;
 use wire_format::feed::{Directive, Participant};
 
 /// Directives that wait for one reader; it misses older ones.
@@ -105,6 +108,14 @@ impl Topology {
         self.processor.get().permille
     }
 
+    /// The ID of the global database, and the epochs of the last failover in this volume's log and of the last one that is known.
+    pub fn last_failovers(&self) -> Option<(String, [Epoch; 2])> {
+        let view = self.global.borrow();
+        let record = &view.as_ref()?.record;
+        let epochs = [&record.volume_history, &record.shared.history].map(|history| history.current().failover_epoch);
+        Some((record.shared.id.clone(), epochs))
+    }
+
     /// What an engine's SQL functions make their rows of.
     pub(crate) fn to_json(&self) -> String {
         let row = |Participant {
@@ -128,8 +139,13 @@ impl Topology {
                 "processor_permille": standing.processor_permille,
             })
         };
-        let rows: Vec<Value> = self.participants.borrow().iter().map(row).collect();
-        json!({ "name": self.own_name, "participants": rows }).to_string()
+        let (participants, view) = (self.participants.borrow(), self.global.borrow());
+        // In a secondary region the first participant is the receiver, which has no server.
+        let is_secondary = view.as_ref().is_some_and(|view| !view.record.is_primary());
+        let servers = participants.iter().filter(|one| one.session != 0 || !is_secondary);
+        let rows: Vec<Value> = servers.map(row).collect();
+        let regions = regions::rows(view.as_ref(), &participants);
+        json!({ "name": self.own_name, "participants": rows, "regions": regions }).to_string()
     }
 }
 

@@ -23,3 +23,21 @@ CREATE OR REPLACE FUNCTION pg_catalog.aurora_replica_status() RETURNS TABLE (
       NULL::bigint, nullif(hold, 0), NULL::bigint, pages_read, NULL::bigint, processor_permille / 10.0
     FROM json_to_recordset(borealis_topology() -> 'participants') AS (name text, session bigint, heard_at_us bigint, durable bigint,
       replayed bigint, hold bigint, lag_us bigint, feedback bigint, pages_read bigint, processor_permille integer) $$;
+CREATE OR REPLACE FUNCTION pg_catalog.aurora_global_db_status() RETURNS TABLE (
+    aws_region text, highest_lsn_written bigint, durability_lag_in_msec bigint, rpo_lag_in_msec bigint,
+    last_lag_calculation_time timestamptz, feedback_epoch bigint, feedback_xmin bigint)
+  LANGUAGE sql VOLATILE ROWS 2 SET search_path = pg_catalog, pg_temp AS $$
+    SELECT region, nullif(durable, 0), CASE WHEN is_primary THEN -1 ELSE lag_ms END, CASE WHEN is_primary THEN -1 ELSE lag_ms END,
+      to_timestamp(CASE WHEN is_primary THEN 0 ELSE measured_at_us / 1e6 END),
+      CASE WHEN is_primary THEN 0 ELSE feedback >> 32 END, CASE WHEN is_primary THEN 0 ELSE feedback & 4294967295 END
+    FROM json_to_recordset(borealis_topology() -> 'regions')
+      AS (region text, is_primary boolean, durable bigint, lag_ms bigint, measured_at_us bigint, feedback bigint) $$;
+CREATE OR REPLACE FUNCTION pg_catalog.aurora_global_db_instance_status() RETURNS TABLE (
+    server_id text, session_id text, aws_region text, durable_lsn bigint, highest_lsn_rcvd bigint, feedback_epoch bigint,
+    feedback_xmin bigint, oldest_read_view_lsn bigint, visibility_lag_in_msec bigint)
+  LANGUAGE sql VOLATILE ROWS 16 SET search_path = pg_catalog, pg_temp AS $$
+    SELECT name, CASE WHEN is_writer THEN 'MASTER_SESSION_ID' ELSE concat_ws('/', region, name) END, region, nullif(visible, 0),
+      nullif(received, 0), feedback >> 32, feedback & 4294967295, nullif(oldest_read, 0), lag_ms
+    FROM json_to_recordset(borealis_topology() -> 'regions') AS regions (region text, instances json),
+      json_to_recordset(instances)
+        AS (name text, is_writer boolean, visible bigint, received bigint, feedback bigint, oldest_read bigint, lag_ms bigint) $$;
