@@ -100,6 +100,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "compute-postgresql",
         &[
             "server-user",
+            "pg-session",
             "load-sample",
             "compute",
             "units",

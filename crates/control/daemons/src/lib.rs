@@ -200,14 +200,26 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
     served
 }
 
-async fn serve_proxy(layout: &Layout, cluster: &Cluster, metrics: Option<SocketAddr>, stop: watch::Receiver<bool>) -> Result<()> {
+async fn serve_proxy(
+    layout: &Layout,
+    cluster: &Cluster,
+    metrics: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Result<()> {
     let config = configuration::of_proxy(layout, cluster)?;
     let (told, additional) = watch::channel(Vec::new());
     let (located, topology) = watch::channel(members::first_topology(layout, cluster)?);
     let mut primary = primary_region::PrimaryRegion::default();
     primary.refresh(layout, cluster);
     let (network, incoming) = peer_proxies::connect(layout, topology, primary.subscribe());
-    let following = members::follow(layout.clone(), layout.network()?, config.clone(), told, located, primary);
+    let following = members::follow(
+        layout.clone(),
+        layout.network()?,
+        config.clone(),
+        told,
+        located,
+        primary,
+    );
     members::follow_signals(config.polling.clone())?;
     tokio::task::spawn_local(following);
     tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));

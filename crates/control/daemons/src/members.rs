@@ -61,7 +61,7 @@ pub(crate) async fn follow(
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let available = eligible(&answers, primary.is_remote());
- let now = of(&cluster, hosts.as_ref(), &answers, &available, config.readers_fall_back);
+                let now = of(&cluster, hosts.as_ref(), &answers, &available, config.readers_fall_back);
                 told.send_if_modified(|known| std::mem::replace(known, now) != *known);
             }
             Err(error) => tracing::debug!("proxy.members: the last ones stand: {error:#}"),
@@ -174,7 +174,13 @@ async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
 }
 
 /// `falls_back`: the writer stands in while no reader is available.
-fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], available: &[&InstanceEntry], falls_back: bool) -> Vec<Members> {
+fn of(
+    cluster: &Cluster,
+    hosts: Option<&Hosts>,
+    answers: &[Answer<'_>],
+    available: &[&InstanceEntry],
+    falls_back: bool,
+) -> Vec<Members> {
     let members = |port: u16, is_member: &dyn Fn(&InstanceEntry) -> bool| {
         let chosen = without_draining(available.iter().copied().filter(|entry| is_member(entry)).collect());
         Members {
@@ -205,7 +211,9 @@ fn eligible<'a>(answers: &[Answer<'a>], is_secondary: bool) -> Vec<&'a InstanceE
         // Only a writer has no lag. A reader that was named the writer serves reads until it has opened the volume.
         if is_available && status.lag_ms.is_none_or(|lag| lag <= LAG_MS_MAX) {
             fresh.push(*entry);
-        } else if (is_secondary && is_available) || (status.hears_writer == Some(false) && (is_available || !entry.reader)) {
+        } else if (is_secondary && is_available)
+            || (status.hears_writer == Some(false) && (is_available || !entry.reader))
+        {
             without_writer.push(*entry);
         }
     }
@@ -243,7 +251,10 @@ mod tests {
                     status(InstanceState::Available, Some(lag_ms), Some(hears_writer)),
                 ),
             ];
-            eligible(&answers, false).iter().map(|entry| entry.port).collect::<Vec<_>>()
+            eligible(&answers, false)
+                .iter()
+                .map(|entry| entry.port)
+                .collect::<Vec<_>>()
         };
         assert_eq!(ports(InstanceState::Available, LAG_MS_MAX, false), [1, 2]);
         assert_eq!(ports(InstanceState::Available, LAG_MS_MAX + 1, false), [1]);

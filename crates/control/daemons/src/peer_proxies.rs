@@ -31,7 +31,10 @@ pub(crate) fn connect(
     let dial = move |host: &str| -> Dialling {
         let key = match split_host(host) {
             (None, _) => Some(own_key.clone()),
-            (Some(_), _) => known.borrow().as_ref().and_then(|known| known.cluster_key_at(host).cloned()),
+            (Some(_), _) => known
+                .borrow()
+                .as_ref()
+                .and_then(|known| known.cluster_key_at(host).cloned()),
         };
         let (link, host) = (link.clone(), host.to_owned());
         Box::pin(async move {

@@ -34,6 +34,7 @@ pub mod import;
 mod inheritance;
 mod last_page;
 mod launched;
+mod lineage_file;
 mod log_end;
 pub mod log_export;
 mod log_severity;

@@ -164,8 +164,8 @@ pub struct Conversation {
     /// Its backend has preloaded an unknown library. The session keeps that backend, but unlike a pinned one it outlives it.
     pub has_preload_pin: bool,
     pub(crate) attempts: u8,
-    /// The volume of its last backend. A backtrack gives the cluster another one.
-    pub(crate) volume: [u8; 16],
+    /// The volume of its last backend. A backtrack gives the cluster another one, and each region has its own.
+    pub volume: [u8; 16],
     /// The session may have seen that volume's log up to here. No reader that has less goes on with it.
     pub seen: u64,
     /// Whether backends wait for the client's next request, for each [`Wait`](crate::Wait).
@@ -327,10 +327,10 @@ impl Conversation {
         self.is_between_transactions() && self.outlook().can_move() && !self.has_preload_pin
     }
 
-    /// Whether the client is in a transaction block, or waits for a request that cannot be repeated, of another volume than this.
-    pub fn is_undone_on(&self, volume: [u8; 16]) -> bool {
+    /// Whether the client is in a transaction block, or waits for a request that cannot be repeated.
+    pub fn has_unfinished_work(&self) -> bool {
         let has_executed = self.request.is_some_and(|request| request.repeatable_from.is_none());
-        self.volume != volume && (self.block != Block::None || has_executed)
+        self.block != Block::None || has_executed
     }
 
     /// Whether it would still be taken up after the backend at hand, and one more.

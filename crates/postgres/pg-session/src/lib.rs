@@ -20,6 +20,7 @@ mod fixed;
 mod heads;
 mod interruption;
 pub mod layout;
+pub mod lineage;
 pub mod message;
 mod outlook;
 mod patience;

@@ -44,7 +44,10 @@ pub(crate) fn across_regions(
     mut regions: watch::Receiver<Option<Regions>>,
 ) -> watch::Receiver<Option<Instance>> {
     let select = |designated: &Option<Instance>, regions: &Option<Regions>| {
-        regions.as_ref().and_then(Regions::foreign_writer).or_else(|| designated.clone())
+        regions
+            .as_ref()
+            .and_then(Regions::foreign_writer)
+            .or_else(|| designated.clone())
     };
     let (sender, writer) = watch::channel(select(&designated.borrow(), &regions.borrow()));
     tokio::spawn(async move {

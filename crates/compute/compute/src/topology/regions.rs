@@ -14,7 +14,9 @@ pub(super) fn rows(view: Option<&View>, participants: &[Participant]) -> Vec<Val
     let mut regions = Vec::from_iter(regions);
     regions.sort_by_key(|(name, _)| **name != record.region);
     let regions = regions.into_iter();
-    regions.map(|(name, seen)| row(Some(name), name == record.shared.primary(), seen, measured_at_us)).collect()
+    regions
+        .map(|(name, seen)| row(Some(name), name == record.shared.primary(), seen, measured_at_us))
+        .collect()
 }
 
 fn standalone(participants: &[Participant]) -> RegionView {
@@ -31,7 +33,14 @@ fn standalone(participants: &[Participant]) -> RegionView {
 }
 
 /// What the other regions learn about an instance.
-pub(crate) fn instance_report(Participant { name, session, standing, .. }: &Participant) -> InstanceReport {
+pub(crate) fn instance_report(
+    Participant {
+        name,
+        session,
+        standing,
+        ..
+    }: &Participant,
+) -> InstanceReport {
     InstanceReport {
         name: name.clone(),
         is_writer: *session == 0,
@@ -82,7 +91,13 @@ mod tests {
             let report = json!({ "instances": [{ "is_writer": true }, { "lag_us": 5000 }] });
             let seen = json!({ "report": report, "is_reachable": is_reachable, "lag_ms": lag_ms });
             let row = row(Some("eu"), is_primary, &serde_json::from_value(seen).unwrap(), None);
-            Vec::from_iter(row["instances"].as_array().unwrap().iter().map(|one| one["lag_ms"].as_u64()))
+            Vec::from_iter(
+                row["instances"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|one| one["lag_ms"].as_u64()),
+            )
         };
         assert_eq!(lags(true, true, None), [None, Some(5)]);
         assert_eq!(lags(false, true, Some(100)), [Some(105)]);

@@ -155,7 +155,12 @@ impl Endpoint {
     }
 
     /// Enters a session in this proxy's table, because `borealis clients` does not ask the proxies of other regions.
-    fn list_forwarded(&self, notes: &[u8], instance: &Instance, address: Option<SocketAddr>) -> io::Result<PooledSession> {
+    fn list_forwarded(
+        &self,
+        notes: &[u8],
+        instance: &Instance,
+        address: Option<SocketAddr>,
+    ) -> io::Result<PooledSession> {
         let mut notes = Notes::decode(notes).ok_or_else(unexpected)?;
         notes.instance = instance.clone();
         let listed = self.register(notes, address);

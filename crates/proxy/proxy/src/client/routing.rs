@@ -392,7 +392,10 @@ impl Endpoint {
     /// Whether this endpoint needs a server in a region that has none, so that it would hold its clients in vain.
     pub(super) fn is_headless(&self) -> bool {
         let regions = self.peers.network.regions.borrow();
-        self.spread.is_some() && regions.as_ref().is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
+        self.spread.is_some()
+            && regions
+                .as_ref()
+                .is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
     }
 
     pub(super) fn without_server(&self) -> Refusal {

@@ -104,9 +104,11 @@ mod tests {
 
     /// The record of `eu` after these regions have been the primary.
     fn record(primaries: &[&str]) -> Record {
-        let term = |(epoch, primary)| json!({
-            "epoch": epoch, "failover_epoch": 0, "primary": primary, "start": "0/0", "start_written_at_us": 0,
-        });
+        let term = |(epoch, primary)| {
+            json!({
+                "epoch": epoch, "failover_epoch": 0, "primary": primary, "start": "0/0", "start_written_at_us": 0,
+            })
+        };
         let shared = json!({
             "id": "shop",
             "history": Vec::from_iter(primaries.iter().enumerate().map(term)),

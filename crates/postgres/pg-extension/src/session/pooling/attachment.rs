@@ -14,6 +14,7 @@ use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 use super::channel::SharedChannel;
 use super::sequences::Known;
 use crate::configuration::settings;
+use crate::server::errors;
 
 /// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
 const STATUS_LINE: usize = 8;
@@ -138,6 +139,15 @@ pub fn outlives_server() -> bool {
 /// That of this server, as a shared state names it.
 pub(super) fn volume() -> [u8; 16] {
     settings::volume().map(VolumeId::bytes).unwrap_or_default()
+}
+
+/// That of this server, if it is part of a global database. It can change while the server runs.
+pub(super) fn lineage() -> Option<Vec<u8>> {
+    match std::fs::read(pg_session::lineage::FILE) {
+        Ok(lineage) => Some(lineage),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Err(error) => errors::die(format!("could not read {}: {error}", pg_session::lineage::FILE), ""),
+    }
 }
 
 /// That of this server, if it is a writer.

@@ -5,8 +5,10 @@
 //! over: the next server preloads it, too.
 
 use std::cell::{Cell, RefCell};
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, OsStr};
 use std::mem::ManuallyDrop;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::ptr::null_mut;
 
 use pg_session::PinReason;
@@ -18,6 +20,9 @@ use super::library_names::{is_poolable, name_of};
 use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
 use crate::server::errors;
+
+/// Every server has preloaded this library, from its own cluster's directory.
+const OWN_NAME: &str = "borealis";
 
 struct Library {
     name: String,
@@ -54,13 +59,25 @@ pub(super) fn serialized() -> Vec<u8> {
     }
 }
 
-/// The name and the path of each loaded library.
-fn names_and_paths() -> Vec<(String, CString)> {
+/// Loads the libraries that another backend has [`serialized`]. Its server may have had them in another directory.
+pub(super) fn load(paths: &[u8]) {
+    for (name, path) in names_and_paths(paths).into_iter().filter(|(name, _)| name != OWN_NAME) {
+        let file = match Path::new(OsStr::from_bytes(path.to_bytes())).exists() {
+            true => path,
+            false => CString::new(name).expect("it is part of the path"),
+        };
+        // SAFETY: a text that is only read. PostgreSQL looks for a plain name in `dynamic_library_path`, and loads no file twice.
+        unsafe { pg_sys::load_file(file.as_ptr(), false) };
+    }
+}
+
+/// The name and the path of each library in a list.
+fn names_and_paths(paths: &[u8]) -> Vec<(String, CString)> {
     let both = |path: &[u8]| {
         let name = name_of(&String::from_utf8_lossy(path)).to_owned();
         (name, CString::new(path).expect("the list was split at its zeros"))
     };
-    serialized()
+    paths
         .split(|byte| *byte == 0)
         .filter(|path| !path.is_empty())
         .map(both)
@@ -69,7 +86,7 @@ fn names_and_paths() -> Vec<(String, CString)> {
 
 /// Runs in the postmaster, after all libraries were preloaded.
 pub fn warn_of_unknown_libraries() {
-    for (name, _) in names_and_paths() {
+    for (name, _) in names_and_paths(&serialized()) {
         if !is_poolable(&name, &settings::poolable_libraries()) {
             errors::warn(format!(
                 "connection pooling is disabled, because the preloaded library {name:?} is not in borealis.poolable_libraries"
@@ -93,7 +110,7 @@ fn summary() -> Summary {
 }
 
 fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
-    let (all, allowed) = (names_and_paths(), settings::poolable_libraries());
+    let (all, allowed) = (names_and_paths(&serialized()), settings::poolable_libraries());
     let (has_unknown, pinning) = LOADED.with_borrow_mut(|loaded| {
         let known_count = loaded.len();
         loaded.extend(all[known_count..].iter().map(|(name, _)| Library {

@@ -119,11 +119,11 @@ pub(super) fn note_greeting() {
     });
 }
 
-/// Whether a new process would do for the client what this one can, after the `previous` session. `has_same_session` is asked when
+/// Whether a new process would do for the client what this one can. `has_same_session` is asked when
 /// the settings are those of a login. Unless the answer is yes, the process has to end.
-pub(super) fn is_repeatable(previous: &Session<'_>, has_same_session: impl FnOnce() -> bool) -> bool {
+pub(super) fn is_repeatable(has_same_session: impl FnOnce() -> bool) -> bool {
     let is_repeatable = |first: &First| {
-        let libraries = previous.get(Topic::Libraries, &[]).unwrap_or_default();
+        let libraries = super::libraries::serialized();
         // The list only grows, and ends with an empty name.
         let mut added = libraries[first.libraries_bytes - 1..].split(|byte| *byte == 0);
         added.all(|path| path.is_empty() || path.ends_with(USUAL_LIBRARY))

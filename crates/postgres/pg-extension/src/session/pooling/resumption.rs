@@ -3,18 +3,19 @@
 //! The client hears nothing of its greeting, or of the client before. The backend restores the session where any error ends the
 //! process: a session is whole, or its client is closed. A transaction block that the client is in is begun anew, and doomed: only
 //! its end gets no error, unless that is a commit. A client whose transaction a backtrack has undone is closed instead, since it
-//! would repeat that on data that has gone back.
+//! would repeat that on data that has gone back. So is every client that comes from before the failover of a global database.
 
 use std::ffi::CStr;
 use std::time::Duration;
 
+use pg_session::lineage::VolumeChange;
 use pg_session::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
 use pgrx::pg_sys;
 
 use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{placeholders, prepared, readmission, session, settings};
+use super::{libraries, placeholders, prepared, readmission, session, settings};
 use crate::server::{errors, log_position, own_transaction};
 
 /// How long a reader may take to come as far as the session was.
@@ -52,13 +53,20 @@ pub(super) fn give_up() {
 /// Makes the client's session out of the `previous` one. What both have stays as it is, with its plans. Gives whether they
 /// differ in libraries, settings or statements.
 pub(super) fn restore(previous: &Session<'_>) -> bool {
-    let conversation = enter_volume();
-    let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
+    let (conversation, has_moved) = enter_volume();
+    // This volume's epochs say nothing about a commit on another one.
+    let verdict = conversation
+        .commit()
+        .filter(|_| !has_moved)
+        .map_or(Verdict::Unknown, verdict_on);
     let journal = attachment::with(|attachment| {
         attachment.prologue.as_mut()?.resumption = Some(attachment.shared_state.resume(verdict));
         Some(attachment.shared_state.journal().to_vec())
     });
     let journal = journal.flatten().expect("there is a prologue");
+    if has_moved {
+        session::note_lineage();
+    }
     let kept = Session::read(&journal).expect("a session has written it");
     if conversation.identity != session::identity() {
         errors::die(
@@ -92,7 +100,7 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
     if differs {
         own_transaction::run(|| {
             if !has_libraries {
-                session::load_libraries(libraries);
+                libraries::load(libraries);
             }
             if !has_settings {
                 let application = kept
@@ -131,20 +139,37 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
     differs
 }
 
-/// How far the client is on this server's volume. Closes one that was amid a transaction on another.
-fn enter_volume() -> Conversation {
+/// How far the client is on this server's volume, and whether it comes from another one.
+fn enter_volume() -> (Conversation, bool) {
     let volume = attachment::volume();
-    if attachment::with(|attachment| attachment.shared_state.conversation().is_undone_on(volume)) == Some(true) {
-        errors::end_session(
-            "the cluster was backtracked, and the transaction belongs to an abandoned timeline".to_owned(),
-            "Reconnect, and check the data before retrying.",
-        );
+    let left = attachment::with(|attachment| *attachment.shared_state.conversation()).expect("there is a prologue");
+    let has_moved = left.has_begun() && left.volume != volume;
+    if has_moved {
+        close_if_data_is_lost(&left);
     }
     let entered = attachment::with(|attachment| {
         attachment.shared_state.note_volume(volume);
         *attachment.shared_state.conversation()
     });
-    entered.expect("there is a prologue")
+    (entered.expect("there is a prologue"), has_moved)
+}
+
+fn close_if_data_is_lost(left: &Conversation) {
+    let lineage = attachment::lineage();
+    let change = attachment::with(|attachment| {
+        let kept = attachment.shared_state.session();
+        VolumeChange::between(kept.get(Topic::Identity, session::LINEAGE), lineage.as_deref())
+    });
+    let reason = match change.expect("there is a prologue") {
+        VolumeChange::Diverged => {
+            "the global database has failed over, or this region has left it, so recent commits may be lost"
+        }
+        VolumeChange::Backtrack if left.has_unfinished_work() => {
+            "the cluster was backtracked, and the transaction belongs to an abandoned timeline"
+        }
+        VolumeChange::Backtrack | VolumeChange::Lossless => return,
+    };
+    errors::end_session(reason.to_owned(), "Reconnect, and check the data before retrying.");
 }
 
 /// Only the writer epoch that follows the commit's knows where that one's transaction ids ended.

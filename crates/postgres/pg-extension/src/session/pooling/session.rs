@@ -15,6 +15,9 @@ use super::settings::APPLICATION;
 use super::{attachment, connected, libraries, pins, placeholders, random, sequences, settings};
 use crate::server::{builtin_functions, log_position, own_transaction, process};
 
+/// The name under which a session has the lineage of its global database.
+pub(super) const LINEAGE: &[u8] = b"lineage";
+
 static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
 
 pub(super) fn install() {
@@ -48,6 +51,18 @@ pub(super) fn note_identity(application: &CStr) {
             .shared_state
             .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
     });
+    note_lineage();
+}
+
+/// The session belongs to this server's lineage, if there is one.
+pub(super) fn note_lineage() {
+    if let Some(lineage) = attachment::lineage() {
+        attachment::with(|attachment| {
+            attachment
+                .shared_state
+                .note(Change::Set(Topic::Identity, LINEAGE, &lineage))
+        });
+    }
 }
 
 /// Before `ReadyForQuery`; `is_idle`: it says that there is no transaction.
@@ -146,10 +161,4 @@ pub(super) fn note_commit() {
             attachment.shared_state.set_pin(PinReason::Unsettled, true);
         });
     }
-}
-
-/// Loads what the last backend had, as a parallel worker does.
-pub(super) fn load_libraries(paths: &[u8]) {
-    // SAFETY: what `SerializeLibraryState` wrote, which is only read.
-    unsafe { pg_sys::RestoreLibraryState(paths.as_ptr().cast_mut().cast()) };
 }

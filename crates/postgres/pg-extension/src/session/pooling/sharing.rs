@@ -126,7 +126,7 @@ pub(super) fn change_client() -> bool {
         let offer_login = || {
             let secret = cancel_secret().ok()?;
             let offered = cancel_key(process::pid(), secret);
-            key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
+            key = login::is_repeatable(|| LOGIN.get() == Some(&login_hash())).then_some(offered);
             key
         };
         client_socket::let_go()?;
