@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
+use harness::hosts::{DIRECTORY, Host};
+
 /// Clock ticks of `/proc/PID/stat` in a second; fixed on Linux for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
 /// A system counts as at rest when its processes use less of a CPU than this …
@@ -19,6 +22,15 @@ pub type Seconds = BTreeMap<String, f64>;
 /// What every process that belongs to `directory` has used so far, children that ended included.
 pub fn used(directory: &Path) -> Seconds {
     sum_by_kind(directory, |_, ticks| ticks as f64 / TICKS_PER_SECOND)
+}
+
+/// The same for one of several hosts, whose directories all have the same name.
+pub fn used_on(host: &Host) -> Result<Seconds> {
+    let network = host.shell("readlink /proc/self/ns/net")?;
+    Ok(sum_by_kind(Path::new(DIRECTORY), |pid, ticks| match std::fs::read_link(format!("/proc/{pid}/ns/net")) {
+        Ok(own) if own == Path::new(network.trim()) => ticks as f64 / TICKS_PER_SECOND,
+        _ => 0.0,
+    }))
 }
 
 /// The mebibytes that they have in memory; what several processes share counts in parts.

@@ -140,6 +140,7 @@ fn test(tier: suite::Tier, options: &[&str]) -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
+        Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         _ => dependencies::install_for_bench()?,
     }
