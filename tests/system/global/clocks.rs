@@ -34,10 +34,16 @@ fn check_lag_and_rpo(regions: &Regions, primary: &Region, secondary: &Region) ->
         assert!(!held.is_finished());
         for observer in [primary, secondary] {
             let lag = lag(observer, secondary)?;
-            assert!(RPO <= lag && lag <= began.elapsed() + RPO, "{lag:?} in {}", observer.name());
+            assert!(
+                RPO <= lag && lag <= began.elapsed() + RPO,
+                "{lag:?} in {}",
+                observer.name()
+            );
         }
         regions.heal()?;
-        [first, held].into_iter().try_for_each(|commit| commit.join().expect("it does not panic").map(drop))
+        [first, held]
+            .into_iter()
+            .try_for_each(|commit| commit.join().expect("it does not panic").map(drop))
     })?;
     secondary.wait_until_equal(primary, "counted")
 }

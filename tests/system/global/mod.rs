@@ -1,6 +1,6 @@
 //! Global databases, whose regions `harness::regions` builds from namespaces.
 
-mod links;
 mod clocks;
 mod host_loss;
+mod links;
 mod rivals;

@@ -72,7 +72,9 @@ fn a_region_that_was_ahead_follows_a_failover() -> Result<()> {
         eu.borealis(&["global", "switchover", "us"])?;
         assert_eq!(us.sql(NOTES)?, "common,new,second");
         write(&us, "third")?;
-        [eu, ap].iter().try_for_each(|region| region.wait_until_equal(&us, "notes"))
+        [eu, ap]
+            .iter()
+            .try_for_each(|region| region.wait_until_equal(&us, "notes"))
     })
 }
 

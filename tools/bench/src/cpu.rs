@@ -27,10 +27,13 @@ pub fn used(directory: &Path) -> Seconds {
 /// The same for one of several hosts, whose directories all have the same name.
 pub fn used_on(host: &Host) -> Result<Seconds> {
     let network = host.shell("readlink /proc/self/ns/net")?;
-    Ok(sum_by_kind(Path::new(DIRECTORY), |pid, ticks| match std::fs::read_link(format!("/proc/{pid}/ns/net")) {
-        Ok(own) if own == Path::new(network.trim()) => ticks as f64 / TICKS_PER_SECOND,
-        _ => 0.0,
-    }))
+    Ok(sum_by_kind(
+        Path::new(DIRECTORY),
+        |pid, ticks| match std::fs::read_link(format!("/proc/{pid}/ns/net")) {
+            Ok(own) if own == Path::new(network.trim()) => ticks as f64 / TICKS_PER_SECOND,
+            _ => 0.0,
+        },
+    ))
 }
 
 /// The mebibytes that they have in memory; what several processes share counts in parts.

@@ -50,7 +50,13 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     hosts::isolated_program("bench-global", |network| {
         let machine = Machine::observe()?;
         let (regions, [us, eu]) = Regions::boot(network)?;
-        let run = Run { sizes, regions, us, eu, standalone: network.add_host("a")? };
+        let run = Run {
+            sizes,
+            regions,
+            us,
+            eu,
+            standalone: network.add_host("a")?,
+        };
         for host in [&run.us.host(), &run.standalone] {
             host.up(&[])?;
             pgbench(&["-i", "-q", "-s", &sizes.scale.to_string(), &url(host)?])?;
@@ -73,7 +79,11 @@ pub fn run(sizes: &Sizes) -> Result<()> {
              | Write stall of a switchover, {} trials | {} |\n\n\
              | Measurement | Result |\n|---|---|\n\
              | From the failover command to the first commit, one trial | {:.1} s |\n{costs}{seeding}",
-            LOAD.join(" "), sizes.scale, stalls.len(), distribution(&stalls), failover.as_secs_f64()
+            LOAD.join(" "),
+            sizes.scale,
+            stalls.len(),
+            distribution(&stalls),
+            failover.as_secs_f64()
         );
         machine.publish("Global database", &text)
     })
@@ -82,7 +92,10 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 impl Run<'_> {
     /// Adds the second region, and returns rows of the report.
     fn seed(&self) -> Result<String> {
-        let bytes: f64 = self.us.sql("SELECT sum(pg_database_size(oid)) FROM pg_database")?.parse()?;
+        let bytes: f64 = self
+            .us
+            .sql("SELECT sum(pg_database_size(oid)) FROM pg_database")?
+            .parse()?;
         let (invitation, began) = (self.us.invite(&self.eu)?, Instant::now());
         self.eu.join_with(&invitation, &[])?;
         self.eu.wait_until_caught_up(&self.us)?;
@@ -174,12 +187,17 @@ impl Run<'_> {
 
 fn url(host: &Host) -> Result<String> {
     let url = host.borealis(&["connection-string"])?;
-    Ok(format!("{}?sslmode=disable", url.trim().split('?').next().unwrap_or_default()))
+    Ok(format!(
+        "{}?sslmode=disable",
+        url.trim().split('?').next().unwrap_or_default()
+    ))
 }
 
 /// Runs the load, and returns its transactions a second.
 fn load(host: &Host, seconds: usize, options: &[&str]) -> Result<f64> {
-    transactions_a_second(&pgbench(&[&LOAD, options, &["-T", &seconds.to_string(), &url(host)?]].concat())?)
+    transactions_a_second(&pgbench(
+        &[&LOAD, options, &["-T", &seconds.to_string(), &url(host)?]].concat(),
+    )?)
 }
 
 /// Commits before, during and after `work`. Returns each value of the probe with the time of its acknowledgement.

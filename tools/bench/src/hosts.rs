@@ -106,9 +106,11 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 /// Runs `pgbench` as a client on the private network, and returns its output.
 pub fn pgbench(arguments: &[&str]) -> Result<String> {
-let output = Command::new(Path::new(POSTGRESQL_BIN).join("pgbench")).args(arguments).output()?;
-ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-Ok(String::from_utf8(output.stdout)?)
+    let output = Command::new(Path::new(POSTGRESQL_BIN).join("pgbench"))
+        .args(arguments)
+        .output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 fn start_borealis(network: &Network, hosts: &[Host; 3]) -> Result<System> {
@@ -162,10 +164,10 @@ impl<'a> Deployment<'a> {
     fn latency(&self, host: &Host, statement: &str, clients: &str, sizes: &Sizes) -> Result<f64> {
         let script = self.network.shared_folder().join("script.sql");
         std::fs::write(&script, statement)?;
-let (seconds, script, url) = (sizes.seconds.to_string(), script.to_string_lossy(), self.url(host)?);
-let options = ["-n", "-M", "prepared", "-c", clients, "-T", &seconds, "-f", &script];
-latency::median_of(|logging| pgbench(&[&options, logging, &[&url]].concat()))
-}
+        let (seconds, script, url) = (sizes.seconds.to_string(), script.to_string_lossy(), self.url(host)?);
+        let options = ["-n", "-M", "prepared", "-c", clients, "-T", &seconds, "-f", &script];
+        latency::median_of(|logging| pgbench(&[&options, logging, &[&url]].concat()))
+    }
 
     /// The seconds without commits, first without and then with etcd's leader on the lost host. All hosts are destroyed afterwards.
     fn host_losses(self) -> Result<[f64; 2]> {

@@ -91,8 +91,8 @@ enum Command {
     Failovers(failovers::Sizes),
     /// Three hosts beside Patroni: commit latency, forwarding, TLS and the loss of a host. It needs root.
     Hosts(hosts::Sizes),
-/// Two regions: lag, switchover, failover, seeding, and the cost to the writer and the link. It needs root.
-Global(global::Sizes),
+    /// Two regions: lag, switchover, failover, seeding, and the cost to the writer and the link. It needs root.
+    Global(global::Sizes),
     /// More clients than backends, beside PgBouncer.
     Clients(clients::Sizes),
     /// What a retention window and a backup cost, and how long clones, backtracks and restores take.
@@ -118,7 +118,7 @@ fn main() -> Result<()> {
         Some(Command::Readers(sizes)) => return readers::run(sizes),
         Some(Command::Failovers(sizes)) => return failovers::run(sizes),
         Some(Command::Hosts(sizes)) => return hosts::run(sizes),
-Some(Command::Global(sizes)) => return global::run(sizes),
+        Some(Command::Global(sizes)) => return global::run(sizes),
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),

@@ -1,5 +1,7 @@
 //! Handshakes and refusals on loopback.
 
+mod regions;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -25,7 +25,7 @@ pub const FORWARDS_MAX: usize = 512;
 /// Connections that the gateway of one other host may have open. More are closed.
 pub(crate) const INCOMING_MAX: usize = 4096;
 /// Connections of other regions that are relayed at a time. More are closed.
-pub(crate) const FOREIGN_MAX: usize = 4096;
+pub const FOREIGN_MAX: usize = 4096;
 /// Idle tunnels that are kept for each host.
 pub(crate) const IDLE_TUNNELS_MAX: usize = 64;
 /// An older tunnel is not used again, so that certificates are verified regularly.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use host_link::{Authority, HostLink, Keys, Members, Role};
+use host_link::{Authority, HostLink, Keys, Members, PeerRegion, Role, Service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::task::{LocalSet, spawn_local};
@@ -47,6 +47,7 @@ impl Pair {
         let gateways = hosts.map(|host| {
             let members = members.clone();
             let link = HostLink::new(folder.join(host), Role::Gateway, move || Ok(members.clone()));
+            let link = with_region(link, &authority, address);
             let gateway = Rc::new(Gateway::new(link, folder.join("daemon")));
             spawn_local(incoming::serve(gateway.clone(), ports.remove(0)));
             gateway
@@ -82,6 +83,20 @@ impl Pair {
         let client = UnixStream::connect(self.folder.join("known")).await.unwrap();
         (client, self.daemon.accept().await.unwrap().0)
     }
+}
+
+/// Every region has the pair's authority, and its hosts are at `address`. The link itself claims to be in `eu`.
+fn with_region(link: HostLink, authority: &Authority, address: SocketAddr) -> HostLink {
+    let region = PeerRegion {
+        own_region: "eu".to_owned(),
+        cluster: "0123".to_owned(),
+        trusted: authority.certificate().to_owned(),
+        hosts: ["host-1", "host-2"]
+            .map(|host| (host.to_owned(), (address.ip().to_string(), address.port())))
+            .into(),
+        shared_clusters: [].into(),
+    };
+    link.with_regions(move |_| Ok(Some(region.clone())))
 }
 
 fn check(name: &str, test: impl AsyncFnOnce(Pair)) {
@@ -181,5 +196,36 @@ fn members_and_joining_hosts_get_past_silent_strangers() {
         agent.write_all(b"welcome").await.unwrap();
         drop(agent);
         assert_eq!(joining.await.unwrap().unwrap(), b"welcome");
+    });
+}
+
+#[test]
+fn a_daemon_reads_the_region_of_a_relayed_connection_first() {
+    check("region", async |pair| {
+        let global = Service::Global {
+            database: "1".to_owned(),
+        };
+        for (role, service, line) in [
+            (Role::Agent, Service::Region, r#""eu""#),
+            (Role::Instance, global, r#"{"peer":"eu"}"#),
+        ] {
+            let link = HostLink::new(pair.folder.join("host-1"), role, || Ok(Members::new()));
+            let link = with_region(link, &pair.authority, pair.address);
+            let mut unrouted = link.dial("us/host-2", &service).await.unwrap();
+            assert!(unrouted.read_u8().await.is_err());
+
+            pair.gateways[1]
+                .routes
+                .borrow_mut()
+                .foreign
+                .insert(service.clone(), pair.folder.join("daemon"));
+            let mut client = link.dial("us/host-2", &service).await.unwrap();
+            client.write_all(b"request").await.unwrap();
+            client.shutdown().await.unwrap();
+            let (mut daemon, _) = pair.daemon.accept().await.unwrap();
+            assert_eq!(read_all(&mut daemon).await, format!("{line}\nrequest").as_bytes());
+            daemon.write_u8(7).await.unwrap();
+            assert_eq!(client.read_u8().await.unwrap(), 7);
+        }
     });
 }

@@ -408,6 +408,11 @@ fn fixed() -> String {
             "The address with the most loses its oldest one.",
         ),
         (
+            "Connections of other regions that a gateway relays",
+            gateway::config::FOREIGN_MAX.to_string(),
+            "Further connections are closed.",
+        ),
+        (
             "Connections through one forwarded socket",
             gateway::config::FORWARDS_MAX.to_string(),
             "Further connections wait.",
