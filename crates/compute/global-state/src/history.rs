@@ -83,8 +83,8 @@ impl History {
         later.map(|term| term.start).min().unwrap_or(Lsn::MAX)
     }
 
-    pub(crate) fn latest(&self, is_wanted: impl Fn(&Term) -> bool) -> Option<&Term> {
-        self.0.iter().rfind(|term| is_wanted(term))
+    pub(crate) fn previous(&self) -> Option<&Term> {
+        self.0.iter().nth_back(1)
     }
 
     pub(crate) fn contains(&self, term: Epoch) -> bool {

@@ -178,10 +178,6 @@ impl Record {
             return Duty::Rewind(common_end);
         }
         self.volume_history = self.shared.history.clone();
-        if self.must_fail_over() {
-            // The adopted history has made this region the successor of a removed primary.
-            return self.begin(opened);
-        }
         self.steady_duty()
     }
 
@@ -235,7 +231,6 @@ impl Record {
     /// Admits a member. Repeating it changes nothing.
     pub fn admit(&mut self, id: String, member: Member) -> Result<(), Refusal> {
         self.require_primary()?;
-        self.require_region(&self.region)?;
         if self.shared.members.contains_key(&id) {
             return Ok(());
         }
@@ -278,14 +273,12 @@ impl Record {
         self.intent == Some(Intent::Failover) || self.succeeds_removed_primary()
     }
 
-    /// A removal can race with the switchover or failover that makes the same region the primary. The latest primary that is
-    /// still a member then takes over. A volume that has diverged follows its own history, so that its commits are kept.
+    /// A removal can race with the switchover or failover that makes the same region the primary. The primary that it has
+    /// replaced then takes over again. If that has been removed too, an operator has to accept the loss of a failover.
     fn succeeds_removed_primary(&self) -> bool {
         let best = &self.shared.history;
-        let has_diverged = !best.contains(self.volume_history.current().epoch);
-        let history = if has_diverged { &self.volume_history } else { best };
-        let latest = history.latest(|term| !self.shared.is_vacant(term));
-        self.shared.is_vacant(best.current()) && latest.is_some_and(|term| term.belongs_to(&self.region, &self.member))
+        let mut replaced = best.previous().into_iter().chain([self.volume_history.current()]);
+        self.shared.is_vacant(best.current()) && replaced.any(|term| term.belongs_to(&self.region, &self.member))
     }
 
     fn steady_duty(&self) -> Duty {
@@ -316,6 +309,9 @@ impl Record {
     }
 
     fn require_primary(&self) -> Result<(), Refusal> {
+        if self.is_removed() {
+            return Err(Refusal::UnknownRegion(self.region.clone()));
+        }
         let refusal = || Refusal::NotPrimary(self.shared.primary().to_owned());
         self.is_primary().then_some(()).ok_or_else(refusal)
     }

@@ -78,6 +78,8 @@ fn a_primary_that_has_handed_over_to_a_removed_region_takes_over_again() {
     let [mut us, mut eu, mut ap] = regions();
     eu.remove("eu").unwrap();
     switch_over(&mut us, "eu", opened(16, 50));
+    eu.merge(&us.shared);
+    assert_eq!(eu.remove("us"), Err(Refusal::UnknownRegion("eu".into())));
     us.merge(&eu.shared);
     ap.merge(&us.shared);
     assert!(!us.permits(&Duty::Receive));
