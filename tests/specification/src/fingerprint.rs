@@ -2,13 +2,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::model::State;
-
 /// No state's fingerprint.
 pub(crate) const NOWHERE: u64 = 0;
 
 /// Names a state in 64 bits.
-pub(crate) fn fingerprint(state: &State) -> u64 {
+pub(crate) fn fingerprint(state: &impl Hash) -> u64 {
     let mut mixer = Mixer::default();
     state.hash(&mut mixer);
     mixer.finish().max(NOWHERE + 1)

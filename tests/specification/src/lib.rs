@@ -7,7 +7,7 @@
 //! takes for granted and what it leaves out stands in `docs/internals/specification.md`.
 //!
 //! Read [`names`], [`descriptor`], [`segment`], [`recovery`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
-//! The read [`lease`] has a separate model.
+//! The read [`lease`] and the [`global`] database have separate models.
 //!
 //! Invariants:
 //! - A state is all the memory there is; a step depends on nothing else. No clock, no chance.
@@ -20,6 +20,7 @@ mod configuration;
 pub mod descriptor;
 mod explorer;
 mod fingerprint;
+pub mod global;
 mod injected_bug;
 pub mod lease;
 pub mod membership;
