@@ -9,7 +9,7 @@
 )]
 
 use bytes::Bytes;
-use timeline::Path;
+use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
 use crate::lease::{Grant, LeaseStatus};
@@ -222,6 +222,15 @@ pub enum Request {
         from: VersionCursor,
         bytes_max: u32,
     },
+    /// As [`Request::FetchHistory`], for a volume in another region: the versions are not encrypted, and lie on its timeline `label`.
+    ExportHistory {
+        segment: SegmentId,
+        after: Position,
+        through: Position,
+        from: VersionCursor,
+        bytes_max: u32,
+        label: Branch,
+    },
     /// Give the headers of the flushes that end above `after` and lead to `through`, as far as group 0 still has them.
     ReadFlushes {
         segment: SegmentId,
@@ -273,6 +282,7 @@ impl Request {
             | Request::ShareLayers { segment, .. }
             | Request::BeginSegment { segment, .. }
             | Request::FetchHistory { segment, .. }
+            | Request::ExportHistory { segment, .. }
             | Request::ReadFlushes { segment, .. }
             | Request::FillSegment { segment, .. }
             | Request::OutlineSegment { segment, .. }

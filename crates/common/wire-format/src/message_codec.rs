@@ -45,6 +45,7 @@ layout! {
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },
         43 => OutlineSegment { segment, outline },
+        44 => ExportHistory { segment, after, through, from, bytes_max, label },
     }
 }
 

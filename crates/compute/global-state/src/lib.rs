@@ -19,4 +19,4 @@ mod tests;
 
 pub use history::{History, Term};
 pub use members::{Member, Settings, Shared};
-pub use record::{Duty, Intent, Opened, Record, Refusal, Surplus};
+pub use record::{Duty, Intent, Opened, Record, Refusal, Surplus, SurplusRequest};

@@ -37,6 +37,26 @@ pub struct Surplus {
     pub through: Lsn,
 }
 
+/// The receiver's request to the agent for a clone with the surplus. The volume keeps its log until that clone exists.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SurplusRequest {
+    /// The volume whose log has diverged.
+    #[serde(with = "text")]
+    pub volume: VolumeId,
+    /// See [`Surplus::after`].
+    #[serde(with = "text")]
+    pub after: Lsn,
+    /// See [`Surplus::through`].
+    #[serde(with = "text")]
+    pub through: Lsn,
+    /// The cluster ID of the clone. The agent records it before it creates the clone.
+    pub clone_id: Option<String>,
+    /// The clone has its volume, and [`Record::surplus`] names it.
+    pub is_fulfilled: bool,
+    /// Why the agent's last attempt has failed.
+    pub problem: Option<String>,
+}
+
 /// A volume that is being seeded, and the history of its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Seed {
@@ -113,6 +133,8 @@ pub struct Record {
     pub intent: Option<Intent>,
     /// The surplus of this region's latest rewind.
     pub surplus: Option<Surplus>,
+    /// Present during a rewind.
+    pub surplus_request: Option<SurplusRequest>,
     seed: Option<Seed>,
 }
 
@@ -126,6 +148,7 @@ impl Record {
             shared,
             intent: None,
             surplus: None,
+            surplus_request: None,
             seed: None,
         }
     }
@@ -177,6 +200,7 @@ impl Record {
         if common_end < opened.end && !is_own_log {
             return Duty::Rewind(common_end);
         }
+        self.surplus_request = None;
         self.volume_history = self.shared.history.clone();
         self.steady_duty()
     }
@@ -205,6 +229,12 @@ impl Record {
     /// Notes the history of a new volume. It must be stored before that volume becomes the cluster's.
     pub fn plan_seed(&mut self, volume: VolumeId, history: History) {
         self.seed = Some(Seed { volume, history });
+    }
+
+    /// Asks the agent for a clone of the volume's log, unless that log was requested before.
+    pub fn request_surplus(&mut self, volume: VolumeId, after: Lsn, through: Lsn) {
+        self.surplus_request.take_if(|request| (request.volume, request.through) != (volume, through));
+        self.surplus_request.get_or_insert(SurplusRequest { volume, after, through, clone_id: None, is_fulfilled: false, problem: None });
     }
 
     /// Records a request. Repeating it, also after its completion, changes nothing.

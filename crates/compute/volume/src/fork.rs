@@ -60,6 +60,9 @@ pub enum ForkError {
         /// Where they begin.
         floor: Lsn,
     },
+    /// New groups cannot be placed.
+    #[error("a zone has fewer than two storage nodes with free space")]
+    NoRoom,
     /// Too many nodes are away, damaged or behind.
     #[error("too few segments of protection group {group} are available; missing: {}", missing.join(", "))]
     TooFew {
@@ -72,7 +75,7 @@ pub enum ForkError {
 
 /// How far a copy of the new volume is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+pub(crate) enum Stage {
     Planned,
     Unborn,
     Filled { floor: Lsn },
@@ -94,6 +97,8 @@ struct Source {
 pub struct Fork {
     descriptor: VolumeDescriptor,
     path: Path,
+    /// The segments count as filled once they have everything up to here.
+    cut: Lsn,
     source: Option<Source>,
     stages: BTreeMap<SegmentId, Stage>,
     /// The lowest floor above the cut that a copy has told.
@@ -135,13 +140,20 @@ impl Fork {
             ..like.clone()
         };
         let descriptor = inherited.opened_by(epoch, cut.lsn);
-        Ok(Fork {
-            path: descriptor.path()?,
-            stages: descriptor.listed().map(|copy| (copy.segment, Stage::Planned)).collect(),
-            descriptor,
-            source: None,
-            folded: None,
-        })
+        let stages = descriptor.listed().map(|copy| (copy.segment, Stage::Planned)).collect();
+        Fork::resume(descriptor, stages)
+    }
+
+    /// The fork with this plan, whose segments have reached these stages.
+    pub(crate) fn resume(descriptor: VolumeDescriptor, stages: BTreeMap<SegmentId, Stage>) -> Result<Fork, ForkError> {
+        let path = descriptor.path()?;
+        Ok(Fork { cut: path.start().lsn, path, stages, descriptor, source: None, folded: None })
+    }
+
+    /// Adds the timeline of `epoch` at `end`. The caller has to supply the versions between the cut and `end`.
+    pub(crate) fn extended(self, epoch: Epoch, end: Lsn) -> Result<Fork, ForkError> {
+        let descriptor = self.descriptor.opened_by(epoch, end);
+        Ok(Fork { path: descriptor.path()?, descriptor, ..self })
     }
 
     /// Plans a fork that shares the layers of `source`. Its copies lie where those of `placed` do, which has all of the source's
@@ -173,8 +185,8 @@ impl Fork {
         &self.descriptor
     }
 
-    fn cut(&self) -> Lsn {
-        self.path.start().lsn
+    pub(crate) fn stage(&self, segment: SegmentId) -> Stage {
+        self.stages[&segment]
     }
 
     /// What is still to be asked in a step.
@@ -251,7 +263,7 @@ impl Fork {
             request: Request::TellReach {
                 segment: copy.segment,
                 path: source.path.clone(),
-                cut: self.cut(),
+                cut: self.cut,
             },
             member: copy.member(),
         };
@@ -303,7 +315,7 @@ impl Fork {
 
     /// An unborn copy has every version of its group up to the cut, durably, but for those that only reads below `floor` need.
     pub fn filled(&mut self, segment: SegmentId, floor: Lsn) {
-        if self.cut() < floor {
+        if self.cut < floor {
             self.folded = Some(self.folded.map_or(floor, |lowest| lowest.min(floor)));
             return;
         }
@@ -328,11 +340,9 @@ impl Fork {
                 (Step::Begin, stage) => stage == Stage::Begun,
             };
             let (come, missing): (Vec<_>, Vec<_>) = group.members.iter().partition(has_come);
-            let full = come.iter().filter(|copy| copy.kind == SegmentKind::Full).count();
-            let come: BTreeSet<SegmentId> = come.iter().map(|copy| copy.segment).collect();
-            if full < FILLED_COPIES_MIN || !group.membership().writable(&come) {
+            if !can_begin_with(group, &come) {
                 return Err(match self.folded {
-                    Some(floor) => ForkError::Folded { cut: self.cut(), floor },
+                    Some(floor) => ForkError::Folded { cut: self.cut, floor },
                     None => ForkError::TooFew {
                         group: GroupId::from_raw(group.group),
                         missing: missing.iter().map(|copy| copy.node.clone()).collect(),
@@ -358,7 +368,7 @@ impl Fork {
         if !cfg!(test) && !units::checks::are_thorough() {
             return;
         }
-        let is_above = |stage: &Stage| matches!(stage, Stage::Filled { floor } if self.cut() < *floor);
+        let is_above = |stage: &Stage| matches!(stage, Stage::Filled { floor } if self.cut < *floor);
         assert!(!self.stages.values().any(is_above), "nothing is folded above the cut");
         assert_eq!(
             self.stages.len(),
@@ -366,6 +376,13 @@ impl Fork {
             "each copy has an identity of its own"
         );
     }
+}
+
+/// Whether these members are enough for a group of a fork.
+pub(crate) fn can_begin_with(group: &GroupDescriptor, members: &[&MemberDescriptor]) -> bool {
+    let full = members.iter().filter(|member| member.kind == SegmentKind::Full).count();
+    let segments: BTreeSet<SegmentId> = members.iter().map(|member| member.segment).collect();
+    FILLED_COPIES_MIN <= full && group.membership().writable(&segments)
 }
 
 impl Source {

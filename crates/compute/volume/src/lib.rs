@@ -36,6 +36,7 @@ mod shipper;
 pub mod spreading;
 pub mod stripes;
 pub mod tolerance;
+pub mod transfer;
 
 pub use descriptor::VolumeDescriptor;
 pub use descriptor::first_start::{FirstStart, ForkKind};

@@ -302,9 +302,30 @@ impl Client {
         self.ask(&ControlRequest::SkipEpochs { through }).await.map(drop)
     }
 
-    /// Keeps the plan of a fork; [`ControlError::Refused`] if a later epoch was taken, as for the next two.
+    /// An epoch for a timeline of a fork. The taken epoch stays the same.
+    pub async fn reserve_epoch(&self) -> Result<u64, ControlError> {
+        match self.ask(&ControlRequest::ReserveEpoch).await? {
+            ControlAnswer::Epoch(epoch) => Ok(epoch),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// The plan and the progress of the fork that is being filled.
+    pub async fn unfinished_fork(&self) -> Result<Option<(String, String)>, ControlError> {
+        match self.ask(&ControlRequest::UnfinishedFork).await? {
+            ControlAnswer::UnfinishedFork(fork) => Ok(fork),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// Keeps the plan of a fork; [`ControlError::Refused`] if a later epoch was taken, as for the next three.
     pub async fn plan_fork(&self, epoch: u64, plan: String) -> Result<(), ControlError> {
         self.ask(&ControlRequest::PlanFork { epoch, plan }).await.map(drop)
+    }
+
+    /// Keeps how far the planned fork is filled.
+    pub async fn set_fork_progress(&self, epoch: u64, progress: String) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::SetForkProgress { epoch, progress }).await.map(drop)
     }
 
     /// Makes the planned fork the cluster's volume. An unreachable process may have done it.

@@ -62,6 +62,19 @@ pub(crate) fn skip_epochs(store: &dyn Store, through: u64) -> Result<(), StoreEr
     })
 }
 
+/// Assigns an epoch that no cluster holds.
+pub(crate) fn reserve_epoch(store: &dyn Store) -> Result<u64, StoreError> {
+    update(store, next_epoch)
+}
+
+fn next_epoch(update: &mut Update<'_>) -> Result<u64, StoreError> {
+    let header: Header = update.get(keys::HEADER)?.unwrap_or_default();
+    let next = header.epoch_share.next_after(update.get(keys::EPOCH_COUNTER)?.unwrap_or(0));
+    let epoch = next.ok_or_else(|| StoreError::entry(keys::HEADER, "its share has no further epoch"))?;
+    update.put(keys::EPOCH_COUNTER.to_owned(), &epoch);
+    Ok(epoch)
+}
+
 impl<'a> Cluster<'a> {
     /// A key consists of letters and digits.
     pub(crate) fn new(store: &'a dyn Store, key: &'a str) -> Result<Cluster<'a>, Rejection> {
@@ -202,12 +215,8 @@ impl<'a> Cluster<'a> {
                 return Err(Rejection::OtherWriter(named.name.clone()));
             }
             require(after.is_none_or(|after| after == record.epoch))?;
-            let header: Header = update.get(keys::HEADER)?.unwrap_or_default();
-            let last = update.get(keys::EPOCH_COUNTER)?.unwrap_or(0);
-            let next = header.epoch_share.next_after(last);
-            record.epoch = next.ok_or_else(|| StoreError::entry(keys::HEADER, "its share has no further epoch"))?;
+            record.epoch = next_epoch(update)?;
             record.revision += 1;
-            update.put(keys::EPOCH_COUNTER.to_owned(), &record.epoch);
             stored_volume(update, record)
         })
     }
@@ -242,7 +251,24 @@ impl<'a> Cluster<'a> {
                 discarded::add(update, earlier)?;
             }
             record.fork = Some(descriptors::write(update, None, plan)?);
+            record.fork_progress = None;
             Ok(())
+        })
+    }
+
+    pub(crate) fn set_fork_progress(&self, epoch: u64, progress: &str) -> Result<(), Rejection> {
+        self.with_record(|_, record| {
+            require(record.epoch == epoch && record.fork.is_some())?;
+            record.fork_progress = Some(progress.to_owned());
+            Ok(())
+        })
+    }
+
+    /// The plan and the progress of the fork, if it has any.
+    pub(crate) fn unfinished_fork(&self) -> Result<Option<(String, String)>, Rejection> {
+        self.with_record(|update, record| match record.fork.zip(record.fork_progress.clone()) {
+            Some((fork, progress)) => Ok(Some((descriptors::load(update, fork)?, progress))),
+            None => Ok(None),
         })
     }
 
@@ -268,6 +294,7 @@ impl<'a> Cluster<'a> {
             if ABANDONED_VOLUMES_MAX < record.abandoned.len() {
                 discarded::add(update, record.abandoned.remove(0).volume)?;
             }
+            record.fork_progress = None;
             record.backtrack = None;
             record.revision += 1;
             Ok(())
@@ -278,6 +305,7 @@ impl<'a> Cluster<'a> {
     pub(crate) fn abandon_fork(&self, epoch: u64, why: &str) -> Result<(), Rejection> {
         self.with_record(|update, record| {
             require(record.epoch == epoch)?;
+            record.fork_progress = None;
             if let Some(fork) = record.fork.take() {
                 discarded::add(update, fork)?;
             }

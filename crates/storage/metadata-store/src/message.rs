@@ -132,6 +132,17 @@ pub enum ControlRequest {
         /// Its descriptor as it is to be.
         plan: String,
     },
+    /// Assign an epoch for a timeline of a fork, without making it the taken one.
+    ReserveEpoch,
+    /// Keep how far the planned fork is filled. Only the holder of the taken epoch may.
+    SetForkProgress {
+        /// The taken epoch.
+        epoch: u64,
+        /// The holder's own description of it.
+        progress: String,
+    },
+    /// Which fork is being filled?
+    UnfinishedFork,
     /// The planned fork is the cluster's volume from now on. That fulfils an order for a backtrack.
     AdoptFork {
         /// The fork's first epoch, which is the taken one.
@@ -232,6 +243,9 @@ pub struct Abandonment {
     pub end: u64,
     /// Where the next volume went on.
     pub to: u64,
+    /// A global database has replaced it, so only the backup may still need it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_superseded: bool,
 }
 
 /// A volume that was the cluster's until a backtrack. Nobody writes to it.
@@ -444,6 +458,10 @@ pub enum ControlAnswer {
     EncryptionProgress(NodesEncryption),
     /// The cluster's volumes.
     Histories(Box<Histories>),
+    /// The reserved epoch.
+    Epoch(u64),
+    /// The plan and the progress of the fork that is being filled.
+    UnfinishedFork(Option<(String, String)>),
     /// The discarded volumes of all clusters.
     Discarded(Vec<Discarded>),
     /// The entries under a prefix.

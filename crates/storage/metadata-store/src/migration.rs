@@ -104,6 +104,7 @@ impl Conversion {
             volume: self.take_descriptor(&name("record")),
             plan: self.take_descriptor(&name("plan")),
             fork: self.take_descriptor(&name("fork")),
+            fork_progress: None,
             abandoned: Vec::new(),
             backtrack: self.take_optional(&name("backtrack"))?,
             refusal: self.old.texts.remove(&name("refusal")),

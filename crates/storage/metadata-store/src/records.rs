@@ -24,6 +24,9 @@ pub(crate) struct ClusterRecord {
     pub(crate) plan: Option<DescriptorId>,
     /// A fork that is being created.
     pub(crate) fork: Option<DescriptorId>,
+    /// How far that fork is filled, if a later epoch can continue it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fork_progress: Option<String>,
     /// Its volumes before backtracks, oldest first.
     pub(crate) abandoned: Vec<AbandonedRecord>,
     /// The pending request for a backtrack.

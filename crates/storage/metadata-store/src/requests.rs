@@ -135,6 +135,9 @@ impl Handler<'_> {
             ControlRequest::AddCluster => done(cluster.add()?),
             ControlRequest::RemoveCluster => done(cluster.remove()?),
             ControlRequest::SkipEpochs { through } => done(cluster::skip_epochs(store, through)?),
+            ControlRequest::ReserveEpoch => ControlAnswer::Epoch(cluster::reserve_epoch(store)?),
+            ControlRequest::SetForkProgress { epoch, progress } => done(cluster.set_fork_progress(epoch, &progress)?),
+            ControlRequest::UnfinishedFork => ControlAnswer::UnfinishedFork(cluster.unfinished_fork()?),
             ControlRequest::PlanFork { epoch, plan } => done(cluster.plan_fork(epoch, &plan)?),
             ControlRequest::AdoptFork {
                 epoch,

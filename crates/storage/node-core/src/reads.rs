@@ -19,6 +19,7 @@ pub fn is_read(request: &Request) -> bool {
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
             | Request::FetchHistory { .. }
+| Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }
@@ -52,6 +53,7 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
             }
         }
         Read::Versions(asked) => Response::Versions(store.versions(id, &asked)?),
+        Read::Export(asked, label) => Response::Versions(store.export(id, &asked, label)?),
         Read::Log(asked) => Response::Log(store.log(id, &asked)?),
         Read::Layers { heir, floor } => share_layers(store, &[(id, heir, floor)]).remove(0)?,
         Read::Flushes(asked) => Response::Flushes(store.flushes(id, &asked)?),

@@ -10,10 +10,12 @@
 //! highest floor of all.
 
 mod cut;
+mod export;
 mod one_key;
 mod runs;
 
 use bytes::Bytes;
+use timeline::Branch;
 use units::{Position, SegmentId};
 use wire_format::message::{VersionCursor, Versions, VersionsAsked};
 
@@ -34,6 +36,12 @@ const PARTS: usize = 16;
 const DIVIDED_BYTES_MIN: u64 = 32 << 20;
 
 impl PageStore {
+    /// As [`PageStore::versions`], but unencrypted and on the timeline `label` of another region's volume.
+    pub fn export(&self, segment: SegmentId, asked: &VersionsAsked, label: Branch) -> Result<Versions, ReadError> {
+        let versions = self.versions(segment, asked)?;
+        export::relabel(versions, &self.segment(segment)?.keys.cipher()?, label)
+    }
+
     /// A part of the versions that are asked for.
     pub fn versions(&self, segment: SegmentId, asked: &VersionsAsked) -> Result<Versions, ReadError> {
         let segment = self.indexed_segment(segment)?;

@@ -1,7 +1,7 @@
 //! What a segment asks of its shell.
 
 use bytes::Bytes;
-use timeline::Path;
+use timeline::{Branch, Path};
 use units::{Lsn, PageKey, Position, SegmentId};
 use wire_format::log::LogAsked;
 use wire_format::message::{Member, Outline, Request, Response, VersionCursor, Versions, VersionsAsked};
@@ -73,6 +73,8 @@ pub enum Read {
     },
     /// Versions of every key, in the order of keys.
     Versions(VersionsAsked),
+    /// The same for another region, on this timeline of its volume.
+    Export(VersionsAsked, Branch),
     /// The segment's share of the log.
     Log(LogAsked),
     /// Every layer, for another segment of the node to name.

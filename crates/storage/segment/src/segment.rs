@@ -235,6 +235,7 @@ impl Segment {
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::FetchHistory { .. }
+| Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }

@@ -287,6 +287,7 @@ fn carry_out(batches: &[EncodedBatch], read: Read) -> Response {
         | Read::Log(_)
         | Read::Layers { .. }
         | Read::Flushes(_)
+        | Read::Export(..)
         | Read::Fill(..) => {
             unreachable!("see `may_read`")
         }

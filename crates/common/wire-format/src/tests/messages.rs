@@ -210,6 +210,16 @@ fn request() -> impl Strategy<Value = Request> {
                 bytes_max,
             }
         }),
+        (segment(), position(), position(), position()).prop_map(|(segment, after, through, parent)| {
+            Request::ExportHistory {
+                segment,
+                after,
+                through,
+                from: VersionCursor::default(),
+                bytes_max: 1 << 20,
+                label: timeline::Branch { epoch: through.epoch, parent },
+            }
+        }),
         (segment(), lsn(), position()).prop_map(|(segment, after, through)| Request::ReadFlushes {
             segment,
             after,

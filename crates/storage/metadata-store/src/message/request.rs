@@ -59,6 +59,7 @@ impl ControlRequest {
                 | Self::Storage
                 | Self::EncryptionProgress
                 | Self::Histories
+                | Self::UnfinishedFork
                 | Self::Discarded
                 | Self::ReadPrefix { .. }
                 | Self::Wait { .. }

@@ -114,7 +114,7 @@ impl Runs {
 }
 
 /// One run as it is put together, at the end of the answer's bytes.
-struct RunWriter<'a> {
+pub(super) struct RunWriter<'a> {
     cipher: &'a Cipher,
     content: &'a mut Vec<u8>,
     run: Run,
@@ -124,7 +124,7 @@ struct RunWriter<'a> {
 }
 
 impl<'a> RunWriter<'a> {
-    fn new(cipher: &'a Cipher, content: &'a mut Vec<u8>) -> RunWriter<'a> {
+    pub(super) fn new(cipher: &'a Cipher, content: &'a mut Vec<u8>) -> RunWriter<'a> {
         RunWriter {
             cipher,
             content,
@@ -135,7 +135,7 @@ impl<'a> RunWriter<'a> {
         }
     }
 
-    fn push(&mut self, key: &Key, version: &Version) {
+    pub(super) fn push(&mut self, key: &Key, version: &Version) {
         if self.block_first_key.is_none() {
             self.block_first_key = Some(key.clone());
         }
@@ -208,7 +208,7 @@ impl<'a> RunWriter<'a> {
     }
 
     /// The run, if there is anything in it.
-    fn finish(mut self) -> Option<Run> {
+    pub(super) fn finish(mut self) -> Option<Run> {
         self.close_block();
         self.run.last_key = self.last_key?.encode();
         Some(self.run)

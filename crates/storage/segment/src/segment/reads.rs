@@ -3,7 +3,7 @@
 use timeline::Path;
 use units::{Epoch, Lsn, Position};
 use wire_format::log::LogAsked;
-use wire_format::message::{Refusal, Request, VersionsAsked};
+use wire_format::message::{Refusal, Request, VersionCursor, VersionsAsked};
 
 use crate::Read;
 use crate::segment::Segment;
@@ -25,6 +25,7 @@ impl Segment {
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
             | Request::FetchHistory { .. }
+| Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }
@@ -118,17 +119,8 @@ impl Segment {
             }
             Request::ShareLayers { heir, path, needed, .. } => self.permit_sharing(*heir, path, *needed),
             Request::ReadLog { asked, .. } => self.permit_log(asked).map(Read::Log),
-            Request::FetchHistory {
-                after,
-                through,
-                from,
-                bytes_max,
-                ..
-            } => Ok(Read::Versions(VersionsAsked {
-                from: from.clone(),
-                bytes_max: *bytes_max,
-                ..self.permit_history(*after, *through)?
-            })),
+            Request::FetchHistory { after, through, from, bytes_max, .. } => self.permit_part(*after, *through, from, *bytes_max).map(Read::Versions),
+Request::ExportHistory { after, through, from, bytes_max, label, .. } => Ok(Read::Export(self.permit_part(*after, *through, from, *bytes_max)?, *label)),
             Request::ReadFlushes { after, through, .. } => {
                 let after = Position::new(Epoch::ZERO, *after);
                 self.permit_history(after, *through).map(Read::Flushes)
@@ -203,6 +195,10 @@ impl Segment {
         let is_unborn = self.state.copying && self.vouches && self.peers().is_empty();
         let fill = is_unborn.then_some(fill);
         fill.ok_or_else(|| crate::segment::malformed("only an unborn segment is filled"))
+    }
+
+    fn permit_part(&self, after: Position, through: Position, from: &VersionCursor, bytes_max: u32) -> Result<VersionsAsked, Refusal> {
+        Ok(VersionsAsked { from: from.clone(), bytes_max, ..self.permit_history(after, through)? })
     }
 
     /// Exactly what leads to `through`. A path that sees a position has its whole history, whichever reign the segment heard of last.
