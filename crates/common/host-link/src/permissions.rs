@@ -19,6 +19,7 @@ impl Identity {
                 | Request::OpenStream { .. }
                 | Request::TellStanding { .. }
                 | Request::TellReach { .. }
+                | Request::ExportHistory { .. }
                 | Request::FetchHistory { .. }
                 | Request::ReadFlushes { .. }
                 | Request::ReadFlushHeader { .. }

@@ -17,6 +17,10 @@ use crate::topology::Topology;
 
 /// Readers of one volume.
 pub const READERS_MAX: usize = 15;
+/// The default rate of seeding and catch-ups in a global database, which is about half of a gigabit link.
+pub const TRANSFER_BYTES_PER_SECOND_DEFAULT: u64 = 64 << 20;
+/// The lowest such rate.
+pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 /// Which instances are readers, asked anew each time: they come and go while the writer runs.
 #[derive(Clone, Default)]
@@ -37,6 +41,28 @@ impl Readers {
 impl fmt::Debug for Readers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Readers")
+    }
+}
+
+/// Reads how many bytes a second seeding and catch-ups may download.
+#[derive(Clone, Default)]
+pub struct TransferRate(Option<Arc<dyn Fn() -> io::Result<u64> + Send + Sync>>);
+
+impl TransferRate {
+    /// The function is called for each part of a transfer.
+    pub fn new(read: impl Fn() -> io::Result<u64> + Send + Sync + 'static) -> TransferRate {
+        TransferRate(Some(Arc::new(read)))
+    }
+
+    pub(crate) fn bytes_per_second(&self) -> io::Result<u64> {
+        let rate = self.0.as_ref().map_or(Ok(TRANSFER_BYTES_PER_SECOND_DEFAULT), |read| read())?;
+        Ok(rate.max(TRANSFER_BYTES_PER_SECOND_MIN))
+    }
+}
+
+impl fmt::Debug for TransferRate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TransferRate")
     }
 }
 
@@ -114,6 +140,8 @@ pub struct Instance {
     pub stripe_bytes: Option<u64>,
     /// What bounds it.
     pub limits: Limits,
+    /// How fast it may copy another region's volume.
+    pub transfer_rate: TransferRate,
     /// The cluster's readers; it may be one of them.
     pub readers: Readers,
     /// Tells whether the read lease is in force.

@@ -49,12 +49,12 @@ struct Node {
     since: Instant,
 }
 
-/// Makes one fork for the holder of `epoch`, which is the fork's first.
+/// Makes one fork for the holder of `epoch`, which is also the first epoch of a fork that is planned here.
 pub struct Forking<'a> {
     control: &'a Client,
     caller: &'a Caller,
     epoch: Epoch,
-    first_start: FirstStart,
+    first_start: Option<FirstStart>,
     nodes: BTreeMap<String, Node>,
 }
 
@@ -65,30 +65,36 @@ impl<'a> Forking<'a> {
             control,
             caller,
             epoch,
-            first_start: FirstStart::default(),
+            first_start: Some(FirstStart::default()),
             nodes: BTreeMap::new(),
         }
     }
 
     /// Makes the fork a backtrack that continues this counter of the abandoned timeline.
     pub(crate) fn for_backtrack(mut self, identifier_counter: u32) -> Self {
-        self.first_start = FirstStart {
+        self.first_start = Some(FirstStart {
             kind: ForkKind::Backtrack,
             identifier_counter: Some(identifier_counter),
-        };
+        });
+        self
+    }
+
+    /// Makes the fork a secondary region's volume. It continues the primary's history, so its first server has nothing to adjust.
+    pub(crate) fn for_secondary(mut self) -> Self {
+        self.first_start = None;
         self
     }
 
     /// Lets a clone or a restore take over the subscriptions of its source, if `with_jobs` is set.
     pub fn with_jobs(mut self, with_jobs: bool) -> Self {
-        self.first_start.kind = if with_jobs { ForkKind::Takeover } else { ForkKind::Copy };
+        self.first_start.get_or_insert_default().kind = if with_jobs { ForkKind::Takeover } else { ForkKind::Copy };
         self
     }
 
     /// The fork is not of the latest state, so its subscriptions cannot continue: publishers send no change twice.
     pub fn note_earlier_state(&mut self) {
-        if self.first_start.kind == ForkKind::Takeover {
-            self.first_start.kind = ForkKind::Copy;
+        if let Some(first_start) = self.first_start.as_mut().filter(|start| start.kind == ForkKind::Takeover) {
+            first_start.kind = ForkKind::Copy;
         }
     }
 
@@ -108,9 +114,7 @@ impl<'a> Forking<'a> {
         }
         let (volume, mut identities) = identities()?;
         let mut fork = Fork::of(source, placed, cut, (volume, self.epoch), &mut identities)?;
-        self.create(&mut fork).await?;
-        self.take(&mut fork, Step::Reach).await?;
-        self.take(&mut fork, Step::Share).await?;
+        self.inherit(&mut fork).await?;
         self.adopt(fork, leaving).await
     }
 
@@ -122,7 +126,15 @@ impl<'a> Forking<'a> {
         Ok(fork)
     }
 
-    async fn create(&mut self, fork: &mut Fork) -> Result<(), ForkingError> {
+    /// Creates the segments of a fork, and gives them the layers of its source.
+    pub(crate) async fn inherit(&mut self, fork: &mut Fork) -> Result<(), ForkingError> {
+        self.create(fork).await?;
+        self.take(fork, Step::Reach).await?;
+        Ok(self.take(fork, Step::Share).await?)
+    }
+
+    /// Records the plan of a fork, and creates its segments.
+    pub(crate) async fn create(&mut self, fork: &mut Fork) -> Result<(), ForkingError> {
         self.control
             .plan_fork(self.epoch.raw(), fork.planned().to_text())
             .await?;
@@ -138,7 +150,7 @@ impl<'a> Forking<'a> {
         fork.is_enough(Step::Share)?;
         self.take(&mut fork, Step::Begin).await?;
         let descriptor = VolumeDescriptor {
-            first_start: Some(self.first_start),
+            first_start: self.first_start,
             ..fork.finish()?
         };
         self.control
@@ -205,7 +217,7 @@ impl<'a> Forking<'a> {
     }
 }
 
-fn identities() -> Result<(VolumeId, Identities), ForkingError> {
+pub(crate) fn identities() -> Result<(VolumeId, Identities), ForkingError> {
     let random = || random_bytes().map_err(|why| ForkingError::Identities(format!("{why:?}")));
     Ok((VolumeId::from_bytes(random()?), Identities::from_seed(random()?)))
 }

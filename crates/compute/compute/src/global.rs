@@ -2,3 +2,4 @@
 
 pub(crate) mod source;
 mod stream;
+mod transfer;

@@ -34,6 +34,10 @@ telemetry::metrics! {
     pub(crate) WRITER_EPOCHS: Counter = Counter::new("instance_reigns_total");
     /// Writer epochs that ended with a failure. The next epoch starts automatically.
     pub(crate) WRITER_EPOCHS_BROKEN: Counter = Counter::new("instance_reigns_broken_total");
+    /// Compressed page versions that a secondary region has downloaded for seeding and catch-ups.
+    pub(crate) TRANSFERRED_BYTES: Counter = Counter::new("instance_global_transferred_bytes_total");
+    /// Times that seeding or a catch-up began again, usually because the primary's GC horizon had passed it.
+    pub(crate) TRANSFER_RESTARTS: Counter = Counter::new("instance_global_transfer_restarts_total");
     /// Starts of PostgreSQL. All but the first are restarts.
     pub POSTGRESQL_STARTS: Counter = Counter::new("instance_postgresql_starts_total");
     /// Duration of volume recovery, including the request for a new writer epoch.

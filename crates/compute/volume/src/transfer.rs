@@ -22,6 +22,7 @@ use crate::fleet::Identities;
 use crate::fork::{self, Fork, ForkError, Stage};
 use crate::growth::GroupPlacer;
 use crate::placement::StorageNode;
+use crate::retention::WINDOW_USUAL;
 
 /// The bounds of one request for versions. An answer can be four times as long, and has to fit into a frame.
 pub const PART_BYTES_MIN: u32 = 64 << 10;
@@ -62,6 +63,8 @@ pub struct Cursor {
 pub struct Progress {
     /// The bytes that were copied.
     pub bytes: u64,
+    /// The sum and the number of the groups' estimated sizes.
+    estimates: (u64, u64),
     /// Versions that only reads below this LSN need may be missing.
     #[serde(with = "text")]
     floor: Lsn,
@@ -88,7 +91,7 @@ pub fn plan(
             let empty = VolumeDescriptor {
                 groups: Vec::new(),
                 segments,
-                first_start: None,
+                retention_seconds: WINDOW_USUAL.as_secs(),
                 ..creation::begun_anew(source, label)
             };
             let placed = with_groups(empty, source.groups.len(), nodes)?;
@@ -151,6 +154,7 @@ impl Progress {
     pub fn of(fork: &Fork) -> Progress {
         let mut progress = Progress {
             bytes: 0,
+estimates: (0, 0),
             floor: Lsn::ZERO,
             next_group: 0,
             cursors: BTreeMap::new(),
@@ -190,6 +194,16 @@ impl Progress {
         self.floor = self.floor.max(floor);
     }
 
+    /// The source has estimated how much a group has to copy.
+    pub fn note_group_size(&mut self, bytes: u64) {
+        self.estimates = (self.estimates.0.saturating_add(bytes), self.estimates.1 + 1);
+    }
+
+    /// The size of the transfer, if the other groups are like those that were estimated.
+    pub fn bytes_expected(&self, plan: &VolumeDescriptor) -> u64 {
+        (self.estimates.0 / self.estimates.1.max(1)).saturating_mul(plan.groups.len() as u64)
+    }
+
     /// The full segments of a group that have missed nothing.
     pub fn recipients<'a>(&self, group: &'a GroupDescriptor) -> Vec<&'a MemberDescriptor> {
         let mut members = self.participants(group);
@@ -197,14 +211,14 @@ impl Progress {
         members
     }
 
-    /// Continues without a segment, which is repaired from its peers later, unless the fork needs it. Returns whether it does so.
-    pub fn leave_out(&mut self, group: &GroupDescriptor, segment: SegmentId) -> bool {
+    /// Continues without these segments, which are repaired from their peers later. Returns `false` if the fork needs them.
+    pub fn leave_out(&mut self, group: &GroupDescriptor, segments: &[SegmentId]) -> bool {
         let mut others = self.participants(group);
-        others.retain(|member| member.segment != segment);
+        others.retain(|member| !segments.contains(&member.segment));
         let is_spare = fork::can_begin_with(group, &others);
         if is_spare {
-            let index = group.members.iter().position(|member| member.segment == segment);
-            self.incomplete.entry(group.group).or_default().extend(index);
+            let indexes = (0..group.members.len()).filter(|index| segments.contains(&group.members[*index].segment));
+            self.incomplete.entry(group.group).or_default().extend(indexes);
         }
         is_spare
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compute::capacity::RangeMax;
-use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, StorageAddress};
+use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, StorageAddress, TransferRate};
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
@@ -101,6 +101,9 @@ pub struct InstanceConfig {
     /// Those of them that share this host's memory. Not a setting.
     #[serde(skip)]
     pub local_readers: Readers,
+    /// How fast it may copy another region's volume. Not a setting.
+    #[serde(skip)]
+    pub transfer_rate: TransferRate,
     /// The maximum of its capacity range. Not a setting.
     #[serde(skip)]
     pub range_max: RangeMax,
@@ -195,6 +198,7 @@ impl InstanceConfig {
             segments: self.segments,
             group_bytes: self.group_bytes,
             stripe_bytes: self.stripe_bytes,
+            transfer_rate: self.transfer_rate.clone(),
             limits: self.limits.clone(),
             readers: self.readers.clone(),
             hosts: self.hosts.clone(),
