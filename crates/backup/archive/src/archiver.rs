@@ -284,8 +284,12 @@ impl Archiver {
         let is_other_volume = last.as_ref().is_some_and(|last| last.volume != look.volume);
         // The reign that has sealed a left volume wrote nothing.
         let mut starts = look.path.branches().iter().rev().map(|branch| branch.parent.lsn);
-        let start = starts
-            .find(|start| *start < look.durable || !self.succession.looks_back())
+        let start = starts.find(|start| *start < look.durable || !self.succession.looks_back());
+        // A secondary region's volume has log of its own below its last timeline, which stays empty while the primary is idle.
+        let start = start
+            .filter(|start| *start < look.durable)
+            .or(seam)
+            .or(start)
             .unwrap_or_default();
         if is_other_volume && look.durable <= start {
             return Err(ArchiveError::Source(

@@ -78,7 +78,8 @@ impl<D: Database> Process<'_, D> {
             at_us: now_us().unsigned_abs(),
             end: opened.branch.raw(),
             to: order.lsn,
-         is_superseded: false };
+            is_superseded: false,
+        };
         self.fork_for(&order, &volumes, &opened.descriptor, leaving, identifier_counter)
             .await?;
         self.settled_backtrack.set(order.number);

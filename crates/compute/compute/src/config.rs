@@ -55,7 +55,10 @@ impl TransferRate {
     }
 
     pub(crate) fn bytes_per_second(&self) -> io::Result<u64> {
-        let rate = self.0.as_ref().map_or(Ok(TRANSFER_BYTES_PER_SECOND_DEFAULT), |read| read())?;
+        let rate = self
+            .0
+            .as_ref()
+            .map_or(Ok(TRANSFER_BYTES_PER_SECOND_DEFAULT), |read| read())?;
         Ok(rate.max(TRANSFER_BYTES_PER_SECOND_MIN))
     }
 }

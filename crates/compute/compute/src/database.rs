@@ -111,6 +111,9 @@ pub trait Database {
     /// starts.
     fn restore(&self, end: VolumeEnd<'_>) -> impl Future<Output = Result<(Self::Restored, FlushParts), Ended>>;
 
+    /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
+    fn log_needed_from(durable: Lsn) -> Lsn;
+
     /// Starts a server, which reads from `source` and keeps `catalog` in step with its log.
     fn start(
         &self,
@@ -183,9 +186,6 @@ pub trait Server {
 
     /// Makes way for the next writer. If none comes, it goes on by itself.
     fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>>;
-
-    /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
-    fn log_needed_from(&self, durable: Lsn) -> Lsn;
 
     /// Time passes: the server tells its part of the status.
     fn tick(&mut self, status: &mut InstanceStatus);

@@ -93,7 +93,11 @@ impl<'a> Forking<'a> {
 
     /// The fork is not of the latest state, so its subscriptions cannot continue: publishers send no change twice.
     pub fn note_earlier_state(&mut self) {
-        if let Some(first_start) = self.first_start.as_mut().filter(|start| start.kind == ForkKind::Takeover) {
+        if let Some(first_start) = self
+            .first_start
+            .as_mut()
+            .filter(|start| start.kind == ForkKind::Takeover)
+        {
             first_start.kind = ForkKind::Copy;
         }
     }

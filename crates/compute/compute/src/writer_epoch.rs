@@ -293,7 +293,7 @@ impl<D: Database> WriterEpoch<'_, D> {
     }
 
     fn tick(&mut self, server: &mut D::Server) -> Result<(), Ended> {
-        self.log_needed_from = server.log_needed_from(self.source.durable());
+        self.log_needed_from = D::log_needed_from(self.source.durable());
         self.raise_floor();
         self.shipping.tick()?;
         self.maintain(|| server.starting_point())?;

@@ -233,8 +233,16 @@ impl Record {
 
     /// Asks the agent for a clone of the volume's log, unless that log was requested before.
     pub fn request_surplus(&mut self, volume: VolumeId, after: Lsn, through: Lsn) {
-        self.surplus_request.take_if(|request| (request.volume, request.through) != (volume, through));
-        self.surplus_request.get_or_insert(SurplusRequest { volume, after, through, clone_id: None, is_fulfilled: false, problem: None });
+        self.surplus_request
+            .take_if(|request| (request.volume, request.through) != (volume, through));
+        self.surplus_request.get_or_insert(SurplusRequest {
+            volume,
+            after,
+            through,
+            clone_id: None,
+            is_fulfilled: false,
+            problem: None,
+        });
     }
 
     /// Records a request. Repeating it, also after its completion, changes nothing.

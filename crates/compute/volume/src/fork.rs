@@ -147,13 +147,24 @@ impl Fork {
     /// The fork with this plan, whose segments have reached these stages.
     pub(crate) fn resume(descriptor: VolumeDescriptor, stages: BTreeMap<SegmentId, Stage>) -> Result<Fork, ForkError> {
         let path = descriptor.path()?;
-        Ok(Fork { cut: path.start().lsn, path, stages, descriptor, source: None, folded: None })
+        Ok(Fork {
+            cut: path.start().lsn,
+            path,
+            stages,
+            descriptor,
+            source: None,
+            folded: None,
+        })
     }
 
     /// Adds the timeline of `epoch` at `end`. The caller has to supply the versions between the cut and `end`.
     pub(crate) fn extended(self, epoch: Epoch, end: Lsn) -> Result<Fork, ForkError> {
         let descriptor = self.descriptor.opened_by(epoch, end);
-        Ok(Fork { path: descriptor.path()?, descriptor, ..self })
+        Ok(Fork {
+            path: descriptor.path()?,
+            descriptor,
+            ..self
+        })
     }
 
     /// Plans a fork that shares the layers of `source`. Its copies lie where those of `placed` do, which has all of the source's

@@ -85,7 +85,11 @@ pub fn plan(
     target: Target,
     identities: &mut Identities,
 ) -> Result<Fork, ForkError> {
-    let Target { volume, epochs: [label, epoch], through } = target;
+    let Target {
+        volume,
+        epochs: [label, epoch],
+        through,
+    } = target;
     match base {
         Base::Nothing(segments) => {
             let empty = VolumeDescriptor {
@@ -106,7 +110,11 @@ pub fn plan(
 
 /// Adds groups until there are `count`. Their segments have no identities, because a fork draws its own. If a zone is
 /// unavailable, its nodes get their segments later.
-pub fn with_groups(mut like: VolumeDescriptor, count: usize, nodes: &[StorageNode]) -> Result<VolumeDescriptor, ForkError> {
+pub fn with_groups(
+    mut like: VolumeDescriptor,
+    count: usize,
+    nodes: &[StorageNode],
+) -> Result<VolumeDescriptor, ForkError> {
     let revived = Vec::from_iter(nodes.iter().map(|node| StorageNode {
         is_alive: true,
         ..node.clone()
@@ -117,7 +125,9 @@ pub fn with_groups(mut like: VolumeDescriptor, count: usize, nodes: &[StorageNod
         let groups: Vec<GroupDescriptor> = (like.groups.len()..count).map(place).collect::<Option<_>>()?;
         Some((groups, placer.kinds()))
     };
-    let (groups, kinds) = place_on(nodes).or_else(|| place_on(&revived)).ok_or(ForkError::NoRoom)?;
+    let (groups, kinds) = place_on(nodes)
+        .or_else(|| place_on(&revived))
+        .ok_or(ForkError::NoRoom)?;
     if like.groups.is_empty() {
         like.segments = kinds;
     }
@@ -154,7 +164,7 @@ impl Progress {
     pub fn of(fork: &Fork) -> Progress {
         let mut progress = Progress {
             bytes: 0,
-estimates: (0, 0),
+            estimates: (0, 0),
             floor: Lsn::ZERO,
             next_group: 0,
             cursors: BTreeMap::new(),
@@ -181,7 +191,8 @@ estimates: (0, 0),
 
     /// Returns where the next pass of a remaining group begins.
     pub fn begin_pass(&mut self, group: u32) -> Cursor {
-        self.cursors.extend((self.next_group..=group).map(|group| (group, Cursor::default())));
+        self.cursors
+            .extend((self.next_group..=group).map(|group| (group, Cursor::default())));
         self.next_group = self.next_group.max(group + 1);
         self.cursors[&group].clone()
     }
@@ -241,7 +252,8 @@ estimates: (0, 0),
 
     /// The stage that a member has when the transfer is complete.
     fn stage(&self, group: &GroupDescriptor, index: usize) -> Stage {
-        let is_in = |sets: &BTreeMap<u32, BTreeSet<usize>>| sets.get(&group.group).is_some_and(|set| set.contains(&index));
+        let is_in =
+            |sets: &BTreeMap<u32, BTreeSet<usize>>| sets.get(&group.group).is_some_and(|set| set.contains(&index));
         match (is_in(&self.unmade), is_in(&self.incomplete)) {
             (true, _) => Stage::Planned,
             (false, true) => Stage::Unborn,

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use compute::fleet::is_short_of_room;
 use compute::system::now_us;
+use metadata_store::message::AbandonedVolume;
+use units::Epoch;
 use volume::VolumeDescriptor;
 use wire_format::{Request, Response};
 
@@ -28,6 +30,10 @@ const PAUSE: Duration = Duration::from_secs(2);
 const REMEMBERED_FOR: Duration = Duration::from_secs(120);
 /// How far the clock of another host is assumed to differ at most.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
+/// A superseded volume stays this long, so that the readers can move to its successor,
+const SUPERSEDED_AGE_MIN: Duration = Duration::from_secs(10);
+/// and this long while the backup may still need the end of its log.
+const SUPERSEDED_AGE_MAX: Duration = Duration::from_secs(600);
 
 /// When this agent first saw each abandoned volume of a cluster, by the volume's number.
 type FirstSeen = BTreeMap<u64, Instant>;
@@ -107,7 +113,12 @@ async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
     let histories = control.histories().await?;
     let first_seen = |number| (number, seen.get(&number).copied().unwrap_or_else(Instant::now));
     *seen = histories.left.iter().map(|left| first_seen(left.number)).collect();
-    let (Some(oldest), Some(present)) = (histories.left.first(), &histories.present.descriptor) else {
+    let (superseded, backtracked): (Vec<_>, Vec<_>) =
+        histories.left.iter().partition(|left| left.leaving.is_superseded);
+    if let Some(oldest) = superseded.first() {
+        discard_superseded(layout, oldest, seen[&oldest.number].elapsed()).await?;
+    }
+    let (Some(oldest), Some(present)) = (backtracked.first(), &histories.present.descriptor) else {
         return Ok(());
     };
     let present = VolumeDescriptor::parse(present)?;
@@ -128,6 +139,25 @@ async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
             is_expired,
             "volume.discard: a history that a backtrack left is not kept any more"
         );
+    }
+    Ok(())
+}
+
+/// Discards a volume that a secondary region has replaced, once the backup has continued on a later one.
+async fn discard_superseded(layout: &Layout, left: &AbandonedVolume, age: Duration) -> Result<()> {
+    let (control, descriptor) = (layout.control(), VolumeDescriptor::parse(&left.descriptor)?);
+    let (roster, path) = (control.storage().await?, descriptor.path()?);
+    let is_held = roster
+        .backup_hold
+        .is_some_and(|hold| path.visible_end(Epoch::from_raw(hold.epoch)).is_some());
+    let kept_for = if is_held {
+        SUPERSEDED_AGE_MAX
+    } else {
+        SUPERSEDED_AGE_MIN
+    };
+    if kept_for <= age || is_short_of_room(&roster.nodes, &descriptor) {
+        control.discard_left(left.number).await?;
+        tracing::info!(cluster = layout.name(), volume = %descriptor.volume, is_held, "volume.discard: it was superseded");
     }
     Ok(())
 }

@@ -38,6 +38,7 @@ mod sampling;
 mod settings;
 mod silence;
 mod storage;
+mod surplus;
 mod upgrade;
 mod watchdog;
 mod write_quorum;
@@ -383,6 +384,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(membership::run(layout.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
+    tokio::task::spawn_local(surplus::run(agent.clone()));
     tokio::task::spawn_local(keys::run(agent.clone()));
     let home = layout.clone();
     std::thread::spawn(move || cluster_config::metadata_key::maintain(&home));

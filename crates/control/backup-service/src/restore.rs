@@ -15,11 +15,11 @@ use control_api::error;
 use encryption::DataKey;
 use object_store::Store;
 use tokio::sync::mpsc;
-use units::{GroupId, SegmentId, VolumeId};
+use units::{GroupId, VolumeId};
 use volume::descriptor::{Seal, TimelineDescriptor};
 use volume::placement::StorageNode;
 use volume::retention::WINDOW_USUAL;
-use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
+use volume::{SegmentKinds, VolumeDescriptor, creation, transfer};
 use wire_format::versions::Outline;
 
 use super::distribution::Distributor;
@@ -175,7 +175,8 @@ impl VolumeRestore {
             branch: branches[at].parent.lsn,
             seal: branches.get(at + 1).map(|next| Seal(next.parent.lsn)),
         };
-        let mut like = VolumeDescriptor {
+        let like = VolumeDescriptor {
+            groups: Vec::new(),
             timelines: (0..branches.len()).map(timeline).collect(),
             retention_seconds: WINDOW_USUAL.as_secs(),
             group_blocks: shape.group_blocks,
@@ -187,25 +188,8 @@ impl VolumeRestore {
             },
             ..creation::descriptor(VolumeId::from_bytes([0; 16]), shape.engine.clone(), Vec::new())
         };
-        let living = nodes(layout).await?;
-        // Where a zone is away, its nodes get their copies later.
-        let all: Vec<StorageNode> = living
-            .iter()
-            .map(|node| StorageNode {
-                is_alive: true,
-                ..node.clone()
-            })
-            .collect();
-        let on = |nodes| {
-            let mut placer = growth::GroupPlacer::new(&like, nodes);
-            let groups = (0..shape.groups_count)
-                .map(|number| placer.place(number, std::iter::repeat(SegmentId::from_bytes([0; 16]))));
-            Some((groups.collect::<Option<_>>()?, placer.kinds()))
-        };
-        (like.groups, like.segments) = on(&living).or_else(|| on(&all)).ok_or_else(|| {
-            error!(LimitExceeded, "a zone has fewer than two storage nodes with free space"; "`borealis storage list` shows them")
-        })?;
-        Ok(like)
+        let placed = transfer::with_groups(like, shape.groups_count as usize, &nodes(layout).await?);
+        Ok(placed.map_err(|why| error!(LimitExceeded, "{why}"; "`borealis storage list` shows them"))?)
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use audit_log::Retention;
 use audit_log::config::{LOG_BYTES_DEFAULT, LOG_BYTES_MIN, RETENTION_DEFAULT};
+use compute::config::{TRANSFER_BYTES_PER_SECOND_DEFAULT, TransferRate};
 use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,9 @@ pub struct AgentConfig {
     /// The size beyond which the audit log deletes entries early.
     #[serde(skip_serializing_if = "equals::<LOG_BYTES_DEFAULT>")]
     pub audit_bytes_max: u64,
+    /// How fast a secondary cluster of a global database is seeded and catches up.
+    #[serde(skip_serializing_if = "equals::<TRANSFER_BYTES_PER_SECOND_DEFAULT>")]
+    pub transfer_bytes_per_second: u64,
 }
 
 impl Default for AgentConfig {
@@ -47,6 +51,7 @@ impl Default for AgentConfig {
             isolation: true,
             audit_retention_seconds: RETENTION_DEFAULT.as_secs(),
             audit_bytes_max: LOG_BYTES_DEFAULT,
+            transfer_bytes_per_second: TRANSFER_BYTES_PER_SECOND_DEFAULT,
         }
     }
 }
@@ -77,6 +82,14 @@ impl AgentConfig {
         self.failure_timeout_seconds
             .map(|seconds| Duration::from_secs(seconds.get()))
     }
+}
+
+/// Follows the transfer rate of a host's directory.
+pub fn transfer_rate(home: Layout) -> TransferRate {
+    TransferRate::new(move || {
+        let settings = AgentConfig::load(&home).map_err(|error| std::io::Error::other(format!("{error:#}")))?;
+        Ok(settings.transfer_bytes_per_second)
+    })
 }
 
 fn equals<const DEFAULT: u64>(value: &u64) -> bool {

@@ -181,6 +181,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 let mut config = configuration::of_instance(layout, &cluster, name)?;
                 config.pause_policy = pausing::policy(layout.clone());
                 server_audit::serve(&config.instance_directory())?;
+                config.transfer_rate = cluster_config::agent_settings::transfer_rate(layout.home());
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
                 match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {

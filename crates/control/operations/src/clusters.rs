@@ -7,6 +7,7 @@ mod description;
 pub(crate) mod first_restore;
 pub mod jobs;
 mod lifecycle;
+pub(crate) mod surplus;
 mod timelines;
 
 use anyhow::Result;

@@ -35,6 +35,7 @@ use control_api::{Call, Error, Observer, Request, Service};
 use serde_json::Value;
 
 pub use clusters::jobs;
+pub use clusters::surplus::keep_surplus;
 use context::Context;
 pub use encryption::progress::advance as advance_encryption;
 pub use hosts::upgrade::local as upgrade;

@@ -196,6 +196,10 @@ impl Database for MariaDb {
         import::first_contents(&self.config).map_err(|error| broken("make the first database", &error))
     }
 
+    fn log_needed_from(durable: Lsn) -> Lsn {
+        durable
+    }
+
     fn identifier_counter(opened: &RecoveredVolume, catalog: &Catalog) -> Result<u32, Ended> {
         Ok(last_binlog_number(
             &directory_of(catalog)?,

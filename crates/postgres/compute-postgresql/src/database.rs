@@ -16,7 +16,7 @@ use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::{BootstrapDirectory, blob};
 use telemetry::metrics::Scrape;
-use units::{EngineId, Position};
+use units::{EngineId, Lsn, Position};
 use volume::{FlushParts, RecoveredVolume};
 
 use crate::cache::Cache;
@@ -83,6 +83,10 @@ impl Database for PostgreSql {
     fn first_contents(&self) -> Result<FirstContents, Ended> {
         let data = import::make_cluster(&self.config).map_err(|error| broken("make the first cluster", &error))?;
         first_contents::read(&data).map_err(|error| broken("import the first cluster", &error))
+    }
+
+    fn log_needed_from(durable: Lsn) -> Lsn {
+        crate::server::log_needed_from(durable)
     }
 
     fn identifier_counter(opened: &RecoveredVolume, _: &Catalog) -> Result<u32, Ended> {

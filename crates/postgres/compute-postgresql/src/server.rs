@@ -228,10 +228,6 @@ impl Server for Running {
     }
 
     /// The next writer epoch makes the log's last page again, wherever this one stops.
-    fn log_needed_from(&self, durable: Lsn) -> Lsn {
-        log_needed_from(durable)
-    }
-
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.bytes_received;
         self.launched.tick(status);

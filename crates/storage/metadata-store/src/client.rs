@@ -325,7 +325,9 @@ impl Client {
 
     /// Keeps how far the planned fork is filled.
     pub async fn set_fork_progress(&self, epoch: u64, progress: String) -> Result<(), ControlError> {
-        self.ask(&ControlRequest::SetForkProgress { epoch, progress }).await.map(drop)
+        self.ask(&ControlRequest::SetForkProgress { epoch, progress })
+            .await
+            .map(drop)
     }
 
     /// Makes the planned fork the cluster's volume. An unreachable process may have done it.

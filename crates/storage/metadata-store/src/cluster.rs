@@ -69,7 +69,9 @@ pub(crate) fn reserve_epoch(store: &dyn Store) -> Result<u64, StoreError> {
 
 fn next_epoch(update: &mut Update<'_>) -> Result<u64, StoreError> {
     let header: Header = update.get(keys::HEADER)?.unwrap_or_default();
-    let next = header.epoch_share.next_after(update.get(keys::EPOCH_COUNTER)?.unwrap_or(0));
+    let next = header
+        .epoch_share
+        .next_after(update.get(keys::EPOCH_COUNTER)?.unwrap_or(0));
     let epoch = next.ok_or_else(|| StoreError::entry(keys::HEADER, "its share has no further epoch"))?;
     update.put(keys::EPOCH_COUNTER.to_owned(), &epoch);
     Ok(epoch)

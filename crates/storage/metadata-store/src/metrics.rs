@@ -48,7 +48,9 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::SetRetention { .. } | ControlRequest::SetBackupHold(_) => 11,
         ControlRequest::AddCluster | ControlRequest::RemoveCluster => 12,
         ControlRequest::SkipEpochs { .. }
-| ControlRequest::ReserveEpoch | ControlRequest::SetForkProgress { .. } | ControlRequest::UnfinishedFork
+        | ControlRequest::ReserveEpoch
+        | ControlRequest::SetForkProgress { .. }
+        | ControlRequest::UnfinishedFork
         | ControlRequest::PlanFork { .. }
         | ControlRequest::AdoptFork { .. }
         | ControlRequest::AbandonFork { .. }

@@ -19,7 +19,7 @@ pub fn is_read(request: &Request) -> bool {
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
             | Request::FetchHistory { .. }
-| Request::ExportHistory { .. }
+            | Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }

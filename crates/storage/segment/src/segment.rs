@@ -235,7 +235,7 @@ impl Segment {
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::FetchHistory { .. }
-| Request::ExportHistory { .. }
+            | Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }

@@ -330,7 +330,7 @@ async fn answer_all(
                 }
                 request @ (Request::FetchVersions { .. }
                 | Request::FetchHistory { .. }
-| Request::ExportHistory { .. }
+                | Request::ExportHistory { .. }
                 | Request::ReadFlushes { .. }
                 | Request::FillSegment { .. }
                 | Request::OutlineSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),

@@ -105,6 +105,7 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::ApiRegion => Setting::ApiRegion(text.trim().to_lowercase()),
         SettingKey::AuditRetention => Setting::AuditRetention(values::seconds(text).ok_or("a duration such as 90d")?),
         SettingKey::AuditMaxSize => Setting::AuditMaxSize(values::size(text)?),
+        SettingKey::GlobalTransferRate => Setting::GlobalTransferRate(values::size(text.trim_end_matches("/s"))?),
         SettingKey::Listen => Setting::Listen(list()),
         SettingKey::Advertise => Setting::Advertise(list()),
         SettingKey::Allow => Setting::Allow(list()),
@@ -128,12 +129,13 @@ fn shown(setting: &Setting) -> String {
             in_largest_unit(*seconds, &[(3600, "h"), (60, "m"), (1, "s")])
         }
         Setting::AuditRetention(seconds) => in_largest_unit(*seconds, &[(24 * 3600, "d"), (3600, "h"), (1, "s")]),
-        Setting::CacheDisk(bytes) | Setting::AuditMaxSize(bytes) | Setting::InstanceMemory(Some(bytes)) => {
-            in_largest_unit(
-                *bytes,
-                &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
-            )
-        }
+        Setting::CacheDisk(bytes)
+        | Setting::AuditMaxSize(bytes)
+        | Setting::GlobalTransferRate(bytes)
+        | Setting::InstanceMemory(Some(bytes)) => in_largest_unit(
+            *bytes,
+            &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
+        ),
         Setting::Rebalancing(is_on)
         | Setting::ApiRemote(is_on)
         | Setting::Isolation(is_on)

@@ -217,7 +217,10 @@ fn request() -> impl Strategy<Value = Request> {
                 through,
                 from: VersionCursor::default(),
                 bytes_max: 1 << 20,
-                label: timeline::Branch { epoch: through.epoch, parent },
+                label: timeline::Branch {
+                    epoch: through.epoch,
+                    parent,
+                },
             }
         }),
         (segment(), lsn(), position()).prop_map(|(segment, after, through)| Request::ReadFlushes {

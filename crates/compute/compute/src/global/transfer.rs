@@ -14,8 +14,8 @@ mod region;
 
 use std::time::Duration;
 
-use global_state::{History, Record};
 use global_state::report::Transfer;
+use global_state::{History, Record};
 use tokio::time::{Instant, sleep};
 use units::{Epoch, Lsn};
 use volume::VolumeDescriptor;
@@ -50,7 +50,9 @@ struct Replacement<'a, D, R> {
 impl<D: Database> Process<'_, D> {
     /// Seeds the region's first volume, or lets `own` catch up with the primary.
     pub(crate) async fn transfer(&self, region: &impl Region, epoch: Epoch, own: Option<Own<'_>>) -> Result<(), Ended> {
-        let Record { shared, volume_history, .. } = region.record();
+        let Record {
+            shared, volume_history, ..
+        } = region.record();
         let replacement = Replacement {
             process: self,
             region,
@@ -89,11 +91,18 @@ impl<D: Database> Process<'_, D> {
 /// Returns once the agent has cloned the volume.
 async fn keep_surplus(region: &impl Region, own: Own<'_>, after: Lsn) -> Result<(), Ended> {
     let volume = own.descriptor.volume;
-    region.update(|record| record.request_surplus(volume, after, own.end)).await?;
+    region
+        .update(|record| record.request_surplus(volume, after, own.end))
+        .await?;
     loop {
         let request = region.record().surplus_request;
         if let Some(request) = request.filter(|request| (request.volume, request.through) == (volume, own.end)) {
-            region.report(None, request.problem.map(|why| format!("the surplus commits cannot be cloned: {why}")));
+            region.report(
+                None,
+                request
+                    .problem
+                    .map(|why| format!("the surplus commits cannot be cloned: {why}")),
+            );
             if request.is_fulfilled {
                 return Ok(());
             }
@@ -129,10 +138,12 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
             return Ok(None);
         };
         let plan = VolumeDescriptor::parse(&plan).map_err(|error| broken("the plan of the transfer", &error))?;
-        let Checkpoint { history, progress } = serde_json::from_str(&checkpoint).map_err(|error| broken("the progress of the transfer", &error))?;
+        let Checkpoint { history, progress } =
+            serde_json::from_str(&checkpoint).map_err(|error| broken("the progress of the transfer", &error))?;
         let (bytes, filling) = (progress.bytes, self.filling(plan, progress)?);
         let through = filling.span.through;
-        let is_useful = self.base_end() == filling.span.label.parent.lsn && through <= history.common_end(&self.history);
+        let is_useful =
+            self.base_end() == filling.span.label.parent.lsn && through <= history.common_end(&self.history);
         tracing::info!(volume = %filling.plan.volume, %through, bytes, is_useful, "transfer.resume");
         Ok(is_useful.then_some(filling))
     }
@@ -141,11 +152,21 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
     async fn begin(&self) -> Result<Filling<'a, D, R>, Ended> {
         let (term, after) = (self.history.current().epoch, self.base_end());
         loop {
-            let Some((source, through)) = self.region.source().filter(|(source, durable)| source.term == term && after < *durable) else {
+            let Some((source, through)) = self
+                .region
+                .source()
+                .filter(|(source, durable)| source.term == term && after < *durable)
+            else {
                 sleep(POLL).await;
                 continue;
             };
-            self.region.report(Some(Transfer { through, ..Transfer::default() }), None);
+            self.region.report(
+                Some(Transfer {
+                    through,
+                    ..Transfer::default()
+                }),
+                None,
+            );
             match self.create(&source.descriptor, through).await {
                 Ok(fork) => {
                     tracing::info!(volume = %fork.planned().volume, from = source.region, %after, %through, "transfer.begin");
@@ -160,14 +181,35 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
     }
 
     async fn create(&self, source: &VolumeDescriptor, through: Lsn) -> Result<Fork, ForkingError> {
-        let nodes = Vec::from_iter(self.process.control.storage().await?.nodes.iter().filter_map(storage_node));
+        let nodes = Vec::from_iter(
+            self.process
+                .control
+                .storage()
+                .await?
+                .nodes
+                .iter()
+                .filter_map(storage_node),
+        );
         let base = match self.base {
             Some(own) => Base::Own(own.descriptor, own.end),
-            None => Base::Nothing(self.own.map_or(self.process.instance.segments, |own| own.descriptor.segments)),
+            None => Base::Nothing(
+                self.own
+                    .map_or(self.process.instance.segments, |own| own.descriptor.segments),
+            ),
         };
         let (volume, mut identities) = identities()?;
         let epochs = [self.reserve_epoch().await?, self.reserve_epoch().await?];
-        let mut fork = transfer::plan(source, base, &nodes, Target { volume, epochs, through }, &mut identities)?;
+        let mut fork = transfer::plan(
+            source,
+            base,
+            &nodes,
+            Target {
+                volume,
+                epochs,
+                through,
+            },
+            &mut identities,
+        )?;
         if self.base.is_some() {
             self.forking().inherit(&mut fork).await?;
         } else {
@@ -182,12 +224,19 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
     async fn complete(&self, filling: &Filling<'a, D, R>) -> Result<(), Failure> {
         filling.run().await?;
         let (volume, span, began) = (filling.plan.volume, filling.span, Instant::now());
-        let noted = self.region.update(|record| record.plan_seed(volume, self.history.clone())).await;
+        let noted = self
+            .region
+            .update(|record| record.plan_seed(volume, self.history.clone()))
+            .await;
         noted.map_err(Failure::Ended)?;
         loop {
             let fork = filling.checkpoint.borrow().progress.finish(&filling.plan);
             let fork = fork.map_err(|error| Failure::Restart(error.to_string()))?;
-            match self.forking().adopt(fork, self.own.map(|own| own.superseded(span.label.parent.lsn))).await {
+            match self
+                .forking()
+                .adopt(fork, self.own.map(|own| own.superseded(span.label.parent.lsn)))
+                .await
+            {
                 Ok(_) => break,
                 Err(ForkingError::Fork(why)) if began.elapsed() < OUTAGE_MAX => filling.wait(why.to_string()).await,
                 Err(ForkingError::Fork(why)) => return Err(Failure::Restart(why.to_string())),
@@ -201,7 +250,13 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
     async fn fork_at(&self, own: Own<'_>, to: Lsn) -> Result<(), ForkingError> {
         let cut = own.descriptor.path().map_err(ForkError::from)?.position_of(to);
         let ((volume, mut identities), mut forking) = (identities()?, self.forking());
-        let mut fork = Fork::of(own.descriptor, own.descriptor, cut, (volume, self.reserve_epoch().await?), &mut identities)?;
+        let mut fork = Fork::of(
+            own.descriptor,
+            own.descriptor,
+            cut,
+            (volume, self.reserve_epoch().await?),
+            &mut identities,
+        )?;
         forking.inherit(&mut fork).await?;
         forking.adopt(fork, Some(own.superseded(to))).await?;
         tracing::warn!(%volume, from = %own.end, %to, "volume.rewind");
@@ -214,7 +269,13 @@ impl<'a, D: Database, R: Region> Replacement<'a, D, R> {
 
     fn filling(&self, plan: VolumeDescriptor, progress: Progress) -> Result<Filling<'a, D, R>, Ended> {
         let history = self.history.clone();
-        Filling::new(self.process, self.region, self.epoch, plan, Checkpoint { history, progress })
+        Filling::new(
+            self.process,
+            self.region,
+            self.epoch,
+            plan,
+            Checkpoint { history, progress },
+        )
     }
 
     fn forking(&self) -> Forking<'a> {

@@ -94,6 +94,8 @@ settings! {
     "audit-retention" AuditRetention(u64), Host, Immediately;
     /// The size of a host's audit log beyond which the oldest entries are deleted early.
     "audit-max-size" AuditMaxSize(u64), Host, Immediately;
+    /// How much a secondary cluster downloads in a second while it is seeded or catches up.
+    "global-transfer-rate" GlobalTransferRate(u64), Host, Immediately;
     /// How far back clones and backtracks can go.
     "retention" Retention(u64), Cluster, Immediately;
     /// The disk space for each instance's page cache, in addition to its memory.

@@ -39,7 +39,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Creation {
     pub(super) name: String,
-    id: String,
+    pub(super) id: String,
     engine: EngineName,
     port: Option<u16>,
     with_jobs: bool,
@@ -135,7 +135,7 @@ fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creat
     Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)
 }
 
-async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
+pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
     let original = request
         .from
         .as_ref()
@@ -220,7 +220,7 @@ impl Creation {
         Plan::new(format!("create the cluster {}, as {}", self.name, self.origin))
     }
 
-    async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
+    pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 

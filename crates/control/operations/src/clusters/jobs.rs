@@ -193,7 +193,8 @@ async fn wait_for_control_plane(home: &Layout, job: &OwnedJob) -> Result<()> {
     Err(error.into())
 }
 
-struct Log;
+/// Writes the notices of an unattended job to this process's log.
+pub(super) struct Log;
 
 impl Observer for Log {
     fn notify(&self, notice: Notice) {

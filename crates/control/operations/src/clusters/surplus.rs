@@ -8,8 +8,8 @@ use anyhow::Result;
 use cluster_config::layout::Layout;
 use cluster_config::{events, global, records};
 use control_api::clusters::{CloneCluster, ClusterOptions, Event, Job, JobState};
-use control_api::time::RecoveryTarget;
 use control_api::fail;
+use control_api::time::RecoveryTarget;
 use global_state::{Record, Surplus, SurplusRequest};
 use metadata_store::{Store, Transaction};
 
@@ -31,7 +31,16 @@ pub fn keep_surplus(layout: &Layout) -> Result<()> {
     let advanced = block_on(advance(&store, layout, &mut request));
     if let Err(error) = &advanced {
         let problem = Some(format!("{error:#}"));
-        replace(&store, layout, &request, SurplusRequest { problem, ..request.clone() }, None)?;
+        replace(
+            &store,
+            layout,
+            &request,
+            SurplusRequest {
+                problem,
+                ..request.clone()
+            },
+            None,
+        )?;
     }
     advanced
 }
@@ -47,11 +56,17 @@ async fn advance(store: &dyn Store, layout: &Layout, request: &mut SurplusReques
         && let Some(clone) = lifecycle::with_id(&home, id)?
         && clone.control().read().await?.descriptor.is_some()
     {
-        let fulfilled = SurplusRequest { is_fulfilled: true, problem: None, ..request.clone() };
+        let fulfilled = SurplusRequest {
+            is_fulfilled: true,
+            problem: None,
+            ..request.clone()
+        };
         return replace(store, layout, request, fulfilled, Some(clone.name()));
     }
     let clusters = home.clusters()?;
-    let numbers = clusters.iter().filter_map(|(other, _)| other.name().strip_prefix(&prefix)?.parse::<u16>().ok());
+    let numbers = clusters
+        .iter()
+        .filter_map(|(other, _)| other.name().strip_prefix(&prefix)?.parse::<u16>().ok());
     let clone = CloneCluster {
         options: ClusterOptions {
             name: format!("{prefix}{}", numbers.max().map_or(1, |last| u32::from(last) + 1)),
@@ -64,23 +79,41 @@ async fn advance(store: &dyn Store, layout: &Layout, request: &mut SurplusReques
     };
     let context = Context::unattended(&home, &jobs::Log);
     let (creation, source) = prepare_clone(&context, &clone).await?;
-    let claimed = SurplusRequest { clone_id: Some(creation.id.clone()), ..request.clone() };
+    let claimed = SurplusRequest {
+        clone_id: Some(creation.id.clone()),
+        ..request.clone()
+    };
     replace(store, layout, request, claimed.clone(), None)?;
     *request = claimed;
     creation.submit(&context, Some(source)).await.map(drop)
 }
 
 /// Changes the request if it is still `before`. The same commit publishes the name of the finished `clone`.
-fn replace(store: &dyn Store, layout: &Layout, before: &SurplusRequest, next: SurplusRequest, clone: Option<&str>) -> Result<()> {
+fn replace(
+    store: &dyn Store,
+    layout: &Layout,
+    before: &SurplusRequest,
+    next: SurplusRequest,
+    clone: Option<&str>,
+) -> Result<()> {
     let (key, SurplusRequest { after, through, .. }) = (global::key(layout), next.clone());
     while let Some((mut record, revision)) = records::get::<Record>(store, &key)?
         && record.surplus_request.replace(next.clone()).as_ref() == Some(before)
     {
         let mut transaction = Transaction::default();
         if let Some(clone) = clone {
-            record.surplus = Some(Surplus { cluster: clone.to_owned(), after, through });
-            let message = format!("the log from {after} to {through}, which a failover has left out, is kept in the cluster {clone}");
-            events::add(&mut transaction, &Event::now(layout.name(), "global-surplus-kept", message))?;
+            record.surplus = Some(Surplus {
+                cluster: clone.to_owned(),
+                after,
+                through,
+            });
+            let message = format!(
+                "the log from {after} to {through}, which a failover has left out, is kept in the cluster {clone}"
+            );
+            events::add(
+                &mut transaction,
+                &Event::now(layout.name(), "global-surplus-kept", message),
+            )?;
         }
         transaction.expect.push((key.clone(), revision));
         transaction.put.push((key.clone(), serde_json::to_string(&record)?));
@@ -92,6 +125,8 @@ fn replace(store: &dyn Store, layout: &Layout, before: &SurplusRequest, next: Su
 }
 
 fn name_prefix(cluster: &str) -> String {
-    let stem = cluster.char_indices().take_while(|(at, letter)| at + letter.len_utf8() <= STEM_BYTES_MAX);
+    let stem = cluster
+        .char_indices()
+        .take_while(|(at, letter)| at + letter.len_utf8() <= STEM_BYTES_MAX);
     String::from_iter(stem.map(|(_, letter)| letter)) + "-surplus-"
 }

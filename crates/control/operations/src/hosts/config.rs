@@ -19,6 +19,7 @@ use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::{AllowList, Network};
 use cluster_config::setup::{self, configuration};
 use cluster_config::{daemon, iam, probe, validation};
+use compute::config::TRANSFER_BYTES_PER_SECOND_MIN;
 use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{
     Activation, ConfigEntry, GetConfig, ListConfig, RETENTION_SECONDS_MAX, ResetConfig, Scope, SetConfig, Setting,
@@ -187,6 +188,11 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
             InvalidArgument,
             "{key}: from 1MiB to 64GiB"
         ),
+        Setting::GlobalTransferRate(bytes) => require!(
+            TRANSFER_BYTES_PER_SECOND_MIN <= bytes,
+            InvalidArgument,
+            "{key}: at least 64KiB"
+        ),
         Setting::CacheDisk(bytes @ 1..) => {
             require!(bytes <= CACHE_DISK_BYTES_MAX, InvalidArgument, "{key}: at most 64TiB");
             engine.require(Feature::CacheDisk)?;
@@ -237,6 +243,9 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
         Setting::AuditRetention(seconds) => AgentConfig::update(&home, |agent| agent.audit_retention_seconds = seconds),
         Setting::AuditMaxSize(bytes) => AgentConfig::update(&home, |agent| agent.audit_bytes_max = bytes),
+        Setting::GlobalTransferRate(bytes) => {
+            AgentConfig::update(&home, |agent| agent.transfer_bytes_per_second = bytes)
+        }
         Setting::InstanceMemory(bytes) => CapacityConfig::update(&home, |host| host.instance_memory_bytes = bytes),
         Setting::Cgroup(ref path) => CapacityConfig::update(&home, |host| host.cgroup = path.as_ref().map(Into::into)),
         Setting::ApiPort(port) => ApiConfig::update(&home, |api| api.port = port),
@@ -308,6 +317,7 @@ impl Stored {
             SettingKey::ApiRegion
             | SettingKey::AuditRetention
             | SettingKey::AuditMaxSize
+            | SettingKey::GlobalTransferRate
             | SettingKey::FailureTimeout
             | SettingKey::Isolation
             | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
@@ -348,6 +358,7 @@ impl Stored {
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
             SettingKey::AuditRetention => Setting::AuditRetention(self.agent.audit_retention_seconds),
             SettingKey::AuditMaxSize => Setting::AuditMaxSize(self.agent.audit_bytes_max),
+            SettingKey::GlobalTransferRate => Setting::GlobalTransferRate(self.agent.transfer_bytes_per_second),
             SettingKey::InstanceMemory => Setting::InstanceMemory(self.capacity.instance_memory_bytes),
             SettingKey::Cgroup => Setting::Cgroup(self.capacity.cgroup.as_ref().map(|path| path.display().to_string())),
             SettingKey::ApiPort => Setting::ApiPort(self.api.port),

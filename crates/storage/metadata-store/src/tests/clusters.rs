@@ -9,7 +9,8 @@ const LEAVING: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
     end: 2,
     to: 3,
- is_superseded: false });
+    is_superseded: false,
+});
 
 fn order() -> Backtrack {
     Backtrack {

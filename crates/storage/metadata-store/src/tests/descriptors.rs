@@ -12,7 +12,8 @@ const ABANDONMENT: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
     end: 2,
     to: 3,
- is_superseded: false });
+    is_superseded: false,
+});
 
 /// A text in the shape of a descriptor, whose groups all differ from those of another `volume`.
 pub(super) fn descriptor(volume: &str, groups_count: usize) -> String {

@@ -45,7 +45,10 @@ pub(super) fn relabel(versions: Versions, cipher: &Cipher, label: Branch) -> Res
     while let Some((key, version)) = merge.pop()? {
         let lsn = version.position.lsn;
         same_lsn.push(relabel_version(version, label).map_err(malformed)?);
-        let next = merge.heads.peek().map(|Reverse((key, position, _))| (key, position.lsn));
+        let next = merge
+            .heads
+            .peek()
+            .map(|Reverse((key, position, _))| (key, position.lsn));
         if next != Some((&key, lsn)) {
             order(&mut same_lsn);
             same_lsn.drain(..).for_each(|version| run.push(&key, &version));

@@ -25,7 +25,7 @@ impl Segment {
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
             | Request::FetchHistory { .. }
-| Request::ExportHistory { .. }
+            | Request::ExportHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }
@@ -119,8 +119,24 @@ impl Segment {
             }
             Request::ShareLayers { heir, path, needed, .. } => self.permit_sharing(*heir, path, *needed),
             Request::ReadLog { asked, .. } => self.permit_log(asked).map(Read::Log),
-            Request::FetchHistory { after, through, from, bytes_max, .. } => self.permit_part(*after, *through, from, *bytes_max).map(Read::Versions),
-Request::ExportHistory { after, through, from, bytes_max, label, .. } => Ok(Read::Export(self.permit_part(*after, *through, from, *bytes_max)?, *label)),
+            Request::FetchHistory {
+                after,
+                through,
+                from,
+                bytes_max,
+                ..
+            } => self.permit_part(*after, *through, from, *bytes_max).map(Read::Versions),
+            Request::ExportHistory {
+                after,
+                through,
+                from,
+                bytes_max,
+                label,
+                ..
+            } => Ok(Read::Export(
+                self.permit_part(*after, *through, from, *bytes_max)?,
+                *label,
+            )),
             Request::ReadFlushes { after, through, .. } => {
                 let after = Position::new(Epoch::ZERO, *after);
                 self.permit_history(after, *through).map(Read::Flushes)
@@ -197,8 +213,18 @@ Request::ExportHistory { after, through, from, bytes_max, label, .. } => Ok(Read
         fill.ok_or_else(|| crate::segment::malformed("only an unborn segment is filled"))
     }
 
-    fn permit_part(&self, after: Position, through: Position, from: &VersionCursor, bytes_max: u32) -> Result<VersionsAsked, Refusal> {
-        Ok(VersionsAsked { from: from.clone(), bytes_max, ..self.permit_history(after, through)? })
+    fn permit_part(
+        &self,
+        after: Position,
+        through: Position,
+        from: &VersionCursor,
+        bytes_max: u32,
+    ) -> Result<VersionsAsked, Refusal> {
+        Ok(VersionsAsked {
+            from: from.clone(),
+            bytes_max,
+            ..self.permit_history(after, through)?
+        })
     }
 
     /// Exactly what leads to `through`. A path that sees a position has its whole history, whichever reign the segment heard of last.

@@ -81,7 +81,12 @@ impl Download {
     }
 
     /// Asks one full segment after the other for the part that begins at `from`.
-    pub(super) async fn part(&self, source: &Source, of: &GroupDownload, from: &Cursor) -> Result<Versions, DownloadError> {
+    pub(super) async fn part(
+        &self,
+        source: &Source,
+        of: &GroupDownload,
+        from: &Cursor,
+    ) -> Result<Versions, DownloadError> {
         let (path, group) = (path_of(source)?, source.descriptor.group(of.group));
         let mut members = group.map(GroupDescriptor::all_members).unwrap_or_default();
         members.retain(|member| member.kind == SegmentKind::Full);
@@ -118,13 +123,17 @@ impl Download {
 
     async fn throttle(&self, part: &Versions, requested_at: Instant) -> Result<(), DownloadError> {
         TRANSFERRED_BYTES.add(part.content.len() as u64);
-        let rate = self.rate.bytes_per_second().map_err(|error| DownloadError::Unavailable(error.to_string()))?;
+        let rate = self
+            .rate
+            .bytes_per_second()
+            .map_err(|error| DownloadError::Unavailable(error.to_string()))?;
         let duration = Duration::from_secs_f64(part.content.len() as f64 / rate as f64);
         self.permitted_at.update(|at| at.max(requested_at) + duration);
         sleep_until(self.permitted_at.get()).await;
         // The last part of a group is shorter than was requested.
         if part.next.is_some() {
-            self.part_bytes.update(|bytes| next_part_bytes(bytes, requested_at.elapsed()));
+            self.part_bytes
+                .update(|bytes| next_part_bytes(bytes, requested_at.elapsed()));
         }
         Ok(())
     }
@@ -136,10 +145,17 @@ impl Download {
             let (links, caller, path) = (self.links.clone(), source.caller.clone(), path.clone());
             answers.spawn_local(async move {
                 let (segment, epoch) = (member.segment, path.epoch());
-                let reach = links.call(&caller, &member, Request::TellReach { segment, path, cut }).await?;
+                let reach = links
+                    .call(&caller, &member, Request::TellReach { segment, path, cut })
+                    .await?;
                 // A segment that has continued on a later timeline may report too little of this one.
-                match (reach, links.call(&caller, &member, Request::TellStanding { segment }).await?) {
-                    (Response::Reach { last, .. }, Response::Standing(standing)) if standing.path.epoch() <= epoch => Ok((segment, last)),
+                match (
+                    reach,
+                    links.call(&caller, &member, Request::TellStanding { segment }).await?,
+                ) {
+                    (Response::Reach { last, .. }, Response::Standing(standing)) if standing.path.epoch() <= epoch => {
+                        Ok((segment, last))
+                    }
                     _ => Err(format!("{} has a later timeline", member.node)),
                 }
             });
@@ -160,10 +176,15 @@ impl Download {
 }
 
 fn path_of(source: &Source) -> Result<Path, DownloadError> {
-    source.descriptor.path().map_err(|error| DownloadError::Unavailable(error.to_string()))
+    source
+        .descriptor
+        .path()
+        .map_err(|error| DownloadError::Unavailable(error.to_string()))
 }
 
 fn unavailable(source: &Source, group: u32, reasons: &[String]) -> DownloadError {
     let (region, reasons) = (&source.region, reasons.join("; "));
-    DownloadError::Unavailable(format!("protection group {group} of {region} cannot be read ({reasons})"))
+    DownloadError::Unavailable(format!(
+        "protection group {group} of {region} cannot be read ({reasons})"
+    ))
 }

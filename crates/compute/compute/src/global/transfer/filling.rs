@@ -89,10 +89,20 @@ impl Pass {
 }
 
 impl<'a, D: Database, R: Region> Filling<'a, D, R> {
-    pub(super) fn new(process: &'a Process<'a, D>, region: &'a R, epoch: Epoch, plan: VolumeDescriptor, checkpoint: Checkpoint) -> Result<Self, Ended> {
-        let path = plan.path().map_err(|error| broken("the plan of the transfer", &error))?;
+    pub(super) fn new(
+        process: &'a Process<'a, D>,
+        region: &'a R,
+        epoch: Epoch,
+        plan: VolumeDescriptor,
+        checkpoint: Checkpoint,
+    ) -> Result<Self, Ended> {
+        let path = plan
+            .path()
+            .map_err(|error| broken("the plan of the transfer", &error))?;
         let &[.., label, last] = path.branches() else {
-            return Err(Ended::Broken("the plan of the transfer has only one timeline".to_owned()));
+            return Err(Ended::Broken(
+                "the plan of the transfer has only one timeline".to_owned(),
+            ));
         };
         let span = Span {
             label,
@@ -128,7 +138,10 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
     }
 
     pub(super) fn report(&self, problem: Option<String>) {
-        let (bytes, expected) = (self.bytes.get(), self.checkpoint.borrow().progress.bytes_expected(&self.plan));
+        let (bytes, expected) = (
+            self.bytes.get(),
+            self.checkpoint.borrow().progress.bytes_expected(&self.plan),
+        );
         let transfer = Transfer {
             through: self.span.through,
             bytes,
@@ -140,7 +153,10 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
     async fn copy_group(&self, group: &GroupDescriptor) -> Result<(), Failure> {
         let begin_pass = || self.checkpoint.borrow_mut().progress.begin_pass(group.group);
         let (mut from, mut failing_since, id) = (begin_pass(), None, GroupId::from_raw(group.group));
-        let Some(download) = self.ask_source(async |source| self.download.open(source, id).await).await? else {
+        let Some(download) = self
+            .ask_source(async |source| self.download.open(source, id).await)
+            .await?
+        else {
             let progress = &mut self.checkpoint.borrow_mut().progress;
             progress.note_group_size(0);
             progress.end_pass(group.group, None, 0, Lsn::ZERO);
@@ -162,9 +178,17 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
     }
 
     /// Each part is stored while the next one is downloaded.
-    async fn copy_passes(&self, group: &GroupDescriptor, download: &GroupDownload, from: &Cursor) -> Result<(), Failure> {
+    async fn copy_passes(
+        &self,
+        group: &GroupDescriptor,
+        download: &GroupDownload,
+        from: &Cursor,
+    ) -> Result<(), Failure> {
         let fetch = async |from: Option<Cursor>| match from {
-            Some(from) => self.ask_source(async |source| self.download.part(source, download, &from).await).await.map(Some),
+            Some(from) => self
+                .ask_source(async |source| self.download.part(source, download, &from).await)
+                .await
+                .map(Some),
             None => Ok(None),
         };
         let (mut pass, mut fetched) = (Pass::new(), fetch(Some(from.clone())).await?);
@@ -190,9 +214,15 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
             let (number, why) = (group.group, reasons.join("; "));
             if !self.checkpoint.borrow_mut().progress.leave_out(group, &failed) {
                 self.bytes.update(|total| total - pass.bytes);
-                return Err(Failure::Rejected(format!("too few segments of protection group {number} accept the data ({why})")));
+                return Err(Failure::Rejected(format!(
+                    "too few segments of protection group {number} accept the data ({why})"
+                )));
             }
-            tracing::warn!(group = number, why, "transfer.fill: these segments are repaired from their peers later");
+            tracing::warn!(
+                group = number,
+                why,
+                "transfer.fill: these segments are repaired from their peers later"
+            );
         }
         self.bytes.update(|total| total + bytes);
         self.report(None);
@@ -206,12 +236,20 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
             return Ok(());
         }
         let Pass { bytes, floor, .. } = std::mem::replace(pass, Pass::new());
-        self.checkpoint.borrow_mut().progress.end_pass(group.group, cursor, bytes, floor);
+        self.checkpoint
+            .borrow_mut()
+            .progress
+            .end_pass(group.group, cursor, bytes, floor);
         self.save().await
     }
 
     /// Sends a part to the group's segments, and returns those that have failed, with the reasons.
-    async fn distribute(&self, group: &GroupDescriptor, from: &VersionCursor, part: &Versions) -> BTreeMap<SegmentId, String> {
+    async fn distribute(
+        &self,
+        group: &GroupDescriptor,
+        from: &VersionCursor,
+        part: &Versions,
+    ) -> BTreeMap<SegmentId, String> {
         let mut calls = JoinSet::new();
         for member in self.checkpoint.borrow().progress.recipients(group) {
             let (links, caller, member) = (self.links.clone(), self.process.instance.caller.clone(), member.clone());
@@ -241,7 +279,10 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
                     Ok(answer) => return Ok(answer),
                     Err(DownloadError::Unavailable(why)) => why,
                     Err(DownloadError::Overtaken) => {
-                        return Err(Failure::Restart(format!("the GC horizon of {} has passed {}", term.primary, self.span.through)));
+                        return Err(Failure::Restart(format!(
+                            "the GC horizon of {} has passed {}",
+                            term.primary, self.span.through
+                        )));
                     }
                 },
             };
@@ -257,7 +298,12 @@ impl<'a, D: Database, R: Region> Filling<'a, D, R> {
 
     async fn save(&self) -> Result<(), Failure> {
         let text = serde_json::to_string(&self.checkpoint).expect("a checkpoint has only strings, numbers and lists");
-        let save = async || self.process.control.set_fork_progress(self.epoch.raw(), text.clone()).await;
+        let save = async || {
+            self.process
+                .control
+                .set_fork_progress(self.epoch.raw(), text.clone())
+                .await
+        };
         patiently(&self.process.status, save).await.map_err(Failure::Ended)
     }
 }

@@ -24,7 +24,12 @@ pub(super) struct Links(Rc<RefCell<BTreeMap<String, (NodeLink, Instant)>>>);
 
 impl Links {
     /// Sends a request to a member's node. A refusal is an error, and every error names the node.
-    pub(super) async fn call(&self, caller: &Caller, member: &MemberDescriptor, request: Request) -> Result<Response, String> {
+    pub(super) async fn call(
+        &self,
+        caller: &Caller,
+        member: &MemberDescriptor,
+        request: Request,
+    ) -> Result<Response, String> {
         let ((link, started_at), node) = (self.link(caller, member), &member.node);
         while !link.is_connected() && started_at.elapsed() < CONNECT_TIMEOUT {
             sleep(CONNECT_POLL).await;
