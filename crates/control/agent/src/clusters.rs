@@ -190,6 +190,10 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
         }
         Stage::Ready => {}
         Stage::Newborn if !is_stopped => {}
+        // Its receiver seeds the volume, which keeps the primary's password.
+        Stage::Unfinished if !is_stopped && cluster_config::global::read(&layout.store()?, &layout)?.is_some() => {
+            set_stage(agent, Stage::Ready)?;
+        }
         // Its writer creates the volume.
         Stage::Unfinished if !is_stopped && cluster.is_created_empty() => set_stage(agent, Stage::Newborn)?,
         Stage::Unfinished if !is_stopped && layout.control().read().await?.descriptor.is_some() => {

@@ -19,7 +19,7 @@ use cluster_config::maintenance::{self, Request};
 use cluster_config::passwords::{self, Schedule};
 use cluster_config::probe::instance_status;
 use cluster_config::shared_files::{ADMINISTRATOR, PASSWORD_ROTATION, PENDING_PASSWORD};
-use cluster_config::validation;
+use cluster_config::{global, validation};
 use control_api::{Error, error, require};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -89,9 +89,11 @@ pub(super) async fn write(layout: &Layout, name: &'static str, line: String) -> 
 
 pub(super) async fn available_writer(agent: &Shared) -> Result<String> {
     let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
+    global::refuse_secondary(&layout)?;
     let writer = writer.context(error!(InvalidState, "no instance is the writer"))?.name;
     let status = instance_status(&layout, &writer).await.unwrap_or_default();
-    require!(status.accepts_clients(), Unavailable, "the writer is not available"; "`borealis status` shows why");
+    require!(status.accepts_clients() && !status.is_receiver, Unavailable, "the writer is not available";
+        "`borealis status` shows why");
     super::write_quorum::require(&layout).await?;
     Ok(writer)
 }

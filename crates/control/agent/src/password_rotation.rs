@@ -16,7 +16,7 @@ use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::{ProbeError, instance_status};
 use cluster_config::shared_files::PASSWORD;
-use cluster_config::{broadcast, passwords, setup};
+use cluster_config::{broadcast, global, passwords, setup};
 use compute::status::InstanceState;
 use control_api::clusters::Event;
 use control_api::instances::{RotateMasterPassword, RotatePassword, RotationStep, SetPasswordSchedule};
@@ -44,6 +44,7 @@ pub(super) async fn rotate(agent: &Shared, request: RotatePassword) -> Result<()
 
 pub(super) async fn set_schedule(agent: &Shared, change: SetPasswordSchedule) -> Result<()> {
     let _changing = CHANGING.lock().await;
+    global::refuse_secondary(&agent.borrow().layout)?;
     update_schedule(agent, |schedule| schedule.change(change, Time::now())).await
 }
 

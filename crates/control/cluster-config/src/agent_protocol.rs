@@ -22,6 +22,7 @@ use crate::backup::{BackupSettings, RestoreSource};
 use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
 use crate::network::AllowList;
+use crate::primary_settings::PrimarySettings;
 use crate::upgrade::UpgradeRequest;
 use crate::wrapped_keys::requests::HostRequest;
 
@@ -159,6 +160,8 @@ pub enum Template {
     Empty,
     /// It is a clone of the cluster of this name.
     Cluster(String),
+    /// It is a secondary of a global database.
+    Secondary(Box<PrimarySettings>),
     /// It is restored from a backup.
     Backup {
         /// The cluster whose daemon settings it gets, if that exists.

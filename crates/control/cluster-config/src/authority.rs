@@ -5,6 +5,7 @@
 
 mod rotation;
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -19,6 +20,7 @@ use crate::hosts::{self, FIRST_HOST, Hosts};
 use crate::layout::{Cluster, Layout};
 use crate::links::certificates_folder;
 use crate::records;
+use crate::regions::Regions;
 pub use rotation::{AuthorityRecord, Phase};
 
 const KEY: &str = "hosts/authority";
@@ -43,6 +45,37 @@ pub fn ensure(layout: &Layout, store: &dyn Store) -> Result<String> {
         reissue(layout, FIRST_HOST, &record, SystemTime::now())?;
     }
     Ok(record.signer.fingerprint()?)
+}
+
+/// Gives a new store this authority, and its first host the certificates.
+pub(crate) fn found(layout: &Layout, store: &dyn Store, authority: Authority) -> Result<()> {
+    let record = AuthorityRecord::new(authority);
+    replace(store, 0, &record)?;
+    reissue(layout, FIRST_HOST, &record, SystemTime::now())
+}
+
+/// The hosts and the other regions, all of which confirm each phase of a rotation.
+pub fn participants(store: &dyn Store) -> Result<BTreeSet<String>> {
+    let regions = Regions::read(store)?
+        .into_iter()
+        .flat_map(|regions| regions.peers.into_keys());
+    Ok(hosts::read_members(store)?
+        .into_keys()
+        .chain(regions.map(|name| participant(&name)))
+        .collect())
+}
+
+/// Notes that another region trusts the authorities of this generation.
+pub fn confirm_region(store: &dyn Store, region: &str, generation: u64) -> Result<()> {
+    records::update(store, KEY, |record: &mut Option<AuthorityRecord>| {
+        if let Some(record) = record
+            .as_mut()
+            .filter(|record| record.is_rotating() && record.generation == generation)
+        {
+            record.confirm(&participant(region), &participants(store)?);
+        }
+        Ok(())
+    })
 }
 
 /// Signs the keys of a joining host.
@@ -101,12 +134,16 @@ pub fn synchronize(layout: &Layout, host: &str, store: &dyn Store) -> Result<()>
     }
     if stored.is_rotating() {
         let mut record = stored.clone();
-        record.confirm(host, &hosts::read_members(store)?.into_keys().collect());
+        record.confirm(host, &participants(store)?);
         if record != stored {
             replace(store, revision, &record)?;
         }
     }
     Ok(())
+}
+
+fn participant(region: &str) -> String {
+    format!("the region {region}")
 }
 
 /// Writes the record, unless it has changed since `revision`.

@@ -26,7 +26,7 @@ use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
 use crate::network::Network;
 pub use crate::settings_bundle::Files;
-use crate::settings_bundle::syntax::DATA_DIRECTORY;
+use crate::settings_bundle::syntax::{DATA_DIRECTORY, Roots};
 use crate::settings_bundle::{Bundle, Purpose};
 
 /// An instance process, to its end.
@@ -69,6 +69,9 @@ pub trait Engine: Sync {
 
     /// How its managed parameters are described and validated.
     fn parameters(&self) -> &'static dyn ParameterRules;
+
+    /// The settings files from which all references begin.
+    fn settings_roots(&self) -> &'static Roots;
 
     /// The settings files, and the files that they refer to.
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle>;

@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use global_state::Record;
 use global_state::protocol::SOCKET_EXTENSION;
+use ipnet::IpNet;
 use metadata_store::{MAIN_CLUSTER, Store};
 
 use crate::layout::{Cluster, Layout, write_atomically};
+use crate::regions::Regions;
 use crate::{files, records};
 
 /// The prefix of the records' keys in the metadata store. The cluster's key follows.
@@ -57,6 +59,37 @@ pub fn render(layout: &Layout, record: Option<&Record>) -> Result<()> {
 /// The socket on which an instance serves [`global_state::protocol`] while it holds the cluster's epoch.
 pub fn socket(layout: &Layout, instance: &str) -> PathBuf {
     layout.status_socket(instance).with_extension(SOCKET_EXTENSION)
+}
+
+/// The primary region, if this host's file says that the cluster is a secondary.
+pub fn other_primary(layout: &Layout) -> Result<Option<String>> {
+    let secondary = load(layout)?.filter(|record| !record.is_primary() && !record.is_removed());
+    Ok(secondary.map(|record| record.shared.primary().to_owned()))
+}
+
+/// Refuses what only the primary or a standalone cluster can do.
+pub fn refuse_secondary(layout: &Layout) -> Result<()> {
+    if let Some(primary) = other_primary(layout)? {
+        control_api::fail!(InvalidState, "{} is a secondary of a global database", layout.name();
+            "run the command in the primary region, {primary}");
+    }
+    Ok(())
+}
+
+/// The networks whose clients the other members admit, and forward to this cluster while it is the primary.
+pub fn forwarded_networks(layout: &Layout) -> Result<BTreeSet<IpNet>> {
+    let (Some(record), Some(regions)) = (load(layout)?, Regions::load(layout)?) else {
+        return Ok(BTreeSet::new());
+    };
+    let members = record
+        .shared
+        .active_members()
+        .filter_map(|member| regions.peers.get(&member.region));
+    Ok(members
+        .filter_map(|peer| peer.networks.get(&record.shared.id))
+        .flatten()
+        .copied()
+        .collect())
 }
 
 /// The keys of the clusters whose global database includes a region.

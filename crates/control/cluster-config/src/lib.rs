@@ -39,6 +39,7 @@ pub mod network;
 pub mod parameters;
 pub mod passwords;
 pub mod place;
+pub mod primary_settings;
 pub mod probe;
 pub mod programs;
 pub mod records;

@@ -9,8 +9,9 @@ use control_api::error;
 use control_api::instances::PREVIOUS_PASSWORDS_MAX;
 
 use crate::layout::{Cluster, Layout};
+use crate::primary_settings::Credentials;
 use crate::setup::write_secret;
-use crate::shared_files::{self, ADMINISTRATOR, PASSWORD_ROTATION};
+use crate::shared_files::{self, ADMINISTRATOR, CREDENTIALS, PASSWORD_ROTATION};
 pub use schedule::{PendingRotation, Schedule};
 
 const _: () = {
@@ -46,6 +47,25 @@ pub fn write(layout: &Layout, name: &str, line: &str) -> Result<()> {
         true => shared_files::update(layout, name, |_| Ok(Some(format!("{line}\n").into_bytes()))),
         false => write_secret(&layout.directory().join(name), line),
     }
+}
+
+/// The files for the secondaries of a global database.
+pub fn export(layout: &Layout) -> Result<Credentials> {
+    let mut files = Credentials::new();
+    for name in CREDENTIALS {
+        files.extend(read(layout, name)?.map(|text| (name.to_owned(), text)));
+    }
+    Ok(files)
+}
+
+/// Makes a secondary's files equal to those that its primary has exported.
+pub fn import(layout: &Layout, files: &Credentials) -> Result<()> {
+    for name in CREDENTIALS {
+        if read(layout, name)?.as_ref() != files.get(name) {
+            shared_files::update(layout, name, |_| Ok(files.get(name).cloned().map(String::into_bytes)))?;
+        }
+    }
+    Ok(())
 }
 
 fn read(layout: &Layout, name: &str) -> Result<Option<String>> {

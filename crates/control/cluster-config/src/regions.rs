@@ -3,12 +3,13 @@
 //! The store has one record for each. The agent renders them into `DIR/regions.json`, so that daemons authenticate other regions
 //! without the store. None of it is secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::Result;
 use host_link::Members;
-use metadata_store::Store;
+use ipnet::IpNet;
+use metadata_store::{Store, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Layout, write_atomically};
@@ -18,6 +19,8 @@ use crate::{files, records};
 pub const OWN: &str = "regions/own";
 /// The prefix of the keys of each [`Peer`]. The region's name follows.
 pub const PEERS: &str = "regions/peers/";
+/// The number of shares of the epochs, and therefore of regions that can be peers.
+pub const SHARES_COUNT: u8 = 16;
 
 /// This region.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,7 +32,7 @@ pub struct Own {
 }
 
 /// Another region.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Peer {
     /// The index of its share of the epochs.
     pub index: u8,
@@ -39,6 +42,15 @@ pub struct Peer {
     pub trusted: String,
     /// The gateway of each of its hosts.
     pub hosts: Members,
+    /// The generation of its authority's record, to which `trusted` belongs.
+    #[serde(default)]
+    pub generation: u64,
+    /// The names under which clients reach its endpoints.
+    #[serde(default)]
+    pub names: BTreeSet<String>,
+    /// The networks whose clients it admits, by the ID of the global database.
+    #[serde(default)]
+    pub networks: BTreeMap<String, Vec<IpNet>>,
 }
 
 /// The content of `DIR/regions.json`.
@@ -48,6 +60,18 @@ pub struct Regions {
     pub own: Own,
     /// The others, by name.
     pub peers: BTreeMap<String, Peer>,
+}
+
+impl Own {
+    /// Adds to a transaction that a store without a region becomes this one's.
+    pub fn create(&self, store: &dyn Store, transaction: &mut Transaction) -> Result<()> {
+        transaction.expect.push((OWN.to_owned(), 0));
+        transaction.put.push((OWN.to_owned(), serde_json::to_string(self)?));
+        Ok(
+            metadata_store::share_epochs(store, transaction, self.index.into(), SHARES_COUNT.into())
+                .map_err(records::explain)?,
+        )
+    }
 }
 
 impl Regions {

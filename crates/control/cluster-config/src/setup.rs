@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod configuration;
 pub mod joining;
 pub mod ports;
+pub mod region;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -128,6 +129,21 @@ pub fn create(
     volume: NewVolume,
     restored: Option<Additional>,
 ) -> Result<Cluster> {
+    let cluster = Cluster {
+        further: restored,
+        ..prepare(layout, port, ports, initdb_arguments, volume)?
+    };
+    complete(layout, &cluster).map(|()| cluster)
+}
+
+/// Writes everything but the cluster's file.
+fn prepare(
+    layout: &Layout,
+    port: u16,
+    ports: Option<Ports>,
+    initdb_arguments: &[String],
+    volume: NewVolume,
+) -> Result<Cluster> {
     let directory = layout.directory();
     make_folder(directory)?;
     refuse_others(directory)?;
@@ -146,7 +162,6 @@ pub fn create(
         identity: Identity::new()?,
         engine: volume.engine,
         place: Some(Place::of(directory)?),
-        further: restored,
         ..without_daemons(random_hex(16)?, port, ports)
     };
     for (zone, number) in ZONES.iter().zip(1..) {
@@ -173,10 +188,13 @@ pub fn create(
     }
     add_instance(layout, &mut cluster, initdb_arguments, volume)?;
     configure_proxy(layout)?;
-    // Last: a directory without it holds no cluster.
-    cluster.store(layout)?;
-    fs::remove_file(directory.join(UNFINISHED))?;
     Ok(cluster)
+}
+
+/// The cluster's file comes last, because a directory without it holds no cluster.
+fn complete(layout: &Layout, cluster: &Cluster) -> Result<()> {
+    cluster.store(layout)?;
+    remove_file(&layout.directory().join(UNFINISHED))
 }
 
 /// Takes the cluster out of a directory in which nothing runs, and whose volume nobody has used: the next making clears it.

@@ -27,7 +27,9 @@ use crate::hosts::{FIRST_HOST, Hosts};
 use crate::layout::{Cluster, Layout, Stage};
 use crate::records;
 use exchange::{Exchange, Synchronized};
-pub use local::{ADMINISTRATOR, BACKUP_SETTINGS, BACKUP_TOKENS, PASSWORD, PASSWORD_ROTATION, PENDING_PASSWORD};
+pub use local::{
+    ADMINISTRATOR, BACKUP_SETTINGS, BACKUP_TOKENS, CREDENTIALS, PASSWORD, PASSWORD_ROTATION, PENDING_PASSWORD,
+};
 use local::{HOSTS_SCOPE, LocalFiles};
 use record::Index;
 

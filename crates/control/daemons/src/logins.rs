@@ -115,7 +115,7 @@ impl Service {
     /// The files are read for each token, because endpoints and hosts change while the instance runs.
     fn audience(&self) -> Result<Audience> {
         let (cluster, hosts) = (Cluster::load(&self.layout)?, Hosts::load(&self.layout)?);
-        let names = certificates::required_names(&self.layout.network()?, hosts.as_ref())?;
+        let names = certificates::required_names(&self.layout, &self.layout.network()?, hosts.as_ref())?;
         let mut ports = vec![cluster.port];
         ports.extend(cluster.reader_port);
         ports.extend(cluster.endpoints.iter().map(|endpoint| endpoint.port));

@@ -18,6 +18,7 @@ pub mod membership;
 mod metrics;
 mod parameters;
 mod propagation;
+pub mod regions;
 mod requests;
 mod scaling;
 mod status;
@@ -87,7 +88,7 @@ fn dispatch(context: &Context<'_>, request: Request) -> anyhow::Result<Value> {
         Request::Encryption(request) => encryption::dispatch(context, request),
         Request::Host(request) => hosts::dispatch(context, request),
         Request::Membership(request) => membership::dispatch(context, request),
-        Request::Region(_) => control_api::fail!(Unsupported, "this build has no regions"),
+        Request::Region(request) => regions::dispatch(context, request),
         Request::Access(request) => access::dispatch(context, request),
         Request::Audit(request) => audit::dispatch(context, request),
         Request::Scaling(request) => scaling::dispatch(context, request),

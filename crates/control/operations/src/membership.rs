@@ -1,8 +1,8 @@
 //! Operations on the set of hosts, and the work that agents do for them.
 
-mod admission;
+pub(crate) mod admission;
 mod departure;
-mod invitation;
+pub(crate) mod invitation;
 pub(crate) mod listing;
 pub(crate) mod protocol;
 mod record;

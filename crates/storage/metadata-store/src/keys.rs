@@ -8,7 +8,7 @@ pub const MAIN_CLUSTER: &str = "main";
 /// See the module `header`.
 pub(crate) const HEADER: &str = "header";
 /// The highest epoch that any cluster has taken or skipped.
-pub(crate) const EPOCH_COUNTER: &str = "counters/epoch";
+pub const EPOCH_COUNTER: &str = "counters/epoch";
 /// The last number of a backtrack, an abandoned volume or a discarded volume.
 pub(crate) const NUMBER_COUNTER: &str = "counters/number";
 /// The last [`DescriptorId`].

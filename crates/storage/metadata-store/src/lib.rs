@@ -59,7 +59,7 @@ pub use error::{FORMAT_VERSION, StoreError};
 pub use file::RedbStore;
 pub use header::share_epochs;
 pub use incarnation::Incarnation;
-pub use keys::{MAIN_CLUSTER, global_record_key};
+pub use keys::{EPOCH_COUNTER, MAIN_CLUSTER, global_record_key};
 pub use kv::{Entry, Outcome, Snapshot, Store, Transaction};
 pub use memory::MemoryStore;
 pub use replication::files::{Files, LocalMember, etcd_program};

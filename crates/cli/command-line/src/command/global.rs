@@ -1,5 +1,7 @@
 //! `borealis global`: shows and changes a global database.
 
+mod regions;
+
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -30,6 +32,8 @@ Examples:
 /// What `borealis global` does.
 #[derive(Subcommand)]
 pub enum GlobalCommand {
+    #[command(flatten)]
+    Region(regions::RegionCommand),
     /// Make a secondary region the primary without losing a commit. The command can be repeated.
     Switchover {
         /// The next primary.
@@ -79,6 +83,7 @@ pub fn run(session: &Session, command: Option<GlobalCommand>) -> Result<ExitCode
         });
     };
     match command {
+        GlobalCommand::Region(command) => regions::run(session, command),
         GlobalCommand::Switchover {
             region: Some(region), ..
         } => session.run(SwitchOverToRegion { region }, print_primary),

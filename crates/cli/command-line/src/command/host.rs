@@ -36,7 +36,7 @@ const REMOVE_HELP: &str = "\
 Drain a working host first. The segments of a lost host are rebuilt as soon as its zone has another host. The command is refused
 if a write quorum or the metadata store needs the host. A removed host can only join again with an empty directory.";
 
-const DEFAULT_VALID_SECONDS: u64 = 3600;
+pub(super) const DEFAULT_VALID_SECONDS: u64 = 3600;
 
 /// The subcommands of `borealis host`.
 #[derive(Subcommand)]
@@ -128,15 +128,20 @@ fn print_invitation(invitation: &Invitation) {
     } else {
         "one host"
     };
-    let end = match invitation.valid_seconds {
-        Some(seconds @ ..120) => format!("expires in {seconds} s"),
-        Some(seconds) => format!("expires in {} minutes", seconds / 60),
-        None => "does not expire".to_owned(),
-    };
+    let end = expiry(invitation);
     eprintln!(
         "Run this on the new host, and add `--listen ADDRESS --zone a|b|c`. The token admits {hosts}, and {end}."
     );
     println!("{}", invitation.command);
+}
+
+/// Completes "the token …".
+pub(super) fn expiry(invitation: &Invitation) -> String {
+    match invitation.valid_seconds {
+        Some(seconds @ ..120) => format!("expires in {seconds} s"),
+        Some(seconds) => format!("expires in {} minutes", seconds / 60),
+        None => "does not expire".to_owned(),
+    }
 }
 
 fn print_drain(HostDrain { name, state }: &HostDrain) {

@@ -27,12 +27,8 @@ Examples:
 pub struct JoinArguments {
     /// The name or address of a member, with the port of its gateway unless that is 5480.
     address: String,
-    /// The join token. Other users of this machine can see it while the command runs.
-    #[arg(long, conflicts_with = "token_file")]
-    token: Option<String>,
-    /// A file that holds the join token.
-    #[arg(long, value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    token: TokenArguments,
     /// Addresses for other hosts and for clients: IP addresses, or * (all).
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required = true)]
     listen: Vec<String>,
@@ -59,23 +55,38 @@ pub struct JoinArguments {
     foreground: bool,
 }
 
+#[derive(Args)]
+pub struct TokenArguments {
+    /// The join token. Other users of this machine can see it while the command runs.
+    #[arg(long, conflicts_with = "token_file")]
+    token: Option<String>,
+    /// A file that holds the join token.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl TokenArguments {
+    pub fn read(self) -> Result<Option<String>> {
+        // The variable precedes the file, because root passes the token in it to an account that may not read the file.
+        let variable = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
+        Ok(match (self.token.or(variable), self.token_file) {
+            (None, Some(file)) => {
+                let unreadable = || error!(InvalidArgument, "{} cannot be read", file.display());
+                Some(std::fs::read_to_string(&file).with_context(unreadable)?)
+            }
+            (token, _) => token,
+        })
+    }
+}
+
 pub fn run(session: &Session, arguments: JoinArguments) -> Result<ExitCode> {
     session.refuse_idempotency_key("join")?;
-    // The variable precedes the file, because root passes the token in it to an account that may not read the file.
-    let variable = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
-    let token = match (arguments.token.or(variable), arguments.token_file) {
-        (None, Some(file)) => {
-            let unreadable = || error!(InvalidArgument, "{} cannot be read", file.display());
-            Some(std::fs::read_to_string(&file).with_context(unreadable)?)
-        }
-        (token, _) => token,
-    };
     let mut settings = vec![Setting::Listen(values::list(arguments.listen))];
     settings.extend(arguments.advertise.map(values::list).map(Setting::Advertise));
     let request = StartHost {
         join: Some(JoinOptions {
             address: arguments.address,
-            token,
+            token: arguments.token.read()?,
             roles: arguments.roles.into_iter().collect(),
             disks: arguments.disk,
         }),

@@ -13,7 +13,7 @@ use control_api::membership::TOKEN_VARIABLE;
 use super::down;
 use crate::session::Session;
 use crate::{options, private_file};
-pub use arguments::UpArguments;
+pub use arguments::{HostArguments, UpArguments};
 
 pub fn run(session: &Session, arguments: UpArguments) -> Result<ExitCode> {
     // The metadata store, which records the keys, may not exist or be usable before the start.
@@ -46,7 +46,13 @@ fn become_service_account(session: &Session, start: &StartHost) -> Result<()> {
         // This process has consumed standard input.
         command.stdin(private_file::create(link)?);
     }
-    if let Some(token) = start.join.as_ref().and_then(|join| join.token.as_deref()) {
+    let region_token = start.region_join.as_ref().and_then(|join| join.token.as_deref());
+    if let Some(token) = start
+        .join
+        .as_ref()
+        .and_then(|join| join.token.as_deref())
+        .or(region_token)
+    {
         command.env(TOKEN_VARIABLE, token);
     }
     // The new program replaces this process, so that signals reach it even as the first process of a container.

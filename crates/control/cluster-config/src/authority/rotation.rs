@@ -16,7 +16,7 @@ pub struct AuthorityRecord {
     pub signer: Authority,
     /// The progress of a rotation.
     pub phase: Phase,
-    /// The hosts that have installed this phase of a rotation.
+    /// The hosts and the other regions that have installed this phase of a rotation.
     pub confirmed: BTreeSet<String>,
 }
 
@@ -47,6 +47,15 @@ impl AuthorityRecord {
     /// Whether a rotation is in progress.
     pub fn is_rotating(&self) -> bool {
         self.phase != Phase::Stable
+    }
+
+    /// The certificates that other regions have to trust, in PEM format.
+    pub fn certificates(&self) -> String {
+        [&self.signer]
+            .into_iter()
+            .chain(self.also_trusted())
+            .map(Authority::certificate)
+            .collect()
     }
 
     /// The authority that hosts trust in addition to the signer.

@@ -68,6 +68,10 @@ impl Engine for MariaDb {
         &parameters::Rules
     }
 
+    fn settings_roots(&self) -> &'static super::Roots {
+        ROOTS
+    }
+
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
         Bundle::collect(
             layout.directory(),

@@ -80,6 +80,10 @@ impl Engine for PostgreSql {
         &parameters::Rules
     }
 
+    fn settings_roots(&self) -> &'static super::Roots {
+        references::ROOTS
+    }
+
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
         inheritance::collect(layout, purpose)
     }

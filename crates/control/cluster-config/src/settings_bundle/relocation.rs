@@ -13,7 +13,7 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 20] = [
+const RESERVED: [&str; 23] = [
     "audit",
     "backups",
     "bin",
@@ -22,6 +22,7 @@ const RESERVED: [&str; 20] = [
     "config",
     "control",
     "etcd",
+    "global.json",
     "hosts.json",
     "insights",
     "instances",
@@ -29,6 +30,8 @@ const RESERVED: [&str; 20] = [
     "log",
     "metrics",
     "prices.json",
+    "region-join.json",
+    "regions.json",
     "run",
     "running",
     "secrets",

@@ -115,7 +115,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
     }
     write_secret(&layout.secret_file("password"), &random_password()?)?;
     let engine = engines::of(new.engine);
-    let (like, warnings) = match &new.template {
+    let (like, mut warnings) = match &new.template {
         Template::Empty => {
             for (name, text) in engine.first_files() {
                 write_unsynced(&layout.directory().join(name), text.as_bytes())?;
@@ -130,6 +130,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
                 engine.inherit_settings(&like, layout, new.with_jobs, None)?,
             )
         }
+        Template::Secondary(_) => (layout.home(), Vec::new()),
         Template::Backup { like, files } => {
             let like = layout.named(like)?;
             (
@@ -139,6 +140,9 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
         }
     };
     configure_daemons(layout, cluster, &like)?;
+    if let Template::Secondary(settings) = &new.template {
+        warnings = super::region::inherit(layout, cluster, settings)?;
+    }
     engine.prepare_remote_access(layout, &layout.network()?)?;
     for name in [cluster.instances[0].name.as_str(), "proxy"].map(str::to_owned) {
         // Here it costs no sync of its own. The agent tries again, and warns.

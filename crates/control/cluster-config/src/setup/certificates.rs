@@ -15,7 +15,9 @@ use webpki::EndEntityCert;
 
 use super::{make_folder, random_hex, write_secret};
 use crate::hosts::Hosts;
+use crate::layout::Layout;
 use crate::network::{Alias, Network};
+use crate::regions::Regions;
 
 /// The certificate of the authority, which clients trust.
 pub const AUTHORITY_FILE: &str = "ca.crt";
@@ -75,14 +77,22 @@ pub fn import(directory: &Path, files: &BTreeMap<String, String>) -> Result<()> 
     known.try_for_each(|(name, text)| write_secret(&folder.join(name), text.trim_end()))
 }
 
-/// The names that the server's certificate needs. A client of any host's endpoint sees the certificate of the instance's host.
-pub fn required_names(network: &Network, hosts: Option<&Hosts>) -> Result<Vec<String>> {
+/// The names that the server's certificate needs. A client of any host's endpoint, in any region, sees the certificate of the
+/// instance's host.
+pub fn required_names(layout: &Layout, network: &Network, hosts: Option<&Hosts>) -> Result<Vec<String>> {
     let mut names = network.names()?;
     let others = hosts
         .iter()
         .flat_map(|hosts| hosts.others())
         .flat_map(|(_, host)| &host.names);
-    for name in network.endpoint_name.iter().chain(others) {
+    let regions = Regions::load(layout)?;
+    let peers = regions.iter().flat_map(|regions| regions.peers.values());
+    for name in network
+        .endpoint_name
+        .iter()
+        .chain(others)
+        .chain(peers.flat_map(|peer| &peer.names))
+    {
         if !names.contains(name) {
             names.push(name.clone());
         }

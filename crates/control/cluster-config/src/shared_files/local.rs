@@ -32,6 +32,8 @@ pub const PASSWORD_ROTATION: &str = "secrets/password-rotation.json";
 pub const ADMINISTRATOR: &str = "secrets/administrator";
 /// The name of the password that a reset is applying.
 pub const PENDING_PASSWORD: &str = "secrets/password.pending";
+/// The files that the secondaries of a global database get from its primary.
+pub const CREDENTIALS: [&str; 3] = [ADMINISTRATOR, PASSWORD, PASSWORD_ROTATION];
 /// Takes the place of a cluster's id for the files that belong to no cluster.
 pub(super) const HOSTS_SCOPE: &str = "hosts";
 pub(super) const RESTORE_PREFIX: &str = "secrets/restore-";

@@ -1,4 +1,4 @@
-//! The job that creates a cluster: empty, as a clone, or from a backup.
+//! The job that creates a cluster: empty, as a clone, from a backup, or as a secondary of a global database.
 
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use control_api::clusters::{
     CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, JobKind, JobProgress, JobStep, RestoreCluster,
 };
 use control_api::engine::EngineName;
+use control_api::regions::AttachCluster;
 use control_api::{Plan, error, require};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,8 @@ use super::timelines::{ForkPoint, Timelines};
 use crate::context::{Change, Context, block_on};
 use crate::key_options;
 use crate::propagation;
+use crate::regions::attachment::Attachment;
+use crate::regions::seeding;
 use crate::stores::report_outages;
 use crate::times::shown;
 
@@ -66,6 +69,10 @@ enum Content {
     Backup {
         like: String,
         choice: Box<Choice>,
+    },
+    Secondary {
+        attachment: Box<Attachment>,
+        readers_count: usize,
     },
 }
 
@@ -115,6 +122,29 @@ impl Change for RestoreCluster {
             block_on(creation.submit(context, Some(source)))
         })
     }
+}
+
+impl Change for AttachCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Ok(prepare_secondary(context, self)?.plan())
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
+        block_on(prepare_secondary(context, &self)?.submit(context, None))
+    }
+}
+
+fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<Creation> {
+    let attachment = Box::new(Attachment::prepare(context, request)?);
+    additional::check(context.home, &request.options.name, request.options.port)?;
+    let engine = attachment.database.engine;
+    let origin = format!("a secondary of the global database {}", attachment.database.name);
+    let readers_count = usize::from(!request.is_headless && engine.require(Feature::Readers).is_ok());
+    let content = Content::Secondary {
+        attachment,
+        readers_count,
+    };
+    Creation::new(context, &request.options, engine, true, origin, content)
 }
 
 fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creation> {
@@ -213,6 +243,7 @@ impl Creation {
             Content::Empty { .. } => JobKind::Create,
             Content::Clone { .. } => JobKind::Clone,
             Content::Backup { .. } => JobKind::Restore,
+            Content::Secondary { .. } => JobKind::Attach,
         }
     }
 
@@ -242,6 +273,9 @@ impl Creation {
                 Ok(Progress::Next(JobStep::Starting))
             }
             JobStep::RollingBack => {
+                if let Content::Secondary { attachment, .. } = &self.content {
+                    attachment.withdraw(context, lifecycle::with_id(context.home, &self.id)?)?;
+                }
                 Removal::new(&self.name, &self.id).attempt(context)?;
                 let error = job
                     .job()
@@ -258,6 +292,7 @@ impl Creation {
     fn register(&self, context: &Context<'_>, source: &mut Option<Source>) -> Result<()> {
         let template = match &self.content {
             Content::Empty { .. } => Template::Empty,
+            Content::Secondary { attachment, .. } => Template::Secondary(attachment.settings(context.home)?.into()),
             Content::Clone { of, .. } => Template::Cluster(of.clone()),
             Content::Backup { like, choice } => Template::Backup {
                 like: like.clone(),
@@ -304,6 +339,10 @@ impl Creation {
         match &self.content {
             // Its writer creates it.
             Content::Empty { .. } => self.create_keys(context, &layout, None),
+            // Its receiver seeds it.
+            Content::Secondary { attachment, .. } => self
+                .create_keys(context, &layout, None)
+                .and_then(|()| attachment.admit(&layout)),
             Content::Clone {
                 of,
                 at,
@@ -361,14 +400,23 @@ impl Creation {
 
     fn start(&self, context: &Context<'_>, job: &OwnedJob) -> Result<CreatedCluster> {
         let layout = self.layout(context)?;
+        if self.kind() == JobKind::Attach {
+            ask::<()>(
+                context.home,
+                AgentRequest::ClusterStart {
+                    name: self.name.clone(),
+                },
+            )?;
+            seeding::wait(context, &layout)?;
+        }
         let cluster = lifecycle::start_writer(&layout)?;
-        if let Content::Empty { readers_count } = self.content {
+        if let Content::Empty { readers_count } | Content::Secondary { readers_count, .. } = self.content {
             for _ in cluster.readers().count()..readers_count {
                 ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None, host: None })?;
             }
         }
         let mut started = lifecycle::wait_for_endpoints(&layout)?;
-        if !cluster.is_created_empty() {
+        if matches!(self.kind(), JobKind::Clone | JobKind::Restore) {
             let (what, state) = (self.engine.facts().jobs, if self.with_jobs { "on" } else { "off" });
             context.step(format!(
                 "{} is created as {}, with {what} {state}",

@@ -42,7 +42,7 @@ pub(super) fn stored_view(record: Record) -> View {
 }
 
 /// What the instance knows at this moment. It does not need the metadata store for that.
-pub(super) fn observe(layout: &Layout) -> Result<Option<View>, ProbeError> {
+pub(crate) fn observe(layout: &Layout) -> Result<Option<View>, ProbeError> {
     let reply = exchange(layout, &Request::Watch, VIEW_TIMEOUT)?;
     reply.map_err(|refusal| ProbeError::InvalidAnswer(refusal.to_string()))
 }

@@ -116,7 +116,10 @@ pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
         }
     }
     let authority = certificates::provide(directory)?;
-    for name in certificates::cover(directory, &certificates::required_names(network, hosts.as_ref())?)? {
+    for name in certificates::cover(
+        directory,
+        &certificates::required_names(context.home, network, hosts.as_ref())?,
+    )? {
         context.warn(format!(
             "tls/server.crt does not name {name}, and Borealis cannot reissue it; clients may reject it"
         ));

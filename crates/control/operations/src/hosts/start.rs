@@ -12,6 +12,7 @@ pub(super) mod launch;
 mod master_key;
 mod member;
 mod owner;
+mod region;
 mod signals;
 mod systemd;
 
@@ -32,6 +33,7 @@ use control_api::hosts::{
 use super::{config, network, processes, stop};
 use crate::clusters::{self, first_restore};
 use crate::context::{Change, Context};
+use crate::regions::seeding;
 pub(crate) use account::daemon_user;
 use checks::Checked;
 
@@ -43,8 +45,17 @@ impl Change for PrepareAccount {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<Option<ServiceAccount>> {
-        if checks::run(&self.start, context)?.is_starting {
+        let Checked {
+            network, is_starting, ..
+        } = checks::run(&self.start, context)?;
+        if is_starting {
             return Ok(None);
+        }
+        // A join that is refused leaves no directory behind. Root does not read the files of an interrupted one.
+        if !setup::region::is_interrupted(context.home)
+            && let Some(join) = region::Join::of(context.home, &self.start, &network)?
+        {
+            join.check(context.home, &network)?;
         }
         let access = self
             .start
@@ -81,6 +92,13 @@ impl Change for StartHost {
                 "restore a {title} cluster into {directory}, and start it"
             )));
         }
+        if let Some(join) = region::Join::of(home, self, &network)? {
+            let port = join.check(home, &network)?;
+            master_key::first_version(context, self)?;
+            return Ok(Plan::new(format!(
+                "create a secondary region in {directory}, and start it on port {port}"
+            )));
+        }
         if !home.cluster_file().exists() {
             if let Some(join) = &self.join {
                 joining::check_new(home, join, &network)?;
@@ -110,7 +128,7 @@ impl Change for StartHost {
             return join_start(context, &self, &checked).map(HostStart::Running);
         }
         checks::require_unprivileged()?;
-        if self.join.is_some() || home.hosts_file().exists() {
+        if self.join.is_some() || self.region_join.is_some() || home.hosts_file().exists() {
             return start_member(context, &self, checked.network);
         }
         let restoring = self
@@ -171,7 +189,10 @@ fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network
     let home = context.home;
     let cluster = match request.join.as_ref().filter(|_| !home.cluster_file().exists()) {
         Some(join) => joining::create(context, join, &mut network, request.ports.map(directory::stored_ports))?,
-        None => directory::resume(context, request, &network)?,
+        None => match region::Join::of(home, request, &network)? {
+            Some(join) => join.create(context, &mut network)?,
+            None => directory::resume(context, request, &network)?,
+        },
     };
     if cluster.exists() && desired::settings::is_complete(home, &cluster)? {
         environment::keep(home, engines::of(cluster.engine).environment()?)?;
@@ -185,9 +206,16 @@ fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network
         return foreground::run(context, retention_seconds(request)).map(HostStart::Stopped);
     }
     launch::start_agent(home)?;
-    launch::wait_until_ready(context, || false)?;
+    wait_for_member(context, request)?;
     launch::apply_retention(context, retention_seconds(request))?;
     wait_for_endpoints(context).map(HostStart::Running)
+}
+
+fn wait_for_member(context: &Context<'_>, request: &StartHost) -> Result<()> {
+    if request.region_join.as_ref().is_some_and(|join| join.waits) {
+        seeding::wait(context, context.home)?;
+    }
+    launch::wait_until_ready(context, || false).map(drop)
 }
 
 fn retention_seconds(request: &StartHost) -> Option<u64> {
@@ -202,7 +230,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
     let home = context.home;
     launch::pass_credentials(home);
     if Hosts::load(home)?.is_some() {
-        launch::wait_until_ready(context, || false)?;
+        wait_for_member(context, request)?;
         return wait_for_endpoints(context);
     }
     context.step("an earlier `up` has begun to start the cluster: waiting for it");

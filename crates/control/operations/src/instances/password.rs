@@ -3,7 +3,7 @@
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, maintenance, passwords, probe, setup, validation};
+use cluster_config::{daemon, global, maintenance, passwords, probe, setup, validation};
 use control_api::hosts::ConnectionString;
 use control_api::instances::{
     GetPasswordSchedule, MasterPrivileges, Named, NewPassword, PasswordRotated, PasswordSchedule, ResetPassword,
@@ -14,6 +14,7 @@ use control_api::{Plan, require};
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;
+use crate::regions::announcement;
 
 impl Change for ResetPassword {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
@@ -38,7 +39,7 @@ impl Change for ResetPassword {
             NewPassword::Given(password) => check_password(&password).map(|()| password)?,
         };
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordReset { password })?;
-        propagation::distribute(context, &layout)?;
+        distribute(context, &layout)?;
         Ok(ConnectionString {
             endpoint: "cluster".to_owned(),
             url: layout.url(port)?,
@@ -93,7 +94,7 @@ impl Change for SetMasterUser {
         // Even a request that has failed may have renamed the administrator.
         if is_restricted && name == cluster.engine.administrator() {
             agent_protocol::ask::<()>(&layout, AgentRequest::AdministratorRecord)?;
-            propagation::distribute(context, &layout)?;
+            distribute(context, &layout)?;
         }
         outcome.map(|()| Named { name })
     }
@@ -110,7 +111,7 @@ impl Change for RotatePassword {
     fn apply(self, context: &Context<'_>) -> Result<PasswordRotated> {
         let layout = context.layout()?;
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordRotate { request: self })?;
-        propagation::distribute(context, &layout)?;
+        distribute(context, &layout)?;
         Ok(PasswordRotated {
             url: layout.url(Cluster::load(&layout)?.port)?,
             schedule: GetPasswordSchedule.run(context)?,
@@ -145,6 +146,7 @@ impl Change for SetPasswordSchedule {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let layout = context.layout()?;
         passwords::schedule(&layout)?.change(*self, Time::now())?;
+        global::refuse_secondary(&layout)?;
         daemon::list(&layout)?;
         Ok(Plan::new(format!(
             "change when the password of {} is rotated",
@@ -155,12 +157,19 @@ impl Change for SetPasswordSchedule {
     fn apply(self, context: &Context<'_>) -> Result<PasswordSchedule> {
         let layout = context.layout()?;
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordSchedule { change: self })?;
-        propagation::distribute(context, &layout)?;
+        distribute(context, &layout)?;
         GetPasswordSchedule.run(context)
     }
 }
 
+/// Brings the changed files to the other hosts and regions.
+fn distribute(context: &Context<'_>, layout: &Layout) -> Result<()> {
+    propagation::distribute(context, layout)?;
+    announcement::distribute(context, layout)
+}
+
 fn available_writer<'a>(layout: &Layout, cluster: &'a Cluster) -> Result<&'a str> {
+    global::refuse_secondary(layout)?;
     daemon::list(layout)?;
     let writer = &validation::writer(cluster)?.name;
     let status = probe::instance_status_blocking(layout, writer);

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::engines;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe::instance_status_blocking;
+use cluster_config::{engines, global};
 use compute::status::Role;
 use control_api::{Error, ErrorCode, error, fail};
 use daemons::members;
@@ -56,9 +56,16 @@ pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
     }
 }
 
-/// Whether the cluster endpoint on this host answers. A greeting would resume a paused cluster, so its port only has to be open.
+/// Whether the cluster endpoint on this host answers. A greeting would resume a paused cluster, and that of a secondary depends on
+/// another region, so their ports only have to be open.
 pub(crate) fn is_endpoint_ready(cluster: &Cluster, is_paused: bool) -> Result<bool> {
-    match is_paused {
+    let primary = cluster
+        .layout
+        .as_ref()
+        .map(global::other_primary)
+        .transpose()?
+        .flatten();
+    match is_paused || primary.is_some() {
         true => Ok(Listener::at(([127, 0, 0, 1], cluster.port).into())?.is_some()),
         false => engines::of(cluster.engine).answers(cluster.port),
     }

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use cluster_config::hosts::{self, ADMISSIONS, Host, Hosts};
 use cluster_config::layout::{FIRST_NAME, FORMAT_VERSION, Layout, StorageEntry};
 use cluster_config::setup::{certificates, ports};
+use cluster_config::software::Software;
 use cluster_config::{authority, desired, events, records};
 use control_api::clusters::Event;
 use control_api::engine::EngineName;
@@ -94,7 +95,8 @@ fn register(
     let token_key = token::key_of(fingerprint, &request.secret);
     let attempt = serde_json::to_string(&request.attempt.as_deref().map(token::hash))?;
     for _ in 0..record::ATTEMPTS_MAX {
-        let Some((mut token, revision)) = records::get::<TokenRecord>(store, &token_key)? else {
+        let stored = records::get::<TokenRecord>(store, &token_key)?;
+        let Some((mut token, revision)) = stored.filter(|(token, _)| token.grant.is_none()) else {
             fail!(PermissionDenied, "the token is wrong, or was revoked"; "{INVITE_AGAIN}");
         };
         let (admissions, members) = (records::read(store, ADMISSIONS)?, hosts::read_members(store)?);
@@ -144,20 +146,31 @@ fn check(request: &JoinRequest, members: &BTreeMap<String, Host>, engines: &[Eng
         require!(ServerName::try_from(name.as_str()).is_ok(), InvalidArgument, "{name:?} is no host name or address";
             "name this host with --advertise");
     }
-    // Members differ during a rolling upgrade, and the new host may equal any of them.
-    let runs_instances = |host: &Host| host.roles.contains(&HostRole::Compute);
+    if host.roles.contains(&HostRole::Compute)
+        && let Some((name, reason)) = mismatch(&host.software, members, engines)
+    {
+        fail!(Unsupported, "this host differs from {name}: {reason}";
+            "install the same versions, or join with `--roles storage,endpoint`");
+    }
+    Ok(())
+}
+
+/// A compute host whose software differs, and the difference. Members differ during a rolling upgrade, so it is enough to equal one.
+pub(crate) fn mismatch<'a>(
+    software: &Software,
+    members: &'a BTreeMap<String, Host>,
+    engines: &[EngineName],
+) -> Option<(&'a str, String)> {
     let peers = members
         .iter()
-        .filter(|(_, member)| runs_instances(host) && runs_instances(member));
+        .filter(|(_, member)| member.roles.contains(&HostRole::Compute));
     let mismatches = peers.map(|(name, member)| {
         let reason = engines
             .iter()
-            .find_map(|engine| host.software.mismatch(&member.software, *engine))?;
-        Some(error!(Unsupported, "this host differs from {name}: {reason}";
-            "install the same versions, or join with `--roles storage,endpoint`"))
+            .find_map(|engine| software.mismatch(&member.software, *engine))?;
+        Some((name.as_str(), reason))
     });
-    let mismatches = mismatches.collect::<Option<Vec<_>>>().unwrap_or_default();
-    mismatches.into_iter().next().map_or(Ok(()), |error| Err(error.into()))
+    mismatches.collect::<Option<Vec<_>>>()?.into_iter().next()
 }
 
 /// Adds a node for each disk, but enough for the host to be alone in its zone.

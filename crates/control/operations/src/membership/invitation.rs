@@ -13,7 +13,7 @@ use control_api::{Plan, error, require};
 use metadata_store::{Store, Transaction};
 
 use super::record;
-use super::token::{self, Token, TokenRecord};
+use super::token::{self, RegionGrant, Token, TokenRecord};
 use crate::context::{Change, Context};
 
 /// The tokens that the store keeps. Used and expired ones stay, so that a refusal can name its reason.
@@ -57,49 +57,7 @@ impl Change for InviteHost {
 
     fn apply(self, context: &Context<'_>) -> Result<Invitation> {
         self.plan(context)?;
-        let (home, store) = (context.home, context.home.store()?);
-        require!(records::read(&store, token::PREFIX)?.len() < TOKENS_MAX, LimitExceeded,
-            "there are {TOKENS_MAX} join tokens"; "`borealis host revoke-tokens` deletes them");
-        let token = Token {
-            cluster: context.host()?.cluster.chars().take(token::CLUSTER_DIGITS).collect(),
-            fingerprint: authority::ensure(home, &store)?,
-            secret: setup::random_hex(token::SECRET_BYTES)?,
-        };
-        let hosts = Hosts::load(home)?.map_or_else(|| become_first_host(home, &store), Ok)?;
-        let own = hosts
-            .members
-            .get(&hosts.own)
-            .with_context(|| record::unknown(&hosts.own))?;
-        wait_for_gateway(home, own.port, &token.fingerprint)?;
-        let stored = TokenRecord {
-            issuer: hosts.own.clone(),
-            expires_at: self
-                .valid_seconds
-                .map(|seconds| Time(Time::now().0 + Duration::from_secs(seconds))),
-            is_reusable: self.is_reusable,
-            used_by: None,
-        };
-        let put = vec![(
-            token::key_of(&token.fingerprint, &token.secret),
-            serde_json::to_string(&stored)?,
-        )];
-        records::commit(
-            &store,
-            &Transaction {
-                put,
-                ..Transaction::default()
-            },
-        )?;
-        let address = own.gateway_address();
-        // A shell would take the brackets of an IPv6 address for a pattern.
-        let quote = if address.starts_with('[') { "'" } else { "" };
-        Ok(Invitation {
-            command: format!("borealis join {quote}{address}{quote} --token {token}"),
-            address,
-            token: token.to_string(),
-            valid_seconds: self.valid_seconds,
-            reusable: self.is_reusable,
-        })
+        issue(context, &self, None)
     }
 }
 
@@ -115,6 +73,56 @@ impl Change for RevokeTokens {
         records::delete(&store, &keys)?;
         Ok(TokensRevoked { count: keys.len() })
     }
+}
+
+/// Opens the gateway and creates a token. The caller has checked the request.
+pub(crate) fn issue(context: &Context<'_>, request: &InviteHost, grant: Option<RegionGrant>) -> Result<Invitation> {
+    let (home, store) = (context.home, context.home.store()?);
+    require!(records::read(&store, token::PREFIX)?.len() < TOKENS_MAX, LimitExceeded,
+        "there are {TOKENS_MAX} join tokens"; "`borealis host revoke-tokens` deletes them");
+    let token = Token {
+        region: grant.as_ref().map(|grant| grant.region.clone()),
+        cluster: context.host()?.cluster.chars().take(token::CLUSTER_DIGITS).collect(),
+        fingerprint: authority::ensure(home, &store)?,
+        secret: setup::random_hex(token::SECRET_BYTES)?,
+    };
+    let hosts = Hosts::load(home)?.map_or_else(|| become_first_host(home, &store), Ok)?;
+    let own = hosts
+        .members
+        .get(&hosts.own)
+        .with_context(|| record::unknown(&hosts.own))?;
+    wait_for_gateway(home, own.port, &token.fingerprint)?;
+    let stored = TokenRecord {
+        issuer: hosts.own.clone(),
+        expires_at: request
+            .valid_seconds
+            .map(|seconds| Time(Time::now().0 + Duration::from_secs(seconds))),
+        is_reusable: request.is_reusable,
+        used_by: None,
+        grant,
+    };
+    let put = vec![(
+        token::key_of(&token.fingerprint, &token.secret),
+        serde_json::to_string(&stored)?,
+    )];
+    records::commit(
+        &store,
+        &Transaction {
+            put,
+            ..Transaction::default()
+        },
+    )?;
+    let address = own.gateway_address();
+    // A shell would take the brackets of an IPv6 address for a pattern.
+    let quote = if address.starts_with('[') { "'" } else { "" };
+    let command = token.region.as_ref().map_or("join", |_| "global join");
+    Ok(Invitation {
+        command: format!("borealis {command} {quote}{address}{quote} --token {token}"),
+        address,
+        token: token.to_string(),
+        valid_seconds: request.valid_seconds,
+        reusable: request.is_reusable,
+    })
 }
 
 fn become_first_host(home: &Layout, store: &dyn Store) -> Result<Hosts> {

@@ -31,13 +31,13 @@ impl Change for RotateAuthority {
         let (mut reported, mut reported_at) = (None, Instant::now());
         loop {
             let (record, _) = authority::read(&store)?;
-            let mut hosts = Vec::from_iter(hosts::read_members(&store)?.into_keys());
             let step = match record.phase {
                 Phase::Trusting(_) => "distributing the new certificate authority",
                 Phase::Reissuing(_) => "replacing the certificates",
                 Phase::Retiring => "removing the old certificate authority",
                 Phase::Stable => {
                     let fingerprint = record.signer.fingerprint()?;
+                    let hosts = hosts::read_members(&store)?.into_keys().collect();
                     return Ok(AuthorityRotated { fingerprint, hosts });
                 }
             };
@@ -45,9 +45,9 @@ impl Change for RotateAuthority {
                 context.step(step);
                 (reported, reported_at) = (Some(step), Instant::now());
             }
-            hosts.retain(|host| !record.confirmed.contains(host));
-            require!(reported_at.elapsed() < PHASE_TIMEOUT, Timeout, "the rotation is waiting for {}", hosts.join(", ");
-                "it continues by itself when these hosts are running again or have been removed");
+            let awaited = Vec::from_iter(&authority::participants(&store)? - &record.confirmed);
+            require!(reported_at.elapsed() < PHASE_TIMEOUT, Timeout, "the rotation is waiting for {}", awaited.join(", ");
+                "it continues by itself when they are running again or have been removed");
             std::thread::sleep(POLL);
         }
     }

@@ -6,7 +6,7 @@ use cluster_config::hosts::{self, Host, Hosts};
 use cluster_config::layout::{Cluster, Layout, StorageEntry};
 use cluster_config::setup::certificates;
 use cluster_config::{desired, maintenance, probe};
-use compute::status::InstanceState;
+use compute::status::{InstanceState, InstanceStatus};
 use metadata_store::message::DesiredNodeState;
 
 use super::admission::NODES_PER_ZONE;
@@ -32,11 +32,11 @@ pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
     })
 }
 
-/// Adds the names of all hosts to the servers' certificate. Returns whether it has changed.
+/// Adds the names of all hosts and regions to the servers' certificate. Returns whether it has changed.
 pub fn update_certificate(home: &Layout, hosts: &Hosts) -> Result<bool> {
     let (directory, names) = (
         home.directory(),
-        certificates::required_names(&home.network()?, Some(hosts))?,
+        certificates::required_names(home, &home.network()?, Some(hosts))?,
     );
     let before = certificates::export(directory)?;
     for name in certificates::cover(directory, &names)? {
@@ -48,7 +48,8 @@ pub fn update_certificate(home: &Layout, hosts: &Hosts) -> Result<bool> {
     Ok(before != certificates::export(directory)?)
 }
 
-/// Makes this host's servers read their certificate again. Returns `false` while one is starting, perhaps with the old one.
+/// Makes this host's servers read their certificate and access rules again. Returns `false` while one is starting, perhaps with
+/// the old ones.
 pub fn reload_servers(home: &Layout, hosts: &Hosts, reloaded: &mut Vec<String>) -> Result<bool> {
     let mut is_complete = true;
     for (layout, cluster) in home.clusters()? {
@@ -57,7 +58,7 @@ pub fn reload_servers(home: &Layout, hosts: &Hosts, reloaded: &mut Vec<String>) 
             .iter()
             .filter(|one| !one.retired && hosts::is_local(Some(hosts), &one.host))
         {
-            match probe::instance_status_blocking(&layout, &instance.name).map(|status| status.state) {
+            match probe::instance_status_blocking(&layout, &instance.name).map(server_state) {
                 _ if reloaded.contains(&instance.identity.id) => {}
                 Ok(InstanceState::Available) => {
                     block_on(maintenance::ask::<()>(
@@ -73,6 +74,15 @@ pub fn reload_servers(home: &Layout, hosts: &Hosts, reloaded: &mut Vec<String>) 
         }
     }
     Ok(is_complete)
+}
+
+/// A receiver has no server.
+fn server_state(status: InstanceStatus) -> InstanceState {
+    if status.is_receiver {
+        InstanceState::Stopped
+    } else {
+        status.state
+    }
 }
 
 /// Removes the empty nodes with which this host has stood in for a zone that has nodes of its own by now.

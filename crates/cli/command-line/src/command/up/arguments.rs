@@ -32,6 +32,19 @@ Examples:
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub struct UpArguments {
+    #[command(flatten)]
+    host: HostArguments,
+    #[command(flatten)]
+    creation: CreationArguments,
+    #[command(flatten, next_help_heading = "Encryption of a new cluster")]
+    master: KeyArguments,
+    #[command(flatten)]
+    restoring: RestoringArguments,
+}
+
+// The options that `global join` has as well.
+#[derive(Args)]
+pub struct HostArguments {
     /// The port of the cluster endpoint [default: 5433, or 3307 for MariaDB]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
@@ -67,12 +80,6 @@ pub struct UpArguments {
     foreground: bool,
     #[command(flatten)]
     network: NetworkArguments,
-    #[command(flatten)]
-    creation: CreationArguments,
-    #[command(flatten, next_help_heading = "Encryption of a new cluster")]
-    master: KeyArguments,
-    #[command(flatten)]
-    restoring: RestoringArguments,
 }
 
 #[derive(Args)]
@@ -127,9 +134,9 @@ enum Segments {
     Full,
 }
 
-impl UpArguments {
-    pub(super) fn into_request(self) -> Result<StartHost> {
-        let (network, creation) = (self.network, self.creation);
+impl HostArguments {
+    pub fn into_request(self) -> StartHost {
+        let network = self.network;
         let settings = [
             self.replace_after.map(|timeout| Setting::ReplaceAfter(timeout.seconds)),
             self.failure_timeout
@@ -143,8 +150,7 @@ impl UpArguments {
             network.allow.map(values::list).map(Setting::Allow),
             network.require_tls.map(Setting::RequireTls),
         ];
-        Ok(StartHost {
-            engine: creation.engine,
+        StartHost {
             port: self.port,
             ports: self.ports,
             readers: self.readers,
@@ -152,8 +158,18 @@ impl UpArguments {
             zone: network.zone,
             gateway_port: network.gateway_port,
             endpoint_name: network.endpoint_name,
-            join: None,
-            region_join: None,
+            trust_copy: self.trust_copy,
+            foreground: self.foreground,
+            ..StartHost::default()
+        }
+    }
+}
+
+impl UpArguments {
+    pub(super) fn into_request(self) -> Result<StartHost> {
+        let creation = self.creation;
+        Ok(StartHost {
+            engine: creation.engine,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,
@@ -164,8 +180,7 @@ impl UpArguments {
             },
             restore: self.restoring.source()?,
             with_jobs: self.restoring.with_jobs,
-            trust_copy: self.trust_copy,
-            foreground: self.foreground,
+            ..self.host.into_request()
         })
     }
 }

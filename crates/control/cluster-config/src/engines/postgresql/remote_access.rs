@@ -11,6 +11,7 @@ use control_api::{fail, require};
 use proxy::ProxyConfig;
 
 use super::inheritance::inherited_hba;
+use crate::global;
 use crate::layout::{Layout, write_atomically};
 use crate::network::Network;
 
@@ -23,7 +24,11 @@ pub(super) fn prepare(layout: &Layout, network: &Network) -> Result<Option<Strin
     } else {
         None
     };
-    update_rules(layout, network)?;
+    let (mut admitted, forwarded) = (network.clone(), global::forwarded_networks(layout)?);
+    admitted
+        .allow
+        .extend(forwarded.iter().filter(|one| !network.allow.contains(one)));
+    update_rules(layout, &admitted)?;
     Ok(warning)
 }
 

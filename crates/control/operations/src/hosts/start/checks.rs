@@ -7,6 +7,7 @@ use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::Network;
+use cluster_config::setup::region;
 use cluster_config::{engines, probe};
 use compute::config::READERS_MAX;
 use control_api::hosts::{PORTS_COUNT_MIN, PortRange, Scope, StartHost};
@@ -17,6 +18,7 @@ use super::{installation, joining};
 use crate::clusters::first_restore;
 use crate::context::Context;
 use crate::hosts::{config, network, processes, stop};
+use crate::membership::token::{self, Token};
 
 /// What follows from a start that is accepted.
 pub(super) struct Checked {
@@ -44,8 +46,9 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     cluster
         .iter()
         .try_for_each(|cluster| super::master_key::check_existing(context, request, cluster))?;
+    let is_join = request.join.is_some() || request.region_join.is_some();
     // The member that admits a new host compares the versions of its engines.
-    let runs_instances = hosts.map_or(request.join.is_none(), |hosts| hosts.has_role(HostRole::Compute));
+    let runs_instances = hosts.map_or(!is_join, |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
     let engine = engine(request, cluster.map(|cluster| cluster.engine))?;
     let network = wanted_network(home, request, exists)?;
@@ -57,7 +60,7 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     }
     let agent = processes::find(home, "agent").filter(|_| !(is_restore && context.is_dry_run));
     if let Some(agent) = agent {
-        require!(!request.foreground && (request.join.is_some() || is_starting(home)), InvalidState,
+        require!(!request.foreground && (is_join || is_starting(home)), InvalidState,
             "the cluster in {} is running already (agent's pid {})", home.directory().display(), agent.pid();
             "`borealis status` shows it, `borealis config set` changes its settings, and `borealis down` stops it");
     }
@@ -127,8 +130,17 @@ fn check_membership(
         let is_joining = home.directory().is_dir() && cluster_config::setup::joining::earlier_attempt(home)?.is_some();
         require!(request.join.is_some() || !is_joining, InvalidState, "a join was interrupted in {}", home.directory().display();
             "repeat `borealis join`, or delete the directory");
+        require!(request.region_join.is_some() || !region::is_interrupted(home), InvalidState,
+            "a join was interrupted in {}", home.directory().display(); "repeat `borealis global join`, or delete the directory");
         return Ok(());
     };
+    if let Some(join) = &request.region_join {
+        let given = join.token.as_deref().map(str::parse::<Token>).transpose()?;
+        let is_same =
+            region::token_hash(home)?.is_some_and(|used| given.is_none_or(|given| token::hash(&given.secret) == used));
+        require!(is_same, AlreadyExists, "{} is not empty: it holds another cluster", home.directory().display();
+            "name an empty directory with --dir; in a region that has joined, `borealis global attach` adds a secondary");
+    }
     request
         .join
         .iter()

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::Ipv6Addr;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -17,16 +18,18 @@ use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout, Ports, write_atomi
 use cluster_config::network::{self, Network, bracketed};
 use cluster_config::setup::{self, certificates, joining};
 use control_api::membership::{HostRole, JoinOptions, TOKEN_VARIABLE};
-use control_api::{error, fail, require};
+use control_api::{error, require};
 use host_link::{Keys, PublicKeys};
 use rustix::fs::Access;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::context::Context;
 use crate::membership::protocol::{DISKS_MAX, JoinReply, JoinRequest};
 use crate::membership::token::Token;
+use crate::regions::protocol::REPLY_BYTES_MAX;
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-const REPLY_BYTES_MAX: u64 = 4 << 20;
 
 /// Refuses a directory that belongs to other hosts than those of the token.
 pub(super) fn check_existing(home: &Layout, options: &JoinOptions) -> Result<()> {
@@ -81,9 +84,7 @@ pub(super) fn create(
         require!(rustix::fs::access(disk, Access::WRITE_OK).is_ok(), PermissionDenied, "{} is not writable", disk.display();
             "give it to the user that runs the daemons");
     }
-    make_folder(directory)?;
-    let lock = File::open(directory).with_context(|| format!("open {}", directory.display()))?;
-    require!(lock.try_lock().is_ok(), Busy, "another join is in progress in {}", directory.display(); "wait for it");
+    let _lock = lock(directory)?;
     let (attempt, keys) = (joining::begin(home)?, Keys::generate()?);
     let JoinReply::Admitted(admitted) = ask(options, network, Some(attempt), Some(keys.public()))? else {
         bail!("the member has answered another request");
@@ -155,11 +156,11 @@ fn ask(
     attempt: Option<String>,
     keys: Option<PublicKeys>,
 ) -> Result<JoinReply> {
-    let Some(token) = options.token.as_deref().map(str::parse::<Token>).transpose()? else {
-        fail!(InvalidArgument, "a join needs a token"; "pass it in --token, --token-file or {TOKEN_VARIABLE}");
-    };
+    let token = parse_token(options.token.as_deref())?;
+    require!(token.region.is_none(), InvalidArgument, "the token admits a region, not a host";
+        "use it with `borealis global join`, or create one with `borealis host invite`");
     let request = JoinRequest {
-        secret: token.secret,
+        secret: token.secret.clone(),
         attempt,
         format_version: FORMAT_VERSION,
         supports_encryption: true,
@@ -167,29 +168,48 @@ fn ask(
         disks: options.disks.iter().map(|disk| disk.display().to_string()).collect(),
         keys,
     };
-    let (address, mut reply) = (with_port(&options.address), Vec::new());
+    match exchange(&options.address, &token, &request)? {
+        JoinReply::Refused(error) => Err(error.into()),
+        reply => Ok(reply),
+    }
+}
+
+pub(super) fn parse_token(text: Option<&str>) -> Result<Token> {
+    let missing =
+        error!(InvalidArgument, "a join needs a token"; "pass it in --token, --token-file or {TOKEN_VARIABLE}");
+    Ok(text.context(missing)?.parse()?)
+}
+
+/// Creates the directory, and keeps other joins out of it while the result is open.
+pub(super) fn lock(directory: &Path) -> Result<File> {
+    make_folder(directory)?;
+    let lock = File::open(directory).with_context(|| format!("open {}", directory.display()))?;
+    require!(lock.try_lock().is_ok(), Busy, "another join is in progress in {}", directory.display(); "wait for it");
+    Ok(lock)
+}
+
+/// Sends one request to the join service, once that has proved to belong to the token's authority.
+pub(super) fn exchange<T: DeserializeOwned>(address: &str, token: &Token, request: &impl Serialize) -> Result<T> {
+    let (address, mut reply) = (with_port(address), Vec::new());
     let exchanged = host_link::join::dial(&address, &token.fingerprint, EXCHANGE_TIMEOUT).and_then(|mut stream| {
-        stream.write_all((serde_json::to_string(&request)? + "\n").as_bytes())?;
+        stream.write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
         stream.flush()?;
         match BufReader::new(stream.take(REPLY_BYTES_MAX)).read_until(b'\n', &mut reply)? {
             0 => Err(ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
         }
     });
+    let subject = token.region.as_ref().map_or("host", |_| "global");
     exchanged.map_err(|cause| match cause.kind() {
         ErrorKind::PermissionDenied => error!(PermissionDenied, "the token is wrong for {address}: {cause}";
-            "it belongs to another cluster, or predates `borealis ca rotate`; `borealis host invite` creates a new one"),
+            "it belongs to another cluster, or predates `borealis ca rotate`; `borealis {subject} invite` creates a new one"),
         _ => error!(Unavailable, "{address} does not answer: {cause}";
             "check that the member runs and that a firewall lets this port pass, and repeat the command"),
     })?;
-    match serde_json::from_slice(&reply) {
-        Ok(JoinReply::Refused(error)) => Err(error.into()),
-        Ok(reply) => Ok(reply),
-        // The parser's message may quote a secret.
-        Err(_) => {
-            fail!(Unsupported, "the reply of {address} cannot be understood"; "install the members' release of Borealis")
-        }
-    }
+    // The parser's message may quote a secret.
+    serde_json::from_slice(&reply).ok().with_context(|| {
+        error!(Unsupported, "the reply of {address} cannot be understood"; "install the members' release of Borealis")
+    })
 }
 
 fn with_port(address: &str) -> String {

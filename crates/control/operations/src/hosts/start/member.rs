@@ -9,7 +9,7 @@ use cluster_config::desired::settings;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, probe};
+use cluster_config::{daemon, global, probe};
 use control_api::hosts::{AdditionalCluster, RunningHost};
 use control_api::membership::HostRole;
 
@@ -33,6 +33,10 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
         let Some(mut obstacle) = obstacle(home, &hosts)? else {
             return Ok(true);
         };
+        if is_seeding(home)? {
+            context.note("the seeding continues in the background, and `borealis global` shows its progress");
+            return Ok(true);
+        }
         if MINORITY_TIMEOUT < began.elapsed() {
             let reachable = block_on(listing::reachable(home, &hosts))?;
             let silent = Vec::from_iter(hosts.members.keys().filter(|name| !reachable.contains(*name)).cloned());
@@ -72,6 +76,15 @@ pub(super) fn describe(home: &Layout, hosts: Hosts) -> Result<RunningHost> {
         }
     }
     Ok(host)
+}
+
+/// Whether `main` is a secondary that has no volume yet. Its seeding may take hours, or wait for the primary.
+fn is_seeding(home: &Layout) -> Result<bool> {
+    if global::other_primary(home)?.is_none() {
+        return Ok(false);
+    }
+    // The control process may still be starting.
+    Ok(matches!(block_on(probe::descriptor(&home.control())), Ok(None)))
 }
 
 /// Why the host does not serve `main` yet.

@@ -1,0 +1,135 @@
+//! The new region's side of `global join`.
+//!
+//! Invariant: whatever can be checked is checked before the directory is written to, and before the token is used up.
+
+use anyhow::Result;
+use cluster_config::crash_points::crash_point;
+use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::hosts::{FIRST_HOST, Host};
+use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_config::network::Network;
+use cluster_config::regions::Peer;
+use cluster_config::setup::region::{Admitted, Attempt, Choices};
+use cluster_config::{engines, setup};
+use control_api::hosts::{SettingKey, StartHost};
+use control_api::membership::HostRole;
+use control_api::regions::RegionJoinOptions;
+use control_api::{Error, error, require};
+use serde::de::DeserializeOwned;
+
+use super::{checks, directory, joining, master_key};
+use crate::context::Context;
+use crate::membership::token::{self, INVITE_REGION_AGAIN, Token};
+use crate::regions::protocol::{Abilities, JoinRequest, NewRegion};
+
+/// The join of a directory that has no cluster yet.
+pub(super) struct Join<'a> {
+    request: &'a StartHost,
+    address: &'a str,
+    token: Token,
+    host: Host,
+}
+
+impl<'a> Join<'a> {
+    /// The join that a start asks for, unless its directory has a cluster.
+    pub(super) fn of(home: &Layout, request: &'a StartHost, network: &Network) -> Result<Option<Join<'a>>> {
+        let Some(RegionJoinOptions { address, token, .. }) =
+            request.region_join.as_ref().filter(|_| !home.cluster_file().exists())
+        else {
+            return Ok(None);
+        };
+        let token = joining::parse_token(token.as_deref())?;
+        require!(token.region.is_some(), InvalidArgument, "the token admits a host, not a region"; "{INVITE_REGION_AGAIN}");
+        require!(network.is_remote(), InvalidArgument, "other regions could not reach this one";
+            "--listen takes an address of this host other than loopback");
+        if home.directory().exists() {
+            setup::refuse_others(home.directory())?;
+        }
+        let host = Host::local(network, HostRole::ALL.into())?;
+        Ok(Some(Join {
+            request,
+            address,
+            token,
+            host,
+        }))
+    }
+
+    /// Asks the primary whether it would admit this region, and checks the options against its engine. Returns the cluster's port.
+    pub(super) fn check(&self, home: &Layout, network: &Network) -> Result<u16> {
+        let engine: EngineName = self.ask(JoinRequest::CheckRegion, &Attempt::resume_or_generate(home)?)?;
+        checks::engine(self.request, Some(engine))?;
+        engines::of(engine).check_programs()?;
+        engines::of(engine).environment()?;
+        let (port, _) = directory::check_new(home, self.request, engine, network)?;
+        require!(
+            port != self.host.port,
+            InvalidArgument,
+            "--port and --gateway-port must differ"
+        );
+        network.check_port(self.host.port).map_err(|failed| {
+            error!(AlreadyExists, "the gateway cannot listen on {}: {}", failed.address, failed.error;
+                "choose another port with --gateway-port")
+        })?;
+        Ok(port)
+    }
+
+    /// Becomes a member, and creates the directory. The `network` gets the primary's access rules unless the request has its own.
+    pub(super) fn create(self, context: &Context<'_>, network: &mut Network) -> Result<Cluster> {
+        let (home, request) = (context.home, self.request);
+        let (port, keys) = (self.check(home, network)?, master_key::first_version(context, request)?);
+        let _lock = joining::lock(home.directory())?;
+        let attempt = Attempt::resume_or_generate(home)?;
+        attempt.begin(home)?;
+        let admitted: Admitted = self.ask(JoinRequest::AdmitRegion, &attempt)?;
+        crash_point("region-join-admitted");
+        let (name, region) = (&admitted.record.shared.settings.name, &admitted.record.region);
+        context.step(format!(
+            "joining the global database {name} as the region {region} in {}",
+            home.directory().display()
+        ));
+        let is_given = |key| request.settings.iter().any(|setting| setting.key() == key);
+        if !is_given(SettingKey::Allow) {
+            network.allow.clone_from(&admitted.network.allow);
+        }
+        if !is_given(SettingKey::RequireTls) {
+            network.require_tls = admitted.network.require_tls;
+        }
+        let has_readers = admitted.settings.engine.require(Feature::Readers).is_ok();
+        let choices = Choices {
+            host: self.host,
+            network,
+            port,
+            ports: request.ports.map(directory::stored_ports),
+            readers_count: request.readers.unwrap_or(has_readers.into()),
+            keys,
+            token_hash: token::hash(&self.token.secret),
+        };
+        context.warn_all(attempt.complete(home, &admitted, choices)?);
+        crash_point("region-join-created");
+        Cluster::load(home)
+    }
+
+    fn ask<T: DeserializeOwned>(&self, kind: fn(NewRegion) -> JoinRequest, attempt: &Attempt) -> Result<T> {
+        let request = kind(NewRegion {
+            secret: self.token.secret.clone(),
+            attempt: attempt.secret.clone(),
+            peer: Peer {
+                cluster: attempt.cluster.clone(),
+                trusted: attempt.authority.certificate().to_owned(),
+                hosts: [(FIRST_HOST.to_owned(), (self.host.address.clone(), self.host.port))].into(),
+                names: self.host.names.iter().cloned().collect(),
+                ..Peer::default()
+            },
+            abilities: Abilities {
+                format_version: FORMAT_VERSION,
+                software: self.host.software.clone(),
+                has_master_key: self.request.creation.encryption.is_some(),
+            },
+        });
+        Ok(joining::exchange::<Result<T, Error>>(
+            self.address,
+            &self.token,
+            &request,
+        )??)
+    }
+}
