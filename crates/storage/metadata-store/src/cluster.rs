@@ -53,7 +53,7 @@ pub(crate) struct Cluster<'a> {
 }
 
 /// Makes sure that no epoch up to `through` is assigned from now on.
-pub(crate) fn skip_epochs(store: &dyn Store, through: u64) -> Result<(), StoreError> {
+pub fn skip_epochs(store: &dyn Store, through: u64) -> Result<(), StoreError> {
     update(store, |update| {
         if update.get::<u64>(keys::EPOCH_COUNTER)?.unwrap_or(0) < through {
             update.put(keys::EPOCH_COUNTER.to_owned(), &through);
@@ -63,7 +63,7 @@ pub(crate) fn skip_epochs(store: &dyn Store, through: u64) -> Result<(), StoreEr
 }
 
 /// Assigns an epoch that no cluster holds.
-pub(crate) fn reserve_epoch(store: &dyn Store) -> Result<u64, StoreError> {
+pub fn reserve_epoch(store: &dyn Store) -> Result<u64, StoreError> {
     update(store, next_epoch)
 }
 

@@ -52,7 +52,7 @@ pub mod volumes;
 pub mod writers;
 
 pub use client::{Client, ControlError};
-pub use cluster::ABANDONED_VOLUMES_MAX;
+pub use cluster::{ABANDONED_VOLUMES_MAX, reserve_epoch, skip_epochs};
 pub use config::ControlConfig;
 pub use connection::Connection;
 pub use error::{FORMAT_VERSION, StoreError};
