@@ -89,6 +89,7 @@ fn owner(call: &Call<'_>, reference: Reference, value: &str) -> Result<Option<St
     match reference {
         Reference::Cluster => owners::of_cluster(host, value).map(Some),
         Reference::NewCluster => Ok(Some(value.to_ascii_lowercase())),
+        Reference::GlobalCluster => Ok(None),
         Reference::Instance => owners::of_instance(host, value).map(Some),
         Reference::Endpoint => owners::of_endpoint(host, value).map(Some),
         Reference::Snapshot => owners::of_snapshot(host, value).map(Some),

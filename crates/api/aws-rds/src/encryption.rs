@@ -68,7 +68,7 @@ fn members(master_key: Option<&str>) -> Value {
 }
 
 /// A cluster that is being created may not have its keys yet.
-fn master_key(file: &KeyFile, cluster: &DbCluster) -> Option<String> {
+pub(crate) fn master_key(file: &KeyFile, cluster: &DbCluster) -> Option<String> {
     let actual = cluster.actual.as_ref();
     let requested = cluster.record.requested_key.as_ref().map(|requested| &requested.key);
     match actual.and_then(|actual| file.clusters.get(&actual.key_owner(actual.layout.as_ref()?))) {

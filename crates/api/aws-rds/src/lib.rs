@@ -1,6 +1,6 @@
 //! Translates the RDS API to the typed operations.
 //!
-//! `model` is the bottom layer. The features (`backups`, `configuration`, `networking`, `master_user`) build on it, and each implements
+//! `model` is the bottom layer. The features (`backups`, `configuration`, `global`, `networking`, `master_user`) build on it, and each implements
 //! `Aspect` for its share of the actions on clusters and instances. `lifecycle` validates those actions and records their tasks, and
 //! `queue` runs the tasks. `autoscaling` serves Application Auto Scaling, whose only resources are the clusters.
 //!
@@ -12,6 +12,7 @@ pub mod config;
 mod configuration;
 mod encryption;
 mod events;
+mod global;
 mod iam;
 mod lifecycle;
 mod logs;
@@ -44,6 +45,7 @@ pub const ACTIONS: &[&[Action]] = &[
     configuration::maintenance::ACTIONS,
     configuration::parameter_groups::ACTIONS,
     events::ACTIONS,
+    global::actions::ACTIONS,
     lifecycle::clusters::ACTIONS,
     lifecycle::instances::ACTIONS,
     lifecycle::restores::ACTIONS,

@@ -23,8 +23,12 @@ impl Aspect for MasterUser {
     fn configure_cluster(&self, call: &Call<'_>, occasion: Occasion, cluster: &mut DbCluster) -> Result<Vec<Task>> {
         let (input, record) = (call.input, &mut cluster.record);
         let given = |name| input.text(name).filter(|text| !text.is_empty()).map(str::to_owned);
-        if occasion == Occasion::Creation {
-            record.master_username = Some(given("MasterUsername").ok_or_else(|| blank("MasterUsername"))?);
+        if occasion == Occasion::Creation && given("MasterUsername").is_none() {
+            return Err(blank("MasterUsername"));
+        }
+        // For a secondary, they name what the primary has created.
+        if matches!(occasion, Occasion::Creation | Occasion::Attachment) {
+            record.master_username = given("MasterUsername");
             record.database_name = given("DatabaseName");
         }
         let tasks = password_tasks(input, is_managed(record))?;

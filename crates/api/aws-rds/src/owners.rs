@@ -7,6 +7,7 @@ use api_service::Host;
 
 use crate::autoscaling::resource;
 use crate::backups::{automated, snapshot_list};
+use crate::global;
 use crate::model::inventory::{self, Inventory};
 use crate::model::names::{self, Kind};
 use crate::networking::endpoints;
@@ -57,6 +58,7 @@ pub fn of_arn(host: &Host, arn: &str) -> Result<Option<String>> {
     let (kind, name) = names::parse_arn(host, arn)?;
     match kind {
         Kind::Cluster => of_cluster(host, name).map(Some),
+        Kind::GlobalCluster => Ok(global::clusters::find(host, name)?.local.map(|cluster| cluster.name)),
         Kind::Instance => of_instance(host, name).map(Some),
         Kind::Endpoint => of_endpoint(host, name).map(Some),
         Kind::Snapshot => of_snapshot(host, name).map(Some),

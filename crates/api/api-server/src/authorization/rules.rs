@@ -8,6 +8,8 @@ use Scope::*;
 pub(super) enum Reference {
     Cluster,
     NewCluster,
+    /// A new member could copy the data of any cluster of another region, so no global cluster is permitted.
+    GlobalCluster,
     Instance,
     Endpoint,
     Snapshot,
@@ -45,7 +47,7 @@ const BACKUP: Parameter = ("DbClusterResourceId", Backup);
 
 /// A service, some of its actions, and their scope.
 const RULES: &[(&str, &str, Scope)] = &[
-    ("rds", "CreateDBCluster", Named(&[NEW_CLUSTER])),
+    ("rds", "CreateDBCluster", Named(&[NEW_CLUSTER, ("GlobalClusterIdentifier", GlobalCluster)])),
     (
         "rds",
         "ModifyDBCluster DeleteDBCluster StartDBCluster StopDBCluster FailoverDBCluster BacktrackDBCluster
@@ -116,11 +118,11 @@ const RULES: &[(&str, &str, Scope)] = &[
         Listed(&[CLUSTER, SNAPSHOT, BACKUP]),
     ),
     ("rds", "DescribeDBClusterAutomatedBackups", Listed(&[CLUSTER, BACKUP])),
-    ("rds", "DescribeEvents", Listed(&[])),
+    ("rds", "DescribeEvents DescribeGlobalClusters", Listed(&[])),
     (
         "rds",
         "DescribeDBEngineVersions DescribeOrderableDBInstanceOptions DescribeSourceRegions DescribeEventCategories
-         DescribeCertificates DescribeDBSubnetGroups DescribeGlobalClusters
+         DescribeCertificates DescribeDBSubnetGroups
          DescribeDBClusterParameterGroups DescribeDBClusterParameters DescribeEngineDefaultClusterParameters
          DescribeDBParameterGroups DescribeDBParameters DescribeEngineDefaultParameters",
         Shared,

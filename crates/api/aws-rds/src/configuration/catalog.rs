@@ -36,7 +36,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         |_| Ok(json!({"SourceRegions": []})),
         "RegionName MaxRecords Marker",
     )
-    .differs("The list is empty, because there is no other region."),
+    .differs("The list is empty, because no action copies a snapshot or a backup from another region."),
 ];
 
 const FILTERS: [&str; 5] = [
@@ -101,7 +101,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
                 "SupportsLogExportsToCloudwatchLogs": false,
                 "SupportsReadReplica": false,
                 "SupportsParallelQuery": false,
-                "SupportsGlobalDatabases": false,
+                "SupportsGlobalDatabases": true,
             }));
         }
     }
@@ -138,7 +138,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
             "SupportsHttpEndpoint": true,
             "SupportsPerformanceInsights": true,
             "SupportsEnhancedMonitoring": false,
-            "SupportsGlobalDatabases": false,
+            "SupportsGlobalDatabases": true,
             "SupportsIAMDatabaseAuthentication": true,
             "SupportsStorageEncryption": true,
         })

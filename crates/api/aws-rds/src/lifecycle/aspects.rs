@@ -19,6 +19,7 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::configuration::instance_classes::InstanceClasses,
     &crate::backups::settings::Backups,
     &crate::proxies::records::Proxies,
+    &crate::global::membership::GlobalMembership,
 ];
 
 /// The tasks of all aspects.

@@ -5,18 +5,19 @@ use std::time::Duration;
 use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
-use api_service::{Action, Call, refuse};
+use api_service::{Action, Call, Input, refuse};
 use cluster_config::{autoscaling, validation};
 use control_api::ErrorCode;
 use serde_json::{Value, json};
 
+use crate::global::membership::NewCluster;
 use crate::lifecycle::{aspects, creation, descriptions};
 use crate::model::aspect::Occasion;
 use crate::model::db_cluster::DbCluster;
 use crate::model::health;
 use crate::model::inventory::{self, Inventory};
 use crate::model::names::{self, Kind};
-use crate::model::records::ClusterRecord;
+use crate::model::records::{ClusterRecord, InstanceRecord};
 use crate::model::tasks::{Status, Task};
 
 const IDENTIFIER: &str = "DBClusterIdentifier";
@@ -33,7 +34,8 @@ pub(crate) const ACTIONS: &[Action] = &[
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId ServerlessV2ScalingConfiguration",
+         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId ServerlessV2ScalingConfiguration
+         GlobalClusterIdentifier",
     )
     .differs(
         "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \
@@ -57,7 +59,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         delete,
         "DBClusterIdentifier DeleteDBInstances SkipFinalSnapshot FinalDBSnapshotIdentifier DeleteAutomatedBackups",
     )
-    .differs("It also deletes the instances that autoscaling has added."),
+    .differs("It also deletes the instances that autoscaling or the promotion of a secondary cluster has added."),
     Action::write("StartDBCluster", start, IDENTIFIER),
     Action::write("StopDBCluster", stop, IDENTIFIER).differs("The cluster does not start by itself after seven days."),
     Action::write("FailoverDBCluster", fail_over, "DBClusterIdentifier TargetDBInstanceIdentifier")
@@ -73,7 +75,14 @@ fn create(call: &Call<'_>) -> Result<Value> {
         engine: names::engine(call.input.required("Engine")?)?,
         ..ClusterRecord::default()
     };
-    creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster)
+    match NewCluster::of(call, record.engine)? {
+        NewCluster::Standalone => creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster),
+        NewCluster::Primary(request) => {
+            let call = Call { input: Input(&request), ..*call };
+            creation::begin(&call, &name, record, Occasion::Creation, Task::CreateCluster)
+        }
+        NewCluster::Secondary(database) => creation::begin(call, &name, record, Occasion::Attachment, Task::AttachCluster(database)),
+    }
 }
 
 fn describe(call: &Call<'_>) -> Result<Value> {
@@ -147,8 +156,11 @@ fn delete(call: &Call<'_>) -> Result<Value> {
                 "Cannot delete protected Cluster, please disable deletion protection and try again."
             );
         }
-        // No client manages the instances that autoscaling has added, so they are deleted with the cluster.
-        let is_added = |instance| cluster.entry(instance).is_some_and(autoscaling::is_added);
+        if !cluster.record.has_failed() {
+            cluster.require_standalone()?;
+        }
+        // No client manages the instances that autoscaling or a promotion has added, so they are deleted with the cluster.
+        let is_added = |instance: &InstanceRecord| instance.is_implicit || cluster.entry(instance).is_some_and(autoscaling::is_added);
         if !cluster.lasting_instances().all(is_added) && call.input.flag("DeleteDBInstances") != Some(true) {
             refuse!(
                 INVALID_STATE,
@@ -179,6 +191,7 @@ fn start(call: &Call<'_>) -> Result<Value> {
 
 fn stop(call: &Call<'_>) -> Result<Value> {
     change(call, |cluster| {
+        cluster.require_standalone()?;
         require_instances(cluster)?;
         cluster.enqueue(Status::Stopping, vec![Task::StopCluster])
     })
@@ -188,6 +201,9 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
     let changed = inventory::commit(call.host, |inventory, _| {
         let mut cluster = inventory.cluster(call.host, call.input.required(IDENTIFIER)?)?.clone();
         require_instances(&cluster)?;
+        if cluster.is_secondary() {
+            refuse!(INVALID_STATE, "A secondary cluster has no writer. Use SwitchoverGlobalCluster or FailoverGlobalCluster.");
+        }
         if cluster.record.is_dormant
             || cluster
                 .record

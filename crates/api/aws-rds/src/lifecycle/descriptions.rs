@@ -63,7 +63,8 @@ fn cluster_members(host: &Host, hosts: Option<&Hosts>, cluster: &DbCluster, stat
     let member = |(index, instance): (usize, &InstanceRecord)| {
         json!({
             "DBInstanceIdentifier": instance.identifier,
-            "IsClusterWriter": cluster.entry(instance).map_or(record.is_dormant && index == 0, |entry| !entry.reader),
+            "IsClusterWriter": !cluster.is_secondary()
+                && cluster.entry(instance).map_or(record.is_dormant && index == 0, |entry| !entry.reader),
             "PromotionTier": cluster.tier(instance),
         })
     };

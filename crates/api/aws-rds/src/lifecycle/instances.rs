@@ -1,4 +1,4 @@
-//! The actions on DB instances. A cluster's first instance is its writer, and the others are readers.
+//! The actions on DB instances. A cluster's first instance is its writer, and the others are readers. A secondary has only readers.
 
 use anyhow::Result;
 use api_service::listing::{self, Filters};
@@ -103,7 +103,10 @@ fn create(call: &Call<'_>) -> Result<Value> {
 
 fn check_capacity(cluster: &DbCluster) -> Result<()> {
     cluster.require_active()?;
-    match cluster.lasting_instances().count() {
+    let is_receiver = |instance: &&InstanceRecord| cluster.entry(instance).is_some_and(|entry| cluster.is_receiver(entry));
+    let servers_count = cluster.lasting_instances().filter(|instance| !is_receiver(instance)).count();
+    // In a secondary, the receiver takes the writer's place.
+    match servers_count + usize::from(cluster.is_secondary()) {
         0 => Ok(()),
         1..=READERS_MAX => cluster.record.engine.require(Feature::Readers),
         _ => refuse!("InstanceQuotaExceeded", "A cluster has at most {READERS_MAX} readers."),

@@ -5,6 +5,7 @@ use api_service::{Action, Call, Host, tagging};
 use control_api::clusters::Resource;
 use serde_json::{Value, json};
 
+use crate::global;
 use crate::lifecycle::aspects;
 use crate::model::db_cluster::DbCluster;
 use crate::model::inventory::{self, Inventory};
@@ -83,6 +84,10 @@ fn find(host: &Host, arn: &str) -> Result<(Holder, Tags)> {
             let Custom { cluster, entry, .. } = endpoints::find(&inventory, name)?;
             let holder = Holder::Borealis(cluster.name.clone(), Resource::Endpoint(entry.name.clone()));
             Ok((holder, entry.identity.tags.clone()))
+        }
+        Kind::GlobalCluster => {
+            let id = global::clusters::find(host, name)?.attributes.resource_id;
+            Ok((Holder::Table(kind.resource(&id)), tag_sets::get(host, kind, &id)?))
         }
         _ => {
             for aspect in aspects::ALL {

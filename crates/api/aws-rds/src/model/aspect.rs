@@ -23,6 +23,8 @@ pub(crate) enum Occasion {
     Creation,
     /// A cluster is created from a snapshot, a backup or another cluster.
     Restore,
+    /// A cluster is created as a secondary of a global cluster.
+    Attachment,
     Modification,
 }
 

@@ -5,8 +5,9 @@ use api_service::listing::Filters;
 use api_service::{ApiError, Call, refuse};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
-use control_api::clusters::Resource;
+use control_api::clusters::{ClusterOptions, Resource};
 use control_api::scaling::ScalingSettings;
+use global_state::Record;
 
 use crate::model::names::{self, Kind};
 use crate::model::records::{ClusterRecord, Failure, InstanceRecord};
@@ -23,6 +24,8 @@ pub(crate) struct DbCluster {
     pub(crate) record: ClusterRecord,
     /// The Borealis cluster. It is `None` at the beginning of a creation, after a failed one, and at the end of a deletion.
     pub(crate) actual: Option<Cluster>,
+    /// Its record of the global database, if it is a member of one.
+    pub(crate) global: Option<Record>,
 }
 
 impl DbCluster {
@@ -227,6 +230,55 @@ impl DbCluster {
             && filters.admit("db-cluster-resource-id", &[&self.record.resource_id])
             && filters.admit("engine", &[names::engine_name(self.record.engine)])
             && filters.admit("domain", &[])
+    }
+
+    /// The empty global cluster whose first member it is about to become.
+    pub(crate) fn founded_global_cluster(&self) -> Option<&str> {
+        self.record.pending(None).find_map(|task| match task {
+            Task::FoundGlobalCluster(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Its global cluster after the queued changes.
+    pub(crate) fn global_name(&self) -> Option<&str> {
+        let actual = self.global.as_ref().map(|record| record.shared.settings.name.as_str());
+        self.record.pending(None).fold(actual, |earlier, task| match task {
+            Task::FoundGlobalCluster(name) | Task::AttachCluster(name) => Some(name),
+            _ => earlier,
+        })
+    }
+
+    pub(crate) fn is_secondary(&self) -> bool {
+        self.global.as_ref().is_some_and(|record| !record.is_primary())
+            || self.record.pending(None).any(|task| matches!(task, Task::AttachCluster(_)))
+    }
+
+    /// Whether an instance receives the primary's log, and runs no server.
+    pub(crate) fn is_receiver(&self, entry: &InstanceEntry) -> bool {
+        !entry.reader && self.is_secondary()
+    }
+
+    /// Whether it runs although no DB instance, task or global cluster needs it.
+    pub(crate) fn runs_without_instances(&self) -> bool {
+        self.record.is_dormant && self.record.queue.is_empty() && self.serves() && self.global.is_none()
+    }
+
+    /// Terraform recognizes the wording, and retries.
+    pub(crate) fn require_standalone(&self) -> Result<()> {
+        if let Some(name) = self.global_name() {
+            refuse!("InvalidDBClusterStateFault", "This cluster is a part of a global cluster, please remove it from {name} first.");
+        }
+        Ok(())
+    }
+
+    /// What its creation has asked for.
+    pub(crate) fn requested_options(&self) -> ClusterOptions {
+        ClusterOptions {
+            name: self.name.clone(),
+            port: self.record.port,
+            encryption: self.record.requested_key.clone(),
+        }
     }
 
     /// The port of the cluster endpoint, once it is known.

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api_service::{Host, refuse};
 use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::records as stored;
+use cluster_config::{global, records as stored};
+use global_state::Record;
 use metadata_store::Transaction;
 
 use crate::model::db_cluster::DbCluster;
@@ -62,6 +63,11 @@ impl Inventory {
         if !records.is_empty() && host.home.hosts_file().exists() {
             ask::<()>(&host.home, AgentRequest::Refresh)?;
         }
+        let mut members = BTreeMap::new();
+        for entry in stored::read(&host.home.store()?, global::PREFIX)? {
+            let record: Record = stored::parse(&entry)?;
+            members.extend((!record.is_removed()).then_some((entry.key, record)));
+        }
         let existing = host
             .home
             .clusters()?
@@ -72,7 +78,7 @@ impl Inventory {
             .collect();
         Ok(Inventory {
             obsolete: matching::take_obsolete(&mut records, &actual),
-            clusters: matching::combine(records, actual),
+            clusters: matching::combine(records, actual, |cluster| members.remove(&global::key(cluster.layout.as_ref()?))),
             revisions,
         })
     }

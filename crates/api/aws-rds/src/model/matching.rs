@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_config::autoscaling;
 use cluster_config::layout::{Cluster, InstanceEntry};
+use global_state::Record;
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::records::{ClusterRecord, InstanceRecord};
@@ -25,6 +26,7 @@ pub(crate) fn take_obsolete(
 pub(crate) fn combine(
     mut records: BTreeMap<String, ClusterRecord>,
     mut actual: BTreeMap<String, Cluster>,
+    mut global_of: impl FnMut(&Cluster) -> Option<Record>,
 ) -> Vec<DbCluster> {
     for (name, cluster) in &actual {
         records.entry(name.clone()).or_insert_with(|| default_record(cluster));
@@ -36,7 +38,8 @@ pub(crate) fn combine(
             record.cluster_id = named.as_ref().map(|cluster| cluster.identity.id.clone());
         }
         let actual = named.filter(|cluster| record.cluster_id.as_ref() == Some(&cluster.identity.id));
-        let mut cluster = DbCluster { name, record, actual };
+        let global = actual.as_ref().and_then(&mut global_of);
+        let mut cluster = DbCluster { name, record, actual, global };
         match_instances(&mut cluster, &mut taken);
         cluster
     });
@@ -73,14 +76,14 @@ fn default_record(cluster: &Cluster) -> ClusterRecord {
 }
 
 fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
-    // The command line has started it.
-    if cluster.serves() && cluster.record.queue.is_empty() {
+    // The command line has started it, or it has left a global cluster.
+    if cluster.runs_without_instances() {
         cluster.record.is_dormant = false;
     }
     let mut instances = std::mem::take(&mut cluster.record.instances);
     instances.retain(|instance| {
         instance.lineage.is_none()
-            || cluster.entry(instance).is_some()
+            || cluster.entry(instance).is_some_and(|entry| !(instance.is_implicit && cluster.is_receiver(entry)))
             || cluster.record.work_on(Some(instance)).next().is_some()
     });
     // Recording a task also records all instances that exist, so an unknown one is the result of the running task.
@@ -92,7 +95,7 @@ fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
     let added = adding.and_then(|work| work.instance.as_ref());
     for entry in cluster.actual.iter().flat_map(|actual| &actual.instances) {
         let lineage = Some(entry.identity.lineage().to_owned());
-        if entry.retired || instances.iter().any(|instance| instance.lineage == lineage) {
+        if entry.retired || cluster.is_receiver(entry) || instances.iter().any(|instance| instance.lineage == lineage) {
             continue;
         }
         // Autoscaling may add a reader while that task runs.
@@ -120,6 +123,7 @@ fn default_instance(cluster: &DbCluster, entry: &InstanceEntry, taken: &mut BTre
         resource_id: cluster.record.resource_id.replace("cluster-", "db-") + &lineage.to_uppercase(),
         lineage: Some(lineage.to_owned()),
         created_at: entry.identity.created_at(),
+        is_implicit: cluster.record.was_global && !entry.reader,
         ..InstanceRecord::default()
     }
 }
@@ -146,7 +150,7 @@ mod tests {
     }
 
     fn matched(record: ClusterRecord, actual: BTreeMap<String, Cluster>) -> DbCluster {
-        combine(BTreeMap::from([("shop".to_owned(), record)]), actual).remove(0)
+        combine(BTreeMap::from([("shop".to_owned(), record)]), actual, |_| None).remove(0)
     }
 
     #[test]

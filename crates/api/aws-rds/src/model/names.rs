@@ -10,6 +10,7 @@ const IDENTIFIER_BYTES_MAX: usize = 63;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Cluster,
+    GlobalCluster,
     Instance,
     Endpoint,
     Snapshot,
@@ -23,8 +24,9 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Kind; 11] = [
+    const ALL: [Kind; 12] = [
         Kind::Cluster,
+        Kind::GlobalCluster,
         Kind::Instance,
         Kind::Endpoint,
         Kind::Snapshot,
@@ -41,6 +43,7 @@ impl Kind {
     const fn words(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Kind::Cluster => ("cluster", "DBCluster", "DBClusterNotFoundFault"),
+            Kind::GlobalCluster => ("global-cluster", "Global cluster", "GlobalClusterNotFoundFault"),
             Kind::Instance => ("db", "DBInstance", "DBInstanceNotFound"),
             Kind::Endpoint => (
                 "cluster-endpoint",
@@ -68,7 +71,10 @@ impl Kind {
     }
 
     pub(crate) fn arn(self, host: &Host, name: &str) -> String {
-        host.account.arn("rds", &self.resource(name))
+        match self {
+            Kind::GlobalCluster => format!("arn:aws:rds::{}:{}", host.account.id, self.resource(name)),
+            _ => host.account.arn("rds", &self.resource(name)),
+        }
     }
 
     /// The name in an ARN of this kind. Any other text is returned as it is.

@@ -32,7 +32,7 @@ pub(crate) struct ClusterRecord {
     pub(crate) requested_key: Option<MasterKeyOptions>,
     /// The master key of the source of a restore, which applies if the request has named none.
     pub(crate) source_key: Option<String>,
-    /// No instance has started. The Borealis cluster is stopped unless a task needs its server, and its writer is not listed.
+    /// No instance has started. The Borealis cluster is stopped unless a task or a global cluster needs it, and its writer is not listed.
     pub(crate) is_dormant: bool,
     pub(crate) master_username: Option<String>,
     /// The ARN of the secret, if the master password is managed.
@@ -72,6 +72,14 @@ pub(crate) struct ClusterRecord {
 
     // Scaling.
     pub(crate) scalable_target: TargetRecord,
+
+    // Global clusters.
+    /// It is or was a member, so it may have a writer that no client has asked for.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_global: bool,
+    /// The RPO in seconds that its parameter group has last set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) group_rpo: Option<u64>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -97,6 +105,11 @@ pub(crate) struct InstanceRecord {
 
     // Networks.
     pub(crate) is_publicly_accessible: bool,
+
+    // Global clusters.
+    /// It is the writer that a member has got without a request. It is not listed while it is the receiver.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_implicit: bool,
 }
 
 /// Why the latest work on a resource has failed.

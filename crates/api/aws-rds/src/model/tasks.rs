@@ -117,6 +117,12 @@ pub(crate) enum Task {
     // Scaling.
     SetCapacity(CapacityRange),
     SetAutoscaling(Option<AutoscalingPolicy>),
+
+    // Global clusters.
+    /// Makes the cluster the first member of the empty global cluster of this name.
+    FoundGlobalCluster(String),
+    /// Creates the cluster as a secondary of the global database of this name.
+    AttachCluster(String),
 }
 
 impl Work {

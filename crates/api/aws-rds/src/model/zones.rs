@@ -41,7 +41,7 @@ pub(crate) fn choose_host(call: &Call<'_>, cluster: &DbCluster) -> Result<Option
     check(host, wanted)?;
     let only = match Hosts::load(&host.home)? {
         None => host.account.zone(ZONES[0]),
-        Some(hosts) if cluster.lasting_instances().next().is_none() => of_instance(
+        Some(hosts) if cluster.lasting_instances().next().is_none() && !cluster.is_secondary() => of_instance(
             host,
             Some(&hosts),
             cluster_config::validation::writer(cluster.require_actual()?)?,

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use api_service::errors::code_of;
 use cluster_config::layout::{InstanceEntry, USUAL_TIER};
 use control_api::clusters::{
-    ClusterOptions, CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster,
+    CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster,
 };
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
 use control_api::scaling::{SetAutoscaling, SetCapacity};
@@ -13,6 +13,7 @@ use control_api::{ErrorCode, error, fail, require};
 use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps};
 use crate::configuration::parameter_groups::attachment;
 use crate::configuration::{instance_classes, maintenance};
+use crate::global::membership;
 use crate::model::aspect::Step;
 use crate::model::tag_sets::{TagChange, Tags};
 use crate::model::tasks::{Status, Task};
@@ -68,16 +69,16 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Scaling.
         &Task::SetCapacity(range) => step.run(SetCapacity { range: Some(range) }).map(drop),
         &Task::SetAutoscaling(policy) => step.run(SetAutoscaling { policy }).map(drop),
+
+        // Global clusters.
+        Task::FoundGlobalCluster(name) => membership::found(step, name),
+        Task::AttachCluster(database) => membership::attach(step, database),
     }
 }
 
 fn create_cluster(step: &Step<'_>) -> Result<()> {
     let request = CreateCluster {
-        options: ClusterOptions {
-            name: step.cluster.name.clone(),
-            port: step.cluster.record.port,
-            encryption: step.cluster.record.requested_key.clone(),
-        },
+        options: step.cluster.requested_options(),
         engine: step.cluster.record.engine,
         readers_count: Some(0),
     };
@@ -169,7 +170,8 @@ fn set_tier(step: &Step<'_>, tier: u8) -> Result<()> {
 
 fn remove_instance(step: &Step<'_>) -> Result<()> {
     let (cluster, instance) = (step.cluster, step.instance()?);
-    let Some(entry) = cluster.entry(instance) else {
+    // A receiver keeps running, and is no longer listed.
+    let Some(entry) = cluster.entry(instance).filter(|entry| !cluster.is_receiver(entry)) else {
         return Ok(());
     };
     if !entry.reader {
@@ -204,7 +206,9 @@ fn release_writer(step: &Step<'_>, tags: &Tags) -> Result<()> {
         cluster.record.is_dormant = true;
         Ok(())
     })?;
+    if step.cluster.global.is_none() {
     stop_cluster(step)?;
+}
     if !tags.is_empty() {
         change_tags(
             step,

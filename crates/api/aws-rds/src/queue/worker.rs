@@ -163,7 +163,7 @@ fn finish(host: &Host, before: &DbCluster, work: &Work, error: Option<&str>) -> 
             inventory.delete(transaction, &cluster.name);
             return Ok(());
         }
-        if cluster.record.is_dormant && cluster.record.queue.is_empty() && cluster.serves() {
+        if cluster.runs_without_instances() {
             host.run(
                 None,
                 StopCluster {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
 use control_api::engine::EngineName;
+use control_api::global::SetRpo;
 use control_api::parameters::{CLUSTER_WIDE, ChangeParameters, GetParameters, ListPendingRestarts, Parameters};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -185,7 +186,20 @@ pub(crate) fn apply(step: &Step<'_>) -> Result<()> {
             change(Some(name), set)?;
         }
     }
-    record(&names).map(drop)
+    apply_rpo(step.host, &record(&names)?)
+}
+
+/// Passes a changed RPO of the cluster's group to its global database. An unchanged one does not undo another region's setting.
+pub(crate) fn apply_rpo(host: &Host, cluster: &DbCluster) -> Result<()> {
+    let seconds = CLUSTER.find(host, &name_or_default(cluster, cluster.record.parameter_group.as_ref()))?.rpo()?;
+    if cluster.global.is_some() && seconds != cluster.record.group_rpo {
+        host.run(Some(&cluster.name), SetRpo { seconds })?;
+        inventory::update(host, &cluster.record.resource_id, |cluster| {
+            cluster.record.group_rpo = seconds;
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 /// The step for [`Task::ResetParameters`].

@@ -8,12 +8,14 @@ use api_service::listing::{Filters, page};
 use api_service::{Call, Host, Input, refuse};
 use control_api::ErrorCode;
 use control_api::engine::EngineName;
-use control_api::parameters::{CheckParameters, Definition, ListEngineParameters};
+use control_api::global::RPO_SECONDS_MAX;
+use control_api::parameters::{CheckParameters, DataType, Definition, ListEngineParameters};
 use serde_json::{Value, json};
 
 use super::attachment::distribute;
-use super::group::{ApplyMethod, Entry, Group, Level, TIME_ZONE, defaults, source_of};
+use super::group::{ApplyMethod, Entry, GLOBAL_RPO, Group, Level, TIME_ZONE, defaults, source_of};
 use crate::configuration::engine_versions::{engine_of_family, family};
+use crate::model::names::Kind;
 
 /// The parameters of one request, as in RDS.
 const CHANGES_MAX: usize = 20;
@@ -106,6 +108,9 @@ fn update(call: &Call<'_>, level: &Level, change: impl Fn(&mut Group, &Definitio
         let group = stored.as_mut().ok_or_else(|| level.not_found(&name))?;
         let engine = group.engine;
         change(group, &definitions(host, engine)?)?;
+        if group.rpo()?.is_some() && level.kind != Kind::ClusterParameterGroup {
+            refuse!("InvalidParameterValue", "{GLOBAL_RPO} belongs in a DB cluster parameter group.");
+        }
         group.needs_distribution = true;
         if PARAMETER_GROUP_BYTES_MAX < serde_json::to_vec(group)?.len() {
             refuse!(
@@ -206,5 +211,14 @@ fn definitions(host: &Host, engine: EngineName) -> Result<Definitions> {
             };
             (name.to_owned(), one)
         });
-    Ok(named.collect())
+    let rpo = Definition {
+        name: GLOBAL_RPO.to_owned(),
+        description: "(s) Commits wait while every secondary cluster is further behind than this.".to_owned(),
+        data_type: DataType::Integer,
+        default: Some("-1".to_owned()),
+        allowed_values: Some(format!("-1,1-{RPO_SECONDS_MAX}")),
+        is_static: false,
+        refusal: None,
+    };
+    Ok(named.chain([(rpo.name.clone(), rpo)]).collect())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
 use control_api::engine::EngineName;
+use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::Parameters;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,9 @@ pub(crate) const PARAMETER_GROUPS_MAX: usize = 200;
 
 /// Aurora MySQL's name for MariaDB's option, and that option.
 pub(super) const TIME_ZONE: (&str, &str) = ("time_zone", "default_time_zone");
+
+/// The parameter that sets the RPO of a global database. No server reads it.
+pub(super) const GLOBAL_RPO: &str = "rds.global_db_rpo";
 
 pub(crate) const CLUSTER: Level = Level {
     kind: Kind::ClusterParameterGroup,
@@ -103,7 +107,7 @@ impl Group {
         let own = self
             .entries
             .iter()
-            .filter(|(name, _)| source_of(self.engine, name).is_none());
+            .filter(|(name, _)| *name != GLOBAL_RPO && source_of(self.engine, name).is_none());
         let pairs = own.map(
             |(name, entry)| match (self.engine, name == TIME_ZONE.0, entry.value.as_str()) {
                 // MariaDB knows a zone by its name only after the time zone tables have been loaded.
@@ -113,6 +117,15 @@ impl Group {
             },
         );
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    /// The RPO that it sets, in seconds.
+    pub(super) fn rpo(&self) -> Result<Option<u64>> {
+        let Some(entry) = self.entries.get(GLOBAL_RPO).filter(|entry| entry.value != "-1") else { return Ok(None) };
+        match entry.value.parse() {
+            Ok(seconds @ 1..=RPO_SECONDS_MAX) => Ok(Some(seconds)),
+            _ => refuse!("InvalidParameterValue", "{GLOBAL_RPO} is -1, or from 1 to {RPO_SECONDS_MAX} seconds."),
+        }
     }
 
     /// Refuses an entry that contradicts the parameter from which the server derives it.
