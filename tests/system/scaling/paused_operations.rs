@@ -6,7 +6,8 @@ use anyhow::{Context, Result, ensure};
 use harness::{Cluster, SOON, endpoint, hosts, run_tool, signal};
 use serde_json::Value;
 
-const PAUSE_SOON: [&str; 4] = ["capacity", "0.5-1", "--pause-after", "1s"];
+use super::PAUSE_SOON;
+
 const CREATE: &str = "CREATE TABLE kept AS SELECT 7 AS n";
 const READ: &str = "SELECT n FROM kept";
 
@@ -36,7 +37,7 @@ fn wait_for_pause(cluster: &Cluster, name: &str) -> Result<()> {
 fn paused_cluster(name: &str) -> Result<Cluster> {
     let cluster = Cluster::up(name, &[])?;
     cluster.sql(CREATE)?;
-    cluster.borealis(&PAUSE_SOON)?;
+    cluster.borealis(PAUSE_SOON)?;
     wait_for_pause(&cluster, "main")?;
     Ok(cluster)
 }
@@ -158,7 +159,7 @@ fn changes_and_failures_of_paused_clusters() -> Result<()> {
     cluster.take_more_ports();
     cluster.start_with(&[])?;
     cluster.sql(CREATE)?;
-    cluster.borealis(&PAUSE_SOON)?;
+    cluster.borealis(PAUSE_SOON)?;
     let clone = |name: &str| anyhow::Ok(endpoint(&run(&cluster, &format!("clone {name}"))?)?.to_owned());
     let (frozen, _) = (clone("frozen")?, clone("removed")?);
     let urls = Result::<Vec<_>>::from_iter((0..COMMANDS.len()).map(|number| clone(&format!("c{number}"))))?;
@@ -216,7 +217,7 @@ fn a_paused_cluster_survives_the_loss_of_the_writers_host() -> Result<()> {
         let hosts = network.three_hosts(&[])?;
         network.sql(CREATE)?;
         let writer = network.writer_host()?;
-        writer.borealis(&PAUSE_SOON)?;
+        writer.borealis(PAUSE_SOON)?;
         for host in &hosts {
             network.wait_for("a healthy pause", || {
                 let status = host.status()?;

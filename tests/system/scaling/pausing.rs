@@ -19,8 +19,9 @@ use test_support::scaled;
 
 use crate::hosts::sessions::health;
 use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished};
+use super::PAUSE_SOON;
 use observation::{
-    PAUSE_SOON, entries_count, is_paused, kept_awake_by, mariadb, mariadb_sql, paused, status, writer, writer_when,
+    entries_count, is_paused, kept_awake_by, mariadb, mariadb_sql, paused, status, writer, writer_when,
 };
 
 const INSERTED: &str = "C INSERT 0 1, Z I";

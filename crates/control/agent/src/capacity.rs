@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::capacity::{CapacityConfig, HostCapacity, Reports};
 use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
 use cluster_config::{hosts, parameters};

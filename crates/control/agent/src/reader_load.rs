@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::agent_protocol::{AgentRequest, ask_host};
 use cluster_config::capacity::CapacityConfig;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use supervision::Process;
 
 use crate::layout::{Layout, write_atomically};
-use crate::setup::configuration;
+use crate::setup::configuration::HostSettings;
 
 /// The daemon's name.
 pub const NAME: &str = "api";
@@ -36,18 +36,8 @@ pub struct Address {
     pub url: String,
 }
 
-impl ApiConfig {
-    /// A directory without the file has the defaults.
-    pub fn load(layout: &Layout) -> Result<ApiConfig> {
-        Ok(configuration::read_optional(&layout.home(), NAME)?.unwrap_or_default())
-    }
-
-    /// Changes the stored settings.
-    pub fn update(home: &Layout, change: impl FnOnce(&mut ApiConfig)) -> Result<()> {
-        let mut settings = ApiConfig::load(home)?;
-        change(&mut settings);
-        configuration::store(home, NAME, &settings)
-    }
+impl HostSettings for ApiConfig {
+    const NAME: &str = NAME;
 }
 
 impl Address {

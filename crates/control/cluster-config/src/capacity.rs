@@ -12,9 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent_protocol::{self, AgentRequest};
 use crate::layout::Layout;
-use crate::setup::configuration;
-
-const NAME: &str = "capacity";
+use crate::setup::configuration::HostSettings;
 
 /// `DIR/config/capacity.json`, which is optional and belongs to one host.
 #[derive(Default, Debug, Serialize, Deserialize)]
@@ -66,19 +64,11 @@ pub fn is_assigned(layout: &Layout, instance: &str) -> bool {
     )
 }
 
+impl HostSettings for CapacityConfig {
+    const NAME: &str = "capacity";
+}
+
 impl CapacityConfig {
-    /// A directory without the file has the defaults.
-    pub fn load(layout: &Layout) -> Result<CapacityConfig> {
-        Ok(configuration::read_optional(&layout.home(), NAME)?.unwrap_or_default())
-    }
-
-    /// Changes the stored settings.
-    pub fn update(home: &Layout, change: impl FnOnce(&mut CapacityConfig)) -> Result<()> {
-        let mut settings = CapacityConfig::load(home)?;
-        change(&mut settings);
-        configuration::store(home, NAME, &settings)
-    }
-
     /// What all instances of this host may have together.
     pub fn budget(&self) -> Acu {
         let bytes = Room::spare_bytes().min(self.instance_memory_bytes.unwrap_or(u64::MAX));

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result};
 use harness::{Cluster, SOON, endpoint, signal};
 
-use super::observation::{PAUSE_SOON, mariadb_sql, paused, writer_when};
+use super::observation::{mariadb_sql, paused, writer_when};
+use crate::scaling::PAUSE_SOON;
 
 const COUNT: &str = "SELECT count(*) FROM shop.orders";
 

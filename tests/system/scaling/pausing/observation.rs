@@ -9,8 +9,6 @@ use anyhow::{Context, Result, ensure};
 use harness::SOON;
 use serde_json::Value;
 
-pub const PAUSE_SOON: &[&str] = &["capacity", "0.5-1", "--pause-after", "1s"];
-
 /// The name of the writer of the cluster in this directory.
 pub fn writer(directory: &Path) -> Result<String> {
     let cluster: Value = serde_json::from_slice(&std::fs::read(directory.join("cluster.json"))?)?;

@@ -62,6 +62,24 @@ pub fn store<T: Serialize>(layout: &Layout, name: &str, settings: &T) -> Result<
     write_atomically(&layout.config_file(name), &serde_json::to_vec_pretty(settings)?)
 }
 
+/// An optional settings file that belongs to one host.
+pub trait HostSettings: Default + Serialize + DeserializeOwned {
+    /// The file is `DIR/config/NAME.json`.
+    const NAME: &str;
+
+    /// A directory without the file has the defaults.
+    fn load(layout: &Layout) -> Result<Self> {
+        Ok(read_optional(&layout.home(), Self::NAME)?.unwrap_or_default())
+    }
+
+    /// Changes the stored settings.
+    fn update(home: &Layout, change: impl FnOnce(&mut Self)) -> Result<()> {
+        let mut settings = Self::load(home)?;
+        change(&mut settings);
+        store(home, Self::NAME, &settings)
+    }
+}
+
 /// A storage node's configuration.
 pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<StorageConfig> {
     let entry = cluster.storage.iter().find(|entry| entry.name == name);

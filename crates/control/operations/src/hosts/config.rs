@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;

@@ -10,7 +10,7 @@ use cluster_config::daemon::{self, Kind, Listed};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
-use cluster_config::setup::configuration;
+use cluster_config::setup::configuration::{self, HostSettings};
 use cluster_config::{api, probe, validation};
 use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons, Restarted};
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
