@@ -178,8 +178,9 @@ fn set_stopped(agent: &mut Agent, name: &str, stopped: bool) {
 async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
     let resolved = resolve(&agent.borrow(), name)?;
     let running = process(&agent.borrow(), &resolved).with_context(|| not_running(&resolved))?;
-    if name == "writer" {
-        let layout = agent.borrow().layout.clone();
+    let layout = agent.borrow().layout.clone();
+    // The receiver of a secondary region has no server, so its instance process is killed.
+    if name == "writer" && cluster_config::global::load(&layout)?.is_none_or(|record| record.is_primary()) {
         let status = instance_status(&layout, &resolved).await.with_context(
             || error!(Unavailable, "{resolved} does not answer"; "`borealis logs {resolved}` shows why"),
         )?;

@@ -26,7 +26,7 @@ use crate::engines::Maintenance;
 use crate::files::remove_file;
 use crate::layout::Layout;
 use crate::resume::resume;
-use crate::{broadcast, shared_files};
+use crate::{broadcast, global, probe, shared_files};
 
 /// A request may hold two versions of a settings file, as arrays of numbers.
 pub(crate) const REQUEST_BYTES_MAX: u64 = 10 << 20;
@@ -83,10 +83,25 @@ impl Request {
             Request::CheckSettings | Request::PendingRestart | Request::Drain | Request::ReplaceAutoSettings { .. }
         )
     }
+
+    /// The result for an instance that runs no server, if there is nothing to do without one.
+    fn result_without_server(&self) -> Option<Value> {
+        match self {
+            Request::Reload | Request::Drain => Some(Value::Null),
+            Request::PendingRestart => Some(Value::Array(Vec::new())),
+            _ => None,
+        }
+    }
 }
 
 /// Sends a request to an instance. `T` is what the request's method returns.
 pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
+    if let Some(result) = request.result_without_server()
+        && global::file(layout).exists()
+        && probe::instance_status(layout, instance).await.is_ok_and(|status| status.is_receiver)
+    {
+        return Ok(serde_json::from_value(result)?);
+    }
     if request.needs_server() {
         resume(layout).await?;
     }

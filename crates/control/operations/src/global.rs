@@ -4,6 +4,7 @@ pub(crate) mod description;
 pub(crate) mod instance;
 mod promotion;
 mod removal;
+pub(crate) mod restrictions;
 pub(crate) mod settings;
 mod standing;
 

@@ -29,7 +29,11 @@ impl Aspect for ServerlessCapacity {
         }
         // The range of a cluster that does not exist yet is checked against the directory's hosts.
         let name = cluster.ready_layout().map(|_| cluster.name.as_str());
-        call.host.plan(name, SetCapacity { range: Some(range) })?;
+        let checked = CapacityRange {
+            pause_after_seconds: name.and(range.pause_after_seconds),
+            ..range
+        };
+        call.host.plan(name, SetCapacity { range: Some(checked) })?;
         Ok(vec![Task::SetCapacity(range)])
     }
 

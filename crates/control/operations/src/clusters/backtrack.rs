@@ -25,6 +25,7 @@ use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::absent_daemons;
 use super::timelines::{ForkPoint, Target, Timelines, explain};
 use crate::context::{Change, Context, Query, block_on};
+use crate::global::restrictions::require_standalone;
 use crate::times::{age, of_micros, shown};
 
 /// How long the job waits for the writer. The request stays in force after that.
@@ -126,6 +127,7 @@ async fn find_target<'a>(
     layout: &Layout,
     timelines: &'a Timelines,
 ) -> Result<Target<'a>> {
+    require_standalone(layout, "cannot backtrack, because the regions share one log; `borealis clone --at` reaches earlier states")?;
     require!(!timelines.window().is_zero(), InvalidState, "old versions are not kept, so a backtrack could not be undone";
         "`borealis retention 1h` keeps them from now on");
     let target = match request.to {

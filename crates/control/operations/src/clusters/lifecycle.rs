@@ -20,6 +20,7 @@ use supervision::Process;
 
 use super::jobs::{self, Progress, Task};
 use crate::context::{Change, Context, block_on};
+use crate::global::restrictions::require_dispensable;
 use crate::instances::wait_for_readers;
 use crate::instances::waiting::is_endpoint_ready;
 
@@ -53,7 +54,7 @@ impl Change for StartCluster {
 
 impl Change for StopCluster {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        Cluster::load(&context.named(&self.name)?)?;
+        require_dispensable(&context.named(&self.name)?, "cannot be stopped, because that would stop the replication")?;
         Ok(Plan::new(format!(
             "stop the cluster {} and disconnect its clients",
             self.name
@@ -61,6 +62,7 @@ impl Change for StopCluster {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
+        self.plan(context)?;
         let (layout, name) = (context.named(&self.name)?, self.name.clone());
         ask::<()>(context.home, AgentRequest::ClusterStop { name })?;
         wait_until(&layout, ClusterState::Stopped)?;
@@ -116,8 +118,10 @@ impl Removal {
     }
 
     fn of(context: &Context<'_>, name: &str) -> Result<Removal> {
-        let cluster = Cluster::load(&context.named(name)?)?;
+        let layout = context.named(name)?;
+        let (cluster, warning) = (Cluster::load(&layout)?, require_dispensable(&layout, "cannot be removed")?);
         cluster.require_removable(name)?;
+        context.warn_all(Vec::from_iter(warning));
         Ok(Removal::new(name, &cluster.identity.id))
     }
 

@@ -74,14 +74,15 @@ impl Promotion<'_> {
         let Some(decider) = report(view, self.decider()) else {
             return Standing::Unknown;
         };
-        let is_cancelled = if view.record.is_primary() {
-            view.record.intent != Some(Intent::Switchover(self.to.to_owned()))
+        let is_cancelled = if view.record.region == self.decider() {
+            let intent = if self.is_failover { Intent::Failover } else { Intent::Switchover(self.to.to_owned()) };
+            view.record.intent != Some(intent)
         } else {
             // The primary writes in no new epoch while its intent is stored.
             let earlier = report(self.before, self.decider());
-            decider.state == State::Writing && earlier.is_some_and(|earlier| earlier.epoch < decider.epoch)
+            !self.is_failover && decider.state == State::Writing && earlier.is_some_and(|earlier| earlier.epoch < decider.epoch)
         };
-        if is_cancelled && !self.is_failover {
+        if is_cancelled {
             Standing::Cancelled
         } else {
             Standing::Pending
@@ -101,6 +102,10 @@ impl Promotion<'_> {
             Standing::Unknown => {
                 error!(Unavailable, "{decider} has recorded the {kind}, but has become unreachable, so the outcome is unknown here";
                     "`borealis global` in {decider} shows the outcome; the command can be repeated")
+            }
+            Standing::Cancelled if self.is_failover => {
+                error!(InvalidState, "{to} has dropped the failover, and {from} is still the primary";
+                    "a region can take over only after it has finished seeding")
             }
             Standing::Cancelled => {
                 error!(Unavailable, "the switchover was cancelled before its commit point; {from} is still the primary, and no commit is lost";
@@ -129,5 +134,55 @@ impl Promotion<'_> {
         } else {
             self.before.record.shared.primary()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Each report is a region, its state and its epoch. The other regions are unreachable.
+    fn view(own: &str, (primary, term): (&str, u64), reports: &[(&str, State, u64)]) -> View {
+        let history = json!([{
+            "epoch": term, "failover_epoch": 0, "primary": primary, "member": primary, "start": "0/0", "start_written_at_us": 0,
+        }]);
+        let shared = json!({"id": "", "history": history, "members": {}, "settings": {}});
+        let record = json!({"region": own, "member": own, "shared": shared, "volume_history": history});
+        let mut view = json!({"record": record, "regions": {}, "is_rpo_exceeded": false});
+        for (region, state, epoch) in reports {
+            view["regions"][region] = json!({"is_reachable": true, "report": {"state": state, "epoch": epoch, "term": term}});
+        }
+        serde_json::from_value(view).expect("the view is valid")
+    }
+
+    fn standing(is_failover: bool, now: &View) -> Standing {
+        let before = &view(&now.record.region, ("us", 0), &[("us", State::Writing, 1)]);
+        Promotion { before, to: "eu", is_failover }.standing(now)
+    }
+
+    #[test]
+    fn the_primary_knows_on_which_side_of_the_commit_point_the_link_broke() {
+        let mut alone = view("us", ("us", 0), &[("us", State::HandingOver, 2)]);
+        assert_eq!(standing(false, &alone), Standing::Cancelled);
+        alone.record.intent = Some(Intent::Switchover("eu".to_owned()));
+        assert_eq!(standing(false, &alone), Standing::Pending);
+        assert_eq!(standing(false, &view("us", ("eu", 2), &[])), Standing::Unconfirmed);
+    }
+
+    #[test]
+    fn a_secondary_claims_only_what_it_has_observed() {
+        let of = |term, reports: &[_]| standing(false, &view("eu", term, reports));
+        assert_eq!(of(("us", 0), &[]), Standing::Unknown);
+        assert_eq!(of(("us", 0), &[("us", State::Writing, 1)]), Standing::Pending);
+        assert_eq!(of(("us", 0), &[("us", State::Writing, 3)]), Standing::Cancelled);
+        assert_eq!(of(("eu", 2), &[("eu", State::Starting, 4)]), Standing::Starting(None));
+        assert_eq!(of(("eu", 2), &[("eu", State::Writing, 4)]), Standing::Complete);
+    }
+
+    #[test]
+    fn a_failover_reports_the_region_that_has_prevailed() {
+        assert_eq!(standing(true, &view("eu", ("ap", 5), &[])), Standing::Superseded("ap".to_owned()));
     }
 }

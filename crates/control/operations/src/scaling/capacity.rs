@@ -17,6 +17,7 @@ use control_api::scaling::{Capacity, CapacityRange, GetCapacity, InstanceCapacit
 use control_api::{Error, Plan, require};
 
 use crate::context::{Change, Context, Query, block_on};
+use crate::global::restrictions::require_standalone;
 use crate::load::acu_seconds_today;
 
 /// How long a change waits for the agents to apply it.
@@ -72,6 +73,9 @@ impl Change for SetCapacity {
             }
             return Ok(Plan::new("size the instances from their hosts' memory"));
         };
+        if range.pause_after_seconds.is_some() {
+            require_standalone(&context.layout()?, "cannot pause; pass --pause-after never")?;
+        }
         check_hosts(context.home, &reports, range)?;
         Ok(Plan::new(format!(
             "scale between {} and {} ACU",

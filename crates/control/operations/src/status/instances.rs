@@ -96,7 +96,7 @@ pub(crate) async fn add_pending_restarts(layout: &Layout, instances: &mut [Insta
     let mut asked = Vec::new();
     for instance in instances
         .iter_mut()
-        .filter(|instance| instance.state == State::Available && !instance.is_receiver)
+        .filter(|instance| instance.state == State::Available)
     {
         let (layout, name) = (layout.clone(), instance.name.clone());
         let answer = async move { maintenance::ask(&layout, &name, maintenance::Request::PendingRestart).await };
