@@ -20,6 +20,7 @@ TABS = [
     "metrics",
     "scaling",
     "recovery",
+    "regions",
     "alarms",
     "events",
     "logs",

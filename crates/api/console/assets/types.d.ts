@@ -48,6 +48,7 @@ export interface ListedCluster {
   state: string;
   port: number;
   origin: string | null;
+  global?: { name: string; role: string };
   tags: Record<string, string>;
 }
 
@@ -61,6 +62,28 @@ export interface Status {
   endpoints: { cluster: string; reader: string | null; custom: Record<string, string> } | null;
   clusters: ListedCluster[];
   backup: Backup | null;
+  global?: GlobalDatabase;
+}
+
+export interface GlobalDatabase {
+  name: string;
+  region: string;
+  rpo_seconds: number | null;
+  has_deletion_protection: boolean;
+  pending: { to: string; is_failover: boolean } | null;
+  surplus: { cluster: string; after_lsn: string } | null;
+  regions: Region[];
+}
+
+export interface Region {
+  name: string;
+  cluster: string;
+  role: "primary" | "secondary";
+  state: string;
+  problem: string | null;
+  lag_ms: number | null;
+  durable_lsn: string | null;
+  transfer: { bytes: number; bytes_expected: number } | null;
 }
 
 export interface Volume {
@@ -75,6 +98,7 @@ export interface Instance {
   name: string;
   host?: string;
   role: "writer" | "reader" | null;
+  is_receiver?: boolean;
   state: string;
   capacity?: InstanceCapacity;
   lag_ms: number | null;

@@ -11,8 +11,21 @@ import { option, redraw, setOption } from "./route.js";
 export const SERVING = ["available", "auto-paused"];
 const TOAST_MS = 8000;
 const TONES = {
-  good: [...SERVING, "encrypted", "healthy", "ok", "succeeded", "intact"],
-  warning: ["degraded", "starting", "catching-up", "paused", "unfinished", "running", "draining", "encrypting", "rotating"],
+  good: [...SERVING, "encrypted", "healthy", "ok", "succeeded", "intact", "writing", "streaming"],
+  warning: [
+    "degraded",
+    "starting",
+    "catching-up",
+    "paused",
+    "unfinished",
+    "running",
+    "draining",
+    "encrypting",
+    "rotating",
+    "seeding",
+    "handing-over",
+    "rewinding",
+  ],
   bad: [
     "unavailable",
     "down",
@@ -22,6 +35,7 @@ const TONES = {
     "lost",
     "alarm",
     "unreachable",
+    "disconnected",
     "damaged",
     "refused",
   ],

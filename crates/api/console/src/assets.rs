@@ -29,6 +29,7 @@ static FILES: &[(&str, &str)] = embedded![
     "pages/overview.js",
     "pages/performance.js",
     "pages/recovery.js",
+    "pages/regions.js",
     "pages/scaling.js",
     "pages/security.js",
     "pages/settings.js",

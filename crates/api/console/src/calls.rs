@@ -6,7 +6,7 @@ use control_api::clusters::{self, ClusterRequest};
 use control_api::encryption::{self, EncryptionRequest, MasterKeyOptions};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
-use control_api::{audit, insights, instances, monitoring, scaling, status};
+use control_api::{audit, global, insights, instances, monitoring, scaling, status};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -41,6 +41,7 @@ allow! {
     clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
         RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
     encryption: DescribeEncryption, GetDefaultMasterKey, EnableEncryption, RotateKey;
+    global: SwitchOverToRegion, CancelSwitchover, FailOverToRegion, RemoveRegion, SetRpo;
     hosts: ListConfig, SetConfig, ReadLog;
     insights: GetLoad, GetCost;
     instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon,

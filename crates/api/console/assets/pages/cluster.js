@@ -20,6 +20,7 @@ import { metricsPage } from "./metrics.js";
 import { overviewPage } from "./overview.js";
 import { performancePage } from "./performance.js";
 import { recoveryPage } from "./recovery.js";
+import { regionsPage } from "./regions.js";
 import { scalingPage } from "./scaling.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
@@ -31,6 +32,7 @@ const TABS = {
   metrics: metricsPage,
   scaling: scalingPage,
   recovery: recoveryPage,
+  regions: regionsPage,
   alarms: alarmsPage,
   events: eventsPage,
   logs: logsPage,
@@ -66,15 +68,18 @@ export async function clusterPage(name, tab) {
 }
 
 /** @param {Cluster} cluster */
-function controls({ name, engine, state, status }) {
+function controls({ name, engine, state, status, global }) {
   if (state === "stopped") return actionButton(startCluster(name), { kind: "primary" });
   const readers = status.instances
     .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
     .map(({ name }) => name);
   return [
     engine === "postgresql" && actionButton(addReader(name)),
-    actionButton(failOver(name, readers)),
+    global?.role !== "secondary" && actionButton(failOver(name, readers)),
     actionButton(clone(name)),
-    actionButton(stopCluster(name), { text: "Stop" }),
+    actionButton(stopCluster(name), {
+      text: "Stop",
+      disabledBecause: Boolean(global && status.volume?.groups) && "It is part of a global database.",
+    }),
   ];
 }

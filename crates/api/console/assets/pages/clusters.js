@@ -4,7 +4,7 @@ import { createCluster } from "../actions.js";
 import { query } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { ENGINES, count } from "../format.js";
+import { ENGINES, count, label } from "../format.js";
 import { clusterLink } from "../route.js";
 import { SERVING, badge, card, heading, labelled, muted, notice, prose, search, table, tagList } from "../widgets.js";
 
@@ -39,7 +39,15 @@ export async function clustersPage() {
       ["Engine", ({ engine }) => ENGINES[engine]],
       ["Port", ({ port }) => port],
       ["Alarms", ({ name }) => alarmsOf(name)],
-      ["Tags and origin", ({ tags, origin }) => [tagList(tags), origin && muted(prose(`Created as ${origin}`))], "wide"],
+      [
+        "Tags and origin",
+        ({ tags, origin, global }) => [
+          global && h("span.tag", {}, `${label(global.role)} of ${global.name}`),
+          tagList(tags),
+          origin && muted(prose(`Created as ${origin}`)),
+        ],
+        "wide",
+      ],
     ]);
     return [
       heading("Clusters", actionButton(createCluster(), { kind: "primary" })),

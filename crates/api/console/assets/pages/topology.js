@@ -48,10 +48,10 @@ export function topology(cluster) {
 }
 
 /** @type {(cluster: Cluster, instance: Instance) => View} */
-function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, capacity }) {
+function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, capacity, is_receiver }) {
   const zone = cluster.status.hosts?.find((listed) => listed.name === host)?.zone;
   const details = [
-    role && label(role),
+    is_receiver ? "Receiver" : role && label(role),
     capacity?.acu != null && acu(capacity.acu),
     zone && `${host} in zone ${zone}`,
     role === "reader" && lag !== null && `lag ${milliseconds(lag)}`,
