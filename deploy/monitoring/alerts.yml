@@ -107,3 +107,18 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.daemon_host }} cannot use the master key of {{ $labels.cluster }}."}
+      - alert: BorealisRegionBehind
+        expr: instance_global_lag_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The region {{ $labels.region }} of {{ $labels.cluster }} is more than 5 s behind."}
+      - alert: BorealisRegionUnreachable
+        expr: instance_global_unreachable_regions > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A region of the global database of {{ $labels.cluster }} does not answer."}
+      - alert: BorealisRpoExceeded
+        expr: instance_global_rpo_exceeded == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "The commits of {{ $labels.cluster }} wait, because no secondary region is within the RPO."}

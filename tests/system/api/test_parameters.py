@@ -79,8 +79,8 @@ def test_the_catalog_describes_the_installed_engine(borealis, rds):
     assert all(quota["Used"] <= quota["Max"] for quota in rds.describe_account_attributes()["AccountQuotas"])
     assert rds.describe_pending_maintenance_actions()["PendingMaintenanceActions"] == []
     assert rds.describe_global_clusters()["GlobalClusters"] == []
-    with refused("UnsupportedOperation", "no global clusters"):
-        rds.create_global_cluster(GlobalClusterIdentifier="world")
+    with refused("UnsupportedOperation", "RemoveFromGlobalCluster"):
+        rds.promote_read_replica_db_cluster(DBClusterIdentifier="main")
 
 
 def test_an_invalid_parameter_changes_nothing(rds):

@@ -17,12 +17,10 @@ use harness::{Cluster, SOON, Session, hosts, random_below, signal};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use test_support::scaled;
 
+use super::PAUSE_SOON;
 use crate::hosts::sessions::health;
 use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished};
-use super::PAUSE_SOON;
-use observation::{
-    entries_count, is_paused, kept_awake_by, mariadb, mariadb_sql, paused, status, writer, writer_when,
-};
+use observation::{entries_count, is_paused, kept_awake_by, mariadb, mariadb_sql, paused, status, writer, writer_when};
 
 const INSERTED: &str = "C INSERT 0 1, Z I";
 const UNKEPT: &str = "sessions that the endpoint cannot keep";

@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::setup::configuration::HostSettings;
 use cluster_config::api::{Address, ApiConfig, USUAL_PORT};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::{Network, bracketed};
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::ports;
 
 /// How long the threads of a killed predecessor may keep its port.

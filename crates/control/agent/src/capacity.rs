@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::setup::configuration::HostSettings;
 use cluster_config::capacity::{CapacityConfig, HostCapacity, Reports};
 use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::{hosts, parameters};
 use compute::capacity::CapacityFile;
 use control_api::scaling::{Acu, CapacityRange};

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::setup::configuration::HostSettings;
 use cluster_config::agent_protocol::{AgentRequest, ask_host};
 use cluster_config::capacity::CapacityConfig;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::probe::{ProbeError, instance_status};
 use cluster_config::scrape::PendingScrape;
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::{autoscaling, parameters};
 use compute::status::InstanceState;
 use control_api::time::Time;

@@ -98,7 +98,9 @@ impl Request {
 pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
     if let Some(result) = request.result_without_server()
         && global::file(layout).exists()
-        && probe::instance_status(layout, instance).await.is_ok_and(|status| status.is_receiver)
+        && probe::instance_status(layout, instance)
+            .await
+            .is_ok_and(|status| status.is_receiver)
     {
         return Ok(serde_json::from_value(result)?);
     }

@@ -138,12 +138,14 @@ impl Sampler {
             ..Reading::default()
         });
         let is_writer = cluster.writer().is_some_and(|writer| writer.name == *name);
-        let is_receiver = is_writer && cluster_config::global::load(&self.layout)?.is_some_and(|record| !record.is_primary());
+        let is_receiver =
+            is_writer && cluster_config::global::load(&self.layout)?.is_some_and(|record| !record.is_primary());
         let (reading, class) = match self.read_meter(&cluster, at, before.volume_bytes) {
             Some(reading) => {
                 let class = parameters::read(&self.layout, cluster.engine, Some(name))?.class;
                 // Neither a receiver nor the instance process of a stopped cluster runs a server.
-                let is_hourly = cluster.serves() && !is_receiver && cluster.scaling.range_of(class.as_deref()).is_none();
+                let is_hourly =
+                    cluster.serves() && !is_receiver && cluster.scaling.range_of(class.as_deref()).is_none();
                 (reading, is_hourly.then(|| class.unwrap_or(DEFAULT_CLASS.to_owned())))
             }
             None => (Reading { at, ..before.clone() }, None),

@@ -47,7 +47,11 @@ const BACKUP: Parameter = ("DbClusterResourceId", Backup);
 
 /// A service, some of its actions, and their scope.
 const RULES: &[(&str, &str, Scope)] = &[
-    ("rds", "CreateDBCluster", Named(&[NEW_CLUSTER, ("GlobalClusterIdentifier", GlobalCluster)])),
+    (
+        "rds",
+        "CreateDBCluster",
+        Named(&[NEW_CLUSTER, ("GlobalClusterIdentifier", GlobalCluster)]),
+    ),
     (
         "rds",
         "ModifyDBCluster DeleteDBCluster StartDBCluster StopDBCluster FailoverDBCluster BacktrackDBCluster

@@ -12,7 +12,9 @@ use cluster_config::identity::new_id;
 use cluster_config::layout::CLUSTERS_MAX;
 use cluster_config::records;
 use control_api::ErrorCode;
-use control_api::global::{FailOverToRegion, ProtectGlobalDatabase, RemoveRegion, RenameGlobalDatabase, SwitchOverToRegion};
+use control_api::global::{
+    FailOverToRegion, ProtectGlobalDatabase, RemoveRegion, RenameGlobalDatabase, SwitchOverToRegion,
+};
 use metadata_store::Transaction;
 use serde_json::{Value, json};
 
@@ -52,7 +54,10 @@ fn create(call: &Call<'_>) -> Result<Value> {
     let (host, input) = (call.host, call.input);
     let (name, tags) = (names::identifier(input, IDENTIFIER)?, tag_sets::parse(input)?);
     if CLUSTERS_MAX <= EMPTY.list(host)?.len() {
-        refuse!("GlobalClusterQuotaExceededFault", "There can be at most {CLUSTERS_MAX} empty global clusters.");
+        refuse!(
+            "GlobalClusterQuotaExceededFault",
+            "There can be at most {CLUSTERS_MAX} empty global clusters."
+        );
     }
     let source = input.text("SourceDBClusterIdentifier").filter(|text| !text.is_empty());
     let attributes = Attributes {
@@ -67,15 +72,21 @@ fn create(call: &Call<'_>) -> Result<Value> {
         }
         add_empty(host, transaction, &name, &attributes)
     };
-    let Some(source) = source else { return transact(host, record).and_then(|()| result(host, &name)) };
+    let Some(source) = source else {
+        return transact(host, record).and_then(|()| result(host, &name));
+    };
     let queued = inventory::commit(host, |inventory, transaction| {
         record(transaction)?;
         let mut cluster = inventory.cluster(host, source)?.clone();
         cluster.require_active().and(cluster.require_standalone())?;
         cluster.record.was_global = true;
-        cluster.enqueue(Status::Modifying, vec![Task::FoundGlobalCluster(name.clone())]).map(|()| cluster)
+        cluster
+            .enqueue(Status::Modifying, vec![Task::FoundGlobalCluster(name.clone())])
+            .map(|()| cluster)
     })?;
-    inventory::wait(host, queued, CREATION_TIMEOUT, |cluster| cluster.founded_global_cluster().is_none())?;
+    inventory::wait(host, queued, CREATION_TIMEOUT, |cluster| {
+        cluster.founded_global_cluster().is_none()
+    })?;
     result(host, &name)
 }
 
@@ -83,8 +94,15 @@ fn requested_attributes(call: &Call<'_>, source: Option<&str>) -> Result<Attribu
     let (host, input) = (call.host, call.input);
     let is_encrypted = input.flag("StorageEncrypted") == Some(true);
     if let Some(source) = source {
-        if is_encrypted || ["Engine", "EngineVersion", "DatabaseName"].iter().any(|name| input.has(name)) {
-            refuse!(COMBINATION, "Engine, EngineVersion, DatabaseName and StorageEncrypted are inherited from the source cluster.");
+        if is_encrypted
+            || ["Engine", "EngineVersion", "DatabaseName"]
+                .iter()
+                .any(|name| input.has(name))
+        {
+            refuse!(
+                COMBINATION,
+                "Engine, EngineVersion, DatabaseName and StorageEncrypted are inherited from the source cluster."
+            );
         }
         return Attributes::of(host, &inventory::find(host, source)?);
     }
@@ -92,7 +110,10 @@ fn requested_attributes(call: &Call<'_>, source: Option<&str>) -> Result<Attribu
     Ok(Attributes {
         engine,
         engine_version: Some(engine_versions::choose(host, engine, input.text("EngineVersion"))?),
-        database_name: input.text("DatabaseName").filter(|name| !name.is_empty()).map(str::to_owned),
+        database_name: input
+            .text("DatabaseName")
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned),
         is_encrypted,
         ..Attributes::default()
     })
@@ -105,22 +126,34 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         None => clusters::list(host)?,
     };
     found.retain(|global| {
-        let arns = Vec::from_iter(global.members().map(|(region, cluster)| member_arn(host, region, cluster)));
+        let arns = Vec::from_iter(
+            global
+                .members()
+                .map(|(region, cluster)| member_arn(host, region, cluster)),
+        );
         let (regions, mut identifiers): (Vec<_>, Vec<_>) = global.members().unzip();
         identifiers.extend(arns.iter().map(String::as_str));
-        global.local.iter().all(|cluster| call.limits.permits_cluster(&cluster.name))
+        global
+            .local
+            .iter()
+            .all(|cluster| call.limits.permits_cluster(&cluster.name))
             && filters.admit("db-cluster-id", &identifiers)
             && filters.admit("region", &regions)
     });
     let (found, marker) = listing::page(call.input, found, |global| global.name.clone())?;
-    let described = found.iter().map(|global| global.describe(host)).collect::<Result<Vec<_>>>()?;
+    let described = found
+        .iter()
+        .map(|global| global.describe(host))
+        .collect::<Result<Vec<_>>>()?;
     Ok(json!({"GlobalClusters": described, "Marker": marker}))
 }
 
 fn modify(call: &Call<'_>) -> Result<Value> {
     const NEW_IDENTIFIER: &str = "NewGlobalClusterIdentifier";
     let (host, input, global) = (call.host, call.input, named(call)?);
-    let new_name = input.has(NEW_IDENTIFIER).then(|| names::identifier(input, NEW_IDENTIFIER));
+    let new_name = input
+        .has(NEW_IDENTIFIER)
+        .then(|| names::identifier(input, NEW_IDENTIFIER));
     let new_name = new_name.transpose()?.filter(|name| *name != global.name);
     let protection = input.flag("DeletionProtection");
     if let member @ Some(_) = global.member()? {
@@ -156,7 +189,10 @@ fn modify_empty(host: &Host, name: &str, new_name: Option<&str>, protection: Opt
 fn delete(call: &Call<'_>) -> Result<Value> {
     let (host, global) = (call.host, named(call)?);
     if global.attributes.is_protected {
-        refuse!(COMBINATION, "Cannot delete protected Global Cluster, please disable deletion protection and try again.");
+        refuse!(
+            COMBINATION,
+            "Cannot delete protected Global Cluster, please disable deletion protection and try again."
+        );
     }
     // Terraform recognizes the wording, and retries.
     if global.local.is_some() {
@@ -172,11 +208,18 @@ fn delete(call: &Call<'_>) -> Result<Value> {
 fn remove(call: &Call<'_>) -> Result<Value> {
     let (host, global) = (call.host, named(call)?);
     let (member, (region, cluster)) = (global.member()?, target(call, &global, "DbClusterIdentifier")?);
-    let (request, mut before) = (RemoveRegion { region: region.to_owned() }, global.describe(host)?);
+    let (request, mut before) = (
+        RemoveRegion {
+            region: region.to_owned(),
+        },
+        global.describe(host)?,
+    );
     recode(host.plan(member, request.clone()))?;
     if global.members().count() == 1 {
         // The global database hides this record until it is gone.
-        EMPTY.update(host, &global.name, |stored| Ok(stored.replace(global.attributes.clone())))?;
+        EMPTY.update(host, &global.name, |stored| {
+            Ok(stored.replace(global.attributes.clone()))
+        })?;
     }
     recode(host.run(member, request))?;
     if let Some(remaining) = clusters::get(host, &global.name)? {
@@ -197,13 +240,25 @@ fn remove(call: &Call<'_>) -> Result<Value> {
 /// As in Aurora, `FailoverGlobalCluster` is a switchover unless it allows data loss.
 fn promote(call: &Call<'_>) -> Result<Value> {
     let (host, global) = (call.host, named(call)?);
-    let (member, region) = (global.member()?, target(call, &global, "TargetDbClusterIdentifier")?.0.to_owned());
+    let (member, region) = (
+        global.member()?,
+        target(call, &global, "TargetDbClusterIdentifier")?.0.to_owned(),
+    );
     let allow_data_loss = call.input.flag("AllowDataLoss") == Some(true);
     if allow_data_loss && call.input.flag("Switchover") == Some(true) {
-        refuse!(COMBINATION, "AllowDataLoss cannot be specified together with Switchover.");
+        refuse!(
+            COMBINATION,
+            "AllowDataLoss cannot be specified together with Switchover."
+        );
     }
     recode(match allow_data_loss {
-        true => host.run(member, FailOverToRegion { region, allow_data_loss }),
+        true => host.run(
+            member,
+            FailOverToRegion {
+                region,
+                allow_data_loss,
+            },
+        ),
         false => host.run(member, SwitchOverToRegion { region }),
     })?;
     result(host, &global.name)
@@ -216,25 +271,38 @@ fn named(call: &Call<'_>) -> Result<GlobalCluster> {
 /// The region and the name of the member whose ARN or unique identifier is in a parameter.
 fn target<'a>(call: &Call<'_>, global: &'a GlobalCluster, parameter: &str) -> Result<(&'a str, &'a str)> {
     let reference = call.input.required(parameter)?;
-    let is_meant = |(region, cluster): &(&str, &str)| *cluster == reference || member_arn(call.host, region, cluster) == reference;
+    let is_meant =
+        |(region, cluster): &(&str, &str)| *cluster == reference || member_arn(call.host, region, cluster) == reference;
     match Vec::from_iter(global.members().filter(is_meant))[..] {
         [member] => Ok(member),
         // Terraform recognizes the wording.
-        [] => refuse!("InvalidParameterValue", "DBCluster {reference} is not found in global cluster {}.", global.name),
-        _ => refuse!("InvalidParameterValue", "Several regions have a cluster {reference}. Specify its ARN."),
+        [] => refuse!(
+            "InvalidParameterValue",
+            "DBCluster {reference} is not found in global cluster {}.",
+            global.name
+        ),
+        _ => refuse!(
+            "InvalidParameterValue",
+            "Several regions have a cluster {reference}. Specify its ARN."
+        ),
     }
 }
 
 fn add_empty(host: &Host, transaction: &mut Transaction, name: &str, attributes: &Attributes) -> Result<()> {
     require_unused(host, name)?;
     transaction.expect.push((EMPTY.key(name), 0));
-    transaction.put.push((EMPTY.key(name), serde_json::to_string(attributes)?));
+    transaction
+        .put
+        .push((EMPTY.key(name), serde_json::to_string(attributes)?));
     Ok(())
 }
 
 fn require_unused(host: &Host, name: &str) -> Result<()> {
     if clusters::get(host, name)?.is_some() {
-        refuse!("GlobalClusterAlreadyExistsFault", "Global cluster {name} already exists.");
+        refuse!(
+            "GlobalClusterAlreadyExistsFault",
+            "Global cluster {name} already exists."
+        );
     }
     Ok(())
 }
@@ -242,7 +310,9 @@ fn require_unused(host: &Host, name: &str) -> Result<()> {
 /// Clients repeat a request after `ServiceUnavailable`, which would begin a cancelled switchover again.
 fn recode<T>(outcome: Result<T>) -> Result<T> {
     let kinds = [ErrorCode::InvalidState, ErrorCode::Busy, ErrorCode::Unavailable];
-    kinds.into_iter().fold(outcome, |outcome, kind| outcome.recode(kind, INVALID_STATE))
+    kinds
+        .into_iter()
+        .fold(outcome, |outcome, kind| outcome.recode(kind, INVALID_STATE))
 }
 
 fn result(host: &Host, name: &str) -> Result<Value> {

@@ -92,10 +92,16 @@ impl GlobalCluster {
             "Endpoint": Addresses::load(host)?.writer,
             "TagList": tagging::list(&tag_sets::get(host, Kind::GlobalCluster, &attributes.resource_id)?),
         });
-        let Some(cluster) = &self.local else { return Ok(description) };
+        let Some(cluster) = &self.local else {
+            return Ok(description);
+        };
         if cluster.founded_global_cluster().is_some() {
-            let first = json!({"DBClusterArn": Kind::Cluster.arn(host, &cluster.name), "IsWriter": true, "Readers": []});
-            extend(&mut description, json!({"Status": "creating", "GlobalClusterMembers": [first]}));
+            let first =
+                json!({"DBClusterArn": Kind::Cluster.arn(host, &cluster.name), "IsWriter": true, "Readers": []});
+            extend(
+                &mut description,
+                json!({"Status": "creating", "GlobalClusterMembers": [first]}),
+            );
         } else if let Some(database) = host.run(Some(&cluster.name), DescribeGlobalDatabase)? {
             extend(&mut description, observed_members(host, &database));
         }
@@ -107,9 +113,14 @@ pub(super) fn list(host: &Host) -> Result<Vec<GlobalCluster>> {
     // An empty one is read first, because its record is deleted after its global database is created.
     let (mut empty, mut all) = (EMPTY.list(host)?, Vec::new());
     for cluster in Inventory::load(host)?.clusters {
-        let actual = cluster.global.as_ref().map(|record| record.shared.settings.name.as_str());
+        let actual = cluster
+            .global
+            .as_ref()
+            .map(|record| record.shared.settings.name.as_str());
         if let Some(name) = actual.or(cluster.founded_global_cluster()) {
-            let requested = empty.remove(name).filter(|_| cluster.founded_global_cluster().is_some());
+            let requested = empty
+                .remove(name)
+                .filter(|_| cluster.founded_global_cluster().is_some());
             all.push(GlobalCluster {
                 name: name.to_owned(),
                 attributes: requested.map_or_else(|| Attributes::of(host, &cluster), Ok)?,
@@ -117,7 +128,11 @@ pub(super) fn list(host: &Host) -> Result<Vec<GlobalCluster>> {
             });
         }
     }
-    all.extend(empty.into_iter().map(|(name, attributes)| GlobalCluster { name, attributes, local: None }));
+    all.extend(empty.into_iter().map(|(name, attributes)| GlobalCluster {
+        name,
+        attributes,
+        local: None,
+    }));
     Ok(all)
 }
 
@@ -125,7 +140,9 @@ pub(super) fn list(host: &Host) -> Result<Vec<GlobalCluster>> {
 pub(super) fn get(host: &Host, reference: &str) -> Result<Option<GlobalCluster>> {
     let name = Kind::GlobalCluster.name_in(host, reference);
     // Names from the command line may differ only in case.
-    let similar = list(host)?.into_iter().filter(|one| one.name.eq_ignore_ascii_case(name));
+    let similar = list(host)?
+        .into_iter()
+        .filter(|one| one.name.eq_ignore_ascii_case(name));
     Ok(similar.max_by_key(|one| one.name == name))
 }
 
@@ -149,7 +166,10 @@ fn observed_members(host: &Host, database: &GlobalDatabase) -> Value {
     let arn = |region: &Region| member_arn(host, &region.name, &region.cluster);
     let member = |region: &Region| match region.role {
         RegionRole::Primary => {
-            let secondaries = database.regions.iter().filter(|other| other.role == RegionRole::Secondary);
+            let secondaries = database
+                .regions
+                .iter()
+                .filter(|other| other.role == RegionRole::Secondary);
             json!({"DBClusterArn": arn(region), "IsWriter": true, "Readers": Vec::from_iter(secondaries.map(arn))})
         }
         RegionRole::Secondary => json!({
@@ -160,7 +180,10 @@ fn observed_members(host: &Host, database: &GlobalDatabase) -> Value {
             "SynchronizationStatus": if region.state == RegionState::Streaming { "connected" } else { "pending-resync" },
         }),
     };
-    let is_handing_over = database.regions.iter().any(|region| region.state == RegionState::HandingOver);
+    let is_handing_over = database
+        .regions
+        .iter()
+        .any(|region| region.state == RegionState::HandingOver);
     let status = match &database.pending {
         Some(pending) if pending.is_failover => "failing-over",
         None if !is_handing_over => "available",

@@ -38,19 +38,35 @@ impl Aspect for GlobalMembership {
             return Ok(Vec::new());
         }
         let capacity = input.structure("ServerlessV2ScalingConfiguration");
-        if Some(0) < input.integer("BacktrackWindow") || capacity.is_some_and(|range| range.double("MinCapacity") == Some(0.0)) {
-            refuse!(COMBINATION, "A member of a global cluster can neither backtrack nor pause.");
+        if Some(0) < input.integer("BacktrackWindow")
+            || capacity.is_some_and(|range| range.double("MinCapacity") == Some(0.0))
+        {
+            refuse!(
+                COMBINATION,
+                "A member of a global cluster can neither backtrack nor pause."
+            );
         }
         let is_on = |name| input.flag(name) == Some(true);
-        let sets_password = input.has("MasterUserPassword") || is_on("ManageMasterUserPassword") || is_on("RotateMasterUserPassword");
+        let sets_password =
+            input.has("MasterUserPassword") || is_on("ManageMasterUserPassword") || is_on("RotateMasterUserPassword");
         if sets_password && (occasion == Occasion::Attachment || cluster.is_secondary()) {
-            refuse!(COMBINATION, "A secondary cluster has the users and passwords of the primary cluster. Change them there.");
+            refuse!(
+                COMBINATION,
+                "A secondary cluster has the users and passwords of the primary cluster. Change them there."
+            );
         }
         cluster.record.was_global = true;
-        let Some(reference) = requested.filter(|_| occasion == Occasion::Creation) else { return Ok(Vec::new()) };
+        let Some(reference) = requested.filter(|_| occasion == Occasion::Creation) else {
+            return Ok(Vec::new());
+        };
         let global = clusters::find(call.host, reference)?;
         if let Some(member) = global.local {
-            refuse!(INVALID_STATE, "Global cluster {} already has the cluster {} in this region.", global.name, member.name);
+            refuse!(
+                INVALID_STATE,
+                "Global cluster {} already has the cluster {} in this region.",
+                global.name,
+                member.name
+            );
         }
         Ok(vec![Task::FoundGlobalCluster(global.name)])
     }
@@ -81,8 +97,7 @@ impl Aspect for GlobalMembership {
         for (cluster, instance, description) in described {
             if cluster.entry(instance).is_some_and(|entry| cluster.is_receiver(entry)) && instance.failure.is_none() {
                 let message = "It receives the log of the primary cluster, and runs no database server.";
-                description["StatusInfos"] =
-                    json!([{"StatusType": "read replication", "Normal": true, "Status": "replicating", "Message": message}]);
+                description["StatusInfos"] = json!([{"StatusType": "read replication", "Normal": true, "Status": "replicating", "Message": message}]);
             }
         }
         Ok(())
@@ -91,18 +106,29 @@ impl Aspect for GlobalMembership {
 
 impl NewCluster {
     pub(crate) fn of(call: &Call<'_>, engine: EngineName) -> Result<NewCluster> {
-        let Some(reference) = requested(call) else { return Ok(NewCluster::Standalone) };
+        let Some(reference) = requested(call) else {
+            return Ok(NewCluster::Standalone);
+        };
         if let Some(global) = clusters::get(call.host, reference)? {
             require_engine(global.attributes.engine, engine)?;
             return inherit(call, &global.attributes).map(NewCluster::Primary);
         }
-        let (name, peers) = (Kind::GlobalCluster.name_in(call.host, reference), call.host.run(None, ListPeers)?);
-        let similar = peers.iter().flat_map(|peer| &peer.databases).filter(|one| one.name.eq_ignore_ascii_case(name));
+        let (name, peers) = (
+            Kind::GlobalCluster.name_in(call.host, reference),
+            call.host.run(None, ListPeers)?,
+        );
+        let similar = peers
+            .iter()
+            .flat_map(|peer| &peer.databases)
+            .filter(|one| one.name.eq_ignore_ascii_case(name));
         if let Some(database) = similar.max_by_key(|one| one.name == name) {
             return require_engine(database.engine, engine).map(|()| NewCluster::Secondary(database.name.clone()));
         }
         match peers.iter().find_map(|peer| Some((&peer.name, peer.problem.as_ref()?))) {
-            Some((region, problem)) => refuse!("ServiceUnavailable", "{name} may be in the region {region}, which does not answer: {problem}"),
+            Some((region, problem)) => refuse!(
+                "ServiceUnavailable",
+                "{name} may be in the region {region}, which does not answer: {problem}"
+            ),
             None => Err(Kind::GlobalCluster.not_found(name)),
         }
     }
@@ -146,7 +172,11 @@ fn requested<'a>(call: &Call<'a>) -> Option<&'a str> {
 
 fn require_engine(needed: EngineName, requested: EngineName) -> Result<()> {
     if needed != requested {
-        refuse!(COMBINATION, "The global cluster has the engine {}.", names::engine_name(needed));
+        refuse!(
+            COMBINATION,
+            "The global cluster has the engine {}.",
+            names::engine_name(needed)
+        );
     }
     Ok(())
 }

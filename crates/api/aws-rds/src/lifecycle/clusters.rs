@@ -78,10 +78,15 @@ fn create(call: &Call<'_>) -> Result<Value> {
     match NewCluster::of(call, record.engine)? {
         NewCluster::Standalone => creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster),
         NewCluster::Primary(request) => {
-            let call = Call { input: Input(&request), ..*call };
+            let call = Call {
+                input: Input(&request),
+                ..*call
+            };
             creation::begin(&call, &name, record, Occasion::Creation, Task::CreateCluster)
         }
-        NewCluster::Secondary(database) => creation::begin(call, &name, record, Occasion::Attachment, Task::AttachCluster(database)),
+        NewCluster::Secondary(database) => {
+            creation::begin(call, &name, record, Occasion::Attachment, Task::AttachCluster(database))
+        }
     }
 }
 
@@ -160,7 +165,9 @@ fn delete(call: &Call<'_>) -> Result<Value> {
             cluster.require_standalone()?;
         }
         // No client manages the instances that autoscaling or a promotion has added, so they are deleted with the cluster.
-        let is_added = |instance: &InstanceRecord| instance.is_implicit || cluster.entry(instance).is_some_and(autoscaling::is_added);
+        let is_added = |instance: &InstanceRecord| {
+            instance.is_implicit || cluster.entry(instance).is_some_and(autoscaling::is_added)
+        };
         if !cluster.lasting_instances().all(is_added) && call.input.flag("DeleteDBInstances") != Some(true) {
             refuse!(
                 INVALID_STATE,
@@ -202,7 +209,10 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
         let mut cluster = inventory.cluster(call.host, call.input.required(IDENTIFIER)?)?.clone();
         require_instances(&cluster)?;
         if cluster.is_secondary() {
-            refuse!(INVALID_STATE, "A secondary cluster has no writer. Use SwitchoverGlobalCluster or FailoverGlobalCluster.");
+            refuse!(
+                INVALID_STATE,
+                "A secondary cluster has no writer. Use SwitchoverGlobalCluster or FailoverGlobalCluster."
+            );
         }
         if cluster.record.is_dormant
             || cluster

@@ -43,7 +43,7 @@ pub(crate) fn begin(
             name: name.to_owned(),
             record: record.clone(),
             actual: None,
-global: None,
+            global: None,
         };
         let mut tasks = vec![task.clone()];
         tasks.extend(aspects::tasks(|aspect| {

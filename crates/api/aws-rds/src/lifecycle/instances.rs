@@ -103,8 +103,12 @@ fn create(call: &Call<'_>) -> Result<Value> {
 
 fn check_capacity(cluster: &DbCluster) -> Result<()> {
     cluster.require_active()?;
-    let is_receiver = |instance: &&InstanceRecord| cluster.entry(instance).is_some_and(|entry| cluster.is_receiver(entry));
-    let servers_count = cluster.lasting_instances().filter(|instance| !is_receiver(instance)).count();
+    let is_receiver =
+        |instance: &&InstanceRecord| cluster.entry(instance).is_some_and(|entry| cluster.is_receiver(entry));
+    let servers_count = cluster
+        .lasting_instances()
+        .filter(|instance| !is_receiver(instance))
+        .count();
     // In a secondary, the receiver takes the writer's place.
     match servers_count + usize::from(cluster.is_secondary()) {
         0 => Ok(()),

@@ -251,7 +251,10 @@ impl DbCluster {
 
     pub(crate) fn is_secondary(&self) -> bool {
         self.global.as_ref().is_some_and(|record| !record.is_primary())
-            || self.record.pending(None).any(|task| matches!(task, Task::AttachCluster(_)))
+            || self
+                .record
+                .pending(None)
+                .any(|task| matches!(task, Task::AttachCluster(_)))
     }
 
     /// Whether an instance receives the primary's log, and runs no server.
@@ -267,7 +270,10 @@ impl DbCluster {
     /// Terraform recognizes the wording, and retries.
     pub(crate) fn require_standalone(&self) -> Result<()> {
         if let Some(name) = self.global_name() {
-            refuse!("InvalidDBClusterStateFault", "This cluster is a part of a global cluster, please remove it from {name} first.");
+            refuse!(
+                "InvalidDBClusterStateFault",
+                "This cluster is a part of a global cluster, please remove it from {name} first."
+            );
         }
         Ok(())
     }

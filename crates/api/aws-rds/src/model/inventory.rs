@@ -78,7 +78,9 @@ impl Inventory {
             .collect();
         Ok(Inventory {
             obsolete: matching::take_obsolete(&mut records, &actual),
-            clusters: matching::combine(records, actual, |cluster| members.remove(&global::key(cluster.layout.as_ref()?))),
+            clusters: matching::combine(records, actual, |cluster| {
+                members.remove(&global::key(cluster.layout.as_ref()?))
+            }),
             revisions,
         })
     }

@@ -39,7 +39,12 @@ pub(crate) fn combine(
         }
         let actual = named.filter(|cluster| record.cluster_id.as_ref() == Some(&cluster.identity.id));
         let global = actual.as_ref().and_then(&mut global_of);
-        let mut cluster = DbCluster { name, record, actual, global };
+        let mut cluster = DbCluster {
+            name,
+            record,
+            actual,
+            global,
+        };
         match_instances(&mut cluster, &mut taken);
         cluster
     });
@@ -83,7 +88,9 @@ fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
     let mut instances = std::mem::take(&mut cluster.record.instances);
     instances.retain(|instance| {
         instance.lineage.is_none()
-            || cluster.entry(instance).is_some_and(|entry| !(instance.is_implicit && cluster.is_receiver(entry)))
+            || cluster
+                .entry(instance)
+                .is_some_and(|entry| !(instance.is_implicit && cluster.is_receiver(entry)))
             || cluster.record.work_on(Some(instance)).next().is_some()
     });
     // Recording a task also records all instances that exist, so an unknown one is the result of the running task.

@@ -3,9 +3,7 @@
 use anyhow::{Context, Result};
 use api_service::errors::code_of;
 use cluster_config::layout::{InstanceEntry, USUAL_TIER};
-use control_api::clusters::{
-    CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster,
-};
+use control_api::clusters::{CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster};
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
 use control_api::scaling::{SetAutoscaling, SetCapacity};
 use control_api::{ErrorCode, error, fail, require};
@@ -207,8 +205,8 @@ fn release_writer(step: &Step<'_>, tags: &Tags) -> Result<()> {
         Ok(())
     })?;
     if step.cluster.global.is_none() {
-    stop_cluster(step)?;
-}
+        stop_cluster(step)?;
+    }
     if !tags.is_empty() {
         change_tags(
             step,

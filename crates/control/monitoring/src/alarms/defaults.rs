@@ -76,6 +76,24 @@ const DEFAULTS: &[DefaultAlarm] = &[
         minutes: 5,
     },
     DefaultAlarm {
+        name: "region-lag",
+        description: "A secondary region is more than five seconds behind.",
+        breach: (Average, Metric::AuroraGlobalDBReplicationLag, Above, 5000.0),
+        minutes: 5,
+    },
+    DefaultAlarm {
+        name: "region-unreachable",
+        description: "A region of the global database does not answer.",
+        breach: (Maximum, Metric::UnreachableRegions, Above, 0.0),
+        minutes: 1,
+    },
+    DefaultAlarm {
+        name: "rpo-exceeded",
+        description: "Commits are waiting, because every secondary region is further behind than the RPO.",
+        breach: (Maximum, Metric::RPOExceeded, Above, 0.0),
+        minutes: 1,
+    },
+    DefaultAlarm {
         name: "storage-disk-full",
         description: "A storage node's disk is nearly full.",
         breach: (Maximum, Metric::StorageDiskUtilization, Above, 90.0),

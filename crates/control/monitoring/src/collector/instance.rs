@@ -71,6 +71,15 @@ impl Reading {
             rate(increase("instance_log_sent_bytes_total")),
         );
         sample.set(Metric::WriteQuorum, scrape.value("volume_quorum{kind=\"write\"}"));
+        if let Some(is_primary) = scrape.value("instance_global_primary").map(|value| value == 1.0) {
+            add_regions(sample, scrape, is_primary);
+            let received = amount(increase("instance_stream_received_bytes_total"));
+            sample.set(
+                Metric::AuroraGlobalDBDataTransferBytes,
+                received.filter(|_| !is_primary),
+            );
+            sample.set(Metric::AuroraGlobalDBReplicatedWriteIO, writes.filter(|_| !is_primary));
+        }
         // A writer knows its volume only after volume recovery.
         if is_available {
             let unavailable = scrape.values("volume_copy_live").filter(|live| *live == 0.0);
@@ -128,6 +137,26 @@ impl Reading {
         let (amount, seconds) = (total? - before, (at - earlier).as_secs_f64());
         (0.0 <= amount && 0.0 < seconds).then_some(Increase { amount, seconds })
     }
+}
+
+/// The primary reports the lag of every secondary, and a secondary its own.
+fn add_regions(sample: &mut Sample, scrape: &Scrape, is_primary: bool) {
+    let lags_ms = || {
+        scrape
+            .values("instance_global_lag_seconds")
+            .map(|seconds| seconds * 1000.0)
+    };
+    sample.set(Metric::AuroraGlobalDBReplicationLag, lags_ms().reduce(f64::max));
+    sample.set(Metric::AuroraGlobalDBRPOLag, lags_ms().reduce(f64::min));
+    sample.set(
+        Metric::AuroraGlobalDBProgressLag,
+        lags_ms().next().filter(|_| !is_primary),
+    );
+    sample.set(
+        Metric::UnreachableRegions,
+        scrape.value("instance_global_unreachable_regions"),
+    );
+    sample.set(Metric::RPOExceeded, scrape.value("instance_global_rpo_exceeded"));
 }
 
 fn amount(increase: Option<Increase>) -> Option<f64> {

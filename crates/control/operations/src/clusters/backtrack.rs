@@ -127,7 +127,10 @@ async fn find_target<'a>(
     layout: &Layout,
     timelines: &'a Timelines,
 ) -> Result<Target<'a>> {
-    require_standalone(layout, "cannot backtrack, because the regions share one log; `borealis clone --at` reaches earlier states")?;
+    require_standalone(
+        layout,
+        "cannot backtrack, because the regions share one log; `borealis clone --at` reaches earlier states",
+    )?;
     require!(!timelines.window().is_zero(), InvalidState, "old versions are not kept, so a backtrack could not be undone";
         "`borealis retention 1h` keeps them from now on");
     let target = match request.to {

@@ -54,7 +54,10 @@ impl Change for StartCluster {
 
 impl Change for StopCluster {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        require_dispensable(&context.named(&self.name)?, "cannot be stopped, because that would stop the replication")?;
+        require_dispensable(
+            &context.named(&self.name)?,
+            "cannot be stopped, because that would stop the replication",
+        )?;
         Ok(Plan::new(format!(
             "stop the cluster {} and disconnect its clients",
             self.name
@@ -119,7 +122,10 @@ impl Removal {
 
     fn of(context: &Context<'_>, name: &str) -> Result<Removal> {
         let layout = context.named(name)?;
-        let (cluster, warning) = (Cluster::load(&layout)?, require_dispensable(&layout, "cannot be removed")?);
+        let (cluster, warning) = (
+            Cluster::load(&layout)?,
+            require_dispensable(&layout, "cannot be removed")?,
+        );
         cluster.require_removable(name)?;
         context.warn_all(Vec::from_iter(warning));
         Ok(Removal::new(name, &cluster.identity.id))

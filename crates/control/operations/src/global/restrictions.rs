@@ -21,7 +21,9 @@ pub(crate) fn require_dispensable(layout: &Layout, restriction: &str) -> Result<
         return Err(refusal(layout, &record, restriction).into());
     }
     let (region, primary) = (&record.region, record.shared.primary());
-    Ok(Some(format!("{primary} lists {region} as a secondary until `borealis global remove {region}` is run there")))
+    Ok(Some(format!(
+        "{primary} lists {region} as a secondary until `borealis global remove {region}` is run there"
+    )))
 }
 
 fn member(layout: &Layout) -> Result<Option<Record>> {
@@ -30,7 +32,11 @@ fn member(layout: &Layout) -> Result<Option<Record>> {
 
 fn refusal(layout: &Layout, record: &Record, restriction: &str) -> Error {
     let (cluster, database) = (layout.name(), &record.shared.settings.name);
-    let condition = if record.is_primary() { ", after its secondary regions" } else { "" };
+    let condition = if record.is_primary() {
+        ", after its secondary regions"
+    } else {
+        ""
+    };
     error!(InvalidState, "{cluster} is part of the global database {database}, and {restriction}";
         "`borealis global remove {} --cluster {cluster}` detaches it{condition}", record.region)
 }

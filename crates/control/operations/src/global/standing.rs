@@ -75,12 +75,18 @@ impl Promotion<'_> {
             return Standing::Unknown;
         };
         let is_cancelled = if view.record.region == self.decider() {
-            let intent = if self.is_failover { Intent::Failover } else { Intent::Switchover(self.to.to_owned()) };
+            let intent = if self.is_failover {
+                Intent::Failover
+            } else {
+                Intent::Switchover(self.to.to_owned())
+            };
             view.record.intent != Some(intent)
         } else {
             // The primary writes in no new epoch while its intent is stored.
             let earlier = report(self.before, self.decider());
-            !self.is_failover && decider.state == State::Writing && earlier.is_some_and(|earlier| earlier.epoch < decider.epoch)
+            !self.is_failover
+                && decider.state == State::Writing
+                && earlier.is_some_and(|earlier| earlier.epoch < decider.epoch)
         };
         if is_cancelled {
             Standing::Cancelled
@@ -152,14 +158,20 @@ mod tests {
         let record = json!({"region": own, "member": own, "shared": shared, "volume_history": history});
         let mut view = json!({"record": record, "regions": {}, "is_rpo_exceeded": false});
         for (region, state, epoch) in reports {
-            view["regions"][region] = json!({"is_reachable": true, "report": {"state": state, "epoch": epoch, "term": term}});
+            view["regions"][region] =
+                json!({"is_reachable": true, "report": {"state": state, "epoch": epoch, "term": term}});
         }
         serde_json::from_value(view).expect("the view is valid")
     }
 
     fn standing(is_failover: bool, now: &View) -> Standing {
         let before = &view(&now.record.region, ("us", 0), &[("us", State::Writing, 1)]);
-        Promotion { before, to: "eu", is_failover }.standing(now)
+        Promotion {
+            before,
+            to: "eu",
+            is_failover,
+        }
+        .standing(now)
     }
 
     #[test]
@@ -183,6 +195,9 @@ mod tests {
 
     #[test]
     fn a_failover_reports_the_region_that_has_prevailed() {
-        assert_eq!(standing(true, &view("eu", ("ap", 5), &[])), Standing::Superseded("ap".to_owned()));
+        assert_eq!(
+            standing(true, &view("eu", ("ap", 5), &[])),
+            Standing::Superseded("ap".to_owned())
+        );
     }
 }

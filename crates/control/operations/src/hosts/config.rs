@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
-use cluster_config::setup::configuration::HostSettings;
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;
@@ -18,6 +17,7 @@ use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::{AllowList, Network};
+use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::{self, configuration};
 use cluster_config::{daemon, iam, probe, validation};
 use compute::config::TRANSFER_BYTES_PER_SECOND_MIN;

@@ -191,7 +191,9 @@ pub(crate) fn apply(step: &Step<'_>) -> Result<()> {
 
 /// Passes a changed RPO of the cluster's group to its global database. An unchanged one does not undo another region's setting.
 pub(crate) fn apply_rpo(host: &Host, cluster: &DbCluster) -> Result<()> {
-    let seconds = CLUSTER.find(host, &name_or_default(cluster, cluster.record.parameter_group.as_ref()))?.rpo()?;
+    let seconds = CLUSTER
+        .find(host, &name_or_default(cluster, cluster.record.parameter_group.as_ref()))?
+        .rpo()?;
     if cluster.global.is_some() && seconds != cluster.record.group_rpo {
         host.run(Some(&cluster.name), SetRpo { seconds })?;
         inventory::update(host, &cluster.record.resource_id, |cluster| {

@@ -109,7 +109,10 @@ fn update(call: &Call<'_>, level: &Level, change: impl Fn(&mut Group, &Definitio
         let engine = group.engine;
         change(group, &definitions(host, engine)?)?;
         if group.rpo()?.is_some() && level.kind != Kind::ClusterParameterGroup {
-            refuse!("InvalidParameterValue", "{GLOBAL_RPO} belongs in a DB cluster parameter group.");
+            refuse!(
+                "InvalidParameterValue",
+                "{GLOBAL_RPO} belongs in a DB cluster parameter group."
+            );
         }
         group.needs_distribution = true;
         if PARAMETER_GROUP_BYTES_MAX < serde_json::to_vec(group)?.len() {

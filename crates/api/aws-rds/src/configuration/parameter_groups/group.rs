@@ -121,10 +121,15 @@ impl Group {
 
     /// The RPO that it sets, in seconds.
     pub(super) fn rpo(&self) -> Result<Option<u64>> {
-        let Some(entry) = self.entries.get(GLOBAL_RPO).filter(|entry| entry.value != "-1") else { return Ok(None) };
+        let Some(entry) = self.entries.get(GLOBAL_RPO).filter(|entry| entry.value != "-1") else {
+            return Ok(None);
+        };
         match entry.value.parse() {
             Ok(seconds @ 1..=RPO_SECONDS_MAX) => Ok(Some(seconds)),
-            _ => refuse!("InvalidParameterValue", "{GLOBAL_RPO} is -1, or from 1 to {RPO_SECONDS_MAX} seconds."),
+            _ => refuse!(
+                "InvalidParameterValue",
+                "{GLOBAL_RPO} is -1, or from 1 to {RPO_SECONDS_MAX} seconds."
+            ),
         }
     }
 
