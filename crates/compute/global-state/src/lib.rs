@@ -9,11 +9,15 @@
 
 pub mod config;
 mod history;
+mod log_ages;
 mod members;
+pub mod peer;
+pub mod progress;
 pub mod protocol;
 mod record;
 pub mod report;
 mod serialization;
+pub mod switchover;
 #[cfg(test)]
 mod tests;
 
