@@ -81,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute",
         &[
+            "host-link",
             "global-state",
             "server-user",
             "lease-deadline",

@@ -102,7 +102,9 @@ impl<D: Database> Process<'_, D> {
             .epoch;
         let mut forking = Forking::new(&self.control, &self.instance.caller, Epoch::from_raw(epoch))
             .for_backtrack(identifier_counter);
+        patiently(&self.status, async || self.mesh.refresh().await).await?;
         let why = match source {
+            _ if self.mesh.is_member() => "the cluster is part of a global database".to_owned(),
             None => "that timeline is no longer retained".to_owned(),
             Some(source) => match forking.share(source, present, cut, Some(leaving)).await {
                 Ok(fork) => {

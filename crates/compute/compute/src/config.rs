@@ -1,11 +1,14 @@
 //! The configuration of an instance process of any engine.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use global_state::protocol::SOCKET_EXTENSION;
+use host_link::HostLink;
 use metadata_store::Client;
 use node_link::Caller;
 use serde::{Deserialize, Serialize};
@@ -111,6 +114,24 @@ impl HostsFile {
     }
 }
 
+/// What an instance needs from its directory to take part in a global database. Every call reads the current files.
+pub trait Site: fmt::Debug + Send + Sync {
+    /// Whether this host knows the cluster as a member. The metadata store decides, and may be ahead.
+    fn is_member(&self) -> bool;
+
+    /// The name of this host.
+    fn host(&self) -> io::Result<String>;
+
+    /// The host of each storage node.
+    fn storage_hosts(&self) -> io::Result<BTreeMap<String, String>>;
+
+    /// Connects to other regions.
+    fn link(&self) -> HostLink;
+
+    /// Does nothing unless a test has asked for a crash at this step.
+    fn crash_point(&self, name: &str);
+}
+
 /// One instance.
 pub struct Instance {
     /// Such as `instance-1`.
@@ -129,6 +150,8 @@ pub struct Instance {
     pub is_keeper: bool,
     /// When its cluster pauses.
     pub pause_policy: PausePolicy,
+    /// Its directory, unless it runs without one.
+    pub site: Option<Arc<dyn Site>>,
     /// The folder with its server's files.
     pub folder: PathBuf,
     /// Where it tells its status.
@@ -159,6 +182,11 @@ impl Instance {
     /// The control process behind a socket, for the cluster of this key.
     pub fn control_of(socket: &Path, cluster_key: Option<String>) -> Client {
         Client::new(socket).of_cluster(cluster_key)
+    }
+
+    /// Where the epoch holder of this name serves [`global_state::protocol`].
+    pub(crate) fn global_socket(&self, holder: &str) -> PathBuf {
+        self.feed_socket(holder).with_extension(SOCKET_EXTENSION)
     }
 
     /// Where the writer of this name feeds readers.
@@ -216,7 +244,7 @@ pub struct Limits {
     pub follow_round_trip: bool,
     /// How long the writer keeps old versions for a reader that is silent, in milliseconds.
     pub hold_lease_ms: u64,
-    /// How far behind a reader may be for the writer to keep them, in bytes of log.
+    /// How far behind a reader or a secondary region may be for the writer to keep them, in bytes of log.
     pub hold_bytes_max: u64,
     /// How long a reader may take to replay the end of the log and take writes before it is started anew, in milliseconds.
     pub promotion_ms_max: u64,

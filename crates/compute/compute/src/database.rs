@@ -90,6 +90,8 @@ pub trait Database {
     const ENGINE: EngineId;
     /// What messages call it.
     const NAME: &str;
+    /// Whether a drained server is stopped in order for a switchover. Otherwise it is killed, as in a planned failover to a reader.
+    const STOPS_FOR_SWITCHOVER: bool;
     /// What a server can start on.
     type Restored;
     /// One run of it.
@@ -128,7 +130,7 @@ pub trait Database {
     /// Reports whether one run of a server in this role can pause.
     fn inspector(&self, role: Role) -> Box<dyn Inspector>;
 
-    /// The writer's server has stopped for a pause. Frees the memory that would otherwise be kept for the next one.
+    /// The writer's server has stopped for a pause, or because another region writes. Frees the memory that would otherwise be kept for the next one.
     fn release_memory(&self);
 
     /// What an operator can do about [`Ended::Refused`].

@@ -14,6 +14,8 @@ pub enum Ended {
     Refused(String),
     /// The cluster goes on from another place of its history: the next reign begins at once.
     Backtracked,
+    /// The region has another duty or another volume in its global database: the next epoch begins at once.
+    Reassigned,
     /// Another instance has the volume: no other reign begins.
     Replaced(String),
     /// Something is wrong that another reign would find again: the process ends, and the agent says so.

@@ -9,12 +9,11 @@ mod connection;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::JoinSet;
 use units::Lsn;
 use volume::holds::Holds;
 use volume::{FlushParts, VolumeDescriptor};
@@ -26,7 +25,7 @@ use crate::config::{Instance, READERS_MAX};
 use crate::database::ReplayProgress;
 use crate::groups::Groups;
 use crate::log::Records;
-use crate::socket::{accept, listen};
+use crate::socket::{listen, serve};
 use crate::system::now_us;
 use crate::task::Task;
 use crate::topology::Topology;
@@ -46,6 +45,10 @@ pub(crate) struct Feed {
     shared: Rc<Shared>,
     _serving: Task,
 }
+
+/// Asks one epoch's writer where a reader can start.
+#[derive(Clone)]
+pub(crate) struct StartingPoints(Weak<Shared>);
 
 struct Shared {
     state: RefCell<State>,
@@ -124,21 +127,13 @@ impl Feed {
             began: Instant::now(),
         });
         let (listener, serving) = (listen(&instance.feed_socket(&instance.name))?, shared.clone());
-        let serving = Task::spawn(async move {
-            let mut connections = JoinSet::new();
-            loop {
-                tokio::select! {
-                    stream = accept(&listener), if connections.len() < CONNECTIONS_MAX => {
-                        connections.spawn_local(serving.clone().serve(stream));
-                    }
-                    Some(ended) = connections.join_next() => {
-                        if let Err(why) = ended.map_err(io::Error::other).flatten() {
-                            tracing::info!(%why, "feed.end");
-                        }
-                    }
-                }
-            }
-        });
+        let answer = move |stream| serving.clone().serve(stream);
+        let serving = Task::spawn(serve(
+            listener,
+            CONNECTIONS_MAX,
+            answer,
+            |why| tracing::info!(%why, "feed.end"),
+        ));
         Ok(Feed {
             shared,
             _serving: serving,
@@ -146,7 +141,8 @@ impl Feed {
     }
 
     /// Keeps a flush that follows the one that ends at `after`, if a reader listens. Pieces of a long record are left out.
-    pub(crate) fn keep(&self, after: Lsn, flush: &FlushParts) {
+    /// Readers measure their lag from `submitted_at_us`.
+    pub(crate) fn keep(&self, after: Lsn, flush: &FlushParts, submitted_at_us: u64) {
         if self.shared.news.receiver_count() == 0 {
             return;
         }
@@ -160,7 +156,7 @@ impl Feed {
         };
         let frame = encode_fed(&FeedEvent::Flush(FedFlush {
             after,
-            written_at_us: flush.written_at_us,
+            written_at_us: submitted_at_us,
             records: records.into_iter().collect(),
         }));
         let state = &mut *self.shared.state.borrow_mut();
@@ -184,6 +180,10 @@ impl Feed {
 
     pub(crate) fn has_readers(&self) -> bool {
         0 < self.shared.news.receiver_count()
+    }
+
+    pub(crate) fn starting_points(&self) -> StartingPoints {
+        StartingPoints(Rc::downgrade(&self.shared))
     }
 
     /// Whether a reader waits for a starting point.
@@ -269,6 +269,31 @@ impl Feed {
     pub(crate) fn note_descriptor(&self, descriptor: &VolumeDescriptor) {
         self.shared.state.borrow_mut().descriptor = Rc::new(descriptor.clone());
         self.shared.news.send_replace(());
+    }
+}
+
+impl StartingPoints {
+    /// Returns once the point is durable.
+    pub(crate) async fn next(&self) -> io::Result<StartingPoint> {
+        let shared = self
+            .0
+            .upgrade()
+            .ok_or_else(|| io::Error::other("the writer's epoch has ended"))?;
+        shared.starting_point().await
+    }
+}
+
+impl Shared {
+    async fn starting_point(&self) -> io::Result<StartingPoint> {
+        let ((asking, answer), mut durable) = (oneshot::channel(), self.durable.clone());
+        self.state.borrow_mut().starting.push(asking);
+        self.heard.notify_one();
+        let point = answer.await.map_err(io::Error::other)?;
+        durable
+            .wait_for(|durable| point.at <= *durable)
+            .await
+            .map_err(io::Error::other)?;
+        Ok(point)
     }
 }
 

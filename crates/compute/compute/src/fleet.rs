@@ -69,6 +69,8 @@ pub(crate) struct FleetWatch {
     pub(crate) backtrack: Cell<Option<u64>>,
     /// What the backup still had to fetch then; everything, before the control process has told.
     pub(crate) backup_hold: Cell<Option<BackupHold>>,
+    /// The revision that the cluster's record as a member of a global database had then.
+    pub(crate) global_revision: watch::Sender<Option<u64>>,
 }
 
 impl FleetWatch {
@@ -86,6 +88,7 @@ impl FleetWatch {
             fleet: RefCell::default(),
             registry: RefCell::default(),
             backtrack: Cell::new(None),
+            global_revision: watch::Sender::new(None),
             backup_hold: Cell::new(Some(BackupHold {
                 epoch: 0,
                 lsn: 0,
@@ -253,6 +256,8 @@ impl FleetWatch {
         });
         self.backtrack.set(told.backtrack);
         self.backup_hold.set(told.backup_hold);
+        self.global_revision
+            .send_if_modified(|known| std::mem::replace(known, told.global_revision) != *known);
         self.registry.replace(told.nodes);
         self.reported.notify_one();
     }

@@ -109,6 +109,7 @@ pub(crate) async fn run<'a, D: Database>(
             Ended::Unusable(why) => return Err(why),
             Ended::Broken(why) | Ended::QuorumLost(why) | Ended::Replaced(why) => (why, false),
             Ended::Refused(why) => (why, true),
+            Ended::Reassigned => ("this region does not write".to_owned(), false),
             Ended::Backtracked => {
                 pauses = Pauses::default();
                 ("the cluster was backtracked".to_owned(), false)
@@ -273,9 +274,17 @@ impl<S: Standby> Supply<'_, S> {
     /// Gives as much as the storage nodes answer.
     async fn give_stored(&mut self, through: Lsn) -> Result<(), Ended> {
         let (mut log, mut cursor) = (self.subscription.log(), LogCursor::new(self.given, through));
+        let local_time_us = self.subscription.local_time_of_stored_log();
         while self.given < through {
             match cursor.next(&mut log).await {
-                Ok(Some(stretch)) => self.give(stretch).await?,
+                Ok(Some(stretch)) => {
+                    let written_at_us = local_time_us.unwrap_or(stretch.written_at_us);
+                    self.give(Stretch {
+                        written_at_us,
+                        ..stretch
+                    })
+                    .await?;
+                }
                 Ok(None) => {
                     return Err(Ended::Broken(format!(
                         "the log ends at {}, not at {through}",

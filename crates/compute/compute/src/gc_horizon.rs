@@ -37,7 +37,9 @@ pub(crate) struct GcHorizon {
     began: Instant,
     /// When the disks were last looked at.
     looked_at: Duration,
-    /// One of them is nearly full, and the window gives way.
+    /// One of them is nearly full.
+    pub(crate) is_short_of_room: bool,
+    /// The window gives way because of that.
     pub(crate) gives_way: bool,
     /// How far it has.
     given: Lsn,
@@ -58,6 +60,7 @@ impl GcHorizon {
             retention: Retention::resume(window, marks, now_us().unsigned_abs(), branch),
             began: Instant::now(),
             looked_at: Duration::ZERO,
+            is_short_of_room: false,
             gives_way: false,
             given: Lsn::ZERO,
         }
@@ -81,7 +84,8 @@ impl GcHorizon {
             return;
         }
         self.looked_at = self.began.elapsed();
-        let gives_way = !self.retention.window().is_zero() && is_short_of_room();
+        self.is_short_of_room = is_short_of_room();
+        let gives_way = !self.retention.window().is_zero() && self.is_short_of_room;
         if gives_way && !self.gives_way {
             tracing::warn!(
                 "retention.give_way: a storage node's disk is nearly full, and old versions go before their time"

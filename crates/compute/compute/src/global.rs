@@ -1,5 +1,9 @@
 //! The instance's part in a global database (`docs/internals/global-database.md`).
 
-pub(crate) mod source;
+mod duty;
+mod reader_start;
+mod receiver;
+mod source;
 mod stream;
+pub(crate) mod switchover;
 mod transfer;

@@ -22,6 +22,14 @@ enum Outcome {
     Swapped(bool),
 }
 
+/// When the volume gets another group.
+#[derive(Clone, Copy)]
+pub(crate) enum Growth {
+    WhenFull,
+    /// A secondary region has the groups of the primary.
+    UpTo(usize),
+}
+
 /// A holder with its connections.
 pub(crate) struct Holding {
     pub(crate) holder: Holder,
@@ -47,7 +55,12 @@ impl Holding {
     }
 
     /// Time passes, and the holder hears what came of its effects. Answers whether the descriptor has changed.
-    pub(crate) fn tick(&mut self, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<bool, Ended> {
+    pub(crate) fn tick(
+        &mut self,
+        stripes: &mut Stripes,
+        shipping: &mut Shipping,
+        growth: Growth,
+    ) -> Result<bool, Ended> {
         self.lease.check()?;
         let (mut effects, mut is_amended) = (Vec::new(), false);
         while let Ok(outcome) = self.outcomes.try_recv() {
@@ -66,7 +79,10 @@ impl Holding {
             .try_for_each(|effect| self.perform(effect, stripes, shipping))?;
         let standing = WriterStanding {
             copies_of: &|group| shipping.shipper.standing_of(group),
-            wants_group: stripes.wants_group(),
+            wants_group: match growth {
+                Growth::WhenFull => stripes.wants_group(),
+                Growth::UpTo(groups_count) => self.holder.descriptor().groups.len() < groups_count,
+            },
         };
         self.holder.tick(
             self.watch.now(),

@@ -9,6 +9,7 @@ use crate::database::Database;
 use crate::ended::{Ended, broken};
 use crate::epoch;
 use crate::feed::Feed;
+use crate::holding::Growth;
 use crate::pauses::Stage;
 use crate::process::Process;
 use crate::shipping::{Shipping, TICK};
@@ -30,7 +31,7 @@ impl<D: Database> Process<'_, D> {
     async fn hold_without_server(&self) -> Result<std::convert::Infallible, Ended> {
         epoch::claim(self.instance, &self.control, &self.status).await?;
         self.settle_backtrack().await?;
-        let (opened, copies, mut holding) = self.open().await?;
+        let (opened, copies, mut holding) = self.open_as_primary(|| Ok(())).await?;
         // Empty ones: they want no other group.
         let mut stripes = Stripes::new(opened.descriptor.geometry(), opened.descriptor.groups.len());
         let mut shipping = Shipping::new(Shipper::of(opened, self.instance.limits.of_shipper()), copies)?;
@@ -45,7 +46,12 @@ impl<D: Database> Process<'_, D> {
         loop {
             shipping.go_on(&mut ticks).await?;
             self.yield_to_backtrack(&feed)?;
-            holding.tick(&mut stripes, &mut shipping)?;
+            if !self.mesh.permits_writing() {
+                return Err(Ended::Reassigned);
+            }
+            let is_amended = holding.tick(&mut stripes, &mut shipping, Growth::WhenFull)?;
+            self.mesh
+                .note_volume(holding.holder.descriptor(), is_amended, &shipping);
             let status = &mut *self.status.borrow_mut();
             holding.tell(status);
             status.state = InstanceState::Stopped;

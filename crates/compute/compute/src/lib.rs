@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
 //! | `process`, `writer_epoch`, `epoch`, `idle`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
+//! | `maintenance` | what an epoch does for its volume at every tick, with or without a server |
 //! | [`lease`] | the read lease, on several hosts |
 //! | [`pausing`], [`activity`] | stops the servers of an idle cluster, and starts them again for the next client |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
@@ -23,7 +24,7 @@
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
 //! | [`saved_volume`] | the descriptor for a reader that starts without the metadata store |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
-//! | [`global`] | the other regions of a global database, and an epoch that receives the primary's log |
+//! | `mesh`, `global` | the other regions of a global database, and an epoch that receives the primary's log |
 //! | [`topology`] | the cluster as statements see it |
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
 //! | [`memory`], [`capacity`] | how much memory the host has, and how much of it is assigned to this instance |
@@ -51,16 +52,19 @@ pub mod fleet;
 mod following;
 pub mod fork;
 mod gc_horizon;
-pub mod global;
+mod global;
 mod groups;
 mod holding;
 mod idle;
 mod keeping;
 mod latency;
 pub mod lease;
+mod lines;
 pub mod log;
 mod log_links;
+mod maintenance;
 pub mod memory;
+mod mesh;
 mod metadata;
 pub mod metrics;
 pub mod no_standby;
@@ -155,6 +159,7 @@ pub async fn run(
         .map_err(|error| InstanceError::Fatal(format!("listen for requests to pause and resume: {error}")))?;
     let measured = telemetry::metrics::serve(metrics_address, INSTANCE, |scrape| {
         sampling::look_up(&instance.limits, &status, scrape);
+        sampling::look_up_regions(&instance.topology, &status.borrow(), scrape);
         database.measure(scrape);
     });
     let working = async {
@@ -202,10 +207,11 @@ async fn reigns<D: Database>(
         };
         process.status.borrow_mut().holds_lease = None;
         process.pausing.end();
+        process.mesh.note_end_of_epoch();
         let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),
-            Ended::Backtracked => {
+            Ended::Backtracked | Ended::Reassigned => {
                 let status = &mut *process.status.borrow_mut();
                 (status.state, status.role, status.postmaster_pid) = (InstanceState::Starting, None, None);
                 continue;
@@ -219,7 +225,8 @@ async fn reigns<D: Database>(
             Ended::Refused(why) => (why, true),
         };
         WRITER_EPOCHS_BROKEN.increment();
-        if may_step_down && !readers(process.instance)?.is_empty() {
+        // A receiver restarts as fast as a reader could replace it.
+        if may_step_down && !process.status.borrow().is_receiver && !readers(process.instance)?.is_empty() {
             return Err(InstanceError::SteppedDown(why));
         }
         let pause = pauses.after(process.stage.get(), began.elapsed());
@@ -236,6 +243,7 @@ async fn reigns<D: Database>(
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = process.backtrack_ordered() => {}
+            () = process.mesh.reassigned() => {}
             // An operator who puts it right need not wait.
             () = process.database.settings_changed(), if is_refused => process.status.borrow_mut().failure = None,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),

@@ -13,10 +13,16 @@ pub(crate) async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl 
 }
 
 /// Not cancel-safe.
-pub(crate) async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncBufRead + Unpin), bytes_max: u64) -> io::Result<T> {
+pub(crate) async fn receive<T: DeserializeOwned>(
+    stream: &mut (impl AsyncBufRead + Unpin),
+    bytes_max: u64,
+) -> io::Result<T> {
     let mut line = String::new();
     match stream.take(bytes_max).read_line(&mut line).await? {
-        0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")),
+        0 => Err(io::Error::new(
+            io::ErrorKind::UnexpectedEof,
+            "the connection was closed",
+        )),
         _ => Ok(serde_json::from_str(&line)?),
     }
 }

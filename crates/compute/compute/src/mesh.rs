@@ -156,13 +156,18 @@ impl Mesh {
 
     /// Returns when the history, the pending request or the membership of this region has changed.
     pub(crate) async fn reassigned(&self) {
-        let assignment = || self.record().map(|record| (record.shared.history.rank(), record.intent.clone(), record.is_removed()));
+        let assignment = || {
+            self.record()
+                .map(|record| (record.shared.history.rank(), record.intent.clone(), record.is_removed()))
+        };
         let before = assignment();
         self.until(|| (assignment() != before).then_some(())).await;
     }
 
     pub(crate) fn site(&self) -> io::Result<&dyn Site> {
-        self.site.as_deref().ok_or_else(|| io::Error::other("this instance does not run in a directory"))
+        self.site
+            .as_deref()
+            .ok_or_else(|| io::Error::other("this instance does not run in a directory"))
     }
 
     pub(crate) fn crash_point(&self, name: &str) {
@@ -195,7 +200,9 @@ impl Mesh {
     }
 
     fn hello(&self) -> io::Result<Hello> {
-        let record = self.record().ok_or_else(|| io::Error::other("the cluster is not part of a global database"))?;
+        let record = self
+            .record()
+            .ok_or_else(|| io::Error::other("the cluster is not part of a global database"))?;
         Ok(Hello {
             version: VERSION,
             member: record.member.clone(),
@@ -208,7 +215,9 @@ impl Mesh {
     /// Takes in what a member knows.
     fn merge(&self, member: &str, shared: &Shared) {
         let is_member = self.known.borrow().peers.contains_key(member);
-        let Some(mut record) = self.record().filter(|_| is_member).map(|record| record.clone()) else { return };
+        let Some(mut record) = self.record().filter(|_| is_member).map(|record| record.clone()) else {
+            return;
+        };
         record.merge(shared);
         if self.record().is_some_and(|known| *known != record) {
             self.adopt(Some(record));
@@ -245,8 +254,13 @@ impl Mesh {
         loop {
             subscriptions.retain(|member, _| self.known.borrow().peers.contains_key(member));
             for (member, peer) in &self.known.borrow().peers {
-                let subscribe = || self.clone().subscribe(member.clone(), peer.region.clone(), peer.reconnect.clone());
-                subscriptions.entry(member.clone()).or_insert_with(|| Task::spawn(subscribe()));
+                let subscribe = || {
+                    self.clone()
+                        .subscribe(member.clone(), peer.region.clone(), peer.reconnect.clone())
+                };
+                subscriptions
+                    .entry(member.clone())
+                    .or_insert_with(|| Task::spawn(subscribe()));
             }
             let interval = if self.is_member() { HEARTBEAT } else { Duration::MAX };
             if timeout(interval, changes.changed()).await.is_err() {
@@ -270,11 +284,19 @@ impl Known {
         let mut before = std::mem::take(&mut self.peers);
         for (id, member) in &record.shared.members {
             if !member.is_removed && member.region != record.region {
-                let new = || Peer { region: member.region.clone(), heard_at: now, ..Peer::default() };
+                let new = || Peer {
+                    region: member.region.clone(),
+                    heard_at: now,
+                    ..Peer::default()
+                };
                 self.peers.insert(id.clone(), before.remove(id).unwrap_or_else(new));
             }
         }
-        let secondaries = self.peers.iter().filter(|(_, peer)| peer.region != record.shared.primary());
-        self.progress.note_secondaries(now, secondaries.map(|(id, _)| id.clone()).collect());
+        let secondaries = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.region != record.shared.primary());
+        self.progress
+            .note_secondaries(now, secondaries.map(|(id, _)| id.clone()).collect());
     }
 }

@@ -70,7 +70,7 @@ telemetry::metrics! {
     /// Time from the creation of a flush until a write quorum has acknowledged it. This is the storage part of commit
     /// latency.
     pub(crate) COMMIT_SECONDS: Histogram<16> = Histogram::seconds("volume_commit_seconds");
-    /// WAL received from the database server.
+    /// WAL received from the database server, or from the primary region.
     pub LOG_RECEIVED_BYTES: Counter = Counter::new("instance_log_received_bytes_total");
     /// WAL sent to all segments in this writer epoch, including framing.
     pub(crate) LOG_SENT_BYTES: Sampled = Sampled::counter("instance_log_sent_bytes_total", &[]);
@@ -140,6 +140,24 @@ telemetry::metrics! {
     /// Size of the spill file, which holds pages that do not fit in the overlay in PostgreSQL's shared memory. `SELECT
     /// borealis_counters()` reports the rest of the overlay.
     pub SPILL_BYTES: Sampled = Sampled::gauge("instance_overlay_spill_bytes", &[]);
+    /// Whether this region is the primary of its global database (1) or a secondary (0).
+    pub(crate) GLOBAL_PRIMARY: Sampled = Sampled::gauge("instance_global_primary", &[]);
+    /// The state of this region in its global database, as a label with the value 1.
+    pub(crate) GLOBAL_STATE: Sampled = Sampled::gauge("instance_global_state", &["state"]);
+    /// Regions of the global database whose reports do not arrive.
+    pub(crate) GLOBAL_UNREACHABLE: Sampled = Sampled::gauge("instance_global_unreachable_regions", &[]);
+    /// The age of the oldest durable WAL that a secondary region may lack. The primary reports every secondary, and a secondary itself.
+    pub(crate) GLOBAL_LAG_SECONDS: Sampled = Sampled::seconds("instance_global_lag_seconds", &["region"]);
+    /// Durable WAL that a secondary region is known to lack.
+    pub(crate) GLOBAL_LAG_BYTES: Sampled = Sampled::gauge("instance_global_lag_bytes", &["region"]);
+    /// Whether commits wait because no secondary region is within the RPO (1) or not (0).
+    pub(crate) GLOBAL_RPO_EXCEEDED: Sampled = Sampled::gauge("instance_global_rpo_exceeded", &[]);
+    /// Times that commits began to wait for the RPO.
+    pub(crate) GLOBAL_RPO_WAITS: Counter = Counter::new("instance_global_rpo_waits_total");
+    /// Switchovers in which this instance has handed over to another region.
+    pub(crate) GLOBAL_SWITCHOVERS: Counter = Counter::new("instance_global_switchovers_total");
+    /// Switchovers that were cancelled, by an operator or because their target made no progress.
+    pub(crate) GLOBAL_SWITCHOVERS_CANCELLED: Counter = Counter::new("instance_global_switchovers_cancelled_total");
     /// Compressed WAL and heartbeats that a secondary region has received from the primary's storage nodes.
     pub(crate) STREAM_RECEIVED_BYTES: Counter = Counter::new("instance_stream_received_bytes_total");
     /// Times that a secondary region gave up a segment of the primary because it was silent, was behind or refused.

@@ -22,6 +22,7 @@ use crate::gc_horizon::GcHorizon;
 use crate::holding::Holding;
 use crate::lease::Lease;
 use crate::log::LogReader;
+use crate::mesh::Mesh;
 use crate::metadata::Metadata;
 use crate::metrics::OPEN_SECONDS;
 use crate::pages::PageSource;
@@ -31,6 +32,7 @@ use crate::shipping::Shipping;
 use crate::state::StateReader;
 use crate::status::SharedStatus;
 use crate::system::random_bytes;
+use crate::task::Task;
 use crate::{creation, epoch, recovery};
 
 /// How long the end of the log may take to be read: another group's share of it is not worth more.
@@ -42,6 +44,8 @@ pub(crate) struct Process<'a, D> {
     pub(crate) database: &'a D,
     pub(crate) control: Client,
     pub(crate) watch: Rc<FleetWatch>,
+    pub(crate) mesh: Rc<Mesh>,
+    _meshing: [Task; 3],
     pub(crate) status: SharedStatus,
     pub(crate) pausing: Rc<Pausing>,
     /// How far the last reign came.
@@ -50,7 +54,10 @@ pub(crate) struct Process<'a, D> {
     pub(crate) settled_backtrack: Cell<u64>,
 }
 
-/// An open volume in which the reign's first flush is durable.
+/// A recovered volume, to which the epoch has sent nothing yet.
+pub(crate) type OpenVolume = (RecoveredVolume, Copies, Holding);
+
+/// An open volume that takes log. The first flush of a writer is durable in it.
 pub(crate) struct Held {
     pub(crate) shipping: Shipping,
     pub(crate) holding: Holding,
@@ -58,6 +65,9 @@ pub(crate) struct Held {
     pub(crate) feed: Feed,
     pub(crate) catalog: Rc<RefCell<Catalog>>,
     pub(crate) source: Rc<PageSource>,
+    /// The changes of the copies that the source knows of.
+    pub(crate) copy_changes: u64,
+    pub(crate) next_survey: Instant,
 }
 
 impl<'a, D: Database> Process<'a, D> {
@@ -69,8 +79,12 @@ impl<'a, D: Database> Process<'a, D> {
         pausing: Rc<Pausing>,
     ) -> Process<'a, D> {
         let control = instance.control.clone();
+        let watch = FleetWatch::start(&control, &instance.caller);
+        let (mesh, meshing) = Mesh::start(instance, status.clone(), &watch);
         Process {
-            watch: FleetWatch::start(&control, &instance.caller),
+            watch,
+            mesh,
+            _meshing: meshing,
             instance,
             database,
             control,
@@ -82,7 +96,7 @@ impl<'a, D: Database> Process<'a, D> {
     }
 
     /// Takes an epoch and opens the volume, which it makes first if there is none.
-    pub(crate) async fn open(&self) -> Result<(RecoveredVolume, Copies, Holding), Ended> {
+    pub(crate) async fn open(&self) -> Result<OpenVolume, Ended> {
         let Process {
             instance,
             control,
@@ -93,6 +107,12 @@ impl<'a, D: Database> Process<'a, D> {
         let began = Instant::now();
         let mut taken = epoch::take(instance, control, status).await?;
         if taken.descriptor.is_none() {
+            epoch::patiently(status, async || self.mesh.refresh().await).await?;
+            if self.mesh.record().is_some_and(|record| !record.is_primary()) {
+                return Err(Ended::Broken(
+                    "a secondary region gets its volume by seeding".to_owned(),
+                ));
+            }
             if !instance.makes_volume {
                 return Err(Ended::Unusable(
                     "the cluster has no volume: its making broke off".to_owned(),
@@ -132,18 +152,23 @@ impl<'a, D: Database> Process<'a, D> {
         Ok((opened, copies, Holding::new(holder, watch.clone(), metadata, lease)))
     }
 
+    /// A reader of group 0 as of the end of the log.
+    pub(crate) fn reader_at_end(&self, opened: &RecoveredVolume, copies: &Copies) -> StateReader {
+        StateReader {
+            copies: copies.of_lead_group(),
+            epoch: opened.path.epoch(),
+            at: opened.branch,
+            limit: Duration::from_millis(self.instance.limits.opening_ms_max),
+        }
+    }
+
     /// A reader of group 0 and the catalog, both as of the end of the log.
     pub(crate) async fn read_end(
         &self,
         opened: &RecoveredVolume,
         copies: &Copies,
     ) -> Result<(StateReader, Catalog), Ended> {
-        let reader = StateReader {
-            copies: copies.of_lead_group(),
-            epoch: opened.path.epoch(),
-            at: opened.branch,
-            limit: Duration::from_millis(self.instance.limits.opening_ms_max),
-        };
+        let reader = self.reader_at_end(opened, copies);
         let descriptor = &opened.descriptor;
         let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
         let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
@@ -186,18 +211,31 @@ impl<'a, D: Database> Process<'a, D> {
         }
     }
 
-    /// Opens the volume, and ships the first flush, which `restore` makes.
+    /// Ships a writer's first flush, which `restore` makes.
     pub(crate) async fn hold<R>(
         &self,
+        volume: OpenVolume,
         restore: impl AsyncFnOnce(VolumeEnd<'_>) -> Result<(R, FlushParts), Ended>,
     ) -> Result<(Held, R), Ended> {
-        let (opened, copies, holding) = self.open().await?;
-        let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
-        let (catalog, restored, flush) = self.restore_at(&opened, &copies, restore).await?;
+        let (catalog, restored, flush) = self.restore_at(&volume.0, &volume.1, restore).await?;
+        Ok((self.hold_with(volume, catalog, Some(flush)).await?, restored))
+    }
 
-        let gc_horizon = GcHorizon::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
-        let mut shipping = Shipping::new(Shipper::of(opened, limits.of_shipper()), copies)?;
-        self.ship_first(&mut shipping, flush).await?;
+    /// Begins to ship log and to feed readers. `catalog` is as of the end of the log.
+    pub(crate) async fn hold_with(
+        &self,
+        (opened, copies, holding): OpenVolume,
+        catalog: Catalog,
+        first: Option<FlushParts>,
+    ) -> Result<Held, Ended> {
+        let (epoch, limits) = (opened.path.epoch(), &self.instance.limits);
+        let gc_horizon = GcHorizon::new(&opened.descriptor, catalog.durable_times.as_ref(), opened.branch);
+        let mut shipper = Shipper::of(opened, limits.of_shipper());
+        shipper.hold_journals(self.mesh.hold(limits.hold_bytes_max));
+        let mut shipping = Shipping::new(shipper, copies)?;
+        if let Some(flush) = first {
+            self.ship_first(&mut shipping, flush).await?;
+        }
 
         let catalog = Rc::new(RefCell::new(catalog));
         let source = Rc::new(PageSource::new(
@@ -215,16 +253,15 @@ impl<'a, D: Database> Process<'a, D> {
             shipping.durable(),
         );
         let feed = feed.map_err(|error| broken("listen for readers", &error))?;
-        Ok((
-            Held {
-                shipping,
-                holding,
-                gc_horizon,
-                feed,
-                catalog,
-                source,
-            },
-            restored,
-        ))
+        Ok(Held {
+            shipping,
+            holding,
+            gc_horizon,
+            feed,
+            catalog,
+            source,
+            copy_changes: 0,
+            next_survey: Instant::now(),
+        })
     }
 }

@@ -26,10 +26,13 @@ pub(crate) async fn promote<D: Database>(
     // A new writer has the settings of today. The server reads them while the volume is opened.
     standby.reload()?;
     let (mut held, promotion) = loop {
-        match process
-            .hold(async |end: VolumeEnd<'_>| standby.first_flush(end.opened))
-            .await
-        {
+        let holding = async {
+            let volume = process.open_for_promotion().await?;
+            process
+                .hold(volume, async |end: VolumeEnd<'_>| standby.first_flush(end.opened))
+                .await
+        };
+        match holding.await {
             // The quorum was lost after the agent had checked it. A new server could not start either, and this one serves reads.
             Err(Ended::Broken(why)) if process.stage.get() == Stage::Recovering => {
                 tracing::warn!(%why, "reader.promote: it serves reads until the volume can be opened");

@@ -7,6 +7,7 @@ use crate::config::Limits;
 use crate::metrics;
 use crate::status::{InstanceState, InstanceStatus, Quorum, Role, SharedStatus};
 use crate::system::clock_offset_us;
+use crate::topology::Topology;
 
 /// How the instance is just now.
 pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
@@ -83,6 +84,28 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     scrape.set(&metrics::CACHE_DISK_BYTES, &[], cache.disk_size_bytes);
     scrape.set(&metrics::CACHE_DISK_USED_BYTES, &[], cache.disk_used_bytes);
     scrape.set(&metrics::CACHE_DISK_HITS, &[], cache.disk_hits);
+}
+
+/// Only the epoch holder of a global database's cluster has these metrics.
+pub(crate) fn look_up_regions(topology: &Topology, status: &InstanceStatus, scrape: &mut Scrape) {
+    let view = topology.global.borrow();
+    let Some(view) = view.as_ref().filter(|_| status.role != Some(Role::Reader)) else {
+        return;
+    };
+    let (own, is_primary) = (&view.record.region, view.record.is_primary());
+    let unreachable = view.regions.values().filter(|region| !region.is_reachable);
+    scrape.set(&metrics::GLOBAL_PRIMARY, &[], u64::from(is_primary));
+    scrape.set(&metrics::GLOBAL_UNREACHABLE, &[], unreachable.count() as u64);
+    scrape.set(&metrics::GLOBAL_RPO_EXCEEDED, &[], u64::from(view.is_rpo_exceeded));
+    let state = view.regions.get(own).and_then(|own| Some(own.report.as_ref()?.state));
+    if let Some(state) = serde_json::json!(state).as_str() {
+        scrape.set(&metrics::GLOBAL_STATE, &[state], 1);
+    }
+    for (name, region) in view.regions.iter().filter(|(name, _)| is_primary != (*name == own)) {
+        let lag_ns = region.lag_ms.map(|lag| lag.saturating_mul(1_000_000));
+        scrape.set_known(&metrics::GLOBAL_LAG_SECONDS, &[name], lag_ns);
+        scrape.set_known(&metrics::GLOBAL_LAG_BYTES, &[name], region.lag_bytes);
+    }
 }
 
 fn look_up_memory(status: &InstanceStatus, scrape: &mut Scrape) {

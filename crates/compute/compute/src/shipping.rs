@@ -67,15 +67,27 @@ impl Shipping {
         self.durable.subscribe()
     }
 
+    /// When the last durable flush was written, if this epoch has sent it.
+    pub(crate) fn durable_written_at_us(&self) -> Option<u64> {
+        self.in_flight.durable_written_at_us
+    }
+
     fn now(&self) -> Duration {
         self.began.elapsed()
     }
 
     /// Sends a flush. Ask the shipper first whether there is room.
     pub(crate) fn submit(&mut self, parts: FlushParts) -> Result<(), Ended> {
+        self.submit_at(parts.written_at_us, parts)
+    }
+
+    /// The same for a flush that may have been written in another region. `now_us` is this volume's time.
+    pub(crate) fn submit_at(&mut self, now_us: u64, parts: FlushParts) -> Result<(), Ended> {
         let log_bytes = parts.end.raw().saturating_sub(self.shipper.sent_end().raw());
         FLUSH_BYTES.observe(log_bytes);
-        self.in_flight.begin(parts.boundary, parts.written_at_us);
+        self.in_flight
+            .flushes
+            .push_back((parts.boundary, now_us, parts.written_at_us));
         self.last_marks = parts.marks.clone();
         let submitted = self.shipper.submit(parts, &mut self.effects);
         submitted.map_err(|error| broken("the log cannot be sent", &error))?;
@@ -137,6 +149,15 @@ impl Shipping {
             }
         }
         self.perform()
+    }
+
+    /// The same, and for all that has happened since.
+    pub(crate) fn events_from(&mut self, first: LogEvent) -> Result<(), Ended> {
+        self.event(first)?;
+        while let Ok(event) = self.copies.events.try_recv() {
+            self.event(event)?;
+        }
+        Ok(())
     }
 
     /// Time passes.
@@ -238,8 +259,9 @@ impl Shipping {
 /// Flushes that are not durable yet, and since when. Times come from clocks that were read anyway: the wall clock's when a
 /// flush was made, ours when an answer came; every tick tells how far they are apart.
 struct InFlight {
-    /// Each with the wall clock when it was made, oldest first. As many as the shipper's window admits.
-    flushes: VecDeque<(Lsn, u64)>,
+    /// Each with the times at which it was submitted and written, oldest first. As many as the shipper's window admits.
+    flushes: VecDeque<(Lsn, u64, u64)>,
+    durable_written_at_us: Option<u64>,
     now: Duration,
     /// The wall clock at our clock's zero, in microseconds.
     zero_at_us: u64,
@@ -249,6 +271,7 @@ impl InFlight {
     fn new(now: Duration) -> InFlight {
         let mut in_flight = InFlight {
             flushes: VecDeque::new(),
+            durable_written_at_us: None,
             now,
             zero_at_us: 0,
         };
@@ -261,17 +284,14 @@ impl InFlight {
         self.zero_at_us = now_us().unsigned_abs().saturating_sub(now.as_micros() as u64);
     }
 
-    fn begin(&mut self, boundary: Lsn, written_at_us: u64) {
-        self.flushes.push_back((boundary, written_at_us));
-    }
-
     /// The volume is durable up to here.
     fn end(&mut self, durable: Lsn) {
         let now_us = self.zero_at_us + self.now.as_micros() as u64;
-        while let Some((boundary, written_at_us)) = self.flushes.front()
+        while let Some((boundary, submitted_at_us, written_at_us)) = self.flushes.front()
             && *boundary <= durable
         {
-            let took = Duration::from_micros(now_us.saturating_sub(*written_at_us));
+            let took = Duration::from_micros(now_us.saturating_sub(*submitted_at_us));
+            self.durable_written_at_us = Some(*written_at_us);
             COMMIT_SECONDS.observe_duration(took);
             self.flushes.pop_front();
         }

@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
 use wire_format::Element;
 use wire_format::frame::{decode_fed, take_frame};
 
@@ -35,6 +36,24 @@ pub async fn accept(listener: &UnixListener) -> UnixStream {
             Err(error) => tracing::warn!(socket = ?listener.local_addr().ok(), %error, "socket.accept"),
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;
+    }
+}
+
+/// Answers each connection in a task of its own, until it is dropped. Beyond `connections_max`, further ones wait.
+pub(crate) async fn serve<F: Future<Output = io::Result<()>> + 'static>(
+    listener: UnixListener,
+    connections_max: usize,
+    answer: impl Fn(UnixStream) -> F,
+    log_failure: impl Fn(io::Error),
+) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            stream = accept(&listener), if connections.len() < connections_max => {
+                connections.spawn_local(answer(stream));
+            }
+            Some(ended) = connections.join_next() => ended.map_err(io::Error::other).flatten().unwrap_or_else(&log_failure),
+        }
     }
 }
 

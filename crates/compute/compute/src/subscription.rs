@@ -4,6 +4,7 @@
 //! - It always listens, however far behind its server is: a page read may wait for what the writer says next.
 //! - It follows a writer only if that one's history has all log that was called durable before.
 
+mod regions;
 mod without_writer;
 mod writer_clock;
 
@@ -20,7 +21,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, WriteHalf};
 use tokio::signal::unix::Signal;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use units::{GroupId, Lsn, Position, SegmentKind};
 use volume::VolumeDescriptor;
@@ -77,6 +78,8 @@ pub(crate) struct Subscription<'a> {
     pub(crate) source: Rc<PageSource>,
     groups: Rc<Groups>,
     view: RefCell<Option<Rc<View>>>,
+    /// The name of the instance that it follows.
+    writer: watch::Sender<Option<String>>,
     start: RefCell<Option<ReaderOrigin>>,
     /// The current connection to a writer has described the volume.
     is_fed: Cell<bool>,
@@ -116,6 +119,7 @@ impl Subscription<'_> {
             replay,
             groups,
             view: RefCell::default(),
+            writer: watch::Sender::new(None),
             start: RefCell::default(),
             is_fed: Cell::new(false),
             has_saved_descriptor: Cell::new(false),
@@ -139,6 +143,7 @@ impl Subscription<'_> {
             tokio::select! {
                 never = self.follow_writers() => match never {},
                 never = self.wake_groups_without_writer() => match never {},
+                never = self.follow_regions() => match never {},
                 // This ends a connection that still waits for a starting point.
                 () = self.start_without_writer() => {}
                 Some(()) = writer_named.recv() => {}
@@ -158,6 +163,8 @@ impl Subscription<'_> {
                     writer = writer.or_else(|| saved().filter(|saved| *saved != self.instance.name));
                 }
             }
+            self.writer
+                .send_if_modified(|known| std::mem::replace(known, writer.clone()) != writer);
             if writer.as_ref() == Some(&self.instance.name) {
                 self.named.notify_one();
             }

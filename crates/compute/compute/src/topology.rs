@@ -1,11 +1,11 @@
 //! The cluster as statements see it: who takes part, and what they may ask of the readers.
 
-mod regions;
+pub(crate) mod regions;
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use global_state::report::View;
+use global_state::report::{State, View};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 use units::Epoch;
@@ -114,6 +114,27 @@ impl Topology {
         let record = &view.as_ref()?.record;
         let epochs = [&record.volume_history, &record.shared.history].map(|history| history.current().failover_epoch);
         Some((record.shared.id.clone(), epochs))
+    }
+
+    /// Whether this is a secondary region that does not follow a running writer just now.
+    pub(crate) fn lacks_primary(&self) -> bool {
+        self.global
+            .borrow()
+            .as_ref()
+            .is_some_and(|View { record, regions, .. }| {
+                let state = |name: &str| {
+                    Some(
+                        regions
+                            .get(name)
+                            .filter(|region| region.is_reachable)?
+                            .report
+                            .as_ref()?
+                            .state,
+                    )
+                };
+                let states = [state(record.shared.primary()), state(&record.region)];
+                !record.is_primary() && states != [Some(State::Writing), Some(State::Streaming)]
+            })
     }
 
     /// What an engine's SQL functions make their rows of.

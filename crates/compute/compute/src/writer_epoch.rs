@@ -2,33 +2,28 @@
 
 mod paused;
 
-use std::cell::RefCell;
 use std::pin::pin;
-use std::rc::Rc;
 use std::time::Duration;
 
+use global_state::report::State;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
 use units::{Lsn, Position};
 use volume::Shipper;
-use wire_format::feed::{InstanceStanding, StartingPoint};
+use wire_format::feed::{Drain, StartingPoint};
 
 use crate::activity::Hold;
-use crate::catalog::Catalog;
 use crate::database::{Database, Received, Server, VolumeEnd};
 use crate::ended::Ended;
 use crate::epoch;
-use crate::feed::Feed;
-use crate::fleet::is_short_of_room;
-use crate::gc_horizon::{GcHorizon, held_for_backup};
-use crate::holding::Holding;
+use crate::global::switchover::Draining;
+use crate::holding::Growth;
 use crate::idle::{IDLE_TICK, Idleness};
-use crate::pages::PageSource;
 use crate::pauses::Stage;
 use crate::pausing::protocol::Connection;
 use crate::pausing::{self, Holds};
 use crate::process::{Held, Process};
-use crate::shipping::{Shipping, TICK};
+use crate::shipping::TICK;
 use crate::status::{InstanceState, Role};
 use crate::system::now_us;
 
@@ -37,26 +32,12 @@ const COMPLETION_LIMIT: Duration = Duration::from_secs(5);
 /// and the last copies after the quorum.
 const LAST_COPIES_LIMIT: Duration = Duration::from_millis(500);
 
-/// So many copies are surveyed for each tick: a volume of many groups has all its copies surveyed every few ticks.
-const SURVEYED_COPIES_COUNT: usize = 16;
-const SURVEY_PAUSE_MAX: Duration = Duration::from_millis(500);
-
 struct WriterEpoch<'a, D: Database> {
     process: &'a Process<'a, D>,
-    shipping: Shipping,
-    holding: Holding,
-    gc_horizon: GcHorizon,
-    feed: Feed,
-    catalog: Rc<RefCell<Catalog>>,
-    source: Rc<PageSource>,
-    /// The changes of the copies that the source knows of.
-    copy_changes: u64,
-    next_survey: Instant,
+    held: Held,
     idleness: Idleness,
     /// Once the server has started: where the changes end that it made for that.
     start_end: Option<Lsn>,
-    /// The next server reads the log from here on.
-    log_needed_from: Lsn,
     /// Set while the server stops for a pause.
     pause_hold: Option<Hold>,
     /// These readers resume when their connections are dropped.
@@ -95,12 +76,12 @@ impl<D: Database> Process<'_, D> {
     async fn begin(&self) -> Result<(Held, D::Server), Ended> {
         epoch::claim(self.instance, &self.control, &self.status).await?;
         self.settle_backtrack().await?;
-        self.database.check_settings()?;
+        let volume = self.open_as_primary(|| self.database.check_settings()).await?;
         let restore = async |end: VolumeEnd<'_>| {
             self.status.borrow_mut().activity = "creating the data directory".to_owned();
             self.database.restore(end).await
         };
-        let (held, restored) = self.hold(restore).await?;
+        let (held, restored) = self.hold(volume, restore).await?;
         let server = self
             .database
             .start(restored, held.catalog.clone(), held.source.clone())?;
@@ -108,30 +89,15 @@ impl<D: Database> Process<'_, D> {
     }
 
     fn writer_epoch_of(&self, held: Held) -> WriterEpoch<'_, D> {
-        let Held {
-            shipping,
-            holding,
-            gc_horizon,
-            feed,
-            catalog,
-            source,
-        } = held;
+        self.mesh.note_writer(held.feed.starting_points());
         let mut status = self.status.borrow_mut();
         status.role = Some(Role::Writer);
-        status.epoch = Some(shipping.shipper.epoch().raw());
+        status.epoch = Some(held.shipping.shipper.epoch().raw());
         WriterEpoch {
             process: self,
-            shipping,
-            holding,
-            gc_horizon,
-            feed,
-            catalog,
-            source,
-            copy_changes: 0,
-            next_survey: Instant::now(),
+            held,
             idleness: Idleness::default(),
             start_end: None,
-            log_needed_from: Lsn::ZERO,
             pause_hold: None,
             paused_readers: Vec::new(),
         }
@@ -163,6 +129,9 @@ impl<D: Database> WriterEpoch<'_, D> {
         // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
         // is nothing left to kill.
         server.kill()?;
+        if self.process.mesh.is_switching_over() {
+            self.process.mesh.crash_point("switchover-stopped");
+        }
         let is_pausing = self.pause_hold.take().is_some() && shipped.is_ok() && !*stop.borrow();
         let is_in_order = self.end_in_order(&mut server).await.unwrap_or_else(|why| {
             tracing::warn!(?why, "instance.end: the next writer begins as after a crash");
@@ -175,7 +144,8 @@ impl<D: Database> WriterEpoch<'_, D> {
         match shipped {
             Ok(()) if is_pausing && is_in_order => Ok(()),
             Ok(()) if is_pausing => Err(Ended::Broken(format!("{} did not stop in order for a pause", D::NAME))),
-            Ok(()) => Err(Ended::Stopped),
+            Ok(()) if *stop.borrow() => Err(Ended::Stopped),
+            Ok(()) => Err(Ended::Reassigned),
             Err(ended @ Ended::Broken(_)) => Err(server.complaints().map_or(ended, Ended::Refused)),
             Err(ended) => Err(ended),
         }
@@ -184,7 +154,7 @@ impl<D: Database> WriterEpoch<'_, D> {
     /// Ships the server's log until the server has stopped as it was told, or something ends the writer epoch.
     async fn ship(&mut self, server: &mut D::Server, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
         let mut ticks = tokio::time::interval(TICK);
-        let mut deadline: Option<Instant> = None;
+        let (mut deadline, mut draining) = (None, Draining::default());
         let process = self.process;
         let mut until_idle = pin!(pausing::until_idle(
             process.instance,
@@ -192,14 +162,9 @@ impl<D: Database> WriterEpoch<'_, D> {
             process.database.inspector(Role::Writer)
         ));
         loop {
-            let has_room = self.shipping.shipper.can_submit();
+            let has_room = self.held.shipping.shipper.can_submit();
             tokio::select! {
-                Some(event) = self.shipping.copies.events.recv() => {
-                    self.shipping.event(event)?;
-                    while let Ok(event) = self.shipping.copies.events.try_recv() {
-                        self.shipping.event(event)?;
-                    }
-                }
+                Some(event) = self.held.shipping.copies.events.recv() => self.held.shipping.events_from(event)?,
                 received = server.receive(), if has_room => {
                     self.note_work(&mut ticks)?;
                     match received? {
@@ -210,30 +175,26 @@ impl<D: Database> WriterEpoch<'_, D> {
                     }
                     self.submit_flushes(server)?;
                 }
-                () = self.shipping.groups.wanting.notified() => self.shipping.wake_wanted()?,
-                steps = self.feed.heard() => for (step, done) in steps {
+                () = self.held.shipping.groups.wanting.notified() => self.held.shipping.wake_wanted()?,
+                steps = self.held.feed.heard() => for (step, done) in steps {
                     self.note_work(&mut ticks)?;
-                    process.pausing.demand(2 * step.limit());
-                    let draining = server.drain(step);
-                    tokio::task::spawn_local(async move {
-                        draining.await;
-                        done.send_replace(());
-                    });
+                    self.drain(server, step, done);
                 },
                 _ = ticks.tick() => {
                     self.tick(server)?;
-                    if Self::has_ended(server, deadline.is_some())? {
+                    if Self::has_ended(server, deadline.is_some())? || deadline.is_some_and(|deadline| self.must_kill(deadline)) {
                         return Ok(());
                     }
-                    if deadline.is_some_and(|deadline| deadline < Instant::now()) {
-                        tracing::warn!("instance.stop: {} did not end in time and is killed", D::NAME);
-                        return Ok(());
-                    }
+                    draining.follow(&process.mesh, server);
                     self.idleness.note_tick(deadline.is_some() || self.has_work());
                     if self.idleness.is_idle() {
                         ticks.reset_after(IDLE_TICK);
                     }
                 }
+                () = draining.finished(&process.mesh), if deadline.is_none() => match D::STOPS_FOR_SWITCHOVER {
+                    true => deadline = Some(self.stop_server(server)?),
+                    false => return Err(Ended::Reassigned),
+                },
                 _ = stop.wait_for(|stop| *stop), if deadline.is_none() => {
                     tracing::info!("instance.stop");
                     deadline = Some(self.stop_server(server)?);
@@ -246,8 +207,44 @@ impl<D: Database> WriterEpoch<'_, D> {
                     deadline = Some(self.stop_server(server)?);
                 }
             }
-            server.report(self.source.durable(), self.feed.progress()).await;
+            self.acknowledge(server).await?;
         }
+    }
+
+    /// Releases the commits that are durable, as far as the global database permits.
+    async fn acknowledge(&self, server: &mut D::Server) -> Result<(), Ended> {
+        let permitted = self.process.mesh.acknowledge(
+            self.held.source.durable(),
+            self.held.feed.progress(),
+            self.start_end.is_none(),
+        );
+        let Some((durable, readers)) = permitted else {
+            tracing::warn!("global.fence: this region's term has ended, so {} is killed", D::NAME);
+            return Err(Ended::Reassigned);
+        };
+        server.report(durable, readers).await;
+        Ok(())
+    }
+
+    /// Takes a step of a planned failover in the background.
+    fn drain(&self, server: &D::Server, step: Drain, done: watch::Sender<()>) {
+        self.process.pausing.demand(2 * step.limit());
+        let draining = server.drain(step);
+        tokio::task::spawn_local(async move {
+            draining.await;
+            done.send_replace(());
+        });
+    }
+
+    /// Whether it is useless to wait any longer for a server that was asked to stop.
+    fn must_kill(&self, deadline: Instant) -> bool {
+        let why = match self.process.mesh.is_rpo_exceeded() {
+            true => "cannot end in order while commits wait for the RPO",
+            false if deadline < Instant::now() => "did not end in time",
+            false => return false,
+        };
+        tracing::warn!("instance.stop: {} {why} and is killed", D::NAME);
+        true
     }
 
     /// Asks the server to stop in order, and returns the time at which it is killed.
@@ -261,25 +258,25 @@ impl<D: Database> WriterEpoch<'_, D> {
     fn note_work(&mut self, ticks: &mut Interval) -> Result<(), Ended> {
         if self.idleness.note_work() {
             ticks.reset();
-            self.shipping.tick()?;
+            self.held.shipping.tick()?;
         }
         Ok(())
     }
 
     /// Whether the server is starting, log is in flight or a segment is being replaced.
     fn has_work(&self) -> bool {
-        self.process.stage.get() != Stage::Available
-            || self.shipping.shipper.durable() < self.shipping.shipper.sent_end()
-            || self.holding.holder.changes().next().is_some()
+        self.process.stage.get() != Stage::Available || self.held.has_work()
     }
 
     /// What came at once is a few flushes at most: the writer epoch looks at the window before it takes more.
     fn submit_flushes(&mut self, server: &mut D::Server) -> Result<(), Ended> {
         let written_at_us = now_us().unsigned_abs();
         while let Some(mut flush) = server.next_flush(written_at_us)? {
-            self.gc_horizon.ride_along(&mut flush);
-            self.feed.keep(self.shipping.shipper.sent_end(), &flush);
-            self.shipping.submit(flush)?;
+            self.held.gc_horizon.ride_along(&mut flush);
+            self.held
+                .feed
+                .keep(self.held.shipping.shipper.sent_end(), &flush, written_at_us);
+            self.held.shipping.submit(flush)?;
         }
         Ok(())
     }
@@ -293,9 +290,8 @@ impl<D: Database> WriterEpoch<'_, D> {
     }
 
     fn tick(&mut self, server: &mut D::Server) -> Result<(), Ended> {
-        self.log_needed_from = D::log_needed_from(self.source.durable());
-        self.raise_floor();
-        self.shipping.tick()?;
+        self.held.raise_floor(self.process, Lsn::MAX);
+        self.held.shipping.tick()?;
         self.maintain(|| server.starting_point())?;
         let status = &mut *self.process.status.borrow_mut();
         server.tick(status);
@@ -303,92 +299,20 @@ impl<D: Database> WriterEpoch<'_, D> {
         Ok(())
     }
 
-    fn raise_floor(&mut self) {
-        let durable = self.source.durable();
-        let needed = self
-            .source
-            .lowest_read_point()
-            .min(self.log_needed_from)
-            .min(self.feed.held())
-            .min(held_for_backup(
-                self.process.watch.backup_hold.get(),
-                self.shipping.shipper.path(),
-                durable,
-            ));
-        let (descriptor, nodes) = (self.holding.holder.descriptor(), &self.process.watch.registry);
-        self.gc_horizon
-            .watch_disks(durable, || is_short_of_room(&nodes.borrow(), descriptor));
-        let floor = self.gc_horizon.tick(descriptor, durable, needed);
-        self.shipping.shipper.raise_floor(floor);
-    }
-
     /// The part of a tick that repairs the volume and serves the feed, with or without a server.
     fn maintain(&mut self, starting_point: impl FnOnce() -> Option<StartingPoint>) -> Result<(), Ended> {
-        self.process.yield_to_backtrack(&self.feed)?;
-        if self.start_end.is_some_and(|end| end <= self.source.durable()) {
-            self.holding.holder.note_started();
-        }
-        let is_amended = self
-            .holding
-            .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping)?;
-        if is_amended {
-            self.feed.note_descriptor(self.holding.holder.descriptor());
-            if self.process.status.borrow().state != InstanceState::Stopped {
-                self.become_available_if_started();
-            }
+        if self.start_end.is_some_and(|end| end <= self.held.source.durable()) {
+            self.held.holding.holder.note_started();
         }
         // A server that starts may log settings that a reader has to start with.
         let has_started = self.process.stage.get() == Stage::Available;
-        self.feed
-            .tick(self.shipping.shipper.floor(), || has_started.then(starting_point)?);
-        if self.copy_changes != self.shipping.copies.changes {
-            self.copy_changes = self.shipping.copies.changes;
-            self.source.set_copies(self.shipping.copies.reads.clone());
-        }
-        self.tell();
-        if self.next_survey <= Instant::now() {
-            self.survey();
+        let is_amended = self
+            .held
+            .maintain(self.process, Growth::WhenFull, || has_started.then(starting_point)?)?;
+        if is_amended && self.process.status.borrow().state != InstanceState::Stopped {
+            self.become_available_if_started();
         }
         Ok(())
-    }
-
-    /// The part of a tick that goes through all copies.
-    fn survey(&mut self) {
-        let ticks_count = self.shipping.copies.reads.len() / SURVEYED_COPIES_COUNT;
-        self.next_survey = Instant::now() + SURVEY_PAUSE_MAX.min(TICK * ticks_count as u32);
-        self.shipping.note_completeness();
-        if self.process.instance.limits.flushes_follow_round_trip() {
-            self.shipping.follow_round_trip();
-        }
-        let (shipper, status) = (&self.shipping.shipper, &mut *self.process.status.borrow_mut());
-        status.copies = shipper.standing();
-        let silent = status.copies.iter().filter(|copy| !copy.live);
-        status.quorum.missing = silent.map(|copy| copy.member.node.clone()).collect();
-        (status.quorum.write, status.quorum.read) = (shipper.writable().into(), shipper.readable().into());
-    }
-
-    /// Tells in the status where everything stands.
-    fn tell(&mut self) {
-        let status = &mut *self.process.status.borrow_mut();
-        self.holding.tell(status);
-        let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
-        let page_bytes = D::ENGINE.page_bytes() as u64;
-        (status.durable, status.floor) = (shipper.durable(), shipper.floor());
-        status.durable_lsn = Some(status.durable.to_string());
-        status.floor_lsn = Some(status.floor.to_string());
-        status.size_bytes = catalog.blocks() * page_bytes;
-        status.groups = catalog.stripes.groups_count() as u64;
-        status.free_bytes = catalog.stripes.free_blocks() * page_bytes;
-        status.retention_seconds = self.gc_horizon.window_seconds();
-        status.retention_gives_way = self.gc_horizon.gives_way;
-        status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
-        status.pages_read = self.source.pages_read.get();
-        self.feed.note_own(InstanceStanding {
-            durable: status.durable,
-            pages_read: status.pages_read,
-            processor_permille: self.process.instance.topology.processor_permille(),
-            ..InstanceStanding::default()
-        });
     }
 
     fn note_start(&mut self, server: &mut D::Server) -> Result<(), Ended> {
@@ -411,9 +335,10 @@ impl<D: Database> WriterEpoch<'_, D> {
 
     /// A fork is available only once its first start is recorded, so no later start undoes what an operator does in response.
     fn become_available_if_started(&mut self) {
-        let has_started = self.start_end.is_some() && self.holding.holder.descriptor().first_start.is_none();
+        let has_started = self.start_end.is_some() && self.held.holding.holder.descriptor().first_start.is_none();
         if has_started && self.process.stage.replace(Stage::Available) != Stage::Available {
             self.process.pausing.note_available();
+            self.process.mesh.note_state(State::Writing, None);
             self.paused_readers.clear();
             let status = &mut *self.process.status.borrow_mut();
             (status.state, status.activity, status.failure) = (InstanceState::Available, String::new(), None);
@@ -430,17 +355,22 @@ impl<D: Database> WriterEpoch<'_, D> {
         let deadline = Instant::now() + COMPLETION_LIMIT;
         while let Some(flush) = server.next_flush(now_us().unsigned_abs())? {
             self.wait_for(deadline, Shipper::can_submit).await?;
-            self.shipping.submit(flush)?;
+            self.held.shipping.submit(flush)?;
         }
         let end = server.log_end();
         self.wait_for(deadline, |shipper| shipper.durable() == end).await?;
-        server.bequeath(Position::new(self.shipping.shipper.epoch(), end))?;
+        server.bequeath(Position::new(self.held.shipping.shipper.epoch(), end))?;
         tracing::info!(%end, "instance.end: in order");
-        Ok(self.shipping.shipper.sent_end() == end)
+        Ok(self.held.shipping.shipper.sent_end() == end)
     }
 
     async fn announce_end(&mut self) {
-        match self.shipping.until(LAST_COPIES_LIMIT, Shipper::has_told_the_end).await {
+        match self
+            .held
+            .shipping
+            .until(LAST_COPIES_LIMIT, Shipper::has_told_the_end)
+            .await
+        {
             // The connections send it meanwhile.
             Ok(true) => tokio::time::sleep(2 * TICK).await,
             told => tracing::info!(
@@ -452,7 +382,7 @@ impl<D: Database> WriterEpoch<'_, D> {
 
     async fn wait_for(&mut self, deadline: Instant, is_reached: impl Fn(&Shipper) -> bool) -> Result<(), Ended> {
         let left = deadline.saturating_duration_since(Instant::now());
-        match self.shipping.until(left, is_reached).await? {
+        match self.held.shipping.until(left, is_reached).await? {
             true => Ok(()),
             false => Err(Ended::Broken(
                 "no write quorum took the end of the log in time".to_owned(),

@@ -28,7 +28,14 @@ pub(crate) struct LogAges {
 
 impl LogAges {
     pub(crate) fn new(now: Duration, durable: Lsn) -> LogAges {
-        LogAges { origin: durable, samples: vec![Sample { end: durable, first_at: now, last_at: now }] }
+        LogAges {
+            origin: durable,
+            samples: vec![Sample {
+                end: durable,
+                first_at: now,
+                last_at: now,
+            }],
+        }
     }
 
     pub(crate) fn durable(&self) -> Lsn {
@@ -48,12 +55,18 @@ impl LogAges {
                 is_close
             });
         }
-        self.samples.push(Sample { end, first_at: now, last_at: now });
+        self.samples.push(Sample {
+            end,
+            first_at: now,
+            last_at: now,
+        });
     }
 
     /// The age of the oldest log above `position`. It is a lower bound unless [`LogAges::covers`] that position.
     pub(crate) fn age_above(&self, now: Duration, position: Lsn) -> Duration {
-        let next = self.samples.get(self.samples.partition_point(|sample| sample.end <= position));
+        let next = self
+            .samples
+            .get(self.samples.partition_point(|sample| sample.end <= position));
         next.map_or(Duration::ZERO, |sample| now - sample.first_at)
     }
 
@@ -73,8 +86,14 @@ mod tests {
         (1..=count).for_each(|step| ages.note_durable(time(step), Lsn::from_raw(step)));
         assert!(ages.samples.len() <= SAMPLES_MAX);
         for position in (0..count).step_by(97) {
-            let (exact, age) = (time(count - position - 1), ages.age_above(time(count), Lsn::from_raw(position)));
-            assert!(exact <= age && age <= exact + exact / RESOLUTION, "{age:?} instead of {exact:?}");
+            let (exact, age) = (
+                time(count - position - 1),
+                ages.age_above(time(count), Lsn::from_raw(position)),
+            );
+            assert!(
+                exact <= age && age <= exact + exact / RESOLUTION,
+                "{age:?} instead of {exact:?}"
+            );
         }
         assert_eq!(ages.age_above(time(2 * count), Lsn::from_raw(count)), Duration::ZERO);
     }

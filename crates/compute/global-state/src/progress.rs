@@ -53,7 +53,11 @@ impl Progress {
     pub fn note_secondaries(&mut self, now: Duration, members: Vec<String>) {
         self.secondaries.retain(|member, _| members.contains(member));
         for member in members {
-            self.secondaries.entry(member).or_insert(Secondary { heard_at: now, position_at: now, ..Secondary::default() });
+            self.secondaries.entry(member).or_insert(Secondary {
+                heard_at: now,
+                position_at: now,
+                ..Secondary::default()
+            });
         }
     }
 
@@ -68,7 +72,9 @@ impl Progress {
     /// A report of a member has arrived.
     pub fn note_report(&mut self, now: Duration, member: &str, report: &Report) {
         let durable = self.durable();
-        let Some(secondary) = self.secondaries.get_mut(member) else { return };
+        let Some(secondary) = self.secondaries.get_mut(member) else {
+            return;
+        };
         secondary.heard_at = now;
         // A process that is starting knows nothing yet, and may resume a transfer.
         if report.state == State::Starting && report.durable == Lsn::ZERO {
@@ -91,16 +97,22 @@ impl Progress {
                 Some((position, ages)) => (ages.age_above(now, position), Some(self.bytes_above(position))),
                 None => (now - secondary.position_at, None),
             };
-            Lag { ms: age.as_millis() as u64, bytes }
+            Lag {
+                ms: age.as_millis() as u64,
+                bytes,
+            }
         };
         let seeded = self.secondaries.iter().filter(|(_, secondary)| !secondary.is_seeding);
-        seeded.map(|(member, secondary)| (member.clone(), lag(secondary))).collect()
+        seeded
+            .map(|(member, secondary)| (member.clone(), lag(secondary)))
+            .collect()
     }
 
     /// Whether there are secondaries, and none of them is known to be within the RPO.
     pub fn is_rpo_exceeded(&self, now: Duration, rpo: Duration) -> bool {
         let mut positions = self.secondaries.values().filter_map(|secondary| self.locate(secondary));
-        !self.secondaries.is_empty() && !positions.any(|(position, ages)| ages.covers(position) && ages.age_above(now, position) <= rpo)
+        !self.secondaries.is_empty()
+            && !positions.any(|(position, ages)| ages.covers(position) && ages.age_above(now, position) <= rpo)
     }
 
     /// The position up to which commits may be acknowledged. What a secondary already has is never withheld.
@@ -109,7 +121,10 @@ impl Progress {
             false => durable,
             true => {
                 let positions = self.secondaries.values().filter_map(|secondary| self.locate(secondary));
-                positions.map(|(position, _)| position).fold(self.acknowledged, Lsn::max).min(durable)
+                positions
+                    .map(|(position, _)| position)
+                    .fold(self.acknowledged, Lsn::max)
+                    .min(durable)
             }
         };
         self.acknowledged
@@ -128,11 +143,15 @@ impl Progress {
 
     /// The oldest transaction whose rows a reader in a secondary region needs.
     pub fn feedback(&self, now: Duration) -> Option<u64> {
-        self.heard_within(now, FEEDBACK_TIME_MAX).filter_map(|secondary| secondary.feedback).min()
+        self.heard_within(now, FEEDBACK_TIME_MAX)
+            .filter_map(|secondary| secondary.feedback)
+            .min()
     }
 
     fn heard_within(&self, now: Duration, limit: Duration) -> impl Iterator<Item = &Secondary> {
-        self.secondaries.values().filter(move |secondary| now - secondary.heard_at <= limit)
+        self.secondaries
+            .values()
+            .filter(move |secondary| now - secondary.heard_at <= limit)
     }
 
     /// A position of another term says nothing about this volume's log.
@@ -166,7 +185,11 @@ mod tests {
     }
 
     fn streaming(durable: u64) -> Report {
-        Report { state: State::Streaming, durable: lsn(durable), ..Report::default() }
+        Report {
+            state: State::Streaming,
+            durable: lsn(durable),
+            ..Report::default()
+        }
     }
 
     /// A primary that has started at LSN 100, and has reached 200 after a second and 300 after two.
@@ -203,7 +226,10 @@ mod tests {
     fn neither_a_restart_nor_a_position_of_another_term_grants_an_allowance() {
         let mut progress = primary(&["eu"]);
         assert_eq!(progress.acknowledge(at(2), RPO, lsn(300)), Lsn::ZERO);
-        let of_another_term = Report { term: Epoch::from_raw(7), ..streaming(300) };
+        let of_another_term = Report {
+            term: Epoch::from_raw(7),
+            ..streaming(300)
+        };
         for (report, acknowledged) in [(of_another_term, 0), (streaming(99), 99), (streaming(100), 300)] {
             progress.note_report(at(2), "eu", &report);
             assert_eq!(progress.acknowledge(at(2), RPO, lsn(300)), lsn(acknowledged));
@@ -215,11 +241,28 @@ mod tests {
         let mut progress = primary(&["eu"]);
         assert_eq!(progress.hold(at(2), 250), Some(lsn(50)));
         progress.note_report(at(2), "eu", &streaming(100));
-        assert_eq!([200, 199].map(|limit| progress.hold(at(2), limit)), [Some(lsn(100)), None]);
-        let transfer = Some(Transfer { through: lsn(200), ..Transfer::default() });
-        progress.note_report(at(2), "eu", &Report { state: State::CatchingUp, transfer, ..streaming(100) });
+        assert_eq!(
+            [200, 199].map(|limit| progress.hold(at(2), limit)),
+            [Some(lsn(100)), None]
+        );
+        let transfer = Some(Transfer {
+            through: lsn(200),
+            ..Transfer::default()
+        });
+        progress.note_report(
+            at(2),
+            "eu",
+            &Report {
+                state: State::CatchingUp,
+                transfer,
+                ..streaming(100)
+            },
+        );
         progress.note_report(at(3), "eu", &Report::default());
-        assert_eq!([3, 4].map(|second| progress.hold(at(second) + HOLD_TIME_MAX, 0)), [Some(lsn(200)), None]);
+        assert_eq!(
+            [3, 4].map(|second| progress.hold(at(second) + HOLD_TIME_MAX, 0)),
+            [Some(lsn(200)), None]
+        );
         progress.note_durable(at(4), Epoch::ZERO, lsn(201 + TRANSFER_HOLD_BYTES_MAX));
         assert_eq!(progress.hold(at(4), 0), None);
     }
@@ -227,8 +270,21 @@ mod tests {
     #[test]
     fn the_feedback_of_a_silent_region_expires() {
         let mut progress = primary(&["eu"]);
-        let instances = [Some(9), None, Some(7)].map(|feedback| InstanceReport { feedback, ..InstanceReport::default() });
-        progress.note_report(at(2), "eu", &Report { instances: instances.into(), ..streaming(300) });
-        assert_eq!([2, 3].map(|second| progress.feedback(at(second) + FEEDBACK_TIME_MAX)), [Some(7), None]);
+        let instances = [Some(9), None, Some(7)].map(|feedback| InstanceReport {
+            feedback,
+            ..InstanceReport::default()
+        });
+        progress.note_report(
+            at(2),
+            "eu",
+            &Report {
+                instances: instances.into(),
+                ..streaming(300)
+            },
+        );
+        assert_eq!(
+            [2, 3].map(|second| progress.feedback(at(second) + FEEDBACK_TIME_MAX)),
+            [Some(7), None]
+        );
     }
 }

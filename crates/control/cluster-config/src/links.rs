@@ -108,6 +108,7 @@ fn locate(home: &Layout, node: &str, role: Role) -> Result<Location> {
     })
 }
 
-fn to_io(error: anyhow::Error) -> io::Error {
+/// Keeps the whole chain of causes.
+pub fn to_io(error: anyhow::Error) -> io::Error {
     io::Error::other(format!("{error:#}"))
 }

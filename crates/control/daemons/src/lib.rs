@@ -9,6 +9,7 @@ mod peer_proxies;
 mod primary_region;
 mod rebalancing;
 mod server_audit;
+mod site;
 mod statuses;
 
 use std::convert::Infallible;
@@ -180,6 +181,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
             Kind::Instance => {
                 let mut config = configuration::of_instance(layout, &cluster, name)?;
                 config.pause_policy = pausing::policy(layout.clone());
+                config.site = Some(site::of(layout));
                 server_audit::serve(&config.instance_directory())?;
                 config.transfer_rate = cluster_config::agent_settings::transfer_rate(layout.home());
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;

@@ -168,6 +168,7 @@ fn directory_of(catalog: &Catalog) -> Result<Directory, Ended> {
 impl Database for MariaDb {
     const ENGINE: EngineId = EngineId::MARIADB_10_11;
     const NAME: &str = "MariaDB";
+    const STOPS_FOR_SWITCHOVER: bool = true;
     type Restored = Restored;
     type Server = Running;
     type Standby = NoStandby<Running>;
@@ -268,6 +269,7 @@ impl Database for MariaDb {
             .map_err(failed)?;
         Ok(Running {
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
+            session: Session::of(&folder),
             changes,
             _questions: Task::spawn(questions),
             resizer: Resizer::start(&self.config),

@@ -17,6 +17,7 @@ use crate::changes::Changes;
 use crate::comparison::Comparison;
 use crate::directory::Directory;
 use crate::first_start::ReplicationReset;
+use crate::maintenance::{self, Session};
 use crate::process::{Mariadbd, State};
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
@@ -25,6 +26,7 @@ use crate::resizer::Resizer;
 /// A writer's MariaDB.
 pub(crate) struct Running {
     pub(crate) mariadbd: Mariadbd,
+    pub(crate) session: Session,
     pub(crate) changes: Changes,
     pub(crate) _questions: Task,
     pub(crate) resizer: Resizer,
@@ -94,9 +96,17 @@ impl Server for Running {
         self.changes.report(durable);
     }
 
-    /// No reader waits for its place.
-    fn drain(&self, _: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
-        Box::pin(async {})
+    /// New transactions cannot be held, so the shutdown that follows rolls them back.
+    fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
+        let session = self.session.clone();
+        Box::pin(async move {
+            if step == Drain::Finish {
+                let drained = tokio::task::spawn_blocking(move || maintenance::drain(&session)).await;
+                if let Err(error) = drained.map_err(std::io::Error::other).flatten() {
+                    tracing::warn!(%error, "writer.drain: its transactions are rolled back");
+                }
+            }
+        })
     }
 
     /// Each start gets a fresh log.

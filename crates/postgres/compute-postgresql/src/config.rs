@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use compute::capacity::RangeMax;
-use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, StorageAddress, TransferRate};
+use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, Site, StorageAddress, TransferRate};
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
@@ -110,6 +111,9 @@ pub struct InstanceConfig {
     /// When the cluster pauses. Not a setting.
     #[serde(skip)]
     pub pause_policy: PausePolicy,
+    /// Its way to other regions. Not a setting.
+    #[serde(skip)]
+    pub site: Option<Arc<dyn Site>>,
     /// The file that lists the hosts. Not a setting.
     #[serde(skip)]
     pub hosts: HostsFile,
@@ -192,6 +196,7 @@ impl InstanceConfig {
             expects_other_volumes: self.is_being_created,
             is_keeper: self.is_keeper,
             pause_policy: self.pause_policy.clone(),
+            site: self.site.clone(),
             folder: self.instance_directory(),
             status_socket: self.status_socket(),
             storage: self.storage.clone(),

@@ -70,6 +70,7 @@ impl PostgreSql {
 impl Database for PostgreSql {
     const ENGINE: EngineId = EngineId::POSTGRESQL_15;
     const NAME: &str = "PostgreSQL";
+    const STOPS_FOR_SWITCHOVER: bool = false;
     type Restored = Restored;
     type Server = Running;
     type Standby = HotStandby;

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, WriteHalf};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use units::{GroupId, Lsn};
 use volume::VolumeDescriptor;
@@ -71,7 +71,7 @@ impl Shared {
         let session = self.enrol(&name, hold.unwrap_or(*self.durable.borrow()));
         let ended = tokio::select! {
             ended = self.take_requests(&name, session, requests, buffer) => ended,
-            ended = self.tell(session, hold, events) => ended,
+            ended = self.tell(&name, session, hold, events) => ended,
         };
         self.topology
             .participants
@@ -154,7 +154,7 @@ impl Shared {
         }
     }
 
-    async fn tell(&self, session: u32, hold: Option<Lsn>, mut events: WriteHalf<'_>) -> io::Result<()> {
+    async fn tell(&self, reader: &str, session: u32, hold: Option<Lsn>, mut events: WriteHalf<'_>) -> io::Result<()> {
         let mut directives = self.topology.directives.subscribe();
         let (mut news, mut durable) = (self.news.subscribe(), self.durable.clone());
         let mut told = Told {
@@ -162,14 +162,9 @@ impl Shared {
             ..Told::default()
         };
         if hold.is_none() {
-            let (asking, answer) = oneshot::channel();
-            self.state.borrow_mut().starting.push(asking);
-            self.heard.notify_one();
-            let point = answer.await.map_err(io::Error::other)?;
-            durable
-                .wait_for(|durable| point.at <= *durable)
-                .await
-                .map_err(io::Error::other)?;
+            let point = self.starting_point().await?;
+            // In a secondary region, the point may be older than the connection.
+            self.renew(reader, point.at);
             told.log = point.at;
             events.write_all(&self.untold(&mut told, point.at)).await?;
             events.write_all(&encode_fed(&FeedEvent::Start(point))).await?;

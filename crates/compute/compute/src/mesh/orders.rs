@@ -20,9 +20,14 @@ const STARTING_POINT_TIMEOUT: Duration = Duration::from_secs(5);
 impl Mesh {
     /// Carries an order out, or forwards it to the region that has to.
     pub(super) async fn route(&self, order: Order) -> Result<(), Refusal> {
-        let other = self.record().and_then(|record| Some(executor(&record, &order).to_owned()).filter(|region| *region != record.region));
+        let other = self
+            .record()
+            .and_then(|record| Some(executor(&record, &order).to_owned()).filter(|region| *region != record.region));
         match other {
-            Some(region) => self.call(&region, Question::Order(order), ORDER_TIMEOUT).await.map(drop),
+            Some(region) => self
+                .call(&region, Question::Order(order), ORDER_TIMEOUT)
+                .await
+                .map(drop),
             None => self.carry_out(&order).await,
         }
     }
@@ -36,14 +41,22 @@ impl Mesh {
                 let writer = writer.ok_or_else(|| self.not_ready("it has no writer"))?;
                 let point = async { timeout(STARTING_POINT_TIMEOUT, writer.next()).await? };
                 let point = point.await.map_err(|error| self.not_ready(error))?;
-                Ok(Answer::StartingPoint { term, at: point.at, state: point.state.into() })
+                Ok(Answer::StartingPoint {
+                    term,
+                    at: point.at,
+                    state: point.state.into(),
+                })
             }
         }
     }
 
     pub(crate) async fn carry_out(&self, order: &Order) -> Result<(), Refusal> {
         self.check(order).await?;
-        let applied = self.update(None, |record| record.as_mut().map_or(Ok(false), |record| apply(record, order))).await;
+        let applied = self
+            .update(None, |record| {
+                record.as_mut().map_or(Ok(false), |record| apply(record, order))
+            })
+            .await;
         if applied.map_err(|error| self.not_ready(error))?? {
             tracing::info!(?order, "global.order");
             match order {
@@ -58,7 +71,9 @@ impl Mesh {
 
     /// The preconditions that the record does not know about. An order that changes nothing has none.
     async fn check(&self, order: &Order) -> Result<(), Refusal> {
-        let Some(mut record) = self.record().map(|record| record.clone()) else { return Ok(()) };
+        let Some(mut record) = self.record().map(|record| record.clone()) else {
+            return Ok(());
+        };
         if !apply(&mut record, order)? {
             return Ok(());
         }
@@ -69,7 +84,10 @@ impl Mesh {
             }
             Order::Failover(_) => {
                 let stored = self.control.read().await.map_err(|error| self.not_ready(error))?;
-                stored.descriptor.map(drop).ok_or_else(|| self.not_ready("it has no volume until it has been seeded"))
+                stored
+                    .descriptor
+                    .map(drop)
+                    .ok_or_else(|| self.not_ready("it has no volume until it has been seeded"))
             }
             Order::Remove(_) => match self.report_of(record.shared.primary()).map(|primary| primary.state) {
                 Some(State::HandingOver) => Err(Refusal::Busy),
@@ -98,7 +116,9 @@ fn apply(record: &mut Record, order: &Order) -> Result<bool, Refusal> {
         Order::Remove(region) => record.remove(region)?,
         Order::SetRpo(rpo_ms) => record.configure(|settings| settings.rpo_ms = *rpo_ms)?,
         Order::Rename(name) => record.configure(|settings| settings.name.clone_from(name))?,
-        Order::SetDeletionProtection(is_on) => record.configure(|settings| settings.has_deletion_protection = *is_on)?,
+        Order::SetDeletionProtection(is_on) => {
+            record.configure(|settings| settings.has_deletion_protection = *is_on)?
+        }
     }
     Ok(*record != before)
 }

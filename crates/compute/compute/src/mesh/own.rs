@@ -14,6 +14,7 @@ use crate::config::Site;
 use crate::database::ReplayProgress;
 use crate::feed::StartingPoints;
 use crate::metrics::GLOBAL_RPO_WAITS;
+use crate::shipping::Shipping;
 
 /// How often the primary rereads which host has which storage node.
 const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,6 +59,7 @@ impl Mesh {
         self.known.borrow_mut().report.problem = problem;
         if std::mem::replace(&mut self.known.borrow_mut().report.state, state) != state && self.is_member() {
             tracing::info!(?state, "global.state");
+            self.status.borrow_mut().activity = activity(state).to_owned();
             self.note_change();
         }
     }
@@ -69,8 +71,20 @@ impl Mesh {
         }
     }
 
+    /// The epoch's volume at a tick. `is_amended` says that its descriptor has changed.
+    pub(crate) fn note_volume(&self, descriptor: &VolumeDescriptor, is_amended: bool, shipping: &Shipping) {
+        if self.is_member() {
+            self.publish(descriptor, is_amended);
+            self.note_durable(
+                shipping.shipper.epoch(),
+                shipping.shipper.durable(),
+                shipping.durable_written_at_us(),
+            );
+        }
+    }
+
     /// `written_at_us` is `None` until a flush of this epoch is durable.
-    pub(crate) fn note_durable(&self, epoch: Epoch, durable: Lsn, written_at_us: Option<u64>) {
+    fn note_durable(&self, epoch: Epoch, durable: Lsn, written_at_us: Option<u64>) {
         let (now, mut known) = (self.now(), self.known.borrow_mut());
         let Known { report, progress, .. } = &mut *known;
         let has_advanced = std::mem::replace(&mut report.durable, durable) != durable;
@@ -83,10 +97,13 @@ impl Mesh {
     }
 
     /// Publishes the volume if this region is the primary of its term.
-    pub(crate) fn publish(&self, descriptor: &VolumeDescriptor, is_amended: bool) {
+    fn publish(&self, descriptor: &VolumeDescriptor, is_amended: bool) {
         let (now, known) = (self.now(), &mut *self.known.borrow_mut());
         let term = known.report.term;
-        let is_primary = known.record.as_ref().is_some_and(|record| record.is_primary() && record.shared.history.current().epoch == term);
+        let is_primary = known
+            .record
+            .as_ref()
+            .is_some_and(|record| record.is_primary() && record.shared.history.current().epoch == term);
         let current = known.volume.as_ref().filter(|_| !is_amended);
         if !is_primary || (current.is_some() && now < known.published_at + HOSTS_INTERVAL) {
             return;
@@ -97,7 +114,11 @@ impl Mesh {
             known.volume.iter().flat_map(|volume| volume.hosts.clone()).collect()
         });
         if current.is_none_or(|current| current.hosts != hosts) {
-            known.volume = Some(Rc::new(PublishedVolume { term, descriptor: descriptor.to_text(), hosts }));
+            known.volume = Some(Rc::new(PublishedVolume {
+                term,
+                descriptor: descriptor.to_text(),
+                hosts,
+            }));
             self.changes.send_replace(());
         }
     }
@@ -121,7 +142,12 @@ impl Mesh {
     }
 
     /// What the writer may report to its server, or `None` if it is fenced. The RPO does not delay a server that `is_starting`.
-    pub(crate) fn acknowledge(&self, durable: Lsn, mut readers: ReplayProgress, is_starting: bool) -> Option<(Lsn, ReplayProgress)> {
+    pub(crate) fn acknowledge(
+        &self,
+        durable: Lsn,
+        mut readers: ReplayProgress,
+        is_starting: bool,
+    ) -> Option<(Lsn, ReplayProgress)> {
         if self.permission() == Permission::Fenced {
             return None;
         }
@@ -130,7 +156,15 @@ impl Mesh {
             known.is_rpo_exceeded = false;
             return Some((durable, readers));
         };
-        let (now, rpo) = (self.now(), record.shared.settings.rpo_ms.filter(|_| !is_starting).map(Duration::from_millis));
+        let (now, rpo) = (
+            self.now(),
+            record
+                .shared
+                .settings
+                .rpo_ms
+                .filter(|_| !is_starting)
+                .map(Duration::from_millis),
+        );
         let is_exceeded = rpo.is_some_and(|rpo| known.progress.is_rpo_exceeded(now, rpo));
         match (std::mem::replace(&mut known.is_rpo_exceeded, is_exceeded), is_exceeded) {
             (false, true) => {
@@ -145,12 +179,26 @@ impl Mesh {
     }
 
     fn permission(&self) -> Permission {
-        let Some(record) = self.record() else { return Permission::Write };
+        let Some(record) = self.record() else {
+            return Permission::Write;
+        };
         match &record.intent {
             _ if record.shared.history.current().epoch != self.term() => Permission::Fenced,
             Some(Intent::Switchover(_)) => Permission::Drain,
             _ if record.permits(&Duty::Write) || self.detaches_in_place(&record) => Permission::Write,
             _ => Permission::Fenced,
         }
+    }
+}
+
+fn activity(state: State) -> &'static str {
+    match state {
+        State::Starting | State::Writing => "",
+        State::HandingOver => "handing over to another region",
+        State::Streaming => "receiving the primary region's log",
+        State::Disconnected => "waiting for the primary region",
+        State::Seeding => "copying the primary region's volume",
+        State::CatchingUp => "catching up with the primary region",
+        State::Rewinding => "setting its surplus commits aside",
     }
 }

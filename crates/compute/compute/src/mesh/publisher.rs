@@ -31,7 +31,12 @@ struct Sent {
 
 impl Mesh {
     /// Serves a subscriber whose region the gateway has authenticated.
-    pub(super) async fn publish_to(self: &Rc<Mesh>, region: &str, mut requests: BufReader<ReadHalf<'_>>, mut events: WriteHalf<'_>) -> io::Result<()> {
+    pub(super) async fn publish_to(
+        self: &Rc<Mesh>,
+        region: &str,
+        mut requests: BufReader<ReadHalf<'_>>,
+        mut events: WriteHalf<'_>,
+    ) -> io::Result<()> {
         let hello: Hello = timeout(SILENCE_MAX, lines::receive(&mut requests, MESSAGE_BYTES_MAX)).await??;
         if let Err(reason) = self.admit(region, &hello) {
             return send(&mut events, &Event::Refused(reason)).await;
@@ -57,18 +62,37 @@ impl Mesh {
     /// Admits present and former members. The latter only learn of their removal.
     fn admit(&self, region: &str, hello: &Hello) -> Result<(), String> {
         if !VERSIONS_ACCEPTED.contains(&hello.version) {
-            return Err(format!("version {} of the protocol between regions is not among {VERSIONS_ACCEPTED:?}", hello.version));
+            return Err(format!(
+                "version {} of the protocol between regions is not among {VERSIONS_ACCEPTED:?}",
+                hello.version
+            ));
         }
         let record = self.record().filter(|record| record.shared.id == hello.shared.id);
-        match record.as_ref().and_then(|record| record.shared.members.get(&hello.member)) {
+        match record
+            .as_ref()
+            .and_then(|record| record.shared.members.get(&hello.member))
+        {
             Some(member) if member.region == region => Ok(()),
-            _ => Err(format!("the cluster in {region} is not known as a member of this global database")),
+            _ => Err(format!(
+                "the cluster in {region} is not known as a member of this global database"
+            )),
         }
     }
 
-    async fn send_events(self: &Rc<Mesh>, region: &str, member: &str, mut calls: mpsc::Receiver<Call>, mut events: WriteHalf<'_>) -> io::Result<()> {
+    async fn send_events(
+        self: &Rc<Mesh>,
+        region: &str,
+        member: &str,
+        mut calls: mpsc::Receiver<Call>,
+        mut events: WriteHalf<'_>,
+    ) -> io::Result<()> {
         let (mut changes, mut answering, hello) = (self.changes(), JoinSet::new(), self.hello()?);
-        let mut sent = Sent { shared: hello.shared.clone(), volume: None, durable: Lsn::ZERO, at: self.now() };
+        let mut sent = Sent {
+            shared: hello.shared.clone(),
+            volume: None,
+            durable: Lsn::ZERO,
+            at: self.now(),
+        };
         send(&mut events, &Event::Hello(hello)).await?;
         let mut answer = None;
         loop {
@@ -104,7 +128,11 @@ impl Mesh {
 
     fn unsent(&self, sent: &mut Sent, is_member: bool) -> Vec<Event> {
         let (known, mut events) = (self.known.borrow(), Vec::new());
-        if let Some(record) = known.record.as_ref().filter(|record| record.shared.id == sent.shared.id && record.shared != sent.shared) {
+        if let Some(record) = known
+            .record
+            .as_ref()
+            .filter(|record| record.shared.id == sent.shared.id && record.shared != sent.shared)
+        {
             sent.shared = record.shared.clone();
             events.push(Event::Shared(record.shared.clone()));
         }

@@ -24,7 +24,11 @@ impl Mesh {
     }
 
     /// Changes or deletes the record. With an `epoch`, this succeeds only while that is the cluster's latest.
-    pub(crate) async fn update<T>(&self, epoch: Option<Epoch>, mut change: impl FnMut(&mut Option<Record>) -> T) -> Result<T, ControlError> {
+    pub(crate) async fn update<T>(
+        &self,
+        epoch: Option<Epoch>,
+        mut change: impl FnMut(&mut Option<Record>) -> T,
+    ) -> Result<T, ControlError> {
         let _exclusive = self.store_lock.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             let Some(entry) = self.control.global_record().await? else {
@@ -41,7 +45,9 @@ impl Mesh {
                 return Ok(result);
             }
         }
-        Err(ControlError::Failed("the record of the global database keeps changing".to_owned()))
+        Err(ControlError::Failed(
+            "the record of the global database keeps changing".to_owned(),
+        ))
     }
 
     pub(super) async fn follow_store(self: Rc<Mesh>, mut revisions: watch::Receiver<Option<u64>>) {
@@ -75,14 +81,25 @@ impl Mesh {
         record
     }
 
-    async fn swap(&self, revision: u64, epoch: Option<Epoch>, stored: &Record, next: Option<&Record>) -> Result<bool, ControlError> {
+    async fn swap(
+        &self,
+        revision: u64,
+        epoch: Option<Epoch>,
+        stored: &Record,
+        next: Option<&Record>,
+    ) -> Result<bool, ControlError> {
         let term = next.map(|next| next.shared.history.current());
         let new_term = term.filter(|term| *term != stored.shared.history.current());
         if let Some(term) = new_term.filter(|term| Some(term.epoch) != epoch) {
             self.control.skip_epochs(term.epoch.raw()).await?;
         }
         let text = next.map(serde_json::to_string).transpose().map_err(invalid)?;
-        if self.control.swap_global_record(revision, epoch.map(Epoch::raw), text).await? == Outcome::Refused {
+        if self
+            .control
+            .swap_global_record(revision, epoch.map(Epoch::raw), text)
+            .await?
+            == Outcome::Refused
+        {
             return Ok(false);
         }
         if let Some(term) = new_term {

@@ -39,7 +39,15 @@ impl Mesh {
     pub(super) async fn serve(self: Rc<Mesh>, socket: PathBuf) {
         let answer = |stream| self.clone().converse(stream);
         match listen(&socket) {
-            Ok(listener) => serve(listener, CONNECTIONS_MAX, answer, |error| tracing::debug!(%error, "global.answer")).await,
+            Ok(listener) => {
+                serve(
+                    listener,
+                    CONNECTIONS_MAX,
+                    answer,
+                    |error| tracing::debug!(%error, "global.answer"),
+                )
+                .await
+            }
             Err(error) => tracing::error!(%error, "global.listen"),
         }
     }

@@ -60,7 +60,10 @@ impl Mesh {
             let Err(error) = self.listen(&member, &region, &reconnect).await;
             let (mut was_connected, mut was_tried) = (false, true);
             self.change_peer(&member, |peer| {
-                (was_connected, was_tried) = (peer.connection.take().is_some(), std::mem::replace(&mut peer.was_tried, true));
+                (was_connected, was_tried) = (
+                    peer.connection.take().is_some(),
+                    std::mem::replace(&mut peer.was_tried, true),
+                );
             });
             if was_connected || !was_tried {
                 (pause, logged) = (RECONNECT_PAUSE_MIN, None);
@@ -121,7 +124,11 @@ impl Mesh {
             Err(io::Error::other("it has been removed"))
         };
         let replaced = async {
-            let is_current = |peer: &mut Peer| peer.subscriber.as_ref().is_none_or(|(process, _)| *process == hello.process);
+            let is_current = |peer: &mut Peer| {
+                peer.subscriber
+                    .as_ref()
+                    .is_none_or(|(process, _)| *process == hello.process)
+            };
             while self.change_peer(member, is_current) == Some(true) {
                 reconnect.notified().await;
             }
@@ -146,7 +153,9 @@ impl Mesh {
                 self.note_change();
             }
             // The caller may have timed out.
-            Event::Answer(number, answer) => drop(pending.borrow_mut().remove(&number).map(|caller| caller.send(answer))),
+            Event::Answer(number, answer) => {
+                drop(pending.borrow_mut().remove(&number).map(|caller| caller.send(answer)))
+            }
             Event::Hello(_) | Event::Refused(_) => return Err(io::Error::other("it has sent a second greeting")),
         }
         Ok(false)
@@ -154,8 +163,12 @@ impl Mesh {
 
     fn take_update(&self, member: &str, update: Update) {
         let (now, awaits_progress) = (self.now(), self.is_switching_over());
-        self.known.borrow_mut().progress.note_report(now, member, &update.report);
-        let urgent_part = |Update { report, .. }: &Update| (report.state, report.epoch, awaits_progress.then_some(report.durable));
+        self.known
+            .borrow_mut()
+            .progress
+            .note_report(now, member, &update.report);
+        let urgent_part =
+            |Update { report, .. }: &Update| (report.state, report.epoch, awaits_progress.then_some(report.durable));
         let is_urgent = self.change_peer(member, |peer| {
             peer.heard_at = now;
             Some(urgent_part(&update)) != peer.update.replace(update).as_ref().map(urgent_part)
@@ -173,7 +186,12 @@ async fn next_event(events: &mut Events) -> io::Result<Event> {
         let (before, mut rest) = (line.len(), (&mut *events).take(EVENT_BYTES_MAX - line.len() as u64));
         // What has arrived before a timeout stays in the line.
         match timeout(SILENCE_MAX, rest.read_until(b'\n', &mut line)).await {
-            Ok(Ok(0)) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")),
+            Ok(Ok(0)) => {
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the connection was closed",
+                ));
+            }
             Ok(Err(error)) => return Err(error),
             Err(silence) if line.len() == before => return Err(silence.into()),
             Ok(Ok(_)) | Err(_) => {}

@@ -3,18 +3,25 @@
 use global_state::Intent;
 use global_state::peer::Update;
 use global_state::progress::Lag;
-use global_state::report::{InstanceReport, RegionView, Report, State, View};
+use global_state::report::{RegionView, Report, State, View};
 
 use super::{HEARTBEAT, Mesh};
-use crate::feed::WRITER;
+use crate::topology::regions::instance_report;
 
 impl Mesh {
     /// What the other regions are sent.
     pub(super) fn own_update(&self) -> Update {
-        let (known, is_primary) = (self.known.borrow(), self.record().is_some_and(|record| record.is_primary()));
+        let (known, is_primary) = (
+            self.known.borrow(),
+            self.record().is_some_and(|record| record.is_primary()),
+        );
         Update {
             report: self.own_report(),
-            lags: if is_primary { known.progress.lags(self.now()) } else { [].into() },
+            lags: if is_primary {
+                known.progress.lags(self.now())
+            } else {
+                [].into()
+            },
             is_rpo_exceeded: is_primary && known.is_rpo_exceeded,
         }
     }
@@ -23,7 +30,10 @@ impl Mesh {
         let (record, known, own) = (self.record()?.clone(), self.known.borrow(), self.own_update());
         // A secondary shows the primary's figures. Anything may have been committed since they stopped arriving.
         let (primary, silence) = match known.primary() {
-            Some(peer) => (peer.update.as_ref(), Some(self.now() - peer.heard_at).filter(|age| 2 * HEARTBEAT < *age)),
+            Some(peer) => (
+                peer.update.as_ref(),
+                Some(self.now() - peer.heard_at).filter(|age| 2 * HEARTBEAT < *age),
+            ),
             None => (Some(&own), None),
         };
         let region = |member: &String, name: &String, report: Option<&Report>, is_reachable| {
@@ -43,7 +53,9 @@ impl Mesh {
             region(member, &peer.region, report, peer.connection.is_some())
         });
         Some(View {
-            regions: others.chain([region(&record.member, &record.region, Some(&own.report), true)]).collect(),
+            regions: others
+                .chain([region(&record.member, &record.region, Some(&own.report), true)])
+                .collect(),
             is_rpo_exceeded: primary.is_some_and(|primary| primary.is_rpo_exceeded),
             record,
         })
@@ -52,23 +64,20 @@ impl Mesh {
     fn own_report(&self) -> Report {
         let mut report = self.known.borrow().report.clone();
         let has_writer = report.state == State::Writing;
-        if self.record().is_some_and(|record| matches!(record.intent, Some(Intent::Switchover(_)))) {
+        if self
+            .record()
+            .is_some_and(|record| matches!(record.intent, Some(Intent::Switchover(_))))
+        {
             report.state = State::HandingOver;
         } else if has_writer && !self.permits_writing() {
             report.state = State::Starting;
         }
         let failure = || Some(self.status.borrow().failure.as_ref()?.lines().next()?.to_owned());
         let participants = self.topology.participants.borrow();
-        let with_server = participants.iter().filter(|one| one.session != WRITER || has_writer);
-        let instances = with_server.map(|one| InstanceReport {
-            name: one.name.clone(),
-            is_writer: one.session == WRITER,
-            received: one.standing.durable,
-            replayed: if one.session == WRITER { one.standing.durable } else { one.standing.replayed },
-            oldest_read: one.standing.hold,
-            lag_us: one.standing.lag_us,
-            feedback: one.standing.feedback,
-        });
+        let instances = participants
+            .iter()
+            .map(instance_report)
+            .filter(|one| !one.is_writer || has_writer);
         Report {
             problem: report.problem.or_else(failure),
             instance: self.name.clone(),

@@ -54,6 +54,11 @@ pub(crate) async fn until_idle(instance: &Instance, pausing: &Pausing, inspector
             () = pausing.reached(|phase| phase == Phase::Awake), if inspection == Inspection::Hold => continue,
         };
         activity.obstacles.extend(settings.obstacles);
+        if instance.topology.global.borrow().is_some() {
+            activity
+                .obstacles
+                .push("its membership in a global database".to_owned());
+        }
         if pausing.status.borrow().quorum.write != Quorum::Ok {
             activity.obstacles.push("no write quorum".to_owned());
         }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::activity::Inspection;
+use crate::lines;
 
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
@@ -50,19 +51,11 @@ impl Connection {
     }
 
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        let line = serde_json::to_string(message)? + "\n";
-        self.0.write_all(line.as_bytes()).await
+        lines::send(&mut self.0, message).await
     }
 
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        let mut line = String::new();
-        match (&mut self.0).take(LINE_BYTES_MAX).read_line(&mut line).await? {
-            0 => Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the connection was closed",
-            )),
-            _ => Ok(serde_json::from_str(&line)?),
-        }
+        lines::receive(&mut self.0, LINE_BYTES_MAX).await
     }
 
     /// Returns when the other side has closed it. Cancel-safe.

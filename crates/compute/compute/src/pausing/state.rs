@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::protocol::{self, Connection, Request};
@@ -15,7 +14,7 @@ use super::schedule::{Phase, Schedule};
 use crate::activity::Inspection;
 use crate::metrics::{PAUSES, RESUME_SECONDS, RESUMES};
 use crate::pause_marker::PauseMarker;
-use crate::socket::{accept, listen};
+use crate::socket::{listen, serve};
 use crate::status::{InstanceState, SharedStatus};
 use crate::task::Task;
 
@@ -48,21 +47,13 @@ impl Pausing {
         });
         pausing.marker.set(false);
         let (listener, shared) = (listen(&protocol::socket(status_socket))?, pausing.clone());
-        let serving = Task::spawn(async move {
-            let mut connections = JoinSet::new();
-            loop {
-                tokio::select! {
-                    stream = accept(&listener), if connections.len() < CONNECTIONS_MAX => {
-                        connections.spawn_local(shared.clone().answer(Connection::new(stream)));
-                    }
-                    Some(ended) = connections.join_next() => {
-                        if let Err(error) = ended.map_err(io::Error::other).flatten() {
-                            tracing::debug!(%error, "pause.answer");
-                        }
-                    }
-                }
-            }
-        });
+        let answer = move |stream| shared.clone().answer(Connection::new(stream));
+        let serving = Task::spawn(serve(
+            listener,
+            CONNECTIONS_MAX,
+            answer,
+            |error| tracing::debug!(%error, "pause.answer"),
+        ));
         Ok((pausing, serving))
     }
 

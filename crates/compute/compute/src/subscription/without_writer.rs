@@ -33,7 +33,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Subscription<'_> {
     /// Returns only if it has started the reader. It does so if there is no write quorum or no metadata store, because no writer
-    /// can start then. Otherwise it is better to wait: only a writer knows which transactions are running.
+    /// can start then, and in a secondary region that lacks its primary.
+    /// Otherwise it is better to wait: only a writer knows which transactions are running.
     pub(super) async fn start_without_writer(&self) {
         let (mut links, mut obstacle) = (ReadLinks::new(&self.instance.caller), String::new());
         sleep(PATIENCE).await;
@@ -57,14 +58,16 @@ impl Subscription<'_> {
         let (descriptor, is_saved) = self.find_descriptor().await?;
         // The first call starts the connections.
         reaches_write_quorums(links, &descriptor);
+        let lacked_primary = self.instance.topology.lacks_primary();
         sleep(PATIENCE).await;
+        let lacks_primary = lacked_primary && self.instance.topology.lacks_primary();
         let (path, lead) = (descriptor.path().map_err(io::Error::other)?, &descriptor.groups[0]);
         let standings = standings(links, lead, is_saved).await;
         let answered = standings.iter().map(|standing| standing.segment).collect();
         let can_write = lead.membership().writable(&answered) && reaches_write_quorums(links, &descriptor);
         // The first timeline only imports the volume's initial contents.
         let is_new = descriptor.first_start.is_some() || descriptor.timelines.len() < 2;
-        if (can_write && !is_saved) || is_new {
+        if (can_write && !is_saved && !lacks_primary) || is_new {
             return Ok(false);
         }
         let at = known_durable(&path, &lead.membership(), &standings).map_err(io::Error::other)?;

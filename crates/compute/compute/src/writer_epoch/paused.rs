@@ -7,6 +7,7 @@ use std::time::Duration;
 use node_link::keepalive::suspend_pings;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use units::Lsn;
 use volume::RecoveredVolume;
 
 use super::WriterEpoch;
@@ -41,18 +42,18 @@ impl<D: Database> WriterEpoch<'_, D> {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return Err(Ended::Stopped),
                 () = pausing.demanded() => return Ok(()),
-                Some(event) = self.shipping.copies.events.recv() => {
+                Some(event) = self.held.shipping.copies.events.recv() => {
                     if !matches!(event.event, CopyEvent::Response(_)) {
                         worked_at = Instant::now();
                     }
-                    self.shipping.event(event)?;
+                    self.held.shipping.event(event)?;
                     continue;
                 }
-                () = self.shipping.groups.wanting.notified() => {
+                () = self.held.shipping.groups.wanting.notified() => {
                     worked_at = Instant::now();
-                    self.shipping.wake_wanted()?;
+                    self.held.shipping.wake_wanted()?;
                 }
-                steps = self.feed.heard() => {
+                steps = self.held.feed.heard() => {
                     worked_at = Instant::now();
                     for (_, done) in steps {
                         pausing.demand(Duration::ZERO);
@@ -66,9 +67,13 @@ impl<D: Database> WriterEpoch<'_, D> {
             if self.tick_paused(is_dormant)? || worked_at + DORMANT_TIME_MAX <= ticked_at {
                 worked_at = ticked_at;
             }
-            let has_stray_reader = READER_STOP_TIMEOUT < began.elapsed() && self.feed.has_readers();
+            let has_stray_reader = READER_STOP_TIMEOUT < began.elapsed() && self.held.feed.has_readers();
             let is_turned_off = is_dormant && matches!(self.process.instance.pause_policy.read(), Ok(None));
-            if self.feed.has_starting_reader() || has_stray_reader || is_turned_off {
+            if self.held.feed.has_starting_reader()
+                || has_stray_reader
+                || is_turned_off
+                || self.process.mesh.is_member()
+            {
                 pausing.demand(Duration::ZERO);
             }
         }
@@ -77,39 +82,42 @@ impl<D: Database> WriterEpoch<'_, D> {
     /// Returns whether there is work that needs regular ticks.
     fn tick_paused(&mut self, is_dormant: bool) -> Result<bool, Ended> {
         for (reader, _) in &self.paused_readers {
-            self.feed.release_if_disconnected(reader);
+            self.held.feed.release_if_disconnected(reader);
         }
-        let floor = self.shipping.shipper.floor();
-        self.raise_floor();
+        let floor = self.held.shipping.shipper.floor();
+        self.held.raise_floor(self.process, Lsn::MAX);
         if !is_dormant || !self.process.status.borrow().quorum.missing.is_empty() {
-            self.shipping.tick()?;
+            self.held.shipping.tick()?;
         }
         self.maintain(|| None)?;
-        Ok(floor < self.shipping.shipper.floor()
-            || 0 < self.feed.pins_count()
-            || self.holding.holder.changes().next().is_some())
+        Ok(floor < self.held.shipping.shipper.floor()
+            || 0 < self.held.feed.pins_count()
+            || self.held.holding.holder.changes().next().is_some())
     }
 
     /// Starts a server at the end of the log, as a new epoch would after volume recovery.
     pub(super) async fn resume(&mut self) -> Result<D::Server, Ended> {
         let process = self.process;
+        if !process.mesh.permits_writing() {
+            return Err(Ended::Reassigned);
+        }
         process.pausing.note_resuming();
         process.database.check_settings()?;
         let end = self.volume_end();
         let restore = async |end: VolumeEnd<'_>| process.database.restore(end).await;
-        let (catalog, restored, flush) = process.restore_at(&end, &self.shipping.copies, restore).await?;
-        self.catalog.replace(catalog);
-        self.shipping.tick()?;
-        process.ship_first(&mut self.shipping, flush).await?;
+        let (catalog, restored, flush) = process.restore_at(&end, &self.held.shipping.copies, restore).await?;
+        self.held.catalog.replace(catalog);
+        self.held.shipping.tick()?;
+        process.ship_first(&mut self.held.shipping, flush).await?;
         process.stage.set(Stage::Recovered);
         process
             .database
-            .start(restored, self.catalog.clone(), self.source.clone())
+            .start(restored, self.held.catalog.clone(), self.held.source.clone())
     }
 
     /// What volume recovery would find now, as far as an engine needs it.
     fn volume_end(&self) -> RecoveredVolume {
-        let (shipper, descriptor) = (&self.shipping.shipper, self.holding.holder.descriptor());
+        let (shipper, descriptor) = (&self.held.shipping.shipper, self.held.holding.holder.descriptor());
         assert_eq!(
             shipper.durable(),
             shipper.sent_end(),
@@ -123,7 +131,7 @@ impl<D: Database> WriterEpoch<'_, D> {
             others: Vec::new(),
             branch: shipper.durable(),
             last: shipper.durable_position(),
-            marks: self.shipping.last_marks.clone(),
+            marks: self.held.shipping.last_marks.clone(),
         }
     }
 }

@@ -13,6 +13,7 @@ const SETTINGS: &str = "SET sql_log_off = 1, sql_log_bin = 0, slow_query_log = 0
                         max_statement_time = 0, lock_wait_timeout = 10, NAMES utf8mb4";
 
 /// The way to an instance's MariaDB.
+#[derive(Clone)]
 pub struct Session {
     socket: PathBuf,
 }
