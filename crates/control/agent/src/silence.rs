@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
-use cluster_config::hosts;
+use anyhow::{Result, bail};
+use cluster_config::{global, hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage};
 use cluster_config::probe::{ask_node_all, caller, descriptor};
 use planner::silence::{NAMING_GRACE, take_over, unheard_for};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::sleep;
+use volume::VolumeDescriptor;
 use wire_format::lease::LEASE_TERM;
 use wire_format::{Request, Response};
 
@@ -68,7 +69,12 @@ async fn examine(agent: Shared, writer: InstanceEntry) {
 /// Returns the pause before the next attempt. `expired_at` is when this host first found the lease expired.
 async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut Option<Instant>) -> Result<Duration> {
     let (layout, known_expiry) = (agent.borrow().layout.clone(), expired_at.take());
-    let unheard = survey(&layout, writer).await?;
+    let unheard = match descriptor(&layout.control()).await? {
+        Some(volume) => survey(&layout, writer, &volume).await?,
+        // A receiver that is seeding has no lease, and its successor continues the copy.
+        None if global::other_primary(&layout)?.is_some() => agent.borrow().silence_of(hosts::name_of(&writer.host)),
+        None => bail!("its volume is being created"),
+    };
     if unheard < LEASE_TERM {
         return Ok(LEASE_TERM - unheard);
     }
@@ -92,10 +98,7 @@ async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut
 }
 
 /// For how long no write quorum has heard the writer. It waits for no node once that is a lease term.
-async fn survey(layout: &Layout, writer: &InstanceEntry) -> Result<Duration> {
-    let volume = descriptor(&layout.control())
-        .await?
-        .context("its volume is being created")?;
+async fn survey(layout: &Layout, writer: &InstanceEntry, volume: &VolumeDescriptor) -> Result<Duration> {
     let (group, caller, mut answers) = (&volume.groups[0], caller(layout)?, JoinSet::new());
     for node in Cluster::load(&layout.home())?.storage {
         let is_member = group.all_members().iter().any(|member| member.node == node.name);

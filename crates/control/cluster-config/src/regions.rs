@@ -92,6 +92,16 @@ impl Regions {
         files::load_json(&file(layout))
     }
 
+    /// Adds to a transaction that a store without a region gets these records.
+    pub fn create(&self, store: &dyn Store, transaction: &mut Transaction) -> Result<()> {
+    for (name, peer) in &self.peers {
+        transaction
+            .put
+            .push((format!("{PEERS}{name}"), serde_json::to_string(peer)?));
+    }
+self.own.create(store, transaction)
+    }
+
     /// Replaces the file.
     pub fn store(&self, layout: &Layout) -> Result<()> {
         write_atomically(&file(layout), &serde_json::to_vec_pretty(self)?)

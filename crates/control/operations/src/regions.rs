@@ -7,7 +7,7 @@ mod databases;
 mod invitation;
 mod peers;
 pub(crate) mod protocol;
-mod rendering;
+pub(crate) mod rendering;
 pub(crate) mod seeding;
 mod service;
 

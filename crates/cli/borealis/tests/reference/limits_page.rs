@@ -352,6 +352,11 @@ fn fixed() -> String {
             operations::membership::HOSTS_MAX.to_string(),
             "The join is refused.",
         ),
+        (
+            "Regions that are peers of each other",
+            cluster_config::regions::SHARES_COUNT.to_string(),
+            "The join is refused.",
+        ),
         ("Readers", READERS_MAX.to_string(), "The request is refused."),
         (
             "Cooldown of reader autoscaling",

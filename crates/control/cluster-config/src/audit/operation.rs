@@ -5,6 +5,7 @@ use control_api::audit::AuditRequest;
 use control_api::clusters::ClusterRequest;
 use control_api::hosts::{HostRequest, Scope};
 use control_api::parameters::ParameterRequest;
+use control_api::regions::RegionRequest;
 use control_api::storage::StorageRequest;
 use control_api::{Error, ErrorCode, Request, word};
 
@@ -19,7 +20,7 @@ pub fn entry(cluster: Option<&str>, request: &Request) -> Entry {
     let cluster = match request {
         // A clone belongs in the history of the cluster whose data it copies.
         Request::Cluster(ClusterRequest::CloneCluster(_)) => cluster.or(Some(FIRST_NAME)),
-        Request::Cluster(_) if subject.is_some() => subject.as_deref(),
+        Request::Cluster(_) | Request::Region(RegionRequest::AttachCluster(_)) if subject.is_some() => subject.as_deref(),
         _ if concerns_directory(request) => cluster,
         _ => cluster.or(Some(FIRST_NAME)),
     };
@@ -63,6 +64,7 @@ fn concerns_directory(request: &Request) -> bool {
         Request::Host(HostRequest::StartHost(_) | HostRequest::StopHost(_) | HostRequest::Upgrade(_))
         | Request::Audit(AuditRequest::ArchiveAuditLog(_))
         | Request::Membership(_)
+        | Request::Region(RegionRequest::ForgetRegion(_))
         | Request::Access(_)
         | Request::Notification(_) => true,
         _ => false,

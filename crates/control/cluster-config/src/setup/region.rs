@@ -20,7 +20,7 @@ use crate::layout::{Cluster, Layout, Ports, write_atomically};
 use crate::network::{self, Network};
 use crate::place::Place;
 use crate::primary_settings::PrimarySettings;
-use crate::regions::{PEERS, Regions};
+use crate::regions::Regions;
 use crate::settings_bundle::Bundle;
 use crate::shared_files::CREDENTIALS;
 use crate::wrapped_keys::record::KeyVersion;
@@ -127,7 +127,7 @@ impl Attempt {
 
         let store = RedbStore::open(&home.metadata_file()).context("create the metadata store")?;
         records::transact(&store, |transaction| {
-            admitted.regions.own.create(&store, transaction)?;
+            admitted.regions.create(&store, transaction)?;
             add_records(transaction, home, admitted, &choices.host)
         })?;
         authority::found(home, &store, self.authority)?;
@@ -188,11 +188,6 @@ fn add_records(transaction: &mut Transaction, home: &Layout, admitted: &Admitted
         (format!("{MEMBERS}{FIRST_HOST}"), serde_json::to_string(host)?),
         (global::key(home), serde_json::to_string(&admitted.record)?),
     ]);
-    for (name, peer) in &admitted.regions.peers {
-        transaction
-            .put
-            .push((format!("{PEERS}{name}"), serde_json::to_string(peer)?));
-    }
     Ok(())
 }
 

@@ -228,7 +228,8 @@ pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<
             if let Some(failure) = status.failure {
                 return Err(start_failure(name, &failure).into());
             }
-            status.accepts_clients()
+            // A receiver may be seeding for hours.
+            status.accepts_clients() || status.is_receiver
         }
         Kind::Storage => {
             let host = Cluster::load(layout)?;

@@ -97,7 +97,7 @@ impl Attachment {
             ));
         }
         cluster_config::records::delete(&store, layout.as_ref().map(global::key).as_slice())?;
-        rendering::render(context.home, &store).map(drop)
+        layout.map_or(Ok(()), |layout| global::render(&layout, None))
     }
 
     fn describe(&self, home: &Layout) -> Result<NewMember> {

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::regions::Regions;
-use cluster_config::{engines, global, records, shared_files};
+use cluster_config::layout::{Layout, write_atomically};
+use cluster_config::regions::{OWN, PEERS, Regions};
+use cluster_config::{engines, files, global, records, shared_files};
 use control_api::membership::HostRole;
 use global_state::Record;
 use ipnet::IpNet;
 use metadata_store::{Connection, Store};
 
 const PREFIX: &str = "regions/";
+/// Has the store's revision at the last change of the rendered files.
+const REVISION_FILE: &str = "control/regions-revision";
 /// The longest wait for a change. A cluster's folder can reach this host after its record.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -66,7 +68,8 @@ pub(super) fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
     let Some(regions) = Regions::read(store)? else {
         return Ok(stored.revision);
     };
-    if !Regions::load(home).is_ok_and(|rendered| rendered.as_ref() == Some(&regions)) {
+    let mut is_changed = !Regions::load(home).is_ok_and(|rendered| rendered.as_ref() == Some(&regions));
+    if is_changed {
         regions.store(home)?;
     }
     for (layout, _) in home.clusters()? {
@@ -74,7 +77,62 @@ pub(super) fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
             .get(&global::key(&layout))
             .map(records::parse::<Record>)
             .transpose()?;
+        is_changed |= !global::load(&layout).is_ok_and(|rendered| rendered == record);
         global::render(&layout, record.as_ref())?;
     }
+    if is_changed {
+        write_atomically(&home.directory().join(REVISION_FILE), stored.revision.to_string().as_bytes())?;
+    }
     Ok(stored.revision)
+}
+
+/// Replaces the records in an older copy of the store with this host's files. Otherwise a recovery of the store could undo a
+/// switchover or a removal.
+pub(crate) fn restore(home: &Layout, copy: &dyn Store, copy_revision: u64) -> Result<()> {
+    let revision = files::load_json::<u64>(&home.directory().join(REVISION_FILE))?;
+    let Some(regions) = Regions::load(home)?.filter(|_| Some(copy_revision) < revision) else {
+        return Ok(());
+    };
+    let peers = records::read(copy, PEERS)?.into_iter().map(|entry| entry.key);
+    records::delete(copy, &Vec::from_iter(peers.chain([OWN.to_owned()])))?;
+    records::transact(copy, |transaction| regions.create(copy, transaction))?;
+    for (layout, _) in home.clusters()? {
+        global::update(copy, &layout, |record| global::load(&layout).map(|rendered| *record = rendered))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_config::regions::Own;
+    use cluster_config::setup::{self, NewVolume};
+    use global_state::{History, Shared};
+    use metadata_store::MemoryStore;
+
+    use super::*;
+
+    #[test]
+    fn a_recovery_takes_the_files_only_if_they_are_newer_than_its_copy() -> Result<()> {
+        let home = Layout::new(std::env::temp_dir().join(format!("borealis-regions-{}", std::process::id())));
+        setup::create(&home, 5433, None, &[], NewVolume::default(), None)?;
+        let (lost, copy, name) = (MemoryStore::default(), MemoryStore::default(), || "us".to_owned());
+        let shared = Shared {
+            id: name(),
+            history: History::new(name()),
+            members: BTreeMap::new(),
+            settings: Default::default(),
+        };
+        let record = Record::new(name(), name(), shared);
+        records::transact(&lost, |transaction| Own { name: name(), index: 3 }.create(&lost, transaction))?;
+        for wanted in [Some(record), None] {
+            let before = global::update(&lost, &home, |stored| Ok(std::mem::replace(stored, wanted.clone())))?;
+            let revision = render(&home, &lost)?;
+            restore(&home, &copy, revision)?;
+            assert_eq!(global::read(&copy, &home)?, before);
+            restore(&home, &copy, revision - 1)?;
+            assert_eq!(global::read(&copy, &home)?, wanted);
+            assert_eq!(Regions::read(&copy)?, Regions::read(&lost)?);
+        }
+        Ok(std::fs::remove_dir_all(home.directory())?)
+    }
 }

@@ -142,7 +142,8 @@ fn prepare(request: &RecoverMetadata, context: &Context<'_>) -> Result<Prepared>
         .incarnation
         .max(Incarnation::of_revision(copy.revision))
         .recovered_on(&hosts.own);
-    let (draft, survey) = (Draft::new(copy)?, Survey::take(context.home, None)?);
+    let (revision, draft, survey) = (copy.revision, Draft::new(copy)?, Survey::take(context.home, None)?);
+    crate::regions::rendering::restore(context.home, draft.store(), revision)?;
     verify(request, &draft, &survey)?;
     Ok(Prepared {
         hosts,
