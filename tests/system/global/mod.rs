@@ -2,5 +2,7 @@
 
 mod clocks;
 mod host_loss;
+mod joining;
 mod links;
 mod rivals;
+mod upkeep;

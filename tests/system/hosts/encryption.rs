@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use harness::hosts::{self, DISK, Host, Ledger};
 use harness::marker;
 
-fn install_key(host: &Host) -> Result<()> {
+pub(crate) fn install_key(host: &Host) -> Result<()> {
     let text = "0123456789abcdef".repeat(4);
     host.shell(&format!(
         "cd {DISK}; echo {text} > key; chmod 400 key; chown postgres key"

@@ -1,6 +1,6 @@
 //! Clusters that span several hosts, which `harness::hosts` builds from namespaces.
 
-mod encryption;
+pub(crate) mod encryption;
 mod failures;
 mod faults;
 mod identities;
@@ -11,4 +11,4 @@ mod operations;
 mod placement;
 mod read_quorum;
 pub mod sessions;
-mod upgrades;
+pub(crate) mod upgrades;

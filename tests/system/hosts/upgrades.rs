@@ -14,7 +14,7 @@ const BROKEN_AGENT: Option<&str> = Some(r"s|run/agent\.lock|run/agent/lock|g");
 const BROKEN_LIBRARIES: Option<&str> = Some(r"s|(?<!^)\x7fELF\x02\x01\x01|\x7fELF\x01\x01\x01|g");
 
 /// Installs another build where every host sees it. A defect is a substitution in the program's bytes.
-fn build(network: &Network, name: &str, defect: Option<&str>) -> Result<PathBuf> {
+pub(crate) fn build(network: &Network, name: &str, defect: Option<&str>) -> Result<PathBuf> {
     let path = network.shared_folder().join(name);
     let copied = Command::new("strip")
         .arg("-o")
@@ -29,7 +29,7 @@ fn build(network: &Network, name: &str, defect: Option<&str>) -> Result<PathBuf>
     Ok(path)
 }
 
-fn upgrade(host: &Host, program: &Path) -> Result<Vec<String>> {
+pub(crate) fn upgrade(host: &Host, program: &Path) -> Result<Vec<String>> {
     let result: Value = serde_json::from_str(&host.shell(&format!("{} upgrade --json", program.display()))?)?;
     Ok(serde_json::from_value(result["steps"].clone())?)
 }
@@ -41,7 +41,7 @@ fn assert_fails(host: &Host, program: &Path, reason: &str) {
 }
 
 /// Checks that the directory has only this program, and that no process runs a file that was replaced.
-fn assert_runs(host: &Host, program: &Path) -> Result<()> {
+pub(crate) fn assert_runs(host: &Host, program: &Path) -> Result<()> {
     let files = host.shell(&format!(
         "cmp {} {DIRECTORY}/bin/borealis; ls {DIRECTORY}/bin",
         program.display()

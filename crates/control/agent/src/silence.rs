@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster_config::{global, hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage};
 use cluster_config::probe::{ask_node_all, caller, descriptor};
+use cluster_config::{global, hosts};
 use planner::silence::{NAMING_GRACE, take_over, unheard_for};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::sleep;

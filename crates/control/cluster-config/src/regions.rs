@@ -94,12 +94,12 @@ impl Regions {
 
     /// Adds to a transaction that a store without a region gets these records.
     pub fn create(&self, store: &dyn Store, transaction: &mut Transaction) -> Result<()> {
-    for (name, peer) in &self.peers {
-        transaction
-            .put
-            .push((format!("{PEERS}{name}"), serde_json::to_string(peer)?));
-    }
-self.own.create(store, transaction)
+        for (name, peer) in &self.peers {
+            transaction
+                .put
+                .push((format!("{PEERS}{name}"), serde_json::to_string(peer)?));
+        }
+        self.own.create(store, transaction)
     }
 
     /// Replaces the file.

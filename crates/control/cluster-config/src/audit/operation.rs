@@ -20,7 +20,9 @@ pub fn entry(cluster: Option<&str>, request: &Request) -> Entry {
     let cluster = match request {
         // A clone belongs in the history of the cluster whose data it copies.
         Request::Cluster(ClusterRequest::CloneCluster(_)) => cluster.or(Some(FIRST_NAME)),
-        Request::Cluster(_) | Request::Region(RegionRequest::AttachCluster(_)) if subject.is_some() => subject.as_deref(),
+        Request::Cluster(_) | Request::Region(RegionRequest::AttachCluster(_)) if subject.is_some() => {
+            subject.as_deref()
+        }
         _ if concerns_directory(request) => cluster,
         _ => cluster.or(Some(FIRST_NAME)),
     };

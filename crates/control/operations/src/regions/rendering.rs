@@ -81,7 +81,10 @@ pub(super) fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
         global::render(&layout, record.as_ref())?;
     }
     if is_changed {
-        write_atomically(&home.directory().join(REVISION_FILE), stored.revision.to_string().as_bytes())?;
+        write_atomically(
+            &home.directory().join(REVISION_FILE),
+            stored.revision.to_string().as_bytes(),
+        )?;
     }
     Ok(stored.revision)
 }
@@ -97,7 +100,9 @@ pub(crate) fn restore(home: &Layout, copy: &dyn Store, copy_revision: u64) -> Re
     records::delete(copy, &Vec::from_iter(peers.chain([OWN.to_owned()])))?;
     records::transact(copy, |transaction| regions.create(copy, transaction))?;
     for (layout, _) in home.clusters()? {
-        global::update(copy, &layout, |record| global::load(&layout).map(|rendered| *record = rendered))?;
+        global::update(copy, &layout, |record| {
+            global::load(&layout).map(|rendered| *record = rendered)
+        })?;
     }
     Ok(())
 }
@@ -123,7 +128,9 @@ mod tests {
             settings: Default::default(),
         };
         let record = Record::new(name(), name(), shared);
-        records::transact(&lost, |transaction| Own { name: name(), index: 3 }.create(&lost, transaction))?;
+        records::transact(&lost, |transaction| {
+            Own { name: name(), index: 3 }.create(&lost, transaction)
+        })?;
         for wanted in [Some(record), None] {
             let before = global::update(&lost, &home, |stored| Ok(std::mem::replace(stored, wanted.clone())))?;
             let revision = render(&home, &lost)?;
