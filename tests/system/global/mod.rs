@@ -6,3 +6,4 @@ mod joining;
 mod links;
 mod rivals;
 mod upkeep;
+mod sessions;

@@ -14,10 +14,10 @@ use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished};
 const HEALTH_PORT: u16 = 5481;
 
 /// A session with and one without TLS at each of some hosts, and what each answered at first.
-struct Sessions(Vec<(Wire, Vec<String>)>);
+pub struct Sessions(Vec<(Wire, Vec<String>)>);
 
 impl Sessions {
-    fn open(hosts: &[Host]) -> Result<Sessions> {
+    pub fn open(hosts: &[Host]) -> Result<Sessions> {
         hosts[0].sql(SETUP)?;
         let mut sessions = Vec::new();
         for host in hosts {
@@ -30,7 +30,7 @@ impl Sessions {
         Ok(Sessions(sessions))
     }
 
-    fn check(&mut self, after: &str) -> Result<()> {
+    pub fn check(&mut self, after: &str) -> Result<()> {
         for (index, (wire, answers)) in self.0.iter_mut().enumerate() {
             let what = format!("session {index} after {after}");
             assert_eq!(all_answers(wire).context(what.clone())?, *answers, "{what}");
@@ -42,11 +42,11 @@ impl Sessions {
     }
 }
 
-fn row(value: &str) -> String {
+pub fn row(value: &str) -> String {
     format!("T, D {value}, C SELECT 1, Z I")
 }
 
-fn urls(host: &Host) -> Result<[String; 2]> {
+pub fn urls(host: &Host) -> Result<[String; 2]> {
     Ok([host.url()?, encrypted(&host.url()?, &host.directory())])
 }
 
@@ -58,7 +58,7 @@ pub fn health(host: &Host, path: &str) -> Result<u16> {
     Ok(response.split(' ').nth(1).context("a status line")?.parse()?)
 }
 
-fn wait_for_sleepers(network: &Network, count: usize) -> Result<()> {
+pub fn wait_for_sleepers(network: &Network, count: usize) -> Result<()> {
     let sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
     network.wait_for("the statements to run", || {
         Ok(network.sql(sleepers)? == count.to_string())

@@ -24,6 +24,9 @@ fn statements_see_the_cluster_and_wait_for_its_readers() -> Result<()> {
     second.sql("SET ROLE somebody; SET search_path = nowhere")?;
     for session in [&writer, &second] {
         until(&cluster, session, MEMBERS, "instance-1|t\nreader-1|f\nreader-2|f")?;
+        let standalone = "SELECT aws_region IS NULL, rpo_lag_in_msec FROM aurora_global_db_status();
+            SELECT count(*), count(visibility_lag_in_msec) FROM aurora_global_db_instance_status()";
+        assert_eq!(session.sql(standalone)?, "t|-1\n3|2");
     }
     assert_eq!(
         second.sql("SELECT aurora_db_instance_identifier(), borealis_role()")?,
