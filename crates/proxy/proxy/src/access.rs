@@ -68,6 +68,10 @@ impl Access {
         port.ok_or_else(|| io::Error::other(format!("no endpoint has the address {local}")))
     }
 
+    pub(crate) fn is_alias(&self, local: SocketAddr) -> bool {
+        self.admission.borrow().aliases.contains_key(&local)
+    }
+
     /// The aliases on this port that belong to an endpoint.
     fn aliases(&self, port: u16) -> Vec<IpAddr> {
         let admission = self.admission.borrow();

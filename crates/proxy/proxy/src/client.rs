@@ -143,6 +143,10 @@ impl Endpoint {
         has_place: bool,
         relayed: Option<&Arc<Relayed>>,
     ) -> Result<(), StartupError> {
+        // The cluster endpoint stands in at the alias of a reader endpoint that does not exist, but not across regions.
+        if relayed.is_none() && self.peers.is_region_headless() && self.access.is_alias(client.local_addr()?) {
+            return boxed(self.refuse_headless(client)).await;
+        }
         if self.protocol == Protocol::Mysql {
             return Ok(boxed(self.serve_mysql(client, has_place, relayed.map(Arc::as_ref))).await?);
         }

@@ -52,7 +52,7 @@ impl Endpoint {
             return refuse(client, address, Refusal::without_place()).await;
         }
         if self.is_headless() {
-            return refuse(client, address, self.without_server()).await;
+            return refuse(client, address, Refusal::headless()).await;
         }
         let login = if address.is_loopback() {
             None

@@ -31,6 +31,18 @@ impl Endpoint {
         }
     }
 
+    /// Refuses a client that wants a reader in a region without any.
+    pub(super) async fn refuse_headless(&self, mut client: TcpStream) -> Result<(), StartupError> {
+        if self.protocol == Protocol::Mysql {
+            let address = client.peer_addr()?.ip();
+            return Ok(mysql::refuse(client, address, Refusal::headless()).await?);
+        }
+        match self.first_message(&mut client, None).await? {
+            Some(startup) => self.refuse(client, &startup, Refusal::headless()).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// Reads a client's first message, and waits until its address may start a login. `None`: the client was refused.
     pub(super) async fn first_message(
         &self,

@@ -89,6 +89,13 @@ impl Refusal {
         }
     }
 
+    pub(super) fn headless() -> Refusal {
+        Refusal {
+            reason: Reason::NoWriter,
+            text: "this secondary region has no readers: connect to its cluster endpoint".to_owned(),
+        }
+    }
+
     pub(super) fn without_place() -> Refusal {
         Refusal {
             reason: Reason::NoPlace,
@@ -253,7 +260,7 @@ impl Endpoint {
                 }
             }
             if self.is_headless() {
-                return Step::Found(Found::Nothing(self.without_server()));
+                return Step::Found(Found::Nothing(Refusal::headless()));
             }
             self.demand.notify_one();
             self.doorway.note_held();
@@ -391,18 +398,13 @@ impl Endpoint {
 
     /// Whether this endpoint needs a server in a region that has none, so that it would hold its clients in vain.
     pub(super) fn is_headless(&self) -> bool {
-        let regions = self.peers.network.regions.borrow();
-        self.spread.is_some()
-            && regions
-                .as_ref()
-                .is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
+        self.spread.is_some() && self.peers.is_region_headless()
     }
 
     pub(super) fn without_server(&self) -> Refusal {
         let writer = self.writer.borrow();
         let primary = writer.as_ref().and_then(|writer| foreign_region(&writer.name));
         let text = match (&self.spread, primary) {
-            _ if self.is_headless() => "this secondary region has no readers: connect to its cluster endpoint",
             (Some(_), _) => "no instance of this endpoint is available",
             (None, Some(primary)) => &format!("the writer in the primary region, {primary}, is unreachable"),
             (None, None) => "there is no writer: a failover takes longer than the endpoint holds connections",

@@ -144,6 +144,12 @@ impl Peers {
             .cloned()
     }
 
+    /// Whether this is a secondary region without readers.
+    pub(crate) fn is_region_headless(&self) -> bool {
+        let regions = self.network.regions.borrow();
+        regions.as_ref().is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
+    }
+
     /// Whether the writer runs on this host.
     pub(crate) fn has_writer(&self) -> bool {
         self.writer
