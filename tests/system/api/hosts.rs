@@ -1,9 +1,11 @@
 //! The API on several hosts, with aws-cli on a machine that is none of them.
 
+use std::fmt::Display;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::hosts::{self, Host};
+use harness::hosts::{self, Host, PORT};
+use harness::regions::Regions;
 use serde_json::Value;
 
 /// aws-cli with the environment that one host prints.
@@ -32,6 +34,27 @@ impl Client {
         let output = Command::new("sh").args(["-c", &script]).arg(super::python()).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Whether a token of this client admits the user `app` at an endpoint.
+    fn logs_in(&self, host: &Host, port: impl Display) -> Result<bool> {
+        let address = host.address();
+        let token = self.output(&format!(
+            "rds generate-db-auth-token --hostname {address} --port {port} --username app"
+        ))?;
+        let mut psql = Command::new("psql");
+        psql.args([
+            "-Xwc",
+            "SELECT",
+            &format!("postgres://app@{address}:{port}/postgres?sslmode=require"),
+        ]);
+        let output = psql.env("PGPASSWORD", token.trim()).output()?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            output.status.success() || error.contains("password authentication failed"),
+            "{error}"
+        );
+        Ok(output.status.success())
     }
 
     fn create_instance(&self, name: &str) -> Result<Value> {
@@ -145,28 +168,24 @@ fn a_token_works_through_every_host_until_any_host_revokes_its_key() -> Result<(
         a.borealis(&["sql", "-c", "CREATE USER app IN ROLE rds_iam"])?;
         let client = Client::of(&b)?;
         let port = client.aws("rds describe-db-clusters --query 'DBClusters[0].Port'")?;
-        let admits = |host: &Host| -> Result<bool> {
-            let address = host.address();
-            let token = client.output(&format!(
-                "rds generate-db-auth-token --hostname {address} --port {port} --username app"
-            ))?;
-            let mut psql = Command::new("psql");
-            psql.args([
-                "-Xwc",
-                "SELECT",
-                &format!("postgres://app@{address}:{port}/postgres?sslmode=require"),
-            ]);
-            let output = psql.env("PGPASSWORD", token.trim()).output()?;
-            let error = String::from_utf8_lossy(&output.stderr);
-            ensure!(
-                output.status.success() || error.contains("password authentication failed"),
-                "{error}"
-            );
-            Ok(output.status.success())
-        };
+        let admits = |host| client.logs_in(host, &port);
         ensure!(admits(&a)? && admits(&b)? && admits(&c)?);
         c.borealis(&["key", "remove", "admin"])?;
         ensure!(!admits(&b)?);
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_token_needs_a_key_of_the_region_whose_instance_serves_it() -> Result<()> {
+    hosts::isolated(|network| {
+        let (_regions, [us, eu]) = Regions::start(network, &[], &[])?;
+        us.sql("CREATE USER app IN ROLE rds_iam")?;
+        eu.wait_until_equal(&us, "pg_auth_members")?;
+        let (of_us, of_eu, host) = (Client::of(&us.host())?, Client::of(&eu.host())?, eu.host());
+        ensure!(of_us.logs_in(&host, PORT)? && !of_eu.logs_in(&host, PORT)?);
+        ensure!(of_eu.logs_in(&host, PORT + 1)? && !of_us.logs_in(&host, PORT + 1)?);
         Ok(())
     })
 }

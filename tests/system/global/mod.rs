@@ -5,5 +5,5 @@ mod host_loss;
 mod joining;
 mod links;
 mod rivals;
-mod upkeep;
 mod sessions;
+mod upkeep;

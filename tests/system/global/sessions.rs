@@ -4,15 +4,17 @@ use anyhow::{Result, ensure};
 use harness::SOON;
 use harness::hosts::{self, PORT};
 use harness::regions::{Region, Regions};
-use harness::wire::{Wire, query};
+use harness::wire::{Wire, encrypted, query};
 
 use crate::hosts::sessions::{Sessions, health, row, urls, wait_for_sleepers};
 use crate::sessions::kept_clients::ONE;
 
-const REGIONS: &str = "SELECT aws_region, durability_lag_in_msec = -1, 0 <= rpo_lag_in_msec, last_lag_calculation_time = 'epoch'
+const REGIONS: &str =
+    "SELECT aws_region, durability_lag_in_msec = -1, 0 <= rpo_lag_in_msec, last_lag_calculation_time = 'epoch'
     FROM aurora_global_db_status() WHERE 0 < highest_lsn_written ORDER BY 2";
 const INSTANCES: &str = "SELECT aws_region, session_id = 'MASTER_SESSION_ID', visibility_lag_in_msec IS NULL
     FROM aurora_global_db_instance_status() WHERE 0 < durable_lsn ORDER BY 1, 2";
+const IS_STANDALONE: &str = "SELECT aws_region IS NULL FROM aurora_global_db_status()";
 const DIVERGED: &str = "E 57P01 borealis: the global database has failed over";
 
 fn wait_for_rows(region: &Region, port: u16, statement: &str, expected: &str) -> Result<()> {
@@ -84,7 +86,14 @@ fn sessions_of_both_regions_follow_the_writer_through_switchovers() -> Result<()
             assert_eq!(in_block.sql("COMMIT")?, "E 40001, Z I");
             assert_eq!(open_with_tls(from)?.sql("TABLE written")?, ONE);
             let (from, to) = (from.host(), to.host());
-            assert_eq!([health(&to, "/writer")?, health(&from, "/writer")?, health(&from, "/ready")?], [200, 503, 200]);
+            assert_eq!(
+                [
+                    health(&to, "/writer")?,
+                    health(&from, "/writer")?,
+                    health(&from, "/ready")?
+                ],
+                [200, 503, 200]
+            );
         }
         Ok(())
     })
@@ -109,12 +118,20 @@ fn a_secondary_without_its_link_serves_reads_and_keeps_idle_sessions() -> Result
         assert_eq!(us.sql(INSTANCES)?, "us|f|f\nus|t|t");
         let wait = format!("SELECT borealis_wait_for_lsn('{lsn}', 100); SELECT count(*) FROM written");
         assert_eq!(eu.read(&wait)?, "f\n1");
-        assert_eq!([health(&us.host(), "/ready")?, health(&eu.host(), "/ready")?], [200, 200]);
+        assert_eq!(
+            [health(&us.host(), "/ready")?, health(&eu.host(), "/ready")?],
+            [200, 200]
+        );
 
         regions.heal()?;
         sessions.check("the link's return")?;
         wait_for_rows(&eu, PORT + 1, &wait, "t\n2")?;
-        for (region, command) in [(&us, "failover"), (&eu, "restart proxy"), (&us, "restart proxy"), (&eu, "stop writer")] {
+        for (region, command) in [
+            (&us, "failover"),
+            (&eu, "restart proxy"),
+            (&us, "restart proxy"),
+            (&eu, "stop writer"),
+        ] {
             region.borealis(&Vec::from_iter(command.split(' ')))?;
             sessions.check(&format!("{command} in {}", region.name()))?;
         }
@@ -154,7 +171,7 @@ fn no_session_continues_on_a_history_that_may_lack_its_commits() -> Result<()> {
         eu.borealis(&["global", "switchover", "us"])?;
         assert_eq!(later.sql("TABLE written")?, ONE);
         us.borealis(&["global", "remove", "eu"])?;
-        wait_for_rows(&eu, PORT, "SELECT aws_region IS NULL FROM aurora_global_db_status()", "t")?;
+        wait_for_rows(&eu, PORT, IS_STANDALONE, "t")?;
         assert_closed(&later.sql("TABLE written")?, DIVERGED);
         Ok(())
     })
@@ -175,5 +192,50 @@ fn mariadb_clients_reach_the_writer_from_either_region() -> Result<()> {
         assert_eq!(eu.sql("SELECT n FROM shop.t")?, "2");
         assert_refused(us.sql("SELECT 1"), "the primary region, eu, is unreachable");
         Ok(())
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions() -> Result<()> {
+    hosts::isolated(|network| {
+        let (_regions, [us, eu]) = Regions::start(network, &[], &["--headless"])?;
+        let at_reader_alias = eu.host().url()?.replace(&eu.host().address().to_string(), "127.0.2.1");
+        assert_refused(
+            eu.host().shell(&format!("psql -Xc SELECT '{at_reader_alias}'")),
+            "has no readers",
+        );
+
+        us.borealis(&["global", "remove", "eu"])?;
+        wait_for_rows(&eu, PORT, IS_STANDALONE, "t")?;
+        eu.borealis(&[
+            "global",
+            "attach",
+            "main",
+            "--as",
+            "other",
+            "--port",
+            "6000",
+            "--headless",
+        ])?;
+        eu.borealis(&[
+            "endpoint",
+            "add",
+            "all",
+            "--cluster",
+            "other",
+            "--port",
+            "6001",
+            "--except",
+        ])?;
+        assert_refused(eu.host().sql_at(6001, "SELECT 1"), "has no readers");
+
+        let mut sessions = Sessions::open(&[us.host()])?;
+        let mut forwarded = Wire::open(&encrypted(&eu.host().url_at(6000)?, &us.host().directory()))?;
+        assert_eq!(forwarded.sql("SELECT count(*) FROM own.t")?, ONE);
+        us.borealis(&["global", "switchover", "eu"])?;
+        sessions.check("the switchover")?;
+        assert_eq!(forwarded.sql("SELECT count(*) FROM own.t")?, ONE);
+        wait_for_rows(&eu, 6001, "SELECT borealis_role()", "writer")
     })
 }

@@ -147,7 +147,9 @@ impl Peers {
     /// Whether this is a secondary region without readers.
     pub(crate) fn is_region_headless(&self) -> bool {
         let regions = self.network.regions.borrow();
-        regions.as_ref().is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
+        regions
+            .as_ref()
+            .is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
     }
 
     /// Whether the writer runs on this host.
