@@ -22,7 +22,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(20);
 /// The pause between two queries of the reader, which is the resolution of the lag.
 const POLL_PAUSE: Duration = Duration::from_millis(4);
 /// The kinds of processes that make up the writer.
-const WRITER: [&str; 2] = ["postgres", "compute"];
+const WRITER: [&str; 2] = ["postgres", "instance"];
 
 #[derive(Args)]
 pub struct Sizes {
