@@ -180,7 +180,7 @@ async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
     let running = process(&agent.borrow(), &resolved).with_context(|| not_running(&resolved))?;
     let layout = agent.borrow().layout.clone();
     // The receiver of a secondary region has no server, so its instance process is killed.
-    if name == "writer" && cluster_config::global::load(&layout)?.is_none_or(|record| record.is_primary()) {
+    if name == "writer" && cluster_config::global::other_primary(&layout)?.is_none() {
         let status = instance_status(&layout, &resolved).await.with_context(
             || error!(Unavailable, "{resolved} does not answer"; "`borealis logs {resolved}` shows why"),
         )?;

@@ -16,9 +16,9 @@ use global_state::{Record, Refusal};
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The instance process restarts for each epoch, so a request is repeated for this long.
+/// How long a request is repeated while the agent restarts or replaces the instance.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a region may stay unreachable before that counts. Its connections break whenever it takes an epoch.
+/// How long a change waits for a region that is just connecting, as after a restart or a switchover.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REPLY_BYTES_MAX: u64 = 4 << 20;
 pub(super) const POLL: Duration = Duration::from_millis(20);

@@ -176,7 +176,7 @@ fn promote(layout: &Layout, promotion: &Promotion<'_>, order: Order) -> Result<N
         std::thread::sleep(POLL.max(began.elapsed() / 64));
         let view = match instance::observe(layout) {
             Ok(Some(view)) => view,
-            // The instance restarts for its next epoch. The record still shows whether the commit point is passed.
+            // While the instance restarts, the record still shows whether the commit point is passed.
             _ => instance::stored_view(instance::record(layout)?.ok_or_else(|| instance::standalone(layout))?),
         };
         let next = promotion.standing(&view);

@@ -17,8 +17,8 @@ impl Query for ListEndpoints {
         let layout = context.layout()?;
         let cluster = Cluster::load(&layout)?;
         let mut endpoints = vec![built_in(&layout, "cluster", cluster.port, cluster.writer())?];
-        if let Some(record) = cluster_config::global::load(&layout)?.filter(|record| !record.is_primary()) {
-            endpoints[0].instances = vec![format!("{}/writer", record.shared.primary())];
+        if let Some(primary) = cluster_config::global::other_primary(&layout)? {
+            endpoints[0].instances = vec![format!("{primary}/writer")];
         }
         if let Some(port) = cluster.reader_port {
             endpoints.push(built_in(&layout, "reader", port, cluster.readers())?);
