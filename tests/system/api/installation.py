@@ -1,6 +1,7 @@
 """A running Borealis directory, and the unmodified AWS clients that talk to it."""
 
 import contextlib
+import ctypes
 import json
 import os
 import random
@@ -21,6 +22,7 @@ import pytest
 PROGRAM = os.environ["BOREALIS_PROGRAM"]
 # How long a test waits for what happens at once on an idle machine.
 SOON_SECONDS = 180
+CLONE_NEWNET = 0x40000000
 
 
 def until(what, condition):
@@ -56,6 +58,21 @@ def checked(command, **options):
     return done.stdout
 
 
+@contextlib.contextmanager
+def loopback_network(*addresses):
+    """Enters a new network namespace, whose only device is loopback with these further addresses. It needs root."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as original:
+        assert libc.unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+        try:
+            checked(["ip", "link", "set", "lo", "up"])
+            for address in addresses:
+                checked(["ip", "address", "add", f"{address}/32", "dev", "lo"])
+            yield
+        finally:
+            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
 class Installation:
     """What `borealis up` and `eval "$(borealis api environment)"` give a user."""
 
@@ -65,11 +82,11 @@ class Installation:
 
     @classmethod
     @contextlib.contextmanager
-    def running(cls, *arguments):
+    def running(cls, *arguments, command=("up",)):
         installation = cls(Path(tempfile.mkdtemp(prefix="borealis-test-api-")))
         installation.directory.chmod(0o755)
         try:
-            installation.run("up", "--port", free_port(), *arguments)
+            installation.run(*command, "--port", free_port(), *arguments)
             installation.read_environment()
             yield installation
         finally:

@@ -1,16 +1,13 @@
 """Security groups and endpoints as remote clients see them, in a new network namespace, which needs root."""
 
-import ctypes
-import os
 import subprocess
 
 import pytest
-from installation import Installation, checked, until
+from installation import Installation, loopback_network, until
 from test_proxies import CREATION, PROXY
 
 pytestmark = pytest.mark.long
 
-CLONE_NEWNET = 0x40000000
 # A local connection to one of these addresses also comes from it.
 WRITER, READER, CUSTOM = "192.0.2.1", "192.0.2.2", "192.0.2.3"
 PASSWORD = "remote-password"
@@ -19,16 +16,8 @@ IS_READER = "SELECT pg_is_in_recovery()"
 
 @pytest.fixture(scope="module")
 def namespace():
-    libc = ctypes.CDLL(None, use_errno=True)
-    with open("/proc/thread-self/ns/net") as original:
-        assert libc.unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
-        try:
-            checked(["ip", "link", "set", "lo", "up"])
-            for address in (WRITER, READER, CUSTOM):
-                checked(["ip", "address", "add", f"{address}/32", "dev", "lo"])
-            yield
-        finally:
-            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+    with loopback_network(WRITER, READER, CUSTOM):
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,7 @@
 //! Global databases, whose regions `harness::regions` builds from namespaces.
 
 mod clocks;
+mod commands;
 mod host_loss;
 mod joining;
 mod links;

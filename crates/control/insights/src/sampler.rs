@@ -138,8 +138,7 @@ impl Sampler {
             ..Reading::default()
         });
         let is_writer = cluster.writer().is_some_and(|writer| writer.name == *name);
-        let is_receiver =
-            is_writer && cluster_config::global::other_primary(&self.layout)?.is_some();
+        let is_receiver = is_writer && cluster_config::global::other_primary(&self.layout)?.is_some();
         let (reading, class) = match self.read_meter(&cluster, at, before.volume_bytes) {
             Some(reading) => {
                 let class = parameters::read(&self.layout, cluster.engine, Some(name))?.class;
