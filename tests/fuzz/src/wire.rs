@@ -3,11 +3,13 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
+use node_link::compression::Decompressor;
 use segment::SegmentState;
 use volume::descriptor::VolumeDescriptor;
 use wire_format::broker::{ANSWER_HEADER_BYTES, AnswerHeader, BrokerRequest, FORK_SIZE_BYTES, ForkSize, REQUEST_BYTES};
 use wire_format::feed::{FeedEvent, FeedRequest};
 use wire_format::frame::{self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX};
+use wire_format::stream::{Command, Update};
 use wire_format::{Batch, CatalogKey, CodecError};
 
 use crate::input::Input;
@@ -22,7 +24,9 @@ pub(crate) fn frames(data: &[u8]) {
         HELLO_BYTES_MAX
     };
     let mut buffer = BytesMut::new();
-    for bytes in input.rest().chunks(piece) {
+    let stream = input.rest();
+    compressed_frames(stream, piece);
+    for bytes in stream.chunks(piece) {
         buffer.extend_from_slice(bytes);
         loop {
             match frame::take_frame(&mut buffer, bytes_max) {
@@ -30,6 +34,18 @@ pub(crate) fn frames(data: &[u8]) {
                 Ok(None) => break,
                 Err(_) => return,
             }
+        }
+    }
+}
+
+/// The same bytes, as a receiver gets them from another region.
+fn compressed_frames(bytes: &[u8], piece: usize) {
+    let (mut buffer, mut decompressor) = (BytesMut::new(), Decompressor::default());
+    for bytes in bytes.chunks(piece) {
+        buffer.extend_from_slice(bytes);
+        while let Some(frame) = decompressor.take_frame(&mut buffer).transpose() {
+            let Ok(frame) = frame else { return };
+            read(frame);
         }
     }
 }
@@ -54,6 +70,12 @@ fn read(frame: Frame) {
     }
     if let Ok(event) = frame::decode_fed::<FeedEvent>(frame.clone()) {
         reads_back(&event, [frame::encode_fed(&event), Bytes::new()], frame::decode_fed);
+    }
+    if let Ok(command) = frame::decode_fed::<Command>(frame.clone()) {
+        reads_back(&command, [frame::encode_fed(&command), Bytes::new()], frame::decode_fed);
+    }
+    if let Ok(update) = frame::decode_fed::<Update>(frame.clone()) {
+        reads_back(&update, [frame::encode_fed(&update), Bytes::new()], frame::decode_fed);
     }
     if let Ok(response) = frame::decode_response(frame) {
         let encoded = frame::encode_response(response.0, &response.1);

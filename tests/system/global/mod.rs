@@ -7,4 +7,5 @@ mod joining;
 mod links;
 mod rivals;
 mod sessions;
+mod stream;
 mod upkeep;

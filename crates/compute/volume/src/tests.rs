@@ -12,5 +12,6 @@ mod placement;
 mod rebalancing;
 mod recovery;
 mod recovery_groups;
+mod replication;
 mod shipper;
 mod tails;

@@ -7,7 +7,9 @@ use segment::{Forgets, Segment};
 use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::message::{Member, Request};
+use wire_format::stream::Window;
 
+use crate::subscriber::spared_above;
 use crate::{ALARMS_AT_ONCE_MAX, GroupCommit, Segments};
 
 const EPOCH: Epoch = Epoch::from_raw(1);
@@ -136,4 +138,22 @@ fn a_removed_segment_leaves_its_volume_and_no_alarm() {
     let of = |number| Vec::from_iter(segments.of_volume(volume(number)).map(Segment::id));
     assert_eq!((of(0), of(1)), (vec![id(2)], vec![]));
     assert_eq!(tick(&mut segments, 1000, false), (vec![id(2)], vec![id(2)]));
+}
+
+#[test]
+fn batches_are_spared_for_the_slowest_subscriber_that_keeps_up() {
+    let window = |taken, durable| Window {
+        taken: Lsn::from_raw(taken),
+        durable: Lsn::from_raw(durable),
+        limit: Lsn::MAX,
+    };
+    // The third subscriber has been cut off, and does not know how far it is behind.
+    let windows = [
+        (0, window(990, 1000)),
+        (0, window(900, 1000)),
+        (0, window(10, 10)),
+        (1, window(0, 101)),
+    ];
+    let spared = spared_above(&windows.map(|(number, window)| (volume(number), window)), 100);
+    assert_eq!(Vec::from_iter(spared), [(volume(0), Lsn::from_raw(900))]);
 }

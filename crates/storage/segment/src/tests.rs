@@ -6,6 +6,7 @@ mod holes;
 mod journal;
 mod reading;
 mod repair;
+mod streaming;
 mod tail;
 mod whole;
 mod writer_epochs;

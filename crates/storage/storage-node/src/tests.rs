@@ -488,3 +488,4 @@ mod copying;
 mod engines;
 mod remote;
 mod repair;
+mod streaming;

@@ -1,12 +1,14 @@
 //! Messages between processes.
 
 use bytes::Bytes;
+use node_link::compression::Compressor;
 use units::{EngineId, Epoch, GroupId, Lsn, Page};
 use wire_format::broker::{AnswerHeader, BrokerQuestion, BrokerRequest, ForkSize, Status};
 use wire_format::message::{
     HeldFlush, Hello, HelloAnswer, HelloProof, NodeStatus, Promised, Refusal, Request, Response, ScrubStatus,
     SegmentStatus, Standing, VersionCursor, Versions,
 };
+use wire_format::stream::{Command, Update, Window};
 use wire_format::versions::{BlockName, Extent, Run};
 use wire_format::{CatalogEntry, CatalogKey, frame};
 
@@ -322,10 +324,34 @@ fn encoded_messages() -> Vec<[Bytes; 2]> {
     frames
 }
 
+fn stream_messages() -> impl Iterator<Item = [Bytes; 2]> {
+    let commands = [
+        Command::Follow {
+            path: path(),
+            lead: Some(SEGMENT),
+        },
+        Command::Subscribe {
+            segment: SEGMENT,
+            after: Lsn::ZERO,
+        },
+        Command::Advance(Window::default()),
+    ];
+    let update = Update {
+        refusals: vec![(SEGMENT, Refusal::LogOnly)],
+        batches: vec![batch()],
+        ..Update::default()
+    };
+    let heads = commands.into_iter().map(|command| frame::encode_fed(&command));
+    heads
+        .chain([frame::encode_fed(&update)])
+        .map(|head| [head, Bytes::new()])
+}
+
 pub(super) fn all_frames() -> Vec<Vec<u8>> {
     let short = encoded_messages().into_iter().filter(|parts| parts[0].len() < 2000);
     let stream: Vec<u8> = short.flat_map(|parts| parts.concat()).collect();
-    vec![[&[50, 0][..], &stream].concat()]
+    let compressed = Compressor::default().compress(&stream);
+    [stream, compressed].map(|bytes| [&[50, 0][..], &bytes].concat()).into()
 }
 
 pub(super) fn all_messages() -> Vec<Vec<u8>> {
@@ -339,7 +365,11 @@ pub(super) fn all_messages() -> Vec<Vec<u8>> {
         };
         [part(&head[HEADER_BYTES..]), body].concat()
     };
-    encoded_messages().into_iter().map(message).collect()
+    encoded_messages()
+        .into_iter()
+        .chain(stream_messages())
+        .map(message)
+        .collect()
 }
 
 pub(super) fn broker() -> Vec<Vec<u8>> {

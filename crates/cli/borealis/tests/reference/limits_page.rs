@@ -33,8 +33,8 @@ const STORAGE: &[Setting] = &[
     ),
     (
         "journal_retained_bytes_max",
-        "Journal retained for unavailable segments",
-        "A segment that lags further catches up from its peers' layer files.",
+        "Journal retained for unavailable segments and lagging regions",
+        "One that lags further catches up from layer files. A connected region that lags by less than half of this may add 50%.",
     ),
     (
         "repair_bytes_per_second_busy",
@@ -316,6 +316,11 @@ fn fixed() -> String {
             "Size of a protection group (`up --group-size`, fixed at creation)",
             group,
             "A protection group is added before the limit is reached.",
+        ),
+        (
+            "WAL in flight to a secondary region, or waiting in its receiver",
+            size(volume::replication::WINDOW_BYTES),
+            "Further WAL waits in the primary region's journals.",
         ),
         (
             "Size of a stripe (`up --stripe-size`, fixed at creation)",

@@ -444,3 +444,28 @@ fn both_lists_count_while_a_member_is_replaced() {
     writer.appended(1, 7..=7, 120);
     assert_eq!(writer.shipper.durable(), lsn(120));
 }
+
+#[test]
+fn an_idle_group_hears_when_the_hold_of_the_journals_passes_it() {
+    for release in [Some(lsn(110)), None] {
+        let mut writer = Writer::with_group(limits());
+        writer.submit(110, &[1]);
+        (0..=1).for_each(|group| writer.appended(group, 1..=6, 110));
+        let mut released_at = |now_ms, hold| {
+            writer.effects.clear();
+            writer.shipper.hold_journals(hold);
+            writer.shipper.tick(Duration::from_millis(now_ms), &mut writer.effects);
+            assert!(writer.shipper.has_told_the_end());
+            Vec::from_iter(writer.effects.iter().filter_map(|effect| match effect {
+                ShipperEffect::Send {
+                    request: Request::Announce { all_complete, .. },
+                    ..
+                } => Some(all_complete.lsn),
+                _ => None,
+            }))
+        };
+        assert_eq!(released_at(100, Some(lsn(100))), [lsn(100); 12]);
+        assert_eq!(released_at(200, Some(lsn(105))), []);
+        assert_eq!(released_at(300, release), [lsn(110); 12]);
+    }
+}
