@@ -15,3 +15,4 @@ mod recovery_groups;
 mod replication;
 mod shipper;
 mod tails;
+mod transfer;

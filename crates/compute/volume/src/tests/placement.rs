@@ -33,7 +33,7 @@ fn node(number: u8) -> StorageNode {
 }
 
 /// A volume on storage-1 to storage-6.
-fn volume() -> VolumeDescriptor {
+pub(super) fn volume() -> VolumeDescriptor {
     let member = |number: u8| MemberDescriptor {
         segment: segment(number),
         node: format!("storage-{number}"),
@@ -57,7 +57,7 @@ fn moves(plan: &Plan) -> Vec<(SegmentId, &str)> {
 }
 
 /// Six nodes and `spares`, after `change`.
-fn nodes(spares: &[u8], change: impl Fn(&mut StorageNode)) -> Vec<StorageNode> {
+pub(super) fn nodes(spares: &[u8], change: impl Fn(&mut StorageNode)) -> Vec<StorageNode> {
     let mut nodes: Vec<StorageNode> = (1..=6).chain(spares.iter().copied()).map(node).collect();
     nodes.iter_mut().for_each(change);
     nodes

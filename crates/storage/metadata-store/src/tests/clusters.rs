@@ -295,3 +295,18 @@ fn concurrent_writers_get_distinct_epochs_and_lose_no_swap() {
     assert!(epochs.iter().copied().eq(1..=epochs.len() as u64));
     assert_eq!(cluster().read().unwrap().descriptor.unwrap().matches('7').count(), 80);
 }
+
+#[tokio::test]
+async fn the_progress_of_a_fork_outlives_its_epoch_but_not_its_plan() {
+    with_server(&folder("progress"), async |client: Client| {
+        let epoch = plan(&client, "seed").await;
+        let reserved = client.reserve_epoch().await.expect("an epoch");
+        client.set_fork_progress(epoch, "half".to_owned()).await.expect("a reservation fences no holder");
+        assert!(epoch < reserved && reserved < client.take_epoch().await.expect("an epoch").epoch);
+        client.set_fork_progress(epoch, "late".to_owned()).await.expect_err("it is fenced");
+        assert_eq!(client.unfinished_fork().await.expect("an answer"), Some(("seed".to_owned(), "half".to_owned())));
+        plan(&client, "another").await;
+        assert_eq!(client.unfinished_fork().await.expect("an answer"), None);
+    })
+    .await;
+}

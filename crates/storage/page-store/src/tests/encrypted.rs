@@ -1,5 +1,6 @@
 //! Encrypted stores, against the naive model and a search of their files.
 
+mod export;
 mod missing_keys;
 mod reencryption;
 mod tampering;
