@@ -9,3 +9,7 @@ mod rivals;
 mod sessions;
 mod stream;
 mod upkeep;
+mod absence;
+mod backups;
+mod surplus;
+mod transfers;
