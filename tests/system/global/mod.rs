@@ -1,5 +1,7 @@
 //! Global databases, whose regions `harness::regions` builds from namespaces.
 
+mod absence;
+mod backups;
 mod clocks;
 mod commands;
 mod host_loss;
@@ -8,8 +10,6 @@ mod links;
 mod rivals;
 mod sessions;
 mod stream;
-mod upkeep;
-mod absence;
-mod backups;
 mod surplus;
 mod transfers;
+mod upkeep;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::SOON;
 use harness::hosts;
 use harness::regions::{Region, Regions};
-use harness::{PAUSE, SOON};
 
 use super::absence::{exceed_journals, logged, start_with_small_journals};
 
@@ -30,13 +31,14 @@ fn lose_primary(regions: &Regions, us: &Region, eu: &Region, while_cut: impl Fn(
             let insert = format!("INSERT INTO bank.moves VALUES ({id},");
             session.sql(&format!("BEGIN; {insert} 1); {insert} -1); COMMIT"))?;
             counter.store(id, Ordering::SeqCst);
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(Duration::from_millis(20));
             anyhow::Ok(())
         })
     });
     let commit_more = || {
         let wanted = acknowledged.load(Ordering::SeqCst) + 20;
-        us.wait_for("more commits", || Ok(wanted <= acknowledged.load(Ordering::SeqCst))).map(|()| wanted)
+        us.wait_for("more commits", || Ok(wanted <= acknowledged.load(Ordering::SeqCst)))
+            .map(|()| wanted)
     };
     let replicated = commit_more()?;
     commit_more()?;
@@ -45,29 +47,48 @@ fn lose_primary(regions: &Regions, us: &Region, eu: &Region, while_cut: impl Fn(
     while_cut()?;
     commit_more()?;
     us.kill()?;
-    Ok(Commits { replicated, all: acknowledged.load(Ordering::SeqCst) })
+    Ok(Commits {
+        replicated,
+        all: acknowledged.load(Ordering::SeqCst),
+    })
 }
 
 /// The number of transactions in a cluster, which must be complete and without a gap.
 fn transactions(region: &Region, cluster: &str, client_options: &str) -> Result<u64> {
     let totals = region.borealis(&["sql", "--cluster", cluster, "--", client_options, TOTALS])?;
-    Ok(totals.trim().strip_prefix("0 0 ").with_context(|| format!("{cluster} has {totals}"))?.parse()?)
+    Ok(totals
+        .trim()
+        .strip_prefix("0 0 ")
+        .with_context(|| format!("{cluster} has {totals}"))?
+        .parse()?)
 }
 
 fn fail_over(eu: &Region) -> Result<String> {
     let outcome = eu.json(&["global", "failover", "eu", "--allow-data-loss"])?;
-    Ok(outcome["lsn"].as_str().context("the position of the failover")?.to_owned())
+    Ok(outcome["lsn"]
+        .as_str()
+        .context("the position of the failover")?
+        .to_owned())
 }
 
 /// Waits until the old primary follows, and checks its only clone.
 fn check_surplus(us: &Region, eu: &Region, commits: &Commits, client_options: &str) -> Result<u64> {
     let kept = transactions(eu, "main", client_options)?;
-    ensure!((commits.replicated..commits.all).contains(&kept), "{kept} of {} are left", commits.all);
+    ensure!(
+        (commits.replicated..commits.all).contains(&kept),
+        "{kept} of {} are left",
+        commits.all
+    );
     us.wait_until_caught_up(eu)?;
     assert_eq!(us.global()?["surplus"]["cluster"], "main-surplus-1");
     ensure!(commits.all <= transactions(us, "main-surplus-1", client_options)?);
     ensure!(!us.borealis(&["cluster", "list"])?.contains("surplus-2"));
-    assert_eq!(us.borealis(&["events", "--json"])?.matches("global-surplus-kept").count(), 1);
+    assert_eq!(
+        us.borealis(&["events", "--json"])?
+            .matches("global-surplus-kept")
+            .count(),
+        1
+    );
     Ok(kept)
 }
 

@@ -63,7 +63,9 @@ fn a_region_catches_up_after_the_journals_have_moved_on() -> Result<()> {
         for table in ["truncated", "shrunk", "created", "bulk.filler", "ledger.entry"] {
             eu.wait_until_equal(&us, table)?;
         }
-        eu.wait_for("the removal of the old volume", || Ok(!logged(&eu, "volume.collect")?.is_empty()))?;
+        eu.wait_for("the removal of the old volume", || {
+            Ok(!logged(&eu, "volume.collect")?.is_empty())
+        })?;
         assert_eq!(eu.read(CHECK_INDEXES)?, us.sql(CHECK_INDEXES)?);
         us.borealis(&["global", "switchover", "eu"])?;
         ledger.settle(&eu)
@@ -75,7 +77,12 @@ fn a_region_catches_up_after_the_journals_have_moved_on() -> Result<()> {
 fn a_mariadb_region_takes_over_after_a_catch_up_and_during_one() -> Result<()> {
     hosts::isolated(|network| {
         let (regions, [us, eu]) = start_with_small_journals(network, &["--engine", "mariadb"], &[])?;
-        let fall_behind = || regions.cut(&us, &eu).and_then(|()| exceed_journals(&us)).and_then(|()| regions.heal());
+        let fall_behind = || {
+            regions
+                .cut(&us, &eu)
+                .and_then(|()| exceed_journals(&us))
+                .and_then(|()| regions.heal())
+        };
         fall_behind()?;
         eu.wait_until_caught_up(&us)?;
         assert_eq!(logged(&eu, "transfer.end")?.len(), 2);
@@ -89,7 +96,9 @@ fn a_mariadb_region_takes_over_after_a_catch_up_and_during_one() -> Result<()> {
         let removals_count = logged(&eu, "volume.collect")?.len();
         eu.borealis(&["global", "failover", "eu", "--allow-data-loss"])?;
         assert_eq!(eu.sql(check)?, expected);
-        eu.wait_for("the removal of the unfinished fork", || Ok(removals_count < logged(&eu, "volume.collect")?.len()))
+        eu.wait_for("the removal of the unfinished fork", || {
+            Ok(removals_count < logged(&eu, "volume.collect")?.len())
+        })
     })
 }
 
@@ -111,7 +120,10 @@ fn seeding_continues_after_faults_on_both_sides() -> Result<()> {
         eu.borealis(&["kill", &eu.report()?.instance])?;
         wait_for_progress(&eu, 200_000)?;
         let resumptions = logged(&eu, "transfer.resume")?;
-        ensure!(!resumptions.last().context("it resumes")?.contains("bytes=0"), "{resumptions:?}");
+        ensure!(
+            !resumptions.last().context("it resumes")?.contains("bytes=0"),
+            "{resumptions:?}"
+        );
         regions.cut(&us, &eu)?;
         eu.wait_for("a reported problem", || Ok(eu.report()?.problem.is_some()))?;
         set_rate(&eu, "100KiB")?;
@@ -143,7 +155,9 @@ fn each_region_stores_its_data_under_its_own_key() -> Result<()> {
         let ((_regions, [us, eu]), key) = (Regions::boot(network)?, format!("file:{DISK}/key"));
         for region in [&us, &eu] {
             let secret = marker::random() + &marker::random();
-            region.host().shell(&format!("cd {DISK}; echo {secret} > key; chmod 400 key; chown postgres key"))?;
+            region.host().shell(&format!(
+                "cd {DISK}; echo {secret} > key; chmod 400 key; chown postgres key"
+            ))?;
         }
         let marker = marker::random();
         let search = |region: &Region| marker::find(marker.as_bytes(), &[region.host().directory().join("storage")]);

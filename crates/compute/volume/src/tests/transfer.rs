@@ -23,17 +23,33 @@ fn planned(base: Base<'_>) -> Fork {
         epochs: [20, 21].map(Epoch::from_raw),
         through: Lsn::from_raw(900),
     };
-    plan(&source, base, &nodes(&[], |_| ()), target, &mut Identities::from_seed([1; 16])).unwrap()
+    plan(
+        &source,
+        base,
+        &nodes(&[], |_| ()),
+        target,
+        &mut Identities::from_seed([1; 16]),
+    )
+    .unwrap()
 }
 
 fn timelines(fork: &Fork) -> Vec<(u64, u64)> {
-    Vec::from_iter(fork.planned().timelines.iter().map(|one| (one.epoch.raw(), one.branch.raw())))
+    Vec::from_iter(
+        fork.planned()
+            .timelines
+            .iter()
+            .map(|one| (one.epoch.raw(), one.branch.raw())),
+    )
 }
 
 /// A seed whose segments exist, except on storage-6.
 fn created() -> (VolumeDescriptor, Progress) {
     let mut fork = planned(Base::Nothing(SegmentKinds::Full));
-    for question in fork.questions(Step::Create).iter().filter(|question| question.member.node != "storage-6") {
+    for question in fork
+        .questions(Step::Create)
+        .iter()
+        .filter(|question| question.member.node != "storage-6")
+    {
         fork.answered(&question.request, &Response::SegmentCreated);
         fork.filled(question.member.segment, Lsn::from_raw(10));
     }
@@ -45,7 +61,10 @@ fn a_seed_has_the_shape_of_its_source_and_only_local_epochs_and_nodes() {
     let fork = planned(Base::Nothing(SegmentKinds::FullAndTail));
     assert_eq!(timelines(&fork), [(20, 0), (21, 900)]);
     let plan = fork.planned();
-    assert_eq!((plan.groups.len(), plan.stripe_blocks, plan.segments), (3, 7, SegmentKinds::FullAndTail));
+    assert_eq!(
+        (plan.groups.len(), plan.stripe_blocks, plan.segments),
+        (3, 7, SegmentKinds::FullAndTail)
+    );
     assert!(plan.listed().all(|member| member.node.starts_with("storage")));
     assert_eq!(with_groups(volume(), 2, &[]), Err(ForkError::NoRoom));
 }
@@ -53,7 +72,9 @@ fn a_seed_has_the_shape_of_its_source_and_only_local_epochs_and_nodes() {
 #[test]
 fn a_catch_up_inherits_the_own_volume_up_to_its_end() {
     let end = Lsn::from_raw(300);
-    let own = volume().opened_by(Epoch::from_raw(2), Lsn::from_raw(100)).opened_by(Epoch::from_raw(3), end);
+    let own = volume()
+        .opened_by(Epoch::from_raw(2), Lsn::from_raw(100))
+        .opened_by(Epoch::from_raw(3), end);
     let fork = planned(Base::Own(&own, end));
     assert_eq!(timelines(&fork), [(1, 0), (2, 100), (20, 300), (21, 900)]);
     assert_eq!(fork.planned().groups.len(), 3);
@@ -63,7 +84,10 @@ fn a_catch_up_inherits_the_own_volume_up_to_its_end() {
 #[test]
 fn stored_progress_continues_behind_the_last_pass_of_each_group() {
     let (plan, mut progress) = created();
-    let cursor = Cursor::of(&VersionCursor { key: "key".into(), ..VersionCursor::default() });
+    let cursor = Cursor::of(&VersionCursor {
+        key: "key".into(),
+        ..VersionCursor::default()
+    });
     progress.begin_pass(1);
     progress.end_pass(1, None, 5, Lsn::ZERO);
     assert_eq!(progress.begin_pass(0), Cursor::default());
@@ -77,7 +101,10 @@ fn stored_progress_continues_behind_the_last_pass_of_each_group() {
 fn only_segments_with_every_pass_begin_and_all_get_the_highest_floor() {
     let (plan, mut progress) = created();
     let [first, second] = [0, 1].map(|index| plan.groups[0].members[index].segment);
-    assert!(!progress.leave_out(&plan.groups[0], &[first, second]), "three are no write quorum");
+    assert!(
+        !progress.leave_out(&plan.groups[0], &[first, second]),
+        "three are no write quorum"
+    );
     assert!(progress.leave_out(&plan.groups[0], &[first]));
     assert_eq!(progress.recipients(&plan.groups[0]).len(), 4);
     for (group, floor) in [(0, 0), (1, 700), (2, 50)] {

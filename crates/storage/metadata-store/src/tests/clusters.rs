@@ -301,10 +301,19 @@ async fn the_progress_of_a_fork_outlives_its_epoch_but_not_its_plan() {
     with_server(&folder("progress"), async |client: Client| {
         let epoch = plan(&client, "seed").await;
         let reserved = client.reserve_epoch().await.expect("an epoch");
-        client.set_fork_progress(epoch, "half".to_owned()).await.expect("a reservation fences no holder");
+        client
+            .set_fork_progress(epoch, "half".to_owned())
+            .await
+            .expect("a reservation fences no holder");
         assert!(epoch < reserved && reserved < client.take_epoch().await.expect("an epoch").epoch);
-        client.set_fork_progress(epoch, "late".to_owned()).await.expect_err("it is fenced");
-        assert_eq!(client.unfinished_fork().await.expect("an answer"), Some(("seed".to_owned(), "half".to_owned())));
+        client
+            .set_fork_progress(epoch, "late".to_owned())
+            .await
+            .expect_err("it is fenced");
+        assert_eq!(
+            client.unfinished_fork().await.expect("an answer"),
+            Some(("seed".to_owned(), "half".to_owned()))
+        );
         plan(&client, "another").await;
         assert_eq!(client.unfinished_fork().await.expect("an answer"), None);
     })

@@ -11,8 +11,8 @@ use std::vec;
 use bytes::Bytes;
 use timeline::Branch;
 use units::Position;
-use wire_format::CodecError;
 use wire_format::message::Versions;
+use wire_format::{CatalogKey, CodecError};
 
 use super::runs::RunWriter;
 use crate::block::{Entries, entries};
@@ -43,6 +43,10 @@ pub(super) fn relabel(versions: Versions, cipher: &Cipher, label: Branch) -> Res
     let (mut merge, plain, mut content) = (Merge::of(&versions, cipher)?, Cipher::default(), Vec::new());
     let (mut run, mut same_lsn) = (RunWriter::new(&plain, &mut content), Vec::new());
     while let Some((key, version)) = merge.pop()? {
+        // Each region measures its retention period with its own clock.
+        if key == Key::Catalog(CatalogKey::DurableTimes) {
+            continue;
+        }
         let lsn = version.position.lsn;
         same_lsn.push(relabel_version(version, label).map_err(malformed)?);
         let next = merge

@@ -21,7 +21,10 @@ fn transfer(world: &World, target: &mut Target, branches: &mut Vec<Branch>) -> P
         let mut part = world.store.export(SEGMENT, &asked, label).unwrap();
         assert!(part.runs.len() <= 1);
         next = part.next.take();
-        target.store.take_archived(SEGMENT, &VersionCursor::default(), &part).unwrap();
+        target
+            .store
+            .take_archived(SEGMENT, &VersionCursor::default(), &part)
+            .unwrap();
     }
     target.complete = Position::new(label.epoch, world.last.lsn);
     branches.push(label);
@@ -34,7 +37,10 @@ fn assert_equal(world: &World, target: &Target, path: &Path) {
             let pages = store.read_pages(SEGMENT, path, at, FORK.page(0), BLOCKS).unwrap();
             (pages, store.scan_catalog(SEGMENT, path, at, None, 100).unwrap())
         };
-        assert!(state(&world.store, &world.path) == state(&target.store, path), "as of {at}");
+        assert!(
+            state(&world.store, &world.path) == state(&target.store, path),
+            "as of {at}"
+        );
     }
     let header = target.store.flush_header(SEGMENT, path, world.last.lsn).unwrap();
     assert_eq!(header.end, target.complete);
@@ -73,6 +79,13 @@ fn the_later_of_two_epochs_with_a_version_at_one_lsn_prevails() {
     world.append_batch(EncodedBatch::new(batch));
     world.sync();
     let path = transfer(&world, &mut target, &mut Vec::new());
-    let entry = target.store.scan_catalog(SEGMENT, &path, world.last.lsn, None, 1).unwrap().remove(0);
-    assert_eq!((entry.key, entry.value), (CatalogKey::Blob("key/1".to_owned()), Some(Bytes::from_static(&[6]))));
+    let entry = target
+        .store
+        .scan_catalog(SEGMENT, &path, world.last.lsn, None, 1)
+        .unwrap()
+        .remove(0);
+    assert_eq!(
+        (entry.key, entry.value),
+        (CatalogKey::Blob("key/1".to_owned()), Some(Bytes::from_static(&[6])))
+    );
 }
