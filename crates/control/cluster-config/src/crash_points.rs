@@ -5,7 +5,7 @@ use rustix::process::{Signal, getpid, kill_process};
 /// Names the point at which the process kills itself.
 const POINT_VARIABLE: &str = "BOREALIS_TEST_CRASH_AT";
 /// Names a file in which a test writes `POINT [PID]`. The first process to reach that point removes the file, and kills the process
-/// with that pid, or else itself.
+/// with that pid, or else itself. With `none` as the pid it kills no process.
 const FILE_VARIABLE: &str = "BOREALIS_TEST_CRASH_FILE";
 
 /// The points of the migration to the present directory format, in their order.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use compute::config::READERS_MAX;
 use compute_postgresql::settings::OWNED;
+use global_state::config as global;
 use pg_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -141,8 +142,8 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.hold_bytes_max",
-        "Replica lag of a reader, in WAL",
-        "The reader restarts from the current state of the volume.",
+        "Replica lag of a reader or a secondary region, in WAL",
+        "The reader restarts from the current state of the volume. Nothing more is retained for the region.",
     ),
     (
         "limits.promotion_ms_max",
@@ -336,6 +337,41 @@ fn fixed() -> String {
             "Total capacity of the stripes in a protection group",
             format!("{STRIPES_BEYOND_SIZE} times its size"),
             "Further stripes are placed in another protection group.",
+        ),
+        (
+            "Regions of a global database",
+            global::REGIONS_MAX.to_string(),
+            "Another region is refused.",
+        ),
+        (
+            "Silence of a region",
+            time(global::SILENCE_MAX),
+            "The region is reported as unreachable.",
+        ),
+        (
+            "Silence of a region whose readers send `hot_standby_feedback`",
+            time(global::FEEDBACK_TIME_MAX),
+            "The feedback no longer applies.",
+        ),
+        (
+            "Silence of a region for which WAL and page versions are retained",
+            time(global::HOLD_TIME_MAX),
+            "The region has to catch up from page versions.",
+        ),
+        (
+            "WAL that the primary writes during one seeding or catch-up",
+            size(global::TRANSFER_HOLD_BYTES_MAX),
+            "The transfer starts again once the GC horizon has passed it.",
+        ),
+        (
+            "Lag of the target of a switchover",
+            time(global::SWITCHOVER_LAG_MAX),
+            "The switchover is refused.",
+        ),
+        (
+            "Time without progress in a switchover",
+            time(global::SWITCHOVER_STALL_MAX),
+            "The switchover is cancelled.",
         ),
         (
             "Term of the writer's read lease, on several hosts",

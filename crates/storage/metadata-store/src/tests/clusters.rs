@@ -3,7 +3,7 @@
 use super::{folder, heartbeat, make_volume, with_configured_server, with_server};
 use crate::cluster::{Cluster, NextDescriptor, Rejection, skip_epochs};
 use crate::message::{Abandonment, Backtrack, DesiredNodeState};
-use crate::{ABANDONED_VOLUMES_MAX, Client, ControlConfig, ControlError, MemoryStore, RedbStore, Store, Transaction};
+use crate::{ABANDONED_VOLUMES_MAX, Client, ControlConfig, ControlError, MemoryStore, Outcome, RedbStore, Store, Transaction};
 
 const LEAVING: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
@@ -316,6 +316,30 @@ async fn the_progress_of_a_fork_outlives_its_epoch_but_not_its_plan() {
         );
         plan(&client, "another").await;
         assert_eq!(client.unfinished_fork().await.expect("an answer"), None);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_global_record_follows_its_revision_the_epoch_and_the_cluster() {
+    with_server(&folder("global"), async |client| {
+        let swap = async |revision, epoch| client.swap_global_record(revision, epoch, Some("{}".to_owned())).await;
+        let epoch = client.take_epoch().await.expect("an epoch").epoch;
+        let Ok(Outcome::Committed { revision }) = swap(0, Some(epoch)).await else {
+            panic!("the holder of the epoch changes the record");
+        };
+        assert!(matches!(swap(0, None).await, Ok(Outcome::Refused)));
+        client.take_epoch().await.expect("an epoch");
+        assert!(matches!(
+            swap(revision, Some(epoch)).await,
+            Err(ControlError::Refused(_))
+        ));
+        assert_eq!(
+            client.storage().await.expect("a roster").global_revision,
+            Some(revision)
+        );
+        client.remove_cluster().await.expect("it is removed");
+        assert_eq!(client.global_record().await.expect("an answer"), None);
     })
     .await;
 }
