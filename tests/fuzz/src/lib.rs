@@ -19,6 +19,7 @@ pub mod mutation;
 mod objects;
 mod pages;
 mod protocol;
+mod regions;
 mod seeds;
 mod server_request;
 mod store;
@@ -76,6 +77,7 @@ pub const TARGETS: &[Target] = &[
     target_of("tls-records", |data| _ = tls::records(data)),
     target_of("iam-token", iam_token::verify),
     target_of("server-request", server_request::decode),
+    target_of("region-messages", regions::decode),
     target_of("aws-request", |data| _ = aws::request(data)),
 ];
 

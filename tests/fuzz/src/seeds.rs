@@ -55,6 +55,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "replication" => vec![messages::walsender()],
         "tls-records" => crate::tls::seeds(),
         "server-request" => crate::server_request::seeds(),
+        "region-messages" => crate::regions::seeds(),
         "iam-token" => crate::iam_token::seeds(),
         "aws-request" => crate::aws::seeds(),
         other => unreachable!("there is no target {other}"),

@@ -76,6 +76,7 @@ impl Progress {
             return;
         };
         secondary.heard_at = now;
+        secondary.feedback = report.instances.iter().filter_map(|instance| instance.feedback).min();
         // A process that is starting knows nothing yet, and may resume a transfer.
         if report.state == State::Starting && report.durable == Lsn::ZERO {
             return;
@@ -87,7 +88,6 @@ impl Progress {
             (None, State::Seeding | State::CatchingUp) => secondary.transfer.or(Some(durable)),
             (None, _) => None,
         };
-        secondary.feedback = report.instances.iter().filter_map(|instance| instance.feedback).min();
     }
 
     /// The lag of each secondary that has a volume, by member ID.

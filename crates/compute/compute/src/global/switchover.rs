@@ -51,8 +51,8 @@ impl Draining {
     /// Returns when the server is drained. Cancel-safe.
     pub(crate) async fn finished(&mut self, mesh: &Mesh) {
         match &mut self.0 {
-            Some(draining) => draining.await,
-            None => std::future::pending().await,
+            Some(draining) if mesh.is_switching_over() => draining.await,
+            _ => std::future::pending().await,
         }
         self.0 = None;
         mesh.crash_point("switchover-drained");

@@ -51,6 +51,8 @@ impl Mesh {
 
     pub(crate) fn note_end_of_epoch(&self) {
         self.known.borrow_mut().starting_points = None;
+        // The readers have lost the feed, so their feedback no longer applies.
+        self.topology.participants.borrow_mut().truncate(1);
         self.note_transfer(None);
         self.note_state(State::Starting, None);
     }
