@@ -44,7 +44,11 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn record_of(region: &str) -> Record {
-    let member = |region: &str| Member { region: region.to_owned(), cluster: "main".to_owned(), is_removed: false };
+    let member = |region: &str| Member {
+        region: region.to_owned(),
+        cluster: "main".to_owned(),
+        is_removed: false,
+    };
     let shared = Shared {
         id: "shop".to_owned(),
         history: History::new("us".to_owned()),
@@ -56,5 +60,10 @@ fn record_of(region: &str) -> Record {
 
 fn fail_over(record: &mut Record, epoch: u64) {
     _ = record.request(Intent::Failover);
-    record.begin(Opened { volume: VolumeId::from_bytes([1; 16]), epoch: Epoch::from_raw(epoch), end: END, written_at_us: 0 });
+    record.begin(Opened {
+        volume: VolumeId::from_bytes([1; 16]),
+        epoch: Epoch::from_raw(epoch),
+        end: END,
+        written_at_us: 0,
+    });
 }

@@ -161,8 +161,14 @@ fn a_switchover_to_a_region_that_is_cut_off_cancels_itself() -> Result<()> {
 
         let epoch = us.report()?.epoch;
         assert!(us.refusal(&["global", "switchover", "eu"])?.contains("unreachable"));
-        assert_eq!(us.report()?.epoch, epoch);
         regions.heal()?;
+        eu.wait_until_caught_up(&us)?;
+        let file = eu.host().directory().join("postgresql.conf");
+        let settings = std::fs::read_to_string(&file)?;
+        std::fs::write(&file, format!("{settings}work_mem = plenty\n"))?;
+        assert!(us.refusal(&["global", "switchover", "eu"])?.contains("work_mem"));
+        assert_eq!(us.report()?.epoch, epoch);
+        std::fs::write(&file, settings)?;
         complete(&us, &eu)?;
         assert_eq!(eu.sql("TABLE kept")?, "1");
         Ok(())

@@ -186,7 +186,7 @@ pub trait Server {
     /// Releases the commits up to `durable`; those that wait for the readers, too, as far as these have replayed.
     fn report(&mut self, durable: Lsn, readers: ReplayProgress) -> impl Future<Output = ()>;
 
-    /// Makes way for the next writer. If none comes, it goes on by itself.
+    /// Makes way for the next writer. If none comes, it goes on by itself. The step begins when it is first polled.
     fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>>;
 
     /// Time passes: the server tells its part of the status.

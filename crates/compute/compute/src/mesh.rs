@@ -37,6 +37,7 @@ use tokio::time::{Instant, timeout};
 use units::Epoch;
 
 use crate::config::{Instance, Site};
+use crate::ended::Ended;
 use crate::feed::StartingPoints;
 use crate::fleet::FleetWatch;
 use crate::status::SharedStatus;
@@ -53,6 +54,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const CALLS_MAX: usize = 16;
 
 type Answered = Result<Answer, Refusal>;
+type SettingsCheck = oneshot::Sender<Result<(), Ended>>;
 
 pub(crate) struct Mesh {
     name: String,
@@ -84,6 +86,8 @@ struct Known {
     report: Report,
     /// Present while an epoch of this process writes.
     starting_points: Option<StartingPoints>,
+    /// These wait for the receiver to check the settings.
+    settings_checks: Vec<SettingsCheck>,
     volume: Option<Rc<PublishedVolume>>,
     /// When the hosts in `volume` were read.
     published_at: Duration,

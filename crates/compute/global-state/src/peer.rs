@@ -45,6 +45,8 @@ pub struct Call(pub u64, pub Question);
 pub enum Question {
     /// Only that update.
     Ping,
+    /// Refused if the publisher's settings would not start a server.
+    CheckSettings,
     /// The publisher carries the order out, and never forwards it.
     Order(Order),
     /// A durable position at which a reader can start.
@@ -55,7 +57,7 @@ pub enum Question {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
-    /// Answers a ping or an order.
+    /// The question has no other result.
     Done,
     /// Where a reader can start.
     StartingPoint {

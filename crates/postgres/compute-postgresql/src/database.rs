@@ -77,7 +77,8 @@ impl Database for PostgreSql {
 
     fn check_settings(&self) -> Result<(), Ended> {
         self.checked.replace(Some(self.settings()));
-        self.accepted.replace(Some(user_settings(&self.config, None)?));
+        self.accepted
+            .replace(Some(user_settings(&self.config, self.accepted.take())?));
         Ok(())
     }
 

@@ -83,7 +83,9 @@ impl<'a, D: Database> Receiver<'a, D> {
         let (latest, mut stream, mut changes) = (LatestSource::default(), None, self.process.mesh.changes());
         loop {
             self.follow_source(&latest, &mut stream)?;
-            let has_room = self.held.shipping.shipper.can_submit();
+            // The durable LSN cannot advance within a record, so the window yields to it (protocol.md, hole 26).
+            let shipper = &self.held.shipping.shipper;
+            let has_room = shipper.can_submit() || self.boundary <= shipper.durable();
             tokio::select! {
                 stepped = self.step() => stepped?,
                 Ok(()) = changes.changed() => {}
@@ -185,6 +187,10 @@ impl<'a, D: Database> Receiver<'a, D> {
         })?;
         let shipper = &self.held.shipping.shipper;
         process.status.borrow_mut().in_flight_bytes = shipper.sent_end().raw().saturating_sub(shipper.durable().raw());
+        for caller in process.mesh.take_settings_checks() {
+            // The caller may have timed out.
+            drop(caller.send(process.database.check_settings()));
+        }
         self.idleness.note_tick(self.held.has_work());
         if self.idleness.is_idle() {
             self.ticks.reset_after(IDLE_TICK);

@@ -3,15 +3,16 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use global_state::config::SILENCE_MAX;
 use global_state::peer::{Answer, Question};
 use global_state::protocol::Order;
 use global_state::report::State;
 use global_state::switchover::{check_target, executor};
 use global_state::{Intent, Record, Refusal};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::{Answered, Mesh};
+use super::{Answered, Mesh, SettingsCheck};
+use crate::ended::Ended;
 use crate::metrics::GLOBAL_SWITCHOVERS_CANCELLED;
 
 const ORDER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,6 +36,7 @@ impl Mesh {
     pub(super) async fn answer(&self, question: Question) -> Answered {
         match question {
             Question::Ping => Ok(Answer::Done),
+            Question::CheckSettings => self.check_settings().await,
             Question::Order(order) => self.carry_out(&order).await.map(|()| Answer::Done),
             Question::StartingPoint => {
                 let (term, writer) = (self.term(), self.known.borrow().starting_points.clone());
@@ -69,6 +71,26 @@ impl Mesh {
         Ok(())
     }
 
+    pub(crate) fn take_settings_checks(&self) -> Vec<SettingsCheck> {
+        std::mem::take(&mut self.known.borrow_mut().settings_checks)
+    }
+
+    /// A region that does not stream is refused as a target because of the update that precedes this answer.
+    async fn check_settings(&self) -> Answered {
+        if self.known.borrow().report.state != State::Streaming {
+            return Ok(Answer::Done);
+        }
+        let (sender, checked) = oneshot::channel();
+        self.known.borrow_mut().settings_checks.push(sender);
+        match checked.await {
+            Ok(Ok(())) => Ok(Answer::Done),
+            Ok(Err(Ended::Refused(why) | Ended::Broken(why))) => {
+                Err(self.not_ready(format!("its server would not start: {why}")))
+            }
+            _ => Err(self.not_ready("its receiver restarts")),
+        }
+    }
+
     /// The preconditions that the record does not know about. An order that changes nothing has none.
     async fn check(&self, order: &Order) -> Result<(), Refusal> {
         let Some(mut record) = self.record().map(|record| record.clone()) else {
@@ -79,7 +101,7 @@ impl Mesh {
         }
         match order {
             Order::Switchover(to) => {
-                self.call(to, Question::Ping, SILENCE_MAX).await?;
+                self.call(to, Question::CheckSettings, ORDER_TIMEOUT / 2).await?;
                 self.view().map_or(Ok(()), |view| check_target(&view, to))
             }
             Order::Failover(_) => {

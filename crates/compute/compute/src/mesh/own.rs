@@ -53,6 +53,7 @@ impl Mesh {
         self.known.borrow_mut().starting_points = None;
         // The readers have lost the feed, so their feedback no longer applies.
         self.topology.participants.borrow_mut().truncate(1);
+        self.known.borrow_mut().settings_checks.clear();
         self.note_transfer(None);
         self.note_state(State::Starting, None);
     }

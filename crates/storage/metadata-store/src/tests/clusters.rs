@@ -3,7 +3,9 @@
 use super::{folder, heartbeat, make_volume, with_configured_server, with_server};
 use crate::cluster::{Cluster, NextDescriptor, Rejection, skip_epochs};
 use crate::message::{Abandonment, Backtrack, DesiredNodeState};
-use crate::{ABANDONED_VOLUMES_MAX, Client, ControlConfig, ControlError, MemoryStore, Outcome, RedbStore, Store, Transaction};
+use crate::{
+    ABANDONED_VOLUMES_MAX, Client, ControlConfig, ControlError, MemoryStore, Outcome, RedbStore, Store, Transaction,
+};
 
 const LEAVING: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
