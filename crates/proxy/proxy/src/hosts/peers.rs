@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::keeper::Deposit;
 use super::link::{CHUNK_BYTES, Frame, Link, Purpose, Stream, unexpected};
-use super::regions::{Regions, foreign_region};
+use super::regions::{Regions, foreign_region, name_within_region};
 use super::topology::{Contact, HEARTBEAT_PAUSE, Liveness, Topology};
 use crate::lock::locked;
 
@@ -217,7 +217,7 @@ impl Peers {
 
     /// Returns when the proxy of the instance, which may be this one, takes a client of the endpoint with this port.
     pub(crate) async fn open(&self, port: u16, instance: &Instance) -> io::Result<Tunnel> {
-        let (host, instance) = (self.host_of(instance), instance.name.clone());
+        let (host, instance) = (self.host_of(instance), name_within_region(&instance.name).to_owned());
         let opened = match host {
             Some(host) => self.request(&host, Purpose::Client { port, instance }).await,
             None => self.open_locally(port, instance).await,

@@ -30,6 +30,11 @@ pub(crate) fn foreign_region(name: &str) -> Option<&str> {
     name.split_once('/').map(|(region, _)| region)
 }
 
+/// The name by which its own region knows a host or an instance.
+pub(crate) fn name_within_region(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(_, name)| name)
+}
+
 impl Regions {
     /// Adds the record in this host's file, which may be older, to what is known. `None`: the cluster is no longer a member.
     pub fn with_record(known: Option<Regions>, record: Record) -> Option<Regions> {
