@@ -12,7 +12,12 @@ pub fn start_with_small_journals(network: &Network, up: &[&str], join: &[&str]) 
     us.borealis(&["down"])?;
     for file in us.host().directory().join("config").read_dir()? {
         let file = file?;
-        let change: fn(&mut Value) = match file.file_name().to_string_lossy().split('-').next() {
+        let change: fn(&mut Value) = match file
+            .file_name()
+            .to_string_lossy()
+            .strip_suffix(".json")
+            .and_then(|name| name.split('-').next())
+        {
             Some("storage") => |config| config["journal_retained_bytes_max"] = (1 << 20).into(),
             Some("instance" | "reader") => |config| config["limits"]["hold_bytes_max"] = (8 << 20).into(),
             _ => continue,

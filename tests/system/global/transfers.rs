@@ -93,11 +93,12 @@ fn a_mariadb_region_takes_over_after_a_catch_up_and_during_one() -> Result<()> {
         fall_behind()?;
         wait_for_progress(&eu, 1)?;
         us.destroy()?;
-        let removals_count = logged(&eu, "volume.collect")?.len();
         eu.borealis(&["global", "failover", "eu", "--allow-data-loss"])?;
         assert_eq!(eu.sql(check)?, expected);
-        eu.wait_for("the removal of the unfinished fork", || {
-            Ok(removals_count < logged(&eu, "volume.collect")?.len())
+        // Each of the six nodes removes the first volume and the unfinished fork.
+        eu.wait_for("the removal of two volumes", || {
+            let removals = logged(&eu, "volume.collect")?.concat();
+            Ok(removals.matches("removed=1").count() + 2 * removals.matches("removed=2").count() == 12)
         })
     })
 }
