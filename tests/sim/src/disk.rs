@@ -110,6 +110,12 @@ impl Disk {
         }
     }
 
+    /// The same disk, whose store gets its keys from this keyring.
+    pub(crate) fn with_keyring(mut self, keyring: encryption::Keyring) -> Disk {
+        self.config.keyring = keyring;
+        self
+    }
+
     /// A process that is about to start has a new keyring.
     pub(crate) fn renew_keyring(&mut self, now: Duration, is_faulty: bool) {
         if let Some(keys) = &mut self.keys {

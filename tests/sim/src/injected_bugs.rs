@@ -19,6 +19,7 @@ pub(crate) enum Focus {
     Archive,
     Planner,
     Hosts,
+    Regions,
 }
 
 macro_rules! injected_bugs {
@@ -73,6 +74,9 @@ macro_rules! injected_bugs {
                     | Broken::StalePlanCommitted
                     | Broken::SlowWriterFailedOver
                     | Broken::PromotionWithoutQuorum => Focus::Planner,
+                    Broken::EpochInTwoRegions
+                    | Broken::FeedBeyondDurable
+                    | Broken::UnfencedOldPrimary => Focus::Regions,
                     _ => Focus::Anything,
                 }
             }
@@ -202,4 +206,10 @@ injected_bugs! {
     SlowWriterFailedOver: CommittingWriterStays,
     /// A reader is promoted although no write quorum has answered.
     PromotionWithoutQuorum: ServingReadersStay,
+    /// The metadata stores of the regions have no shares of the epochs.
+    EpochInTwoRegions: EpochsAreUnique,
+    /// A segment streams batches that it has synced and that are not durable.
+    FeedBeyondDurable: OnlyDurableLogLeaves,
+    /// A primary keeps writing after it has learned of a failover.
+    UnfencedOldPrimary: RegionsConverge,
 }

@@ -25,6 +25,7 @@ mod outcome;
 mod pages;
 mod random;
 mod reads;
+mod regions;
 mod tally;
 mod told;
 mod toy;
@@ -38,7 +39,7 @@ use std::time::Duration;
 
 pub use injected_bugs::Broken;
 pub use keys::ENCRYPTED;
-pub use outcome::{PlannerReport, Promise, Report};
+pub use outcome::{GlobalReport, PlannerReport, Promise, Report};
 pub use tally::{Fault, State, Tally, shown_count};
 use world::World;
 use world::control::ControlledWorld;
@@ -53,6 +54,8 @@ pub const WITH_WINDOW: u64 = 1 << 43;
 pub const OF_PLANNER: u64 = 1 << 44;
 /// In the history of a seed with this bit the nodes are on several hosts, over which the segments spread.
 pub const ON_HOSTS: u64 = 1 << 45;
+/// The history of a seed with this bit is one of a global database with three regions.
+pub const OF_REGIONS: u64 = 1 << 47;
 
 /// A promise of `docs/internals/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,6 +89,7 @@ impl std::error::Error for Failure {}
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     let usual = match (seed & OF_ARCHIVE, seed & WITH_WINDOW, seed & WITH_FORKS) {
+        _ if seed & OF_REGIONS != 0 => Focus::Regions,
         _ if seed & OF_PLANNER != 0 => Focus::Planner,
         _ if seed & ON_HOSTS != 0 => Focus::Hosts,
         (0, 0, 0) => Focus::Anything,
@@ -99,6 +103,7 @@ pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     let outcome = panic::catch_unwind(|| match focus {
         Focus::Archive => archives::run(seed, broken),
         Focus::Planner => ControlledWorld::new(seed, broken).run(),
+        Focus::Regions => regions::GlobalWorld::new(seed, broken).run(),
         _ => World::new(seed, broken, focus).run(),
     });
     let outcome = outcome.unwrap_or_else(|panic| {

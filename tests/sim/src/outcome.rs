@@ -50,6 +50,18 @@ pub enum Promise {
     ServingReadersStay,
     /// Once faults have stopped, every failover and restart ends, one writer commits, and all readers serve.
     PlansEnd,
+    /// No two regions take the same epoch.
+    EpochsAreUnique,
+    /// A region commits nothing after it has handed over.
+    OneRegionWrites,
+    /// The log of a region's volume is a prefix of its history's.
+    LogsFollowHistories,
+    /// A secondary receives only what was durable in the primary region.
+    OnlyDurableLogLeaves,
+    /// No commit is acknowledged while every secondary lacks log that is older than the RPO.
+    RpoIsKept,
+    /// Once faults have stopped, exactly one region writes, and all others have its log.
+    RegionsConverge,
 }
 
 impl Promise {
@@ -99,10 +111,39 @@ pub struct Report {
     pub gaps: u64,
     /// What the planner did, if it ran.
     pub planner: PlannerReport,
+    /// What the regions did, if there were several.
+    pub global: GlobalReport,
     /// What went wrong, how often, and in which states.
     pub tally: Tally,
     /// A hash over every event: equal seeds give equal histories.
     pub history: u64,
+}
+
+/// What happened in a history of a global database.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct GlobalReport {
+    /// Flushes that a receiver took from a stream.
+    pub streamed_flushes: u64,
+    /// Subscriptions that a receiver gave up for another segment.
+    pub segment_switches: u64,
+    /// Terms that began with a hand-over.
+    pub switchovers: u64,
+    /// Pending switchovers that were cancelled.
+    pub cancels: u64,
+    /// Terms that began with a failover.
+    pub failovers: u64,
+    /// Diverged volumes that were forked at the common end.
+    pub rewinds: u64,
+    /// Diverged volumes that had to be seeded again.
+    pub reseeds: u64,
+    /// Transfers that continued a volume after the journals had moved on.
+    pub catch_ups: u64,
+    /// Transfers that a later epoch continued.
+    pub resumed_transfers: u64,
+    /// Steps of instances whose epoch was superseded.
+    pub zombie_steps: u64,
+    /// Steps in which commits waited for the RPO.
+    pub rpo_waits: u64,
 }
 
 /// What the planner did in a history, and what it had to cope with.

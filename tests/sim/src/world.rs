@@ -11,7 +11,7 @@ mod holding;
 mod network;
 mod node;
 mod repair;
-mod shipping;
+pub(crate) mod shipping;
 mod window;
 mod writer;
 

@@ -159,7 +159,7 @@ impl World {
 }
 
 /// What of a flush goes to which group.
-fn shares(item: Item, route: &Route) -> (Share, Vec<(GroupId, Share)>) {
+pub(crate) fn shares(item: Item, route: &Route) -> (Share, Vec<(GroupId, Share)>) {
     if route.is_empty() {
         return (Share::of(vec![item]), Vec::new());
     }
@@ -189,7 +189,7 @@ pub(crate) fn marks(at: Position) -> Bytes {
 }
 
 /// A record cut into pieces of about equal length.
-fn pieces(record: &Record, count: usize) -> VecDeque<Item> {
+pub(crate) fn pieces(record: &Record, count: usize) -> VecDeque<Item> {
     let bytes = record.encode();
     let piece_bytes = bytes.len().div_ceil(count);
     let cuts = (0..bytes.len()).step_by(piece_bytes);
