@@ -108,7 +108,7 @@ fn the_stream_survives_a_cut_link_and_a_paused_sender() -> Result<()> {
         let sender = load.sending_node()?;
         us.borealis(&["pause", &sender])?;
         load.expect_flow()?;
-        us.borealis(&["resume", &sender])?;
+        us.borealis(&["start", &sender])?;
         eu.wait_until_equal(&us, "filler")?;
         load.finish()
     })
@@ -157,8 +157,9 @@ fn the_stream_follows_growth_long_records_and_replaced_nodes_in_both_regions() -
         // The new row versions are in other groups than the old ones.
         us.sql("UPDATE filler SET id = -id WHERE id % 20 = 0")?;
         us.borealis(&["kill", &load.sending_node()?])?;
-        // The record is longer than the stream's window.
-        us.sql("SELECT pg_logical_emit_message(true, 'long', repeat('0123456789', 2000000))")?;
+        load.expect_flow()?;
+        // The record is longer than the windows of the stream and of the secondary's shipper.
+        us.sql("SELECT pg_logical_emit_message(true, 'long', repeat('0123456789', 6900000))")?;
         load.expect_flow()?;
         eu.wait_for("more protection groups", || Ok(before < groups_count(&eu)?))?;
         for region in [&eu, &us] {
@@ -212,5 +213,24 @@ fn an_unreachable_region_neither_fills_the_journals_nor_interrupts_another_one()
         })?;
         eu.wait_until_equal(&us, "filler")?;
         load.finish()
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn the_wal_of_pgbench_is_sent_once_and_compressed() -> Result<()> {
+    hosts::isolated(|network| {
+        let (_regions, [us, eu]) = Regions::start(network, &["--readers", "0"], &["--headless"])?;
+        let totals_after = |options: &str| {
+            us.host().shell(&format!("pgbench {options} '{}'", us.host().url()?))?;
+            eu.wait_until_caught_up(&us)?;
+            let sent: u64 = storage_metric(&us, "storage_stream_sent_bytes_total")?.values().sum();
+            anyhow::Ok((us.report()?.durable.raw(), sent))
+        };
+        let (before, after) = (totals_after("-i -s 2")?, totals_after("-n -c 8 -t 500")?);
+        let share = (after.1 - before.1) as f64 / (after.0 - before.0) as f64;
+        println!("the stream has {share:.2} of the WAL's bytes");
+        assert!(share < 0.6);
+        Ok(())
     })
 }

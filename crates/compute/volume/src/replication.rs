@@ -287,10 +287,11 @@ impl Replication {
     /// The group's full segments take turns, as far as their nodes are heard.
     fn choose(&self, now: Duration, id: GroupId) -> Option<MemberDescriptor> {
         let previous = self.groups[&id].last_chosen;
-        let heard = self
-            .full_segments(id)
-            .into_iter()
-            .filter(|member| self.is_heard(now, &member.node));
+        let heard = self.full_segments(id).into_iter().filter(|member| {
+            self.connections
+                .get(&member.node)
+                .is_some_and(|connection| connection.is_punctual(now))
+        });
         heard.min_by_key(|member| (Some(member.segment) <= previous, member.segment))
     }
 

@@ -141,13 +141,13 @@ impl Subscriber {
     }
 }
 
-/// For each volume, the LSN above which a crowded journal spares batches: that of its slowest subscriber within `lag_bytes_max`.
-/// A region that is far behind fills the journal, and must not take the batches of one that keeps up with it when they are dropped.
+/// For each volume, the LSN above which a crowded journal spares batches: that of its slowest subscriber within `lag_bytes_max` of
+/// the fastest. A region that is far behind fills the journal, and dropping its batches must not interrupt the others.
 pub fn spared_above(windows: &[(VolumeId, Window)], lag_bytes_max: u64) -> BTreeMap<VolumeId, Lsn> {
     let mut spared = BTreeMap::new();
     for (volume, window) in windows {
         let mut of_volume = windows.iter().filter(|(other, _)| other == volume);
-        if of_volume.all(|(_, other)| other.durable <= window.taken.advanced_by(lag_bytes_max)) {
+        if of_volume.all(|(_, other)| other.taken <= window.taken.advanced_by(lag_bytes_max)) {
             let lowest = spared.entry(*volume).or_insert(window.taken);
             *lowest = window.taken.min(*lowest);
         }

@@ -155,5 +155,8 @@ fn batches_are_spared_for_the_slowest_subscriber_that_keeps_up() {
         (1, window(0, 101)),
     ];
     let spared = spared_above(&windows.map(|(number, window)| (volume(number), window)), 100);
-    assert_eq!(Vec::from_iter(spared), [(volume(0), Lsn::from_raw(900))]);
+    assert_eq!(
+        Vec::from_iter(spared),
+        [(volume(0), Lsn::from_raw(900)), (volume(1), Lsn::ZERO)]
+    );
 }

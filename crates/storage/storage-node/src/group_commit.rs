@@ -202,7 +202,7 @@ fn tick(node: &Node, group_commit: &mut GroupCommit, forgets: Option<Forgets>) {
     let is_crowded = forgets.is_some() && {
         let links: usize = segments.values().map(Segment::links_held).sum();
         let (bytes, bytes_max) = (node.store.journal_bytes(), node.journal_retained_bytes_max);
-        // Regions that keep up may take the journal to one and a half times its limits, and no further.
+        // Connected regions may take the journal to one and a half times its limits, and no further.
         let has_reserve = links <= LINKS_MAX + LINKS_MAX / 2 && bytes <= bytes_max.saturating_add(bytes_max / 2);
         segments.spare_above(match has_reserve {
             true => node.subscribers.spared_above(bytes_max / 2),

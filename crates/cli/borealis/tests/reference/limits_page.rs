@@ -35,7 +35,7 @@ const STORAGE: &[Setting] = &[
     (
         "journal_retained_bytes_max",
         "Journal retained for unavailable segments and lagging regions",
-        "One that lags further catches up from layer files. A connected region that lags by less than half of this may add 50%.",
+        "One that lags further catches up from layer files. For a connected region, the journal may grow by another 50%.",
     ),
     (
         "repair_bytes_per_second_busy",

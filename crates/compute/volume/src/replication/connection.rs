@@ -30,6 +30,11 @@ impl Connection {
         now < self.heard_at + SILENCE
     }
 
+    /// Whether its heartbeats arrive on time. When the link fails, no node is punctual any more by the time that the first is silent.
+    pub(super) fn is_punctual(&self, now: Duration) -> bool {
+        now < self.heard_at + SILENCE / 2
+    }
+
     pub(super) fn is_window_old(&self, now: Duration) -> bool {
         self.window.is_none_or(|(_, sent_at)| sent_at + STANDBY_INTERVAL <= now)
     }

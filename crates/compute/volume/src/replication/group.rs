@@ -143,7 +143,8 @@ impl FollowedGroup {
     /// The subscription at `node` has failed. `segments` are all that could send the group's batches.
     pub(super) fn note_fault(&mut self, now: Duration, node: String, fault: &Fault, segments: &[MemberDescriptor]) {
         self.retry_at = now + RETRY_PAUSE;
-        if matches!(fault, Fault::Refused(Refusal::LogCollected { .. })) {
+        // An earlier subscription may have delivered the refused batch meanwhile.
+        if matches!(fault, Fault::Refused(Refusal::LogCollected { oldest }) if self.received < oldest.lsn) {
             let since = *self.discarded.entry(node).or_insert(now);
             let is_everywhere = segments.iter().all(|member| self.discarded.contains_key(&member.node));
             self.is_collected |= is_everywhere || since + UNAVAILABLE_MAX <= now;

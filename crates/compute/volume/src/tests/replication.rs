@@ -130,7 +130,9 @@ impl Receiver {
     }
 
     fn refuse_as_collected(&mut self, group: u8, node: u8) {
-        let refusal = Refusal::LogCollected { oldest: Position::ZERO };
+        let refusal = Refusal::LogCollected {
+            oldest: Position::new(EPOCH, lsn(120)),
+        };
         self.update(node, |update| update.refusals.push((id(group, node), refusal)));
     }
 
@@ -178,7 +180,8 @@ fn a_flush_longer_than_the_window_gets_its_parts_and_nothing_follows_until_it_is
 fn a_silent_segment_is_replaced_but_a_slow_or_cut_link_changes_nothing() {
     let mut receiver = Receiver::new(1);
     receiver.receive(1, &[batch(&[0], 100, 110)]);
-    receiver.wait(5000, &[]);
+    receiver.wait(200, &[2]);
+    (0..20).for_each(|_| receiver.wait(50, &[]));
     assert!(!receiver.replication.is_connected(receiver.now));
     receiver.wait(5000, &ALL);
     assert_eq!(receiver.subscriptions(), [(id(0, 1), 100)]);
@@ -226,6 +229,17 @@ fn the_log_is_collected_once_every_segment_says_so_and_earlier_flushes_are_taken
         [(); 2].map(|()| receiver.take()),
         [Ok(Some(110)), Err(StreamError::Collected)]
     );
+}
+
+#[test]
+fn the_refusal_of_a_batch_that_has_arrived_from_elsewhere_does_not_count() {
+    let mut receiver = Receiver::new(1);
+    receiver.receive(2, &[batch(&[0], 100, 120)]);
+    for node in ALL {
+        receiver.refuse_as_collected(0, node);
+        receiver.wait(50, &ALL);
+    }
+    assert_eq!([(); 2].map(|()| receiver.take()), [Ok(Some(120)), Ok(None)]);
 }
 
 #[test]
