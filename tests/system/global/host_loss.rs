@@ -20,6 +20,9 @@ fn a_region_loses_the_receivers_host_takes_over_and_loses_the_writers_host() -> 
         ledger.wait_for_more(COMMITS_COUNT)?;
         eu.wait_until_caught_up(&us)?;
         assert_ne!(eu.report()?.host, receiver.name()?);
+        // The only reader is on another host, and stays a reader.
+        us.sql("CREATE TABLE later AS SELECT 1 n")?;
+        eu.wait_until_equal(&us, "later")?;
         assert_eq!(ledger.last_error(), None);
         receiver.reboot()?;
         eu.wait_until_redundant()?;
@@ -36,6 +39,7 @@ fn a_region_loses_the_receivers_host_takes_over_and_loses_the_writers_host() -> 
         us.borealis(&["global", "switchover", "us"])?;
         ledger.wait_for_more(COMMITS_COUNT)?;
         ledger.settle(&us)?;
+        eu.borealis(&["reader", "add"])?;
         eu.wait_until_equal(&us, "ledger.entry")
     })
 }

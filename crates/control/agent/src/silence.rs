@@ -82,7 +82,12 @@ async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut
     let cause = {
         let agent = agent.borrow();
         let suspect = agent.suspect_writer().filter(|one| one.name == writer.name);
-        suspect.and_then(|_| take_over(&agent.placement(), agent.own_host(), expired_for))
+        let mut placement = agent.placement();
+        if matches!(global::other_primary(&layout), Ok(Some(_))) {
+            // A receiver runs no server, so a new instance is as quick as a reader, which may be the region's only one.
+            placement.instances.retain(|instance| instance.tier.is_none());
+        }
+        suspect.and_then(|_| take_over(&placement, agent.own_host(), expired_for))
     };
     if let Some(cause) = cause {
         failover::begin(agent, cause).await?;
