@@ -364,6 +364,11 @@ fn fixed() -> String {
             "The transfer starts again once the GC horizon has passed it.",
         ),
         (
+            "Download for seeding or a catch-up, in a second (`global-transfer-rate`)",
+            size(compute::config::TRANSFER_BYTES_PER_SECOND_DEFAULT),
+            "The transfer is throttled.",
+        ),
+        (
             "Lag of the target of a switchover",
             time(global::SWITCHOVER_LAG_MAX),
             "The switchover is refused.",
