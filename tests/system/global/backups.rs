@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::hosts;
-use harness::regions::Region;
+use harness::regions::{Region, Regions};
 
 use super::absence::{exceed_journals, logged, start_with_small_journals};
 
@@ -79,5 +79,37 @@ fn a_backup_continues_across_a_catch_up_a_switchover_and_a_rewind() -> Result<()
         }
         check_copy(&eu, "clone", &["--at", &streamed], "1")?;
         eu.borealis(&["backup", "verify"]).map(drop)
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_region_is_seeded_from_the_backup_of_the_primary_and_from_no_other() -> Result<()> {
+    hosts::isolated(|network| {
+        let (regions, [us, eu]) = Regions::boot(network)?;
+        let url = |name: &str| format!("file://{}/{name}", network.shared_folder().display());
+        us.host().up(&["--readers", "0"])?;
+        us.sql("CREATE TABLE large AS SELECT md5(id::text) FROM generate_series(1, 200000) id")?;
+        us.borealis(&["clone", "other"])?;
+        for cluster in ["main", "other"] {
+            us.borealis(&["backup", "to", &url(cluster), "--cluster", cluster])?;
+            us.borealis(&["backup", "now", "--cluster", cluster])?;
+            us.borealis(&["stop", "backup", "--cluster", cluster])?;
+        }
+        write(&us, 1)?;
+        let invitation = us.invite(&eu)?;
+        let join = |name| eu.join_with(&invitation, &["--from-backup", &url(name)]);
+        ensure!(join("missing").is_err() && !us.view()?.record.shared.has_region("eu"));
+        let refusal = format!("{:?}", join("other"));
+        ensure!(refusal.contains("does not belong"), "{refusal}");
+        join("main")?;
+        eu.wait_until_equal(&us, "large")?;
+        eu.wait_until_equal(&us, "notes")?;
+        let carried = regions.carried_bytes(&us, &eu)?;
+        ensure!(carried < 5_000_000, "the link has carried {carried} bytes");
+        us.borealis(&["global", "switchover", "eu"])?;
+        write(&eu, 2)?;
+        assert_eq!(eu.sql(NOTES)?, "12");
+        Ok(())
     })
 }

@@ -80,7 +80,7 @@ impl<'a> Forking<'a> {
     }
 
     /// Makes the fork a secondary region's volume. It continues the primary's history, so its first server has nothing to adjust.
-    pub(crate) fn for_secondary(mut self) -> Self {
+    pub fn for_secondary(mut self) -> Self {
         self.first_start = None;
         self
     }

@@ -135,6 +135,9 @@ pub struct Record {
     pub surplus: Option<Surplus>,
     /// Present during a rewind.
     pub surplus_request: Option<SurplusRequest>,
+    /// The join restores the first volume from a backup, so the receiver does not seed one.
+    #[serde(default)]
+    pub awaits_backup: bool,
     seed: Option<Seed>,
 }
 
@@ -149,6 +152,7 @@ impl Record {
             intent: None,
             surplus: None,
             surplus_request: None,
+awaits_backup: false,
             seed: None,
         }
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::clusters::{ClusterOptions, CreatedCluster};
+use crate::clusters::{ClusterOptions, CreatedCluster, RestoreSource};
 use crate::engine::EngineName;
 use crate::membership::Invitation;
 
@@ -59,6 +59,8 @@ pub struct RegionJoinOptions {
     pub token: Option<String>,
     /// Waits until the seeding is complete.
     pub waits: bool,
+    /// The primary's backup, which provides most of the volume instead of the link.
+    pub backup: Option<RestoreSource>,
 }
 
 /// Creates an additional cluster as a secondary of a global database whose primary is in another region.

@@ -1,7 +1,7 @@
 //! Operations on clusters, their jobs and the event log.
 
 mod backtrack;
-mod backup_state;
+pub(crate) mod backup_state;
 mod creation;
 mod description;
 pub(crate) mod first_restore;

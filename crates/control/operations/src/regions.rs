@@ -3,6 +3,7 @@
 mod admission;
 pub(crate) mod announcement;
 pub(crate) mod attachment;
+pub(crate) mod backup_seed;
 mod databases;
 mod invitation;
 mod peers;

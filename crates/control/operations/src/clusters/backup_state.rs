@@ -24,7 +24,8 @@ use jiff::SignedDuration;
 use object_store::{Access, Location, Route, Store};
 use serde::{Deserialize, Serialize};
 use timeline::Doubt;
-use units::Lsn;
+use units::{Lsn, VolumeId};
+use volume::VolumeDescriptor;
 
 use crate::backup_keys::GivenKeys;
 use crate::context::Context;
@@ -45,8 +46,10 @@ pub(super) struct Choice {
 }
 
 /// A state that a backup has.
-pub(super) struct BackupState {
+pub(crate) struct BackupState {
     restore: VolumeRestore,
+    /// The volume of the backup's newest state, if that was looked up.
+    newest_volume: Option<VolumeId>,
     pub(super) choice: Choice,
     pub(super) engine: EngineName,
     /// Its settings files.
@@ -110,7 +113,7 @@ pub(super) fn reach(
 
 impl BackupState {
     /// Looks for the state in the store that is named, or else in the backup of the cluster of `layout`. Nothing changes here.
-    pub(super) fn find(
+    pub(crate) fn find(
         context: &Context<'_>,
         layout: &Layout,
         wanted: &RestoreSource,
@@ -145,11 +148,13 @@ impl BackupState {
         {
             catch_up(context, layout, choice.at);
         }
-        let opened = choice.open(|catalog, doubt| {
+let mut newest_volume = None;
+ let opened = choice.open(|catalog, doubt| {
+ newest_volume = catalog.last().map(|last| last.volume);
             catalog.unread.iter().for_each(|lost| context.warn(lost.to_string()));
             doubt.into_iter().for_each(|doubt| warn_of_doubt(context, doubt));
         })?;
-        let state = BackupState::of(context.home, choice, opened)?;
+        let state = BackupState { newest_volume, ..BackupState::of(context.home, choice, opened)? };
         if let Some(BackupSource::Store { access, .. }) = state.lazy_source() {
             stores::warn_if_expiring(context, access, "data that is not fetched yet becomes unreadable");
         }
@@ -181,6 +186,7 @@ impl BackupState {
         let found = Some((cut.epoch.raw(), cut.lsn.raw()));
         Ok(BackupState {
             restore,
+newest_volume: None,
             choice: Choice { found, ..choice },
             engine,
             files,
@@ -188,7 +194,7 @@ impl BackupState {
     }
 
     /// Completes "NAME is created as …".
-    pub(super) fn origin(&self) -> String {
+    pub(crate) fn origin(&self) -> String {
         let at = match self.choice.at {
             Some(RecoveryTarget::Time(Time(at))) => shown(at),
             _ => shown(of_micros(self.restore.plan.cut.at_us)),
@@ -198,6 +204,11 @@ impl BackupState {
             (BackupSource::Store { location, .. }, Some(name)) => format!("the snapshot {name} in {location} is"),
             (BackupSource::Store { location, .. }, None) => format!("{location} was at {at}"),
         }
+    }
+
+    /// Whether this is an earlier state of that volume.
+    pub(crate) fn is_part_of(&self, descriptor: &VolumeDescriptor) -> Result<bool> {
+        Ok(self.newest_volume == Some(descriptor.volume) && descriptor.path()?.sees(self.restore.plan.cut.position))
     }
 
     /// The master key of the new cluster, if it is to be encrypted.
@@ -214,7 +225,7 @@ impl BackupState {
     }
 
     /// From now on the directory gives no epoch that the backup's page versions have. It comes before the new volume takes its first.
-    pub(super) async fn skip_epochs(&self, layout: &Layout) -> Result<()> {
+    pub(crate) async fn skip_epochs(&self, layout: &Layout) -> Result<()> {
         let skipped = layout
             .home()
             .control()
@@ -226,7 +237,7 @@ impl BackupState {
     }
 
     /// Creates the volume. What the result does not count as done stays in the store for now.
-    pub(super) async fn fill(
+    pub(crate) async fn fill(
         &self,
         context: &Context<'_>,
         layout: &Layout,

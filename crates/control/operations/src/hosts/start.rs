@@ -33,7 +33,7 @@ use control_api::hosts::{
 use super::{config, network, processes, stop};
 use crate::clusters::{self, first_restore};
 use crate::context::{Change, Context};
-use crate::regions::seeding;
+use crate::regions::{backup_seed, seeding};
 pub(crate) use account::daemon_user;
 use checks::Checked;
 
@@ -59,7 +59,7 @@ impl Change for PrepareAccount {
         }
         let access = self
             .start
-            .restore
+            .restore.or(self.start.region_join.and_then(|join| join.backup))
             .map(|source| first_restore::resolved_access(context, &source));
         let access = access.transpose()?;
         let joining = self.start.join.filter(|_| !context.home.cluster_file().exists());
@@ -94,6 +94,7 @@ impl Change for StartHost {
         }
         if let Some(join) = region::Join::of(home, self, &network)? {
             let port = join.check(home, &network)?;
+backup_seed::find(context, self)?;
             master_key::first_version(context, self)?;
             return Ok(Plan::new(format!(
                 "create a secondary region in {directory}, and start it on port {port}"
@@ -212,6 +213,7 @@ fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network
 }
 
 fn wait_for_member(context: &Context<'_>, request: &StartHost) -> Result<()> {
+if request.region_join.is_some() { backup_seed::complete(context, request)?; }
     if request.region_join.as_ref().is_some_and(|join| join.waits) {
         seeding::wait(context, context.home)?;
     }

@@ -73,6 +73,8 @@ pub(super) enum PeerRequest {
     CheckMember(NewMember),
     /// Admits that cluster: its `Record`.
     AdmitMember(NewMember),
+    /// The descriptor of the primary's volume, and the history to which its log belongs: `(String, Shared)`.
+    DescribeVolume { database: String },
     /// Removes a member of the sender whose creation was rolled back: `()`.
     Withdraw { database: String, member: String },
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, to_value};
 use super::databases::{self, Database};
 use super::invitation::member;
 use super::protocol::{Description, NewMember, PeerRequest, encode_reply, other_release};
-use super::{announcement, peers, rendering};
+use super::{announcement, backup_seed, peers, rendering};
 use crate::global::instance::explain;
 
 /// Answers one request of a `region`. It blocks while the metadata store does.
@@ -33,6 +33,7 @@ fn carry_out(home: &Layout, region: &str, request: PeerRequest) -> Result<Value>
         }
         PeerRequest::CheckMember(new) => check_member(home, store, region, &new)?.settings().map(to_value),
         PeerRequest::AdmitMember(new) => admit_member(home, store, region, &new).map(to_value),
+PeerRequest::DescribeVolume { database } => backup_seed::describe_volume(home, store, region, &database).map(to_value),
         PeerRequest::Withdraw { database, member } => {
             withdraw(&databases::with_id(home, store, &database)?, store, region, &member).map(to_value)
         }

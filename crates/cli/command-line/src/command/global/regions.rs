@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control_api::clusters::ClusterOptions;
+use control_api::clusters::{ClusterOptions, RestoreSource};
+use control_api::fail;
 use control_api::membership::Invitation;
 use control_api::regions::{
     AttachCluster, CreateGlobalDatabase, ForgetRegion, InviteRegion, ListPeers, ListedPeer, RegionJoinOptions,
@@ -12,6 +13,8 @@ use control_api::regions::{
 
 use crate::command::encryption::KeyArguments;
 use crate::command::join::TokenArguments;
+use crate::command::restore::BackupKeyArguments;
+use crate::command::stores::AccessArguments;
 use crate::command::up::{self, HostArguments};
 use crate::command::values::{self, Timeout};
 use crate::command::{cluster, host};
@@ -87,6 +90,40 @@ pub struct JoinArguments {
     host: HostArguments,
     #[command(flatten, next_help_heading = "Encryption in this region")]
     master: KeyArguments,
+    #[command(flatten, next_help_heading = "Seeding from a backup")]
+    backup: BackupArguments,
+}
+
+#[derive(Args)]
+struct BackupArguments {
+    /// Restore the primary's backup, or a copy of it, so that only newer changes cross the link.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["no_wait", "foreground"])]
+    from_backup: Option<String>,
+    #[command(flatten)]
+    key: BackupKeyArguments,
+    #[command(flatten)]
+    access: AccessArguments,
+}
+
+impl BackupArguments {
+    fn source(self) -> Result<Option<RestoreSource>> {
+        if self.from_backup.is_none() {
+            return match self.key.options().and(Some("--backup-key")).into_iter().chain(self.access.given()).next() {
+                Some(option) => fail!(InvalidArgument, "{option} applies only with --from-backup"),
+                None => Ok(None),
+            };
+        }
+        Ok(Some(RestoreSource {
+            url: self.from_backup,
+            link: None,
+            at: None,
+            snapshot: None,
+            // The region must survive the loss of the primary's store.
+            fetch_first: true,
+            backup_key: self.key.options(),
+            store: self.access.options()?,
+        }))
+    }
 }
 
 #[derive(Args)]
@@ -150,6 +187,7 @@ fn join(session: &Session, arguments: JoinArguments) -> Result<ExitCode> {
         address: arguments.address,
         token: arguments.token.read()?,
         waits: !arguments.no_wait,
+backup: arguments.backup.source()?,
     });
     up::start(session, request)
 }

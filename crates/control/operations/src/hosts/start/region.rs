@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use super::{checks, directory, joining, master_key};
 use crate::context::Context;
 use crate::membership::token::{self, INVITE_REGION_AGAIN, Token};
+use crate::regions::backup_seed;
 use crate::regions::protocol::{Abilities, JoinRequest, NewRegion};
 
 /// The join of a directory that has no cluster yet.
@@ -77,10 +78,12 @@ impl<'a> Join<'a> {
     pub(super) fn create(self, context: &Context<'_>, network: &mut Network) -> Result<Cluster> {
         let (home, request) = (context.home, self.request);
         let (port, keys) = (self.check(home, network)?, master_key::first_version(context, request)?);
+let awaits_backup = backup_seed::find(context, request)?.is_some();
         let _lock = joining::lock(home.directory())?;
         let attempt = Attempt::resume_or_generate(home)?;
         attempt.begin(home)?;
-        let admitted: Admitted = self.ask(JoinRequest::AdmitRegion, &attempt)?;
+        let mut admitted: Admitted = self.ask(JoinRequest::AdmitRegion, &attempt)?;
+admitted.record.awaits_backup = awaits_backup;
         crash_point("region-join-admitted");
         let (name, region) = (&admitted.record.shared.settings.name, &admitted.record.region);
         context.step(format!(

@@ -1,0 +1,95 @@
+//! `global join --from-backup`: a new region restores the primary's backup, so that only newer changes cross the link.
+//!
+//! Invariant: a state is restored only if the primary's volume has it, and the record has that volume's history before the restore.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::{caller, descriptor};
+use cluster_config::{global, validation};
+use compute::fork::Forking;
+use control_api::hosts::StartHost;
+use control_api::{error, require};
+use global_state::{Record, Shared};
+use metadata_store::Store;
+use units::Epoch;
+use volume::VolumeDescriptor;
+
+use super::databases;
+use super::protocol::{PeerRequest, ask};
+use crate::clusters::backup_state::BackupState;
+use crate::context::{Context, block_on};
+use crate::stores::report_outages;
+
+/// How long the region's daemons may take to start, and the primary's gateway to learn of the region.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
+const REPEAT: &str = "repeat `borealis global join` with the primary's current backup, or without --from-backup";
+
+/// The newest state of the backup that a join names, if it names one.
+pub(crate) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<BackupState>> {
+    let (source, key) = (request.region_join.as_ref().and_then(|join| join.backup.as_ref()), request.creation.encryption.as_ref());
+    source.map(|source| report_outages(context, || BackupState::find(context, context.home, source, key))).transpose()
+}
+
+/// Releases a receiver that waits for a backup. If this join names none, the receiver seeds the volume over the link.
+pub(crate) fn complete(context: &Context<'_>, request: &StartHost) -> Result<()> {
+    let home = context.home;
+    let Some(record) = global::load(home)?.filter(|record| record.awaits_backup) else {
+        return Ok(());
+    };
+    if while_starting(|| block_on(descriptor(&home.control())))?.is_none()
+        && let Some(state) = find(context, request)?
+    {
+        restore(context, &record.shared, &state)?;
+    }
+    update(home, |record| record.awaits_backup = false)
+}
+
+/// The primary's answer to [`PeerRequest::DescribeVolume`].
+pub(super) fn describe_volume(home: &Layout, store: &dyn Store, region: &str, id: &str) -> Result<(String, Shared)> {
+    let before = databases::with_id(home, store, id)?;
+    require!(before.record.shared.has_region(region), PermissionDenied, "{region} is not part of the global database");
+    let volume = block_on(descriptor(&before.layout.control()))?;
+    let after = databases::with_id(home, store, id)?.record;
+    let is_settled = after.is_primary() && before.record.volume_history == after.shared.history;
+    let volume = volume.filter(|_| is_settled).context(error!(Busy, "the primary has changed"; "{REPEAT}"))?;
+    Ok((volume.to_text(), after.shared))
+}
+
+fn restore(context: &Context<'_>, known: &Shared, state: &BackupState) -> Result<()> {
+    let (home, primary) = (context.home, known.primary());
+    let request = PeerRequest::DescribeVolume { database: known.id.clone() };
+    let (volume, shared): (String, Shared) = while_starting(|| ask(home, primary, &request))?;
+    require!(state.is_part_of(&VolumeDescriptor::parse(&volume)?)?, NotRestorable,
+        "the backup's newest state does not belong to the volume in {primary}"; "{REPEAT}");
+    update(home, |record| {
+        record.merge(&shared);
+        record.volume_history = shared.history.clone();
+    })?;
+    context.step(format!("seeding the volume as {}", state.origin()));
+    let (control, caller, cluster) = (home.control(), caller(home)?, Cluster::load(home)?);
+    let fill = async {
+        state.skip_epochs(home).await?;
+        // The receiver takes no epoch while it waits.
+        let epoch = Epoch::from_raw(control.take_epoch_as(&validation::writer(&cluster)?.name).await?.epoch);
+        let mut forking = Forking::new(&control, &caller, epoch).for_secondary();
+        state.fill(context, home, &mut forking, &mut |_| {}).await
+    };
+    report_outages(context, || block_on(fill)).map(drop)
+}
+
+fn update(home: &Layout, change: impl Fn(&mut Record)) -> Result<()> {
+    global::update(&home.store()?, home, |record| record.as_mut().map(&change).with_context(databases::left))
+}
+
+fn while_starting<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < START_TIMEOUT => std::thread::sleep(POLL),
+            outcome => return outcome,
+        }
+    }
+}
