@@ -53,15 +53,7 @@ fn a_backup_continues_across_a_catch_up_a_switchover_and_a_rewind() -> Result<()
         assert_eq!(logged(&eu, "transfer.end")?.len(), 2);
         eu.borealis(&["snapshot", "create", "caught-up"])?;
         check_copy(&eu, "clone", &["--at", &absent], "123")?;
-        let export = eu.json(&[
-            "snapshot",
-            "export",
-            "caught-up",
-            "--to",
-            &url("lake"),
-            "--table",
-            "notes",
-        ])?;
+        let export = eu.json(&["snapshot", "export", "caught-up", "--to", &url(""), "--table", "notes"])?;
         assert_eq!(export["tables"][0]["name"], "notes", "{export}");
 
         us.borealis(&["global", "switchover", "eu"])?;

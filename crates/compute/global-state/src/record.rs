@@ -152,7 +152,7 @@ impl Record {
             intent: None,
             surplus: None,
             surplus_request: None,
-awaits_backup: false,
+            awaits_backup: false,
             seed: None,
         }
     }

@@ -195,9 +195,11 @@ impl<D: Database> Process<'_, D> {
             return std::future::pending().await;
         }
         if self.mesh.record().is_some_and(|record| record.awaits_backup) {
-            let problem = "it waits for `borealis global join` to restore the backup; repeat that command if it was interrupted";
+            let problem =
+                "it waits for `borealis global join` to restore the backup; repeat that command if it was interrupted";
             self.mesh.note_state(State::Seeding, Some(problem.to_owned()));
-            self.until_record_ends(|record| record.awaits_backup && !record.is_removed()).await;
+            self.until_record_ends(|record| record.awaits_backup && !record.is_removed())
+                .await;
             return Ok(());
         }
         let taken = epoch::take(self.instance, &self.control, &self.status).await?;

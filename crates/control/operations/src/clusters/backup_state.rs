@@ -148,13 +148,16 @@ impl BackupState {
         {
             catch_up(context, layout, choice.at);
         }
-let mut newest_volume = None;
- let opened = choice.open(|catalog, doubt| {
- newest_volume = catalog.last().map(|last| last.volume);
+        let mut newest_volume = None;
+        let opened = choice.open(|catalog, doubt| {
+            newest_volume = catalog.last().map(|last| last.volume);
             catalog.unread.iter().for_each(|lost| context.warn(lost.to_string()));
             doubt.into_iter().for_each(|doubt| warn_of_doubt(context, doubt));
         })?;
-        let state = BackupState { newest_volume, ..BackupState::of(context.home, choice, opened)? };
+        let state = BackupState {
+            newest_volume,
+            ..BackupState::of(context.home, choice, opened)?
+        };
         if let Some(BackupSource::Store { access, .. }) = state.lazy_source() {
             stores::warn_if_expiring(context, access, "data that is not fetched yet becomes unreadable");
         }
@@ -186,7 +189,7 @@ let mut newest_volume = None;
         let found = Some((cut.epoch.raw(), cut.lsn.raw()));
         Ok(BackupState {
             restore,
-newest_volume: None,
+            newest_volume: None,
             choice: Choice { found, ..choice },
             engine,
             files,

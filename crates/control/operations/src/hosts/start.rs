@@ -59,7 +59,8 @@ impl Change for PrepareAccount {
         }
         let access = self
             .start
-            .restore.or(self.start.region_join.and_then(|join| join.backup))
+            .restore
+            .or(self.start.region_join.and_then(|join| join.backup))
             .map(|source| first_restore::resolved_access(context, &source));
         let access = access.transpose()?;
         let joining = self.start.join.filter(|_| !context.home.cluster_file().exists());
@@ -94,7 +95,7 @@ impl Change for StartHost {
         }
         if let Some(join) = region::Join::of(home, self, &network)? {
             let port = join.check(home, &network)?;
-backup_seed::find(context, self)?;
+            backup_seed::find(context, self)?;
             master_key::first_version(context, self)?;
             return Ok(Plan::new(format!(
                 "create a secondary region in {directory}, and start it on port {port}"
@@ -213,7 +214,9 @@ fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network
 }
 
 fn wait_for_member(context: &Context<'_>, request: &StartHost) -> Result<()> {
-if request.region_join.is_some() { backup_seed::complete(context, request)?; }
+    if request.region_join.is_some() {
+        backup_seed::complete(context, request)?;
+    }
     if request.region_join.as_ref().is_some_and(|join| join.waits) {
         seeding::wait(context, context.home)?;
     }

@@ -29,8 +29,13 @@ const REPEAT: &str = "repeat `borealis global join` with the primary's current b
 
 /// The newest state of the backup that a join names, if it names one.
 pub(crate) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<BackupState>> {
-    let (source, key) = (request.region_join.as_ref().and_then(|join| join.backup.as_ref()), request.creation.encryption.as_ref());
-    source.map(|source| report_outages(context, || BackupState::find(context, context.home, source, key))).transpose()
+    let (source, key) = (
+        request.region_join.as_ref().and_then(|join| join.backup.as_ref()),
+        request.creation.encryption.as_ref(),
+    );
+    source
+        .map(|source| report_outages(context, || BackupState::find(context, context.home, source, key)))
+        .transpose()
 }
 
 /// Releases a receiver that waits for a backup. If this join names none, the receiver seeds the volume over the link.
@@ -50,17 +55,25 @@ pub(crate) fn complete(context: &Context<'_>, request: &StartHost) -> Result<()>
 /// The primary's answer to [`PeerRequest::DescribeVolume`].
 pub(super) fn describe_volume(home: &Layout, store: &dyn Store, region: &str, id: &str) -> Result<(String, Shared)> {
     let before = databases::with_id(home, store, id)?;
-    require!(before.record.shared.has_region(region), PermissionDenied, "{region} is not part of the global database");
+    require!(
+        before.record.shared.has_region(region),
+        PermissionDenied,
+        "{region} is not part of the global database"
+    );
     let volume = block_on(descriptor(&before.layout.control()))?;
     let after = databases::with_id(home, store, id)?.record;
     let is_settled = after.is_primary() && before.record.volume_history == after.shared.history;
-    let volume = volume.filter(|_| is_settled).context(error!(Busy, "the primary has changed"; "{REPEAT}"))?;
+    let volume = volume
+        .filter(|_| is_settled)
+        .context(error!(Busy, "the primary has changed"; "{REPEAT}"))?;
     Ok((volume.to_text(), after.shared))
 }
 
 fn restore(context: &Context<'_>, known: &Shared, state: &BackupState) -> Result<()> {
     let (home, primary) = (context.home, known.primary());
-    let request = PeerRequest::DescribeVolume { database: known.id.clone() };
+    let request = PeerRequest::DescribeVolume {
+        database: known.id.clone(),
+    };
     let (volume, shared): (String, Shared) = while_starting(|| ask(home, primary, &request))?;
     require!(state.is_part_of(&VolumeDescriptor::parse(&volume)?)?, NotRestorable,
         "the backup's newest state does not belong to the volume in {primary}"; "{REPEAT}");
@@ -81,7 +94,9 @@ fn restore(context: &Context<'_>, known: &Shared, state: &BackupState) -> Result
 }
 
 fn update(home: &Layout, change: impl Fn(&mut Record)) -> Result<()> {
-    global::update(&home.store()?, home, |record| record.as_mut().map(&change).with_context(databases::left))
+    global::update(&home.store()?, home, |record| {
+        record.as_mut().map(&change).with_context(databases::left)
+    })
 }
 
 fn while_starting<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {

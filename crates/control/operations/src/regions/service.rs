@@ -33,7 +33,9 @@ fn carry_out(home: &Layout, region: &str, request: PeerRequest) -> Result<Value>
         }
         PeerRequest::CheckMember(new) => check_member(home, store, region, &new)?.settings().map(to_value),
         PeerRequest::AdmitMember(new) => admit_member(home, store, region, &new).map(to_value),
-PeerRequest::DescribeVolume { database } => backup_seed::describe_volume(home, store, region, &database).map(to_value),
+        PeerRequest::DescribeVolume { database } => {
+            backup_seed::describe_volume(home, store, region, &database).map(to_value)
+        }
         PeerRequest::Withdraw { database, member } => {
             withdraw(&databases::with_id(home, store, &database)?, store, region, &member).map(to_value)
         }

@@ -108,7 +108,14 @@ struct BackupArguments {
 impl BackupArguments {
     fn source(self) -> Result<Option<RestoreSource>> {
         if self.from_backup.is_none() {
-            return match self.key.options().and(Some("--backup-key")).into_iter().chain(self.access.given()).next() {
+            return match self
+                .key
+                .options()
+                .and(Some("--backup-key"))
+                .into_iter()
+                .chain(self.access.given())
+                .next()
+            {
                 Some(option) => fail!(InvalidArgument, "{option} applies only with --from-backup"),
                 None => Ok(None),
             };
@@ -187,7 +194,7 @@ fn join(session: &Session, arguments: JoinArguments) -> Result<ExitCode> {
         address: arguments.address,
         token: arguments.token.read()?,
         waits: !arguments.no_wait,
-backup: arguments.backup.source()?,
+        backup: arguments.backup.source()?,
     });
     up::start(session, request)
 }

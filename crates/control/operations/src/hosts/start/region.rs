@@ -78,12 +78,12 @@ impl<'a> Join<'a> {
     pub(super) fn create(self, context: &Context<'_>, network: &mut Network) -> Result<Cluster> {
         let (home, request) = (context.home, self.request);
         let (port, keys) = (self.check(home, network)?, master_key::first_version(context, request)?);
-let awaits_backup = backup_seed::find(context, request)?.is_some();
+        let awaits_backup = backup_seed::find(context, request)?.is_some();
         let _lock = joining::lock(home.directory())?;
         let attempt = Attempt::resume_or_generate(home)?;
         attempt.begin(home)?;
         let mut admitted: Admitted = self.ask(JoinRequest::AdmitRegion, &attempt)?;
-admitted.record.awaits_backup = awaits_backup;
+        admitted.record.awaits_backup = awaits_backup;
         crash_point("region-join-admitted");
         let (name, region) = (&admitted.record.shared.settings.name, &admitted.record.region);
         context.step(format!(
