@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 use cluster_config::regions::Regions;
-use cluster_config::{files, links};
+use cluster_config::{files, links, region_files};
 use operations::membership::{answer_join, upkeep};
 use operations::regions::{self, AccessRules, Announcer};
 use tokio::sync::Semaphore;
@@ -46,7 +46,7 @@ async fn start(home: Layout) -> Result<()> {
         tokio::time::sleep(NODES_INTERVAL).await;
     }
     let layout = home.clone();
-    repeat_always("regions.render", RENDER_PAUSE, move || regions::follow_store(&layout))?;
+    repeat_always("regions.render", RENDER_PAUSE, move || region_files::follow_store(&layout))?;
     while matches!(Hosts::load(&home), Ok(None)) {
         tokio::time::sleep(NODES_INTERVAL).await;
     }

@@ -8,7 +8,7 @@ use control_api::error;
 use serde::de::DeserializeOwned;
 
 /// Decodes a file, if it is there.
-pub fn load_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+pub(crate) fn load_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     let text = match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         text => text.with_context(|| format!("read {}", path.display()))?,

@@ -43,6 +43,7 @@ pub mod primary_settings;
 pub mod probe;
 pub mod programs;
 pub mod records;
+pub mod region_files;
 pub mod regions;
 pub mod resume;
 pub mod scrape;

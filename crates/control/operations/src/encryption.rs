@@ -47,6 +47,9 @@ impl Change for EnableEncryption {
         context.warn_all(keys::inherit(&layout, &source, &[])?);
         // A concurrent request may have named another master key.
         require_no_other_key(&layout, &source)?;
+        if cluster_config::global::load(&layout)?.is_some() {
+            context.warn("this encrypts only this region; run the command in every region of the global database");
+        }
         conclude(context, &layout, self.wait)
     }
 }

@@ -1,5 +1,6 @@
 //! Operations on the set of regions, and the work that agents do for them.
 
+mod access_rules;
 mod admission;
 pub(crate) mod announcement;
 pub(crate) mod attachment;
@@ -8,7 +9,6 @@ mod databases;
 mod invitation;
 mod peers;
 pub(crate) mod protocol;
-pub(crate) mod rendering;
 pub(crate) mod seeding;
 mod service;
 
@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::context::Context;
 pub use admission::answer_join;
 pub use announcement::Announcer;
-pub use rendering::{AccessRules, follow_store};
+pub use access_rules::AccessRules;
 pub use service::answer_peer;
 
 pub(crate) fn dispatch(context: &Context<'_>, request: RegionRequest) -> Result<Value> {

@@ -101,8 +101,8 @@ impl Attempt {
         )
     }
 
-    /// Creates the directory's content, and returns the warnings about its settings.
-    pub fn complete(self, home: &Layout, admitted: &Admitted, choices: Choices<'_>) -> Result<Vec<String>> {
+    /// Creates the directory's content. Returns the cluster for [`complete`], and the warnings about its settings.
+    pub fn prepare(self, home: &Layout, admitted: &Admitted, choices: Choices<'_>) -> Result<(Cluster, Vec<String>)> {
         let (directory, engine) = (home.directory(), admitted.settings.engine);
         let volume = NewVolume {
             engine,
@@ -123,7 +123,6 @@ impl Attempt {
             &serde_json::to_vec_pretty(choices.network)?,
         )?;
         write_secret(&home.secret_file(TOKEN_HASH), &choices.token_hash)?;
-        crate::agent_settings::AgentConfig::update(home, |agent| agent.api_region.clone_from(&admitted.record.region))?;
 
         let store = RedbStore::open(&home.metadata_file()).context("create the metadata store")?;
         records::transact(&store, |transaction| {
@@ -141,11 +140,17 @@ impl Attempt {
         hosts.store(home)?;
         admitted.regions.store(home)?;
         global::render(home, Some(&admitted.record))?;
-        io::sync_tree(directory, directory).with_context(|| format!("sync {}", directory.display()))?;
-        crash_point("region-join-prepared");
-        super::complete(home, &cluster)?;
-        files::remove_file(&attempt_file(home)).map(|()| warnings)
+        Ok((cluster, warnings))
     }
+}
+
+/// Writes the file of the prepared cluster, after which its daemons can start.
+pub fn complete(home: &Layout, cluster: &Cluster) -> Result<()> {
+    let directory = home.directory();
+    io::sync_tree(directory, directory).with_context(|| format!("sync {}", directory.display()))?;
+        crash_point("region-join-prepared");
+        super::complete(home, cluster)?;
+        files::remove_file(&attempt_file(home))
 }
 
 /// Whether a join has begun in a directory that has no cluster.

@@ -15,7 +15,7 @@ use cluster_config::layout::{FIRST_NAME, Layout};
 use cluster_config::regions::{Own, Peer, Regions};
 use cluster_config::setup::certificates;
 use cluster_config::setup::region::Admitted;
-use cluster_config::{authority, events, global, records};
+use cluster_config::{region_files, authority, events, global, records};
 use control_api::clusters::Event;
 use control_api::time::Time;
 use control_api::{error, require};
@@ -26,7 +26,7 @@ use serde_json::{Value, to_value};
 use super::databases::{self, Database};
 use super::invitation::member;
 use super::protocol::{Description, JoinRequest, NewRegion, PeerRequest, ask_all, encode_reply};
-use super::{announcement, peers, rendering};
+use super::{announcement, peers};
 use crate::global::instance::explain;
 use crate::membership::token::{self, INVITE_REGION_AGAIN, TokenRecord};
 
@@ -63,7 +63,7 @@ fn carry_out(home: &Layout, request: &JoinRequest) -> Result<Value> {
     if let Some((others, peer)) = planned {
         admission.admit(&others, &peer)?;
     }
-    rendering::render(home, &admission.store)?;
+    region_files::render(home, &admission.store)?;
     Ok(to_value(admission.describe()?)?)
 }
 

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::regions::{Own, PEERS, Peer, Regions};
-use cluster_config::{authority, global, passwords, records};
+use cluster_config::{authority, global, passwords, records, shared_files};
 use control_api::{Error, require};
 use metadata_store::Store;
 
@@ -162,7 +162,7 @@ fn compose(
                     .transpose()?,
             })
         };
-        let has_files = cluster_config::shared_files::is_complete(&one.layout, &one.cluster)?;
+        let has_files = shared_files::is_complete(&one.layout, &one.cluster)?;
         databases.insert(
             one.record.shared.id.clone(),
             (has_files && is_described(one)).then(describe).transpose()?,

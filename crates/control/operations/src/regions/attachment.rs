@@ -1,10 +1,9 @@
 //! The steps with which the job that creates a cluster makes it a secondary of a peer's global database. Each can be repeated.
 
 use anyhow::{Context as _, Result};
-use cluster_config::hosts;
 use cluster_config::layout::{FORMAT_VERSION, Layout};
 use cluster_config::primary_settings::PrimarySettings;
-use cluster_config::{global, setup};
+use cluster_config::{hosts, records, region_files, global, setup};
 use control_api::membership::HostRole;
 use control_api::regions::{AttachCluster, ListPeers, ListedDatabase};
 use control_api::{Error, error, fail, require};
@@ -12,7 +11,7 @@ use global_state::Record;
 use serde::{Deserialize, Serialize};
 
 use super::protocol::{Abilities, NewMember, PeerRequest, ask};
-use super::{databases, peers, rendering};
+use super::{databases, peers};
 use crate::context::{Context, Query};
 
 /// A secondary that is being created.
@@ -80,7 +79,7 @@ impl Attachment {
                 Ok(())
             })?;
         }
-        rendering::render(home, &store).map(drop)
+        region_files::render(home, &store).map(drop)
     }
 
     /// Undoes the admission of a cluster that has never started, as far as the primary is reachable.
@@ -96,7 +95,7 @@ impl Attachment {
                 "if {primary} lists this region, run `borealis global remove` there: {why}"
             ));
         }
-        cluster_config::records::delete(&store, layout.as_ref().map(global::key).as_slice())?;
+        records::delete(&store, layout.as_ref().map(global::key).as_slice())?;
         layout.map_or(Ok(()), |layout| global::render(&layout, None))
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use cluster_config::layout::Layout;
 use cluster_config::network::bracketed;
-use cluster_config::records;
+use cluster_config::{region_files, records};
 use cluster_config::regions::{OWN, Own, PEERS, Peer, Regions, SHARES_COUNT};
 use control_api::regions::{ForgetRegion, ForgottenRegion, ListPeers, ListedPeer};
 use control_api::{Error, Plan, error, fail, require};
@@ -19,7 +19,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 
 use super::protocol::{Description, PeerRequest, ask, ask_all};
-use super::{databases, rendering};
+use super::{databases};
 use crate::context::{Change, Context, Query};
 
 impl Query for ListPeers {
@@ -75,7 +75,7 @@ impl Change for ForgetRegion {
         if let Some(peer) = peers.get(&name) {
             remove(home, &store, &name, &peer.cluster)?;
         }
-        rendering::render(home, &store)?;
+        region_files::render(home, &store)?;
         Ok(ForgottenRegion { name })
     }
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use cluster_config::layout::Layout;
 use cluster_config::regions::Peer;
-use cluster_config::{global, records};
+use cluster_config::{region_files, global, records};
 use control_api::require;
 use global_state::Record;
 use metadata_store::Store;
@@ -12,7 +12,7 @@ use serde_json::{Value, to_value};
 use super::databases::{self, Database};
 use super::invitation::member;
 use super::protocol::{Description, NewMember, PeerRequest, encode_reply, other_release};
-use super::{announcement, backup_seed, peers, rendering};
+use super::{announcement, backup_seed, peers};
 use crate::global::instance::explain;
 
 /// Answers one request of a `region`. It blocks while the metadata store does.
@@ -40,7 +40,7 @@ fn carry_out(home: &Layout, region: &str, request: PeerRequest) -> Result<Value>
             withdraw(&databases::with_id(home, store, &database)?, store, region, &member).map(to_value)
         }
     };
-    rendering::render(home, store)?;
+    region_files::render(home, store)?;
     Ok(result??)
 }
 

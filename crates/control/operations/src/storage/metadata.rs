@@ -9,6 +9,7 @@ mod segments;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
+use cluster_config::region_files;
 use cluster_config::desired::shared;
 use cluster_config::hosts::{self, ADMISSIONS, Hosts, TOKENS};
 use cluster_config::layout::{Layout, Stage};
@@ -143,7 +144,7 @@ fn prepare(request: &RecoverMetadata, context: &Context<'_>) -> Result<Prepared>
         .max(Incarnation::of_revision(copy.revision))
         .recovered_on(&hosts.own);
     let (revision, draft, survey) = (copy.revision, Draft::new(copy)?, Survey::take(context.home, None)?);
-    crate::regions::rendering::restore(context.home, draft.store(), revision)?;
+    region_files::restore(context.home, draft.store(), revision)?;
     verify(request, &draft, &survey)?;
     Ok(Prepared {
         hosts,

@@ -3,6 +3,7 @@
 //! Invariant: whatever can be checked is checked before the directory is written to, and before the token is used up.
 
 use anyhow::Result;
+use cluster_config::agent_settings::AgentConfig;
 use cluster_config::crash_points::crash_point;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::{FIRST_HOST, Host};
@@ -107,7 +108,10 @@ impl<'a> Join<'a> {
             keys,
             token_hash: token::hash(&self.token.secret),
         };
-        context.warn_all(attempt.complete(home, &admitted, choices)?);
+        let (cluster, warnings) = attempt.prepare(home, &admitted, choices)?;
+        context.warn_all(warnings);
+        AgentConfig::update(home, |agent| agent.api_region.clone_from(region))?;
+        setup::region::complete(home, &cluster)?;
         crash_point("region-join-created");
         Cluster::load(home)
     }

@@ -1,66 +1,35 @@
 //! Renders the regions and the global databases of the metadata store into this host's files.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Layout, write_atomically};
-use cluster_config::regions::{OWN, PEERS, Regions};
-use cluster_config::{engines, files, global, records, shared_files};
-use control_api::membership::HostRole;
 use global_state::Record;
-use ipnet::IpNet;
 use metadata_store::{Connection, Store};
+
+use crate::layout::{Layout, write_atomically};
+use crate::regions::{self, OWN, PEERS, Regions};
+use crate::{files, global, records};
 
 const PREFIX: &str = "regions/";
 /// Has the store's revision at the last change of the rendered files.
 const REVISION_FILE: &str = "control/regions-revision";
 /// The longest wait for a change. A cluster's folder can reach this host after its record.
 const INTERVAL: Duration = Duration::from_secs(1);
-
-/// The forwarded networks that each cluster's access rules have, by the cluster's ID.
-#[derive(Default)]
-pub struct AccessRules(BTreeMap<String, BTreeSet<IpNet>>);
-
-impl AccessRules {
-    /// Lets the clients of the other members log in. Returns whether the servers have to read their rules again.
-    pub fn update(&mut self, home: &Layout, hosts: &Hosts) -> Result<bool> {
-        let (mut next, mut is_changed) = (BTreeMap::new(), false);
-        for (layout, cluster) in home.clusters()? {
-            let networks = global::forwarded_networks(&layout)?;
-            let is_current = self
-                .0
-                .get(&cluster.identity.id)
-                .map_or(networks.is_empty(), |known| *known == networks);
-            if !is_current && hosts.has_role(HostRole::Compute) {
-                // Another host may have made the same change.
-                if !shared_files::synchronize(&layout, &cluster)? {
-                    continue;
-                }
-                engines::of(cluster.engine)
-                    .prepare_remote_access(&layout, &cluster.allow.applied_to(&home.network()?))?;
-                shared_files::synchronize(&layout, &cluster)?;
-                is_changed = true;
-            }
-            next.insert(cluster.identity.id, networks);
-        }
-        self.0 = next;
-        Ok(is_changed)
-    }
-}
+/// The same for hosts that are not a region.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Renders the store's present state, and returns when that may have changed.
 pub fn follow_store(home: &Layout) -> Result<()> {
     let store = Connection::without_file(&home.control_socket());
     let revision = render(home, &store)?;
-    store.wait(PREFIX, revision, INTERVAL).map_err(records::explain)?;
+    let timeout = if regions::file(home).exists() { INTERVAL } else { IDLE_INTERVAL };
+    store.wait(PREFIX, revision, timeout).map_err(records::explain)?;
     Ok(())
 }
 
 /// Writes `regions.json` and each `global.json`, and returns a revision that they include.
-pub(super) fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
+pub fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
     // Without the lock, a slower caller could replace the files with an earlier state.
     let lock = File::create(home.directory().join("run/regions.lock")).context("open the lock of regions.json")?;
     lock.lock()?;
@@ -91,7 +60,7 @@ pub(super) fn render(home: &Layout, store: &dyn Store) -> Result<u64> {
 
 /// Replaces the records in an older copy of the store with this host's files. Otherwise a recovery of the store could undo a
 /// switchover or a removal.
-pub(crate) fn restore(home: &Layout, copy: &dyn Store, copy_revision: u64) -> Result<()> {
+pub fn restore(home: &Layout, copy: &dyn Store, copy_revision: u64) -> Result<()> {
     let revision = files::load_json::<u64>(&home.directory().join(REVISION_FILE))?;
     let Some(regions) = Regions::load(home)?.filter(|_| Some(copy_revision) < revision) else {
         return Ok(());
@@ -109,12 +78,12 @@ pub(crate) fn restore(home: &Layout, copy: &dyn Store, copy_revision: u64) -> Re
 
 #[cfg(test)]
 mod tests {
-    use cluster_config::regions::Own;
-    use cluster_config::setup::{self, NewVolume};
     use global_state::{History, Shared};
     use metadata_store::MemoryStore;
 
     use super::*;
+    use crate::regions::Own;
+    use crate::setup::{self, NewVolume};
 
     #[test]
     fn a_recovery_takes_the_files_only_if_they_are_newer_than_its_copy() -> Result<()> {
@@ -124,7 +93,7 @@ mod tests {
         let shared = Shared {
             id: name(),
             history: History::new(name()),
-            members: BTreeMap::new(),
+            members: Default::default(),
             settings: Default::default(),
         };
         let record = Record::new(name(), name(), shared);
