@@ -223,7 +223,7 @@ fn two_encrypted_mariadb_regions_share_one_machine() -> Result<()> {
         us.host().up(&["--engine", "mariadb", "--key", &key])?;
         us.sql("CREATE DATABASE shop; CREATE TABLE shop.orders AS SELECT 7 AS id")?;
         let (invitation, mut options) = (us.invite(&eu)?, vec!["--dir", &directory]);
-        for option in [["--key", &key], ["--port", &port], ["--gateway-port", "5481"]] {
+        for option in [["--key", &key], ["--port", &port], ["--gateway-port", "5490"]] {
             refused(us.join_with(&invitation, &options), &format!("with {}", option[0]));
             options.extend(option);
         }

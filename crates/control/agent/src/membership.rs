@@ -46,7 +46,9 @@ async fn start(home: Layout) -> Result<()> {
         tokio::time::sleep(NODES_INTERVAL).await;
     }
     let layout = home.clone();
-    repeat_always("regions.render", RENDER_PAUSE, move || region_files::follow_store(&layout))?;
+    repeat_always("regions.render", RENDER_PAUSE, move || {
+        region_files::follow_store(&layout)
+    })?;
     while matches!(Hosts::load(&home), Ok(None)) {
         tokio::time::sleep(NODES_INTERVAL).await;
     }

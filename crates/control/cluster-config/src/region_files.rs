@@ -23,7 +23,11 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 pub fn follow_store(home: &Layout) -> Result<()> {
     let store = Connection::without_file(&home.control_socket());
     let revision = render(home, &store)?;
-    let timeout = if regions::file(home).exists() { INTERVAL } else { IDLE_INTERVAL };
+    let timeout = if regions::file(home).exists() {
+        INTERVAL
+    } else {
+        IDLE_INTERVAL
+    };
     store.wait(PREFIX, revision, timeout).map_err(records::explain)?;
     Ok(())
 }

@@ -17,9 +17,9 @@ use control_api::regions::RegionRequest;
 use serde_json::Value;
 
 use crate::context::Context;
+pub use access_rules::AccessRules;
 pub use admission::answer_join;
 pub use announcement::Announcer;
-pub use access_rules::AccessRules;
 pub use service::answer_peer;
 
 pub(crate) fn dispatch(context: &Context<'_>, request: RegionRequest) -> Result<Value> {

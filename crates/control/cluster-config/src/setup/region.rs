@@ -148,9 +148,9 @@ impl Attempt {
 pub fn complete(home: &Layout, cluster: &Cluster) -> Result<()> {
     let directory = home.directory();
     io::sync_tree(directory, directory).with_context(|| format!("sync {}", directory.display()))?;
-        crash_point("region-join-prepared");
-        super::complete(home, cluster)?;
-        files::remove_file(&attempt_file(home))
+    crash_point("region-join-prepared");
+    super::complete(home, cluster)?;
+    files::remove_file(&attempt_file(home))
 }
 
 /// Whether a join has begun in a directory that has no cluster.

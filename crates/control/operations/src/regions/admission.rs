@@ -15,7 +15,7 @@ use cluster_config::layout::{FIRST_NAME, Layout};
 use cluster_config::regions::{Own, Peer, Regions};
 use cluster_config::setup::certificates;
 use cluster_config::setup::region::Admitted;
-use cluster_config::{region_files, authority, events, global, records};
+use cluster_config::{authority, events, global, records, region_files};
 use control_api::clusters::Event;
 use control_api::time::Time;
 use control_api::{error, require};

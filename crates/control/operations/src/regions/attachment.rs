@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{FORMAT_VERSION, Layout};
 use cluster_config::primary_settings::PrimarySettings;
-use cluster_config::{hosts, records, region_files, global, setup};
+use cluster_config::{global, hosts, records, region_files, setup};
 use control_api::membership::HostRole;
 use control_api::regions::{AttachCluster, ListPeers, ListedDatabase};
 use control_api::{Error, error, fail, require};

@@ -6,14 +6,14 @@ use cluster_config::layout::{Cluster, FIRST_NAME};
 use cluster_config::programs::Programs;
 use cluster_config::regions::{Own, Regions};
 use cluster_config::resume::resume;
-use cluster_config::{region_files, daemon, global, records, setup};
+use cluster_config::{daemon, global, records, region_files, setup};
 use control_api::membership::{Invitation, InviteHost};
 use control_api::regions::{CreateGlobalDatabase, InviteRegion, ListedDatabase};
 use control_api::{Plan, require};
 use global_state::{History, Member, Record, Settings, Shared};
 
 use super::databases::Database;
-use super::{peers};
+use super::peers;
 use crate::context::{Change, Context, block_on};
 use crate::global::instance::{self, explain};
 use crate::membership::invitation;

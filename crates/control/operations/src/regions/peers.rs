@@ -10,16 +10,16 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use cluster_config::layout::Layout;
 use cluster_config::network::bracketed;
-use cluster_config::{region_files, records};
 use cluster_config::regions::{OWN, Own, PEERS, Peer, Regions, SHARES_COUNT};
+use cluster_config::{records, region_files};
 use control_api::regions::{ForgetRegion, ForgottenRegion, ListPeers, ListedPeer};
 use control_api::{Error, Plan, error, fail, require};
 use metadata_store::{Store, Transaction};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 
+use super::databases;
 use super::protocol::{Description, PeerRequest, ask, ask_all};
-use super::{databases};
 use crate::context::{Change, Context, Query};
 
 impl Query for ListPeers {

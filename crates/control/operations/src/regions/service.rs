@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use cluster_config::layout::Layout;
 use cluster_config::regions::Peer;
-use cluster_config::{region_files, global, records};
+use cluster_config::{global, records, region_files};
 use control_api::require;
 use global_state::Record;
 use metadata_store::Store;

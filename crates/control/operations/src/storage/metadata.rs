@@ -9,13 +9,13 @@ mod segments;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::region_files;
 use cluster_config::desired::shared;
 use cluster_config::hosts::{self, ADMISSIONS, Hosts, TOKENS};
 use cluster_config::layout::{Layout, Stage};
 use cluster_config::metadata;
 use cluster_config::metadata_key::UnreadableSecrets;
 use cluster_config::records::{self, explain};
+use cluster_config::region_files;
 use control_api::storage::{
     DescribeMetadata, DiscardSecrets, DiscardedSecrets, MetadataMember, MetadataRecovery, MetadataStore,
     RecoverMetadata,
