@@ -167,8 +167,11 @@ fn a_switchover_to_a_region_that_is_cut_off_cancels_itself() -> Result<()> {
         let settings = std::fs::read_to_string(&file)?;
         std::fs::write(&file, format!("{settings}work_mem = plenty\n"))?;
         assert!(us.refusal(&["global", "switchover", "eu"])?.contains("work_mem"));
-        assert_eq!(us.report()?.epoch, epoch);
         std::fs::write(&file, settings)?;
+        eu.borealis(&["stop", "control"])?;
+        assert!(us.refusal(&["global", "switchover", "eu"])?.contains("control process"));
+        eu.borealis(&["start", "control"])?;
+        assert_eq!(us.report()?.epoch, epoch);
         complete(&us, &eu)?;
         assert_eq!(eu.sql("TABLE kept")?, "1");
         Ok(())

@@ -217,9 +217,8 @@ impl Mesh {
     }
 
     /// Takes in what a member knows.
-    fn merge(&self, member: &str, shared: &Shared) {
-        let is_member = self.known.borrow().peers.contains_key(member);
-        let Some(mut record) = self.record().filter(|_| is_member).map(|record| record.clone()) else {
+    fn merge(&self, shared: &Shared) {
+        let Some(mut record) = self.record().map(|record| record.clone()) else {
             return;
         };
         record.merge(shared);

@@ -11,7 +11,7 @@ use units::{Epoch, Lsn};
 use crate::members::Shared;
 use crate::progress::Lag;
 use crate::protocol::Order;
-use crate::record::Refusal;
+use crate::record::{Record, Refusal};
 use crate::report::Report;
 use crate::serialization::{epoch, text};
 
@@ -35,6 +35,31 @@ pub struct Hello {
     pub shared: Shared,
 }
 
+impl Hello {
+    /// Whether the sender, which is authenticated as `region`, is still a member. The error is the reason to refuse it.
+    ///
+    /// This region may have missed the sender's admission by a primary that is lost now. The sender's own list counts then.
+    pub fn is_of_member(&self, region: &str, own: &Record) -> Result<bool, String> {
+        if !VERSIONS_ACCEPTED.contains(&self.version) {
+            return Err(format!(
+                "version {} of the protocol between regions is not among {VERSIONS_ACCEPTED:?}",
+                self.version
+            ));
+        }
+        let claimed = self
+            .shared
+            .members
+            .get(&self.member)
+            .filter(|_| self.shared.members.contains_key(&own.member));
+        match own.shared.members.get(&self.member).or(claimed) {
+            Some(member) if member.region == region && own.shared.id == self.shared.id => Ok(!member.is_removed),
+            _ => Err(format!(
+                "the cluster in {region} is not a member of this global database"
+            )),
+        }
+    }
+}
+
 /// A question with the number that its answer repeats.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Call(pub u64, pub Question);
@@ -45,8 +70,8 @@ pub struct Call(pub u64, pub Question);
 pub enum Question {
     /// Only that update.
     Ping,
-    /// Refused if the publisher's settings would not start a server.
-    CheckSettings,
+    /// Refused if the publisher could not start a writer.
+    Readiness,
     /// The publisher carries the order out, and never forwards it.
     Order(Order),
     /// A durable position at which a reader can start.
@@ -112,4 +137,57 @@ pub struct Update {
     pub lags: BTreeMap<String, Lag>,
     /// From the primary: commits wait for the RPO.
     pub is_rpo_exceeded: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{History, Member, Settings};
+
+    fn shared(id: &str, regions: &[&str]) -> Shared {
+        let member = |region: &str| Member {
+            region: region.to_owned(),
+            cluster: "main".to_owned(),
+            is_removed: false,
+        };
+        Shared {
+            id: id.to_owned(),
+            history: History::new("us".to_owned()),
+            members: regions
+                .iter()
+                .map(|region| (region.to_string(), member(region)))
+                .collect(),
+            settings: Settings::default(),
+        }
+    }
+
+    #[test]
+    fn a_missed_admission_is_accepted_and_a_known_removal_prevails() {
+        let mut own = Record::new("us".to_owned(), "us".to_owned(), shared("shop", &["us"]));
+        let hello = |version, shared| Hello {
+            version,
+            member: "ap".to_owned(),
+            process: 0,
+            host: String::new(),
+            shared,
+        };
+        let valid = hello(VERSION, shared("shop", &["us", "ap"]));
+        assert_eq!(valid.is_of_member("ap", &own), Ok(true));
+        assert!(valid.is_of_member("eu", &own).is_err());
+        assert!(
+            hello(VERSION + 1, valid.shared.clone())
+                .is_of_member("ap", &own)
+                .is_err()
+        );
+        for other in [
+            shared("blog", &["us", "ap"]),
+            shared("shop", &["us"]),
+            shared("shop", &["ap"]),
+        ] {
+            assert!(hello(VERSION, other).is_of_member("ap", &own).is_err());
+        }
+        own.merge(&valid.shared);
+        assert_eq!(own.remove("ap"), Ok(()));
+        assert_eq!(valid.is_of_member("ap", &own), Ok(false));
+    }
 }

@@ -109,7 +109,6 @@ impl Server for Running {
         })
     }
 
-    /// Each start gets a fresh log.
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.changes.bytes_received;
         self.resizer.report(status);

@@ -227,7 +227,6 @@ impl Server for Running {
         Box::pin(knock(self.launched.walsender.clone(), drain_login(step)))
     }
 
-    /// The next writer epoch makes the log's last page again, wherever this one stops.
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.bytes_received;
         self.launched.tick(status);

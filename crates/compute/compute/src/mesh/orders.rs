@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::{Answered, Mesh, SettingsCheck};
 use crate::ended::Ended;
 use crate::metrics::GLOBAL_SWITCHOVERS_CANCELLED;
+use crate::status::Quorum;
 
 const ORDER_TIMEOUT: Duration = Duration::from_secs(20);
 const STARTING_POINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ impl Mesh {
     pub(super) async fn answer(&self, question: Question) -> Answered {
         match question {
             Question::Ping => Ok(Answer::Done),
-            Question::CheckSettings => self.check_settings().await,
+            Question::Readiness => self.check_readiness().await,
             Question::Order(order) => self.carry_out(&order).await.map(|()| Answer::Done),
             Question::StartingPoint => {
                 let (term, writer) = (self.term(), self.known.borrow().starting_points.clone());
@@ -76,9 +77,13 @@ impl Mesh {
     }
 
     /// A region that does not stream is refused as a target because of the update that precedes this answer.
-    async fn check_settings(&self) -> Answered {
+    async fn check_readiness(&self) -> Answered {
+        self.refresh().await.map_err(|error| self.not_ready(error))?;
         if self.known.borrow().report.state != State::Streaming {
             return Ok(Answer::Done);
+        }
+        if self.status.borrow().quorum.write != Quorum::Ok {
+            return Err(self.not_ready("its volume has no write quorum"));
         }
         let (sender, checked) = oneshot::channel();
         self.known.borrow_mut().settings_checks.push(sender);
@@ -101,7 +106,7 @@ impl Mesh {
         }
         match order {
             Order::Switchover(to) => {
-                self.call(to, Question::CheckSettings, ORDER_TIMEOUT / 2).await?;
+                self.call(to, Question::Readiness, ORDER_TIMEOUT / 2).await?;
                 self.view().map_or(Ok(()), |view| check_target(&view, to))
             }
             Order::Failover(_) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use global_state::Shared;
 use global_state::config::SILENCE_MAX;
-use global_state::peer::{Call, Event, Hello, PublishedVolume, VERSIONS_ACCEPTED};
+use global_state::peer::{Call, Event, Hello, PublishedVolume};
 use tokio::io::BufReader;
 use tokio::net::unix::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
@@ -38,10 +38,13 @@ impl Mesh {
         mut events: WriteHalf<'_>,
     ) -> io::Result<()> {
         let hello: Hello = timeout(SILENCE_MAX, lines::receive(&mut requests, MESSAGE_BYTES_MAX)).await??;
-        if let Err(reason) = self.admit(region, &hello) {
-            return send(&mut events, &Event::Refused(reason)).await;
+        let is_member = self.record().map(|record| hello.is_of_member(region, &record));
+        match is_member.unwrap_or_else(|| Err("the cluster is not part of a global database".to_owned())) {
+            Ok(true) => self.merge(&hello.shared),
+            // A former member only learns of its removal.
+            Ok(false) => {}
+            Err(reason) => return send(&mut events, &Event::Refused(reason)).await,
         }
-        self.merge(&hello.member, &hello.shared);
         self.change_peer(&hello.member, |peer| {
             peer.subscriber = Some((hello.process, hello.host));
             peer.reconnect.notify_one();
@@ -56,26 +59,6 @@ impl Mesh {
         tokio::select! {
             ended = reading => ended,
             ended = self.send_events(region, &hello.member, calls, events) => ended,
-        }
-    }
-
-    /// Admits present and former members. The latter only learn of their removal.
-    fn admit(&self, region: &str, hello: &Hello) -> Result<(), String> {
-        if !VERSIONS_ACCEPTED.contains(&hello.version) {
-            return Err(format!(
-                "version {} of the protocol between regions is not among {VERSIONS_ACCEPTED:?}",
-                hello.version
-            ));
-        }
-        let record = self.record().filter(|record| record.shared.id == hello.shared.id);
-        match record
-            .as_ref()
-            .and_then(|record| record.shared.members.get(&hello.member))
-        {
-            Some(member) if member.region == region => Ok(()),
-            _ => Err(format!(
-                "the cluster in {region} is not known as a member of this global database"
-            )),
         }
     }
 

@@ -101,8 +101,8 @@ impl Mesh {
             Event::Refused(reason) => return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
             _ => return Err(io::Error::other("its cluster is not the member that this region knows")),
         };
-        self.merge(member, &hello.shared);
         let ((sender, mut calls), pending) = (mpsc::channel(CALLS_MAX), PendingCalls::default());
+        self.take_event(member, Event::Shared(hello.shared), &pending)?;
         // The region counts as reachable only with a current report.
         while !self.take_event(member, next_event(&mut events).await?, &pending)? {}
         tracing::info!(region, "global.connect");
@@ -143,11 +143,14 @@ impl Mesh {
     /// Returns whether the event was an update.
     fn take_event(&self, member: &str, event: Event, pending: &PendingCalls) -> io::Result<bool> {
         match event {
+            _ if !self.known.borrow().peers.contains_key(member) => {
+                return Err(io::Error::other("it has been removed"));
+            }
             Event::Update(update) => {
                 self.take_update(member, update);
                 return Ok(true);
             }
-            Event::Shared(shared) => self.merge(member, &shared),
+            Event::Shared(shared) => self.merge(&shared),
             Event::Volume(volume) => {
                 self.change_peer(member, |peer| peer.volume = volume.map(Rc::new));
                 self.note_change();
