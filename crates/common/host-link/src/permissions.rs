@@ -15,15 +15,10 @@ impl Identity {
         }
         matches!(
             request,
-            Request::VolumeStatus { .. }
-                | Request::OpenStream { .. }
+            Request::OpenStream { .. }
                 | Request::TellStanding { .. }
                 | Request::TellReach { .. }
                 | Request::ExportHistory { .. }
-                | Request::FetchHistory { .. }
-                | Request::ReadFlushes { .. }
-                | Request::ReadFlushHeader { .. }
-                | Request::ScanCatalog { .. }
         )
     }
 

@@ -20,7 +20,7 @@ pub(crate) async fn check(node: &Node, caller: Option<&Identity>, request: &Requ
     }
     let Some(region) = caller.region() else { return Ok(()) };
     let volume = match (request, request.segment()) {
-        (Request::OpenStream { volume } | Request::VolumeStatus { volume }, _) => Some(*volume),
+        (Request::OpenStream { volume }, _) => Some(*volume),
         (_, Some(segment)) => Some(
             node.segments()
                 .get(&segment)
