@@ -18,7 +18,7 @@ TAGS = [{"Key": "team", "Value": "shop"}]
 
 @pytest.fixture(scope="module")
 def regions():
-    """Two regions that share the global database `main`. The second one is named eu."""
+    """Two regions that share the global database `main` until the console's test. The second one is named eu."""
     options = ["--readers", 0, "--allow", "192.0.2.0/24", "--listen"]
     with loopback_network(HOME, AWAY), Installation.running(*options, HOME) as home:
         _, *join = shlex.split(home.json("global", "invite", "eu")["command"])
@@ -90,11 +90,10 @@ def test_the_lag_has_a_history(regions):
     lags = {"AuroraGlobalDBReplicationLag", "AuroraGlobalDBRPOLag", "UnreachableRegions", "RPOExceeded"}
     of_secondary = {"AuroraGlobalDBProgressLag", "AuroraGlobalDBDataTransferBytes", "AuroraGlobalDBReplicatedWriteIO"}
 
-    def sampled():
-        histories = [region.json("metrics", *lags, *of_secondary)["series"] for region in regions]
-        return [{series["metric"] for series in history if series["values"]} for history in histories]
+    def sampled(region):
+        return {name for name in lags | of_secondary if region.json("metrics", name)["series"][0]["values"]}
 
-    until("both regions have samples", lambda: sampled() == [lags, lags | of_secondary])
+    until("both regions have samples", lambda: list(map(sampled, regions)) == [lags, lags | of_secondary])
 
 
 def test_the_console_switches_over_fails_over_and_removes(regions):

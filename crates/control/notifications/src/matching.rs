@@ -7,7 +7,10 @@ use control_api::notifications::{Category, EventFilter};
 const CATEGORIES: &[(Category, &[&str])] = &[
     (Category::Failure, &["failed", "conflict", "key-unavailable"]),
     (Category::Notification, &["alarm", "job-"]),
-    (Category::Failover, &["fail-over", "failover", "writer-changed"]),
+    (
+        Category::Failover,
+        &["fail-over", "failover", "switch-over", "switchover", "writer-changed"],
+    ),
     (Category::Backtrack, &["backtrack"]),
     (
         Category::ConfigurationChange,
@@ -20,6 +23,8 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "endpoint",
             "reader",
             "renam",
+            "region",
+            "global-database",
             "encryption",
             "key-rotation",
             "password",

@@ -139,7 +139,7 @@ fn check_failover(layout: &Layout, request: &FailOverToRegion) -> Result<View> {
     Ok(view)
 }
 
-/// The choices that would lose fewer commits.
+/// The choices that would lose fewer commits, and what would keep the new writer from committing.
 fn failover_warnings(view: &View, to: &str) -> Vec<String> {
     let from = view.record.shared.primary();
     let Some(target) = report(view, to).filter(|_| from != to) else {
@@ -157,11 +157,19 @@ fn failover_warnings(view: &View, to: &str) -> Vec<String> {
             "{region} has {ahead} more of the log than {to}, so a failover to {region} would lose less"
         ))
     };
-    view.regions
-        .keys()
-        .filter(|region| *region != from)
-        .filter_map(warning)
-        .collect()
+    let others = || {
+        view.regions
+            .keys()
+            .filter(|region| ![from, to].contains(&region.as_str()))
+    };
+    let mut warnings = Vec::from_iter(others().filter_map(warning));
+    if view.record.shared.settings.rpo_ms.is_some() && others().all(|region| report(view, region).is_none()) {
+        warnings.push(
+            "an RPO is set and no other secondary is reachable, so commits will wait until `borealis global rpo off`"
+                .to_owned(),
+        );
+    }
+    warnings
 }
 
 fn promote(layout: &Layout, promotion: &Promotion<'_>, order: Order) -> Result<NewPrimary> {
