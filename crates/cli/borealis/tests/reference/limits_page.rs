@@ -359,6 +359,11 @@ fn fixed() -> String {
             "The region has to catch up from page versions.",
         ),
         (
+            "RPO of a global database",
+            format!("1 to {} s", control_api::global::RPO_SECONDS_MAX),
+            "The change is refused.",
+        ),
+        (
             "WAL that the primary writes during one seeding or catch-up",
             size(global::TRANSFER_HOLD_BYTES_MAX),
             "The transfer starts again once the GC horizon has passed it.",
