@@ -61,14 +61,14 @@ fn a_running_primary_is_fenced_and_members_leave() -> Result<()> {
         let (regions, [us, eu, ap]) = Regions::start(network, &["--readers", "0"], &["--headless"])?;
         us.sql(&format!("CREATE TABLE item (id int); {INSERT}"))?;
         eu.wait_until_caught_up(&us)?;
+        let has_server = || us.host().shell("pgrep -x postgres").is_ok();
+        assert!(has_server());
         // The old primary ends its server although it cannot store the new term.
         us.borealis(&["stop", "control"])?;
         eu.crash_at("failover-requested")?;
         eu.borealis(&["global", "failover", "eu", "--allow-data-loss"])?;
         us.wait_for_state(State::Starting)?;
-        us.wait_for("the end of the old server", || {
-            Ok(us.host().shell("pgrep -x postgres").is_err())
-        })?;
+        us.wait_for("the end of the old server", || Ok(!has_server()))?;
         us.borealis(&["start", "control"])?;
         us.wait_until_caught_up(&eu)?;
         ap.wait_until_caught_up(&eu)?;
