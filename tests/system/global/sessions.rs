@@ -218,17 +218,9 @@ fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions(
             "6000",
             "--headless",
         ])?;
-        eu.borealis(&[
-            "endpoint",
-            "add",
-            "all",
-            "--cluster",
-            "other",
-            "--port",
-            "6001",
-            "--except",
-        ])?;
-        assert_refused(eu.host().sql_at(6001, "SELECT 1"), "has no readers");
+        let custom = eu.json(&["endpoint", "add", "all", "--cluster", "other", "--except"])?;
+        let custom_port: u16 = serde_json::from_value(custom["port"].clone())?;
+        assert_refused(eu.host().sql_at(custom_port, "SELECT 1"), "has no readers");
 
         let mut sessions = Sessions::open(&[us.host()])?;
         let mut forwarded = Wire::open(&encrypted(&eu.host().url_at(6000)?, &us.host().directory()))?;
@@ -236,6 +228,6 @@ fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions(
         us.borealis(&["global", "switchover", "eu"])?;
         sessions.check("the switchover")?;
         assert_eq!(forwarded.sql("SELECT count(*) FROM own.t")?, ONE);
-        wait_for_rows(&eu, 6001, "SELECT borealis_role()", "writer")
+        wait_for_rows(&eu, custom_port, "SELECT borealis_role()", "writer")
     })
 }
