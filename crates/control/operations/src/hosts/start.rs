@@ -1,6 +1,7 @@
 //! Creating and starting a host's directory.
 
 mod account;
+mod backup_seed;
 mod checks;
 mod directory;
 mod environment;
@@ -33,7 +34,7 @@ use control_api::hosts::{
 use super::{config, network, processes, stop};
 use crate::clusters::{self, first_restore};
 use crate::context::{Change, Context};
-use crate::regions::{backup_seed, seeding};
+use crate::regions::seeding;
 pub(crate) use account::daemon_user;
 use checks::Checked;
 

@@ -51,7 +51,7 @@ pub(super) fn shared_with(home: &Layout, store: &dyn Store, region: &str) -> Res
     Ok(databases)
 }
 
-pub(super) fn left() -> Error {
+pub(crate) fn left() -> Error {
     error!(
         NotFound,
         "the primary's cluster is no longer part of the global database"

@@ -60,7 +60,7 @@ pub(crate) struct Abilities {
 /// A request of a peer. Each variant names its result.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum PeerRequest {
+pub(crate) enum PeerRequest {
     /// [`Description`].
     Describe,
     /// Replaces what is known about the sender: `()`.
@@ -89,7 +89,7 @@ pub(super) struct Description {
 
 /// What a region tells one peer about itself.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Announcement {
+pub(crate) struct Announcement {
     pub peer: Peer,
     /// The global databases that the two share, by ID. A host describes only those whose writer or receiver it runs.
     pub databases: BTreeMap<String, Option<ClusterAccess>>,
@@ -97,7 +97,7 @@ pub(super) struct Announcement {
 
 /// Who may log in to a member.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct ClusterAccess {
+pub(crate) struct ClusterAccess {
     pub networks: Vec<IpNet>,
     /// Only the primary sends them.
     pub credentials: Option<Credentials>,
@@ -105,7 +105,7 @@ pub(super) struct ClusterAccess {
 
 /// A cluster of a peer that is to become a secondary.
 #[derive(Serialize, Deserialize)]
-pub(super) struct NewMember {
+pub(crate) struct NewMember {
     /// The ID of the global database.
     pub database: String,
     /// The ID that the member gets.
@@ -117,7 +117,7 @@ pub(super) struct NewMember {
 }
 
 /// Asks any host of a peer. `T` is the type that the request's variant names.
-pub(super) fn ask<T: DeserializeOwned + Send>(home: &Layout, region: &str, request: &PeerRequest) -> Result<T> {
+pub(crate) fn ask<T: DeserializeOwned + Send>(home: &Layout, region: &str, request: &PeerRequest) -> Result<T> {
     ask_all(home, [&region.to_owned()], request)
         .remove(region)
         .expect("each region has an outcome")

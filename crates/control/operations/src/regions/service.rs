@@ -2,17 +2,19 @@
 
 use anyhow::{Context, Result};
 use cluster_config::layout::Layout;
+use cluster_config::probe::descriptor;
 use cluster_config::regions::Peer;
 use cluster_config::{global, records, region_files};
-use control_api::require;
-use global_state::Record;
+use control_api::{error, require};
+use global_state::{Record, Shared};
 use metadata_store::Store;
 use serde_json::{Value, to_value};
 
 use super::databases::{self, Database};
 use super::invitation::member;
 use super::protocol::{Description, NewMember, PeerRequest, encode_reply, other_release};
-use super::{announcement, backup_seed, peers};
+use super::{announcement, peers};
+use crate::context::block_on;
 use crate::global::instance::explain;
 
 /// Answers one request of a `region`. It blocks while the metadata store does.
@@ -33,9 +35,7 @@ fn carry_out(home: &Layout, region: &str, request: PeerRequest) -> Result<Value>
         }
         PeerRequest::CheckMember(new) => check_member(home, store, region, &new)?.settings().map(to_value),
         PeerRequest::AdmitMember(new) => admit_member(home, store, region, &new).map(to_value),
-        PeerRequest::DescribeVolume { database } => {
-            backup_seed::describe_volume(home, store, region, &database).map(to_value)
-        }
+        PeerRequest::DescribeVolume { database } => describe_volume(home, store, region, &database).map(to_value),
         PeerRequest::Withdraw { database, member } => {
             withdraw(&databases::with_id(home, store, &database)?, store, region, &member).map(to_value)
         }
@@ -53,6 +53,22 @@ fn describe(home: &Layout, store: &dyn Store) -> Result<Description> {
             .collect(),
         databases: databases::all(home, store)?.iter().map(Database::listed).collect(),
     })
+}
+
+fn describe_volume(home: &Layout, store: &dyn Store, region: &str, id: &str) -> Result<(String, Shared)> {
+    let before = databases::with_id(home, store, id)?;
+    require!(
+        before.record.shared.has_region(region),
+        PermissionDenied,
+        "{region} is not part of the global database"
+    );
+    let volume = block_on(descriptor(&before.layout.control()))?;
+    let after = databases::with_id(home, store, id)?.record;
+    let is_settled = after.is_primary() && before.record.volume_history == after.shared.history;
+    let volume = volume
+        .filter(|_| is_settled)
+        .context(error!(Busy, "the primary has changed"; "repeat the command"))?;
+    Ok((volume.to_text(), after.shared))
 }
 
 fn accept(home: &Layout, store: &dyn Store, name: &str, peer: &Peer) -> Result<()> {

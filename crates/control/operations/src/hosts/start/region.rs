@@ -18,10 +18,9 @@ use control_api::regions::RegionJoinOptions;
 use control_api::{Error, error, require};
 use serde::de::DeserializeOwned;
 
-use super::{checks, directory, joining, master_key};
+use super::{backup_seed, checks, directory, joining, master_key};
 use crate::context::Context;
 use crate::membership::token::{self, INVITE_REGION_AGAIN, Token};
-use crate::regions::backup_seed;
 use crate::regions::protocol::{Abilities, JoinRequest, NewRegion};
 
 /// The join of a directory that has no cluster yet.

@@ -10,16 +10,15 @@ use cluster_config::probe::{caller, descriptor};
 use cluster_config::{global, validation};
 use compute::fork::Forking;
 use control_api::hosts::StartHost;
-use control_api::{error, require};
+use control_api::require;
 use global_state::{Record, Shared};
-use metadata_store::Store;
 use units::Epoch;
 use volume::VolumeDescriptor;
 
-use super::databases;
-use super::protocol::{PeerRequest, ask};
 use crate::clusters::backup_state::BackupState;
 use crate::context::{Context, block_on};
+use crate::regions::databases;
+use crate::regions::protocol::{PeerRequest, ask};
 use crate::stores::report_outages;
 
 /// How long the region's daemons may take to start, and the primary's gateway to learn of the region.
@@ -28,7 +27,7 @@ const POLL: Duration = Duration::from_millis(200);
 const REPEAT: &str = "repeat `borealis global join` with the primary's current backup, or without --from-backup";
 
 /// The newest state of the backup that a join names, if it names one.
-pub(crate) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<BackupState>> {
+pub(super) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<BackupState>> {
     let (source, key) = (
         request.region_join.as_ref().and_then(|join| join.backup.as_ref()),
         request.creation.encryption.as_ref(),
@@ -39,7 +38,7 @@ pub(crate) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<
 }
 
 /// Releases a receiver that waits for a backup. If this join names none, the receiver seeds the volume over the link.
-pub(crate) fn complete(context: &Context<'_>, request: &StartHost) -> Result<()> {
+pub(super) fn complete(context: &Context<'_>, request: &StartHost) -> Result<()> {
     let home = context.home;
     let Some(record) = global::load(home)?.filter(|record| record.awaits_backup) else {
         return Ok(());
@@ -50,23 +49,6 @@ pub(crate) fn complete(context: &Context<'_>, request: &StartHost) -> Result<()>
         restore(context, &record.shared, &state)?;
     }
     update(home, |record| record.awaits_backup = false)
-}
-
-/// The primary's answer to [`PeerRequest::DescribeVolume`].
-pub(super) fn describe_volume(home: &Layout, store: &dyn Store, region: &str, id: &str) -> Result<(String, Shared)> {
-    let before = databases::with_id(home, store, id)?;
-    require!(
-        before.record.shared.has_region(region),
-        PermissionDenied,
-        "{region} is not part of the global database"
-    );
-    let volume = block_on(descriptor(&before.layout.control()))?;
-    let after = databases::with_id(home, store, id)?.record;
-    let is_settled = after.is_primary() && before.record.volume_history == after.shared.history;
-    let volume = volume
-        .filter(|_| is_settled)
-        .context(error!(Busy, "the primary has changed"; "{REPEAT}"))?;
-    Ok((volume.to_text(), after.shared))
 }
 
 fn restore(context: &Context<'_>, known: &Shared, state: &BackupState) -> Result<()> {
