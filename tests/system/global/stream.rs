@@ -229,7 +229,7 @@ fn the_wal_of_pgbench_is_sent_once_and_compressed() -> Result<()> {
         };
         let (before, after) = (totals_after("-i -s 2")?, totals_after("-n -c 8 -t 500")?);
         let share = (after.1 - before.1) as f64 / (after.0 - before.0) as f64;
-        println!("the stream has {share:.2} of the WAL's bytes");
+        eprintln!("the stream has {share:.2} of the WAL's bytes");
         assert!(share < 0.6);
         Ok(())
     })
