@@ -44,10 +44,18 @@ fn hold_and_release(network: &Network, up: &[&str]) -> Result<()> {
     commit.join().expect("it does not panic")?;
 
     exceed()?;
+    let commit = held_commit(&us)?;
+    us.borealis(&["kill", "writer"])?;
+    let outcome = commit.join().expect("it does not panic");
+    assert!(
+        outcome.is_err(),
+        "the next writer has acknowledged a commit that no secondary has"
+    );
+
     us.reboot()?;
     us.wait_for_state(State::Writing)?;
     let commit = held_commit(&us)?;
-    us.borealis(&["global", "rpo", "off"])?;
+    assert_eq!(us.json(&["global", "rpo", "off"])?["is_rpo_exceeded"], false);
     commit.join().expect("it does not panic")?;
     assert!(!us.view()?.is_rpo_exceeded);
     Ok(())

@@ -116,6 +116,13 @@ impl Topology {
         Some((record.shared.id.clone(), epochs))
     }
 
+    /// Whether the cluster belongs to a global database that has an RPO.
+    pub fn has_rpo(&self) -> bool {
+        let view = self.global.borrow();
+        view.as_ref()
+            .is_some_and(|view| view.record.shared.settings.rpo_ms.is_some())
+    }
+
     /// Whether this is a secondary region that does not follow a running writer just now.
     pub(crate) fn lacks_primary(&self) -> bool {
         self.global

@@ -21,7 +21,7 @@ use units::{Lsn, VolumeId};
 
 use crate::cache::Cache;
 use crate::config::InstanceConfig;
-use crate::lineage_file::LineageFile;
+use crate::global_files::GlobalFiles;
 use crate::postgresql::Postmaster;
 use crate::postgresql_log::PostgresqlLog;
 use crate::replication::Walsender;
@@ -62,7 +62,7 @@ pub(crate) struct Launched {
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) broker: Rc<Broker>,
     pub(crate) resizer: Resizer,
-    pub(crate) lineage: LineageFile,
+    pub(crate) global_files: GlobalFiles,
     _serving: Task,
 }
 
@@ -74,7 +74,7 @@ impl Launch<'_> {
             wal_file_bytes,
             ..
         } = self;
-        let lineage = LineageFile::create(&config.data_directory(), self.topology.clone())?;
+        let global_files = GlobalFiles::create(&config.data_directory(), self.topology.clone())?;
         let record_end = move |lsn| without_page_header(lsn, wal_file_bytes);
         let broker = Broker::new(
             self.source,
@@ -134,7 +134,7 @@ impl Launch<'_> {
             cache,
             broker,
             resizer,
-            lineage,
+            global_files,
             _serving: serving,
         })
     }
@@ -145,8 +145,8 @@ impl Launched {
     pub(crate) fn tick(&mut self, status: &mut InstanceStatus) {
         status.pages_read_ahead = self.broker.pages_read_ahead.get();
         self.resizer.tick(&self.cache.borrow(), status);
-        if let Err(error) = self.lineage.refresh() {
-            tracing::warn!(?error, "lineage.write");
+        if let Err(error) = self.global_files.refresh() {
+            tracing::warn!(?error, "global_files.write");
         }
     }
 

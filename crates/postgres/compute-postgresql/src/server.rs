@@ -123,7 +123,7 @@ impl Running {
     }
 
     fn note_start(&mut self) -> Result<(), Ended> {
-        self.launched.lineage.refresh()?;
+        self.launched.global_files.refresh()?;
         // Only now the endpoint brings a promoted reader its clients: their backends would take the processor from the walsender, for
         // which each commit waits.
         match impersonate(|| std::fs::remove_file(self.launched.config.data_directory().join(READER_FILE))) {

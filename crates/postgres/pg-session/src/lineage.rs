@@ -5,6 +5,8 @@
 
 /// The file of a data directory that has the server's lineage, if there is one.
 pub const FILE: &str = "borealis_lineage";
+/// The empty file beside it that exists while the global database has an RPO.
+pub const RPO_FILE: &str = "borealis_rpo";
 /// How a lineage ends that no failover has preceded.
 const FIRST: &[u8] = b" 0 0";
 

@@ -1,5 +1,7 @@
 //! This region's report, and its view of all regions.
 
+use std::time::Duration;
+
 use global_state::Intent;
 use global_state::peer::Update;
 use global_state::progress::Lag;
@@ -15,6 +17,9 @@ impl Mesh {
             self.known.borrow(),
             self.record().is_some_and(|record| record.is_primary()),
         );
+        // The writer applies a changed RPO only at its next tick.
+        let rpo_ms = self.record().and_then(|record| record.shared.settings.rpo_ms);
+        let is_behind = rpo_ms.is_some_and(|ms| known.progress.is_rpo_exceeded(self.now(), Duration::from_millis(ms)));
         Update {
             report: self.own_report(),
             lags: if is_primary {
@@ -22,7 +27,7 @@ impl Mesh {
             } else {
                 [].into()
             },
-            is_rpo_exceeded: is_primary && known.is_rpo_exceeded,
+            is_rpo_exceeded: is_primary && known.is_rpo_exceeded && is_behind,
         }
     }
 

@@ -150,6 +150,11 @@ pub(super) fn lineage() -> Option<Vec<u8>> {
     }
 }
 
+/// Whether this server's global database has an RPO. In doubt it has, which is the safe answer.
+pub(super) fn has_rpo() -> bool {
+    std::fs::exists(pg_session::lineage::RPO_FILE).unwrap_or(true)
+}
+
 /// That of this server, if it is a writer.
 pub(super) fn writer_epoch() -> Option<WriterEpoch> {
     static WRITER_EPOCH: OnceLock<WriterEpoch> = OnceLock::new();

@@ -180,6 +180,8 @@ fn verdict_on(commit: Commit) -> Verdict {
             // SAFETY: a recent id below the next one has its status.
             let has_committed = || unsafe { pg_sys::TransactionIdDidCommit((commit.transaction as u32).into()) };
             match commit.transaction < writer_epoch.first_transaction && has_committed() {
+                // The commit may have been waiting for a secondary region, which may still lack it.
+                true if attachment::has_rpo() => Verdict::Unknown,
                 true => Verdict::Committed,
                 false => Verdict::Lost,
             }
