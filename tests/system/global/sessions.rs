@@ -9,6 +9,8 @@ use harness::wire::{Wire, encrypted, query};
 use crate::hosts::sessions::{Sessions, health, row, urls, wait_for_sleepers};
 use crate::sessions::kept_clients::ONE;
 
+use super::joining::refused;
+
 const REGIONS: &str =
     "SELECT aws_region, durability_lag_in_msec = -1, 0 <= rpo_lag_in_msec, last_lag_calculation_time = 'epoch'
     FROM aurora_global_db_status() WHERE 0 < highest_lsn_written ORDER BY 2";
@@ -35,11 +37,6 @@ fn assert_closed(answer: &str, error: &str) {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<String>, reason: &str) {
-    let message = format!("{:#}", result.expect_err(reason));
-    assert!(message.contains(reason), "{message}");
-}
-
 fn check_read_your_writes(secondary: &Region) -> Result<()> {
     let mut reader = Wire::open(&secondary.host().url_at(PORT + 1)?)?;
     let lsn = secondary.sql("CREATE TABLE written AS SELECT 1; COMMIT; SELECT pg_current_wal_insert_lsn()")?;
@@ -190,7 +187,7 @@ fn mariadb_clients_reach_the_writer_from_either_region() -> Result<()> {
         us.sql("UPDATE shop.t SET n = 2")?;
         regions.cut(&us, &eu)?;
         assert_eq!(eu.sql("SELECT n FROM shop.t")?, "2");
-        assert_refused(us.sql("SELECT 1"), "the primary region, eu, is unreachable");
+        refused(us.sql("SELECT 1"), "the primary region, eu, is unreachable");
         Ok(())
     })
 }
@@ -201,7 +198,7 @@ fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions(
     hosts::isolated(|network| {
         let (_regions, [us, eu]) = Regions::start(network, &[], &["--headless"])?;
         let at_reader_alias = eu.host().url()?.replace(&eu.host().address().to_string(), "127.0.2.1");
-        assert_refused(
+        refused(
             eu.host().shell(&format!("psql -Xc SELECT '{at_reader_alias}'")),
             "has no readers",
         );
@@ -220,7 +217,7 @@ fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions(
         ])?;
         let custom = eu.json(&["endpoint", "add", "all", "--cluster", "other", "--except"])?;
         let custom_port: u16 = serde_json::from_value(custom["port"].clone())?;
-        assert_refused(eu.host().sql_at(custom_port, "SELECT 1"), "has no readers");
+        refused(eu.host().sql_at(custom_port, "SELECT 1"), "has no readers");
 
         let mut sessions = Sessions::open(&[us.host()])?;
         let mut forwarded = Wire::open(&encrypted(&eu.host().url_at(6000)?, &us.host().directory()))?;

@@ -11,6 +11,7 @@ use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::Layout;
+use crate::links::to_io;
 use crate::setup::configuration;
 
 const NAME: &str = "agent";
@@ -87,7 +88,7 @@ impl AgentConfig {
 /// Follows the transfer rate of a host's directory.
 pub fn transfer_rate(home: Layout) -> TransferRate {
     TransferRate::new(move || {
-        let settings = AgentConfig::load(&home).map_err(|error| std::io::Error::other(format!("{error:#}")))?;
+        let settings = AgentConfig::load(&home).map_err(to_io)?;
         Ok(settings.transfer_bytes_per_second)
     })
 }

@@ -9,7 +9,7 @@ use anyhow::Result;
 use global_state::Record;
 use global_state::protocol::SOCKET_EXTENSION;
 use ipnet::IpNet;
-use metadata_store::{MAIN_CLUSTER, Store};
+use metadata_store::{MAIN_CLUSTER, Store, global_record_key};
 
 use crate::layout::{Cluster, Layout, write_atomically};
 use crate::regions::Regions;
@@ -20,7 +20,7 @@ pub const PREFIX: &str = "regions/clusters/";
 
 /// The key of a cluster's record.
 pub fn key(layout: &Layout) -> String {
-    format!("{PREFIX}{}", layout.key().as_deref().unwrap_or(MAIN_CLUSTER))
+    global_record_key(layout.key().as_deref().unwrap_or(MAIN_CLUSTER))
 }
 
 /// The record in the store, or `None` for a standalone cluster.

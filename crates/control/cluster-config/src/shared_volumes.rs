@@ -1,7 +1,6 @@
 //! Which volumes a storage node may serve to another region.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
@@ -11,6 +10,7 @@ use volume::VolumeDescriptor;
 
 use crate::global;
 use crate::layout::Layout;
+use crate::links::to_io;
 
 /// Finds memberships in this host's files, and each member's volume in the metadata store.
 #[derive(Debug)]
@@ -53,10 +53,6 @@ impl SharedVolumes {
 
 impl Sharing for SharedVolumes {
     fn is_shared<'a>(&'a self, region: &'a str, volume: VolumeId) -> SharingAnswer<'a> {
-        Box::pin(async move {
-            self.look_up(region, volume)
-                .await
-                .map_err(|error| io::Error::other(format!("{error:#}")))
-        })
+        Box::pin(async move { self.look_up(region, volume).await.map_err(to_io) })
     }
 }
