@@ -7,7 +7,11 @@
 //! - Its functions are total: any bytes give a value or an error, never a panic.
 //! - They are pure: the same arguments give the same answer on every copy, for ever.
 
+mod scan;
+
 use units::{EngineId, ForkKey, Lsn, PageKey};
+
+pub use scan::{PageScan, ScanError, Scanner};
 
 /// One thing that a log record does to the volume's pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

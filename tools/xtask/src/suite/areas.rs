@@ -33,6 +33,7 @@ const AREAS: &[Area] = &[
         "postgresql",
         "compute-postgresql load-sample page-cache pg-datadir pg-extension replication-protocol suites",
     ),
+    Area::new("query", "pg-scan"),
     Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-wal recorded"),
     Area::new("scaling", "scaling"),

@@ -1,0 +1,13 @@
+//! The evaluator of parallel query: filters, projections and aggregates on PostgreSQL's heap pages, one page at a time.
+//!
+//! The same code runs in a backend, for cached pages, and in a storage node, for the others.
+//!
+//! Invariants:
+//! - The evaluator raises no SQL error and never approximates. It hands back a page that it cannot decide exactly, and
+//!   PostgreSQL's executor then processes all of that page.
+//! - A page that is handed back changes no group.
+//! - Any page and any program give a result or an error, in bounded time and memory.
+
+pub mod outcome;
+pub mod program;
+pub mod value;
