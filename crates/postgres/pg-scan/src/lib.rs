@@ -8,6 +8,10 @@
 //! - A page that is handed back changes no group.
 //! - Any page and any program give a result or an error, in bounded time and memory.
 
+pub mod config;
+mod datum;
 pub mod outcome;
+pub mod page;
 pub mod program;
+pub mod rows;
 pub mod value;

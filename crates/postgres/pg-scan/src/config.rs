@@ -1,0 +1,46 @@
+//! The limits of parallel query. They bound an evaluator's memory, and its time for each page.
+
+/// The columns of a table (`MaxHeapAttributeNumber`).
+pub const COLUMNS_MAX: usize = 1600;
+
+/// The nesting of an expression. A program that exceeds this limit, or one of the next five, is left to PostgreSQL.
+pub const DEPTH_MAX: usize = 48;
+
+/// The operators, column references and constants of a program. An `IN` list counts as one.
+pub const STEPS_MAX: usize = 1024;
+
+/// The keys and aggregates of a program together, and also its joins.
+pub const OUTPUTS_MAX: usize = 128;
+
+/// The elements of all `IN` lists of a program.
+pub const LIST_ELEMENTS_MAX: usize = 16_384;
+
+/// The text and UUID constants of a program together.
+pub const CONSTANTS_BYTES_MAX: usize = 256 << 10;
+
+/// The `LIKE` patterns of a program together.
+pub const PATTERNS_BYTES_MAX: usize = 1024;
+
+/// The display scale of a `numeric`. A page with a larger one is handed back.
+pub const SCALE_MAX: u8 = 38;
+
+/// The text that is compared, matched or hashed for one page, in all steps together. A page that needs more is handed back.
+pub const PAGE_TEXT_BYTES_MAX: usize = 4 << 20;
+
+/// The groups at which an evaluator is full. The page that fills it may exceed this by its rows.
+pub const GROUPS_MAX: usize = 16_384;
+
+/// The size of the keys and states at which an evaluator is full.
+pub const GROUPS_BYTES_MAX: usize = 2 << 20;
+
+/// The text that one page may add to the keys and states. A page with more is handed back.
+pub const PAGE_GROUPS_BYTES_MAX: usize = 256 << 10;
+
+/// The rows over which the effect of a Bloom filter is measured.
+pub const BLOOM_SAMPLE_ROWS: usize = 2048;
+
+/// The share of those rows that a Bloom filter must remove to stay in use.
+pub const BLOOM_REMOVED_PERCENT_MIN: usize = 10;
+
+/// The rows that pass untested before an ineffective Bloom filter is measured again.
+pub const BLOOM_PAUSE_ROWS: usize = 16 * BLOOM_SAMPLE_ROWS;
