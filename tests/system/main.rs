@@ -12,6 +12,7 @@ mod network;
 mod operations;
 mod pooling;
 mod postgresql;
+mod query;
 mod readers;
 mod scaling;
 mod security;

@@ -25,18 +25,23 @@ impl Session {
 
     /// The rows of these statements, as [`Cluster::sql`] gives them.
     pub fn sql(&self, statements: &str) -> Result<String> {
+        Ok(self.rows(statements, "")?.join("\n"))
+    }
+
+    /// The rows of these statements, with `|` between the fields and `null` in place of NULL.
+    pub fn rows(&self, statements: &str, null: &str) -> Result<Vec<String>> {
         let asking = async { tokio::time::timeout(SOON, self.client.simple_query(statements)).await };
         let answers = self.runtime.block_on(asking).with_context(|| statements.to_owned())??;
         let rows = answers.iter().filter_map(|answer| match answer {
             SimpleQueryMessage::Row(row) => Some(
                 (0..row.len())
-                    .map(|at| row.get(at).unwrap_or_default())
+                    .map(|at| row.get(at).unwrap_or(null))
                     .collect::<Vec<_>>()
                     .join("|"),
             ),
             _ => None,
         });
-        Ok(rows.collect::<Vec<_>>().join("\n"))
+        Ok(rows.collect())
     }
 
     /// What the server says against these statements; an error if it takes them.

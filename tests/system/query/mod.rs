@@ -1,0 +1,4 @@
+//! Parallel query: the answers of PostgreSQL's own executor, wherever the pages are evaluated.
+
+mod answers;
+mod pages;
