@@ -20,6 +20,7 @@ pub mod lease;
 pub mod log;
 pub mod message;
 mod message_codec;
+pub mod scan;
 mod sent_page;
 mod status;
 pub mod stream;

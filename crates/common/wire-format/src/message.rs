@@ -14,6 +14,7 @@ use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, Segment
 
 use crate::lease::{Grant, LeaseStatus};
 use crate::log::{Flushes, LogAsked, LogPart};
+use crate::scan::ScanContext;
 pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
 pub use crate::versions::{Outline, VersionCursor, Versions, VersionsAsked};
 use crate::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
@@ -174,6 +175,17 @@ pub enum Request {
         first: PageKey,
         count: u32,
     },
+    /// Evaluate a [scan](crate::scan) on the pages that [`Request::ReadPages`] would give. A node of an earlier release closes the
+    /// connection, so scans have a connection of their own.
+    ScanPages {
+        segment: SegmentId,
+        epoch: Epoch,
+        read_point: Lsn,
+        needed: Position,
+        first: PageKey,
+        count: u32,
+        context: ScanContext,
+    },
     /// Give the catalog's entries as of `read_point`, in key order after `after`, at most `entries_max` of them.
     ScanCatalog {
         segment: SegmentId,
@@ -276,6 +288,7 @@ impl Request {
             | Request::TellStanding { segment }
             | Request::FetchBatches { segment, .. }
             | Request::ReadPages { segment, .. }
+            | Request::ScanPages { segment, .. }
             | Request::ScanCatalog { segment, .. }
             | Request::ReadLog { segment, .. }
             | Request::TellReach { segment, .. }
@@ -382,6 +395,15 @@ pub enum Refusal {
     /// The read needs blocks that the node has not fetched from an archive yet.
     #[error("{what}")]
     NotFetched { what: String },
+    /// The node has no room or no time for the scan. Another segment may have.
+    #[error("this node is too busy to scan")]
+    ScanBusy,
+    /// The node lacks parts that the request omitted. The caller sends the whole context again.
+    #[error("this node does not have the scan's context")]
+    ContextForgotten,
+    /// The node cannot run this scan, and repeating the request does not help.
+    #[error("{what}")]
+    ScanUnsupported { what: String },
 }
 
 /// What a storage node answers.
@@ -454,4 +476,6 @@ pub enum Response {
     Members(Vec<Member>),
     /// Compressed updates follow.
     StreamOpened,
+    /// The engine's answer for the first `count` pages of a scan request: at least one, and all unless the time ran out.
+    Scanned { count: u32, answer: Bytes },
 }

@@ -41,6 +41,7 @@ layout! {
         23 => ReleaseLease { volume, epoch },
         24 => ListMembers { segment },
         25 => OpenStream { volume },
+        26 => ScanPages { segment, epoch, read_point, needed, first, count, context },
         40 => FetchHistory { segment, after, through, from, bytes_max },
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },
@@ -72,6 +73,7 @@ layout! {
         19 => LeaseStatus(segments),
         20 => Members(members),
         21 => StreamOpened,
+        22 => Scanned { count, answer },
         40 => Flushes(flushes),
         41 => SegmentFilled,
     }
@@ -91,6 +93,9 @@ layout! {
         10 => Malformed { what },
         11 => LogOnly,
         12 => NotFetched { what },
+        13 => ScanBusy,
+        14 => ContextForgotten,
+        15 => ScanUnsupported { what },
     }
 }
 

@@ -15,6 +15,7 @@ pub fn is_read(request: &Request) -> bool {
         Request::FetchBatches { .. }
             | Request::FetchVersions { .. }
             | Request::ReadPages { .. }
+            | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }

@@ -232,6 +232,7 @@ impl Segment {
             | Request::ShareLayers { .. }
             | Request::FetchVersions { .. }
             | Request::ReadPages { .. }
+            | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::FetchHistory { .. }

@@ -200,6 +200,7 @@ fn request() -> impl Strategy<Value = Request> {
             epoch,
             volume_time_us
         }),
+        scan_request(),
         segment().prop_map(|segment| Request::ListMembers { segment }),
         (segment(), position(), position(), any::<u32>()).prop_map(|(segment, after, through, bytes_max)| {
             Request::FetchHistory {
@@ -456,4 +457,27 @@ fn a_refusal_is_the_same_in_every_version() {
         reason: "too late".to_owned(),
     };
     assert_eq!(joined(frame::encode_greeting(&refused)), frame);
+}
+
+fn scan_request() -> impl Strategy<Value = Request> {
+    let parts = prop::collection::vec(crate::tests::bytes(40), 0..3);
+    (
+        segment(),
+        position(),
+        position(),
+        page_key(),
+        any::<(u32, u64, u32)>(),
+        parts,
+    )
+        .prop_map(
+            |(segment, at, needed, first, (count, id, known_count), parts)| Request::ScanPages {
+                segment,
+                epoch: at.epoch,
+                read_point: at.lsn,
+                needed,
+                first,
+                count,
+                context: crate::scan::ScanContext { id, known_count, parts },
+            },
+        )
 }

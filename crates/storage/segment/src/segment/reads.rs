@@ -13,6 +13,7 @@ use crate::segment::copying::higher;
 const PAGES_MAX: u32 = 256;
 const ENTRIES_MAX: u32 = 10_000;
 const BATCHES_MAX: usize = 4096;
+const _: () = assert!(wire_format::scan::SCAN_PAGES_MAX == PAGES_MAX);
 
 impl Segment {
     /// The read behind a request, or why not. A segment that is not complete enough refuses; it never guesses.
@@ -20,6 +21,7 @@ impl Segment {
         match request {
             // Of its log a tail has discarded what every full copy has.
             Request::ReadPages { .. }
+            | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadFlushHeader { .. }
             | Request::ReadLog { .. }
@@ -34,6 +36,14 @@ impl Segment {
                 Err(Refusal::LogOnly)
             }
             Request::ReadPages {
+                epoch,
+                read_point,
+                needed,
+                first,
+                count,
+                ..
+            }
+            | Request::ScanPages {
                 epoch,
                 read_point,
                 needed,

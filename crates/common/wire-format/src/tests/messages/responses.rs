@@ -29,6 +29,9 @@ pub(super) fn refusal() -> impl Strategy<Value = Refusal> {
     prop_oneof![
         (epoch(), epoch()).prop_map(|(asked, promised)| Refusal::StaleEpoch { asked, promised }),
         Just(Refusal::LogOnly),
+        Just(Refusal::ScanBusy),
+        Just(Refusal::ContextForgotten),
+        ".{0,20}".prop_map(|what| Refusal::ScanUnsupported { what }),
         segment().prop_map(|segment| Refusal::UnknownSegment { segment }),
         epoch().prop_map(|epoch| Refusal::UnknownTimeline { epoch }),
         (position(), position()).prop_map(|(complete, needed)| Refusal::NotComplete { complete, needed }),
@@ -171,6 +174,7 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         prop::collection::vec(batch().prop_map(EncodedBatch::new), 0..3).prop_map(Response::Batches),
         log_part().prop_map(Response::Log),
         prop::collection::vec(page, 0..3).prop_map(Response::Pages),
+        (any::<u32>(), crate::tests::bytes(60)).prop_map(|(count, answer)| Response::Scanned { count, answer }),
         prop::collection::vec(entry, 0..4).prop_map(Response::Catalog),
         (lsn(), lsn()).prop_map(|(complete, last)| Response::Reach { complete, last }),
         lsn().prop_map(|floor| Response::LayersShared { floor }),
