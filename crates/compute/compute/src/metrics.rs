@@ -137,6 +137,18 @@ telemetry::metrics! {
     pub(crate) CACHE_DISK_USED_BYTES: Sampled = Sampled::gauge("instance_cache_disk_bytes", &[]);
     /// Pages found in the disk cache after a miss in memory, since PostgreSQL started.
     pub(crate) CACHE_DISK_HITS: Sampled = Sampled::counter("instance_cache_disk_hits_total", &[]);
+    /// Scans of parallel query, since PostgreSQL started.
+    pub(crate) QUERY_SCANS: Sampled = Sampled::counter("instance_parallel_query_scans_total", &[]);
+    /// Pages that parallel query has evaluated in PostgreSQL (`local`) or in storage nodes (`storage`).
+    pub(crate) QUERY_PAGES: Sampled = Sampled::counter("instance_parallel_query_pages_total", &["location"]);
+    /// Pages that parallel query has handed back to PostgreSQL's executor.
+    pub(crate) QUERY_HANDED_BACK_PAGES: Sampled = Sampled::counter("instance_parallel_query_handed_back_pages_total", &["reason"]);
+    /// Pages that parallel query sent to storage, and then had to read itself.
+    pub(crate) QUERY_DECLINED_PAGES: Sampled = Sampled::counter("instance_parallel_query_declined_pages_total", &[]);
+    /// Size of the results that parallel query has received from storage nodes.
+    pub(crate) QUERY_STORAGE_BYTES: Sampled = Sampled::counter("instance_parallel_query_storage_bytes_total", &[]);
+    /// Rows that the Bloom filters of hash joins have removed from scans.
+    pub(crate) QUERY_BLOOM_FILTERED_ROWS: Sampled = Sampled::counter("instance_parallel_query_bloom_filtered_rows_total", &[]);
     /// Size of the spill file, which holds pages that do not fit in the overlay in PostgreSQL's shared memory. `SELECT
     /// borealis_counters()` reports the rest of the overlay.
     pub SPILL_BYTES: Sampled = Sampled::gauge("instance_overlay_spill_bytes", &[]);

@@ -13,6 +13,7 @@ use crate::topology::Topology;
 pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
     status.borrow_mut().forget_ended_server();
     look_up_memory(&status.borrow(), scrape);
+    look_up_parallel_query(&status.borrow(), scrape);
     let InstanceStatus {
         role,
         state,
@@ -119,4 +120,17 @@ fn look_up_memory(status: &InstanceStatus, scrape: &mut Scrape) {
     scrape.set(&metrics::CAPACITY_LIMIT_BYTES, &[], memory.capacity_bytes_max);
     scrape.set(&metrics::CACHEABLE_BYTES, &[], memory.cacheable_bytes);
     scrape.set(&metrics::CACHED_BYTES, &[], memory.cached_bytes);
+}
+
+fn look_up_parallel_query(status: &InstanceStatus, scrape: &mut Scrape) {
+    let Some(work) = &status.parallel_query else { return };
+    scrape.set(&metrics::QUERY_SCANS, &[], work.scans);
+    scrape.set(&metrics::QUERY_PAGES, &["local"], work.local_pages);
+    scrape.set(&metrics::QUERY_PAGES, &["storage"], work.storage_pages);
+    for (reason, pages) in &work.handed_back_pages {
+        scrape.set(&metrics::QUERY_HANDED_BACK_PAGES, &[reason], *pages);
+    }
+    scrape.set(&metrics::QUERY_DECLINED_PAGES, &[], work.declined_pages);
+    scrape.set(&metrics::QUERY_STORAGE_BYTES, &[], work.storage_bytes);
+    scrape.set(&metrics::QUERY_BLOOM_FILTERED_ROWS, &[], work.bloom_filtered_rows);
 }

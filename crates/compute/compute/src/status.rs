@@ -1,6 +1,7 @@
 //! What the instance tells about itself: one line of JSON a connection on `DIR/run/NAME.status`.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -139,6 +140,9 @@ pub struct InstanceStatus {
     /// The page cache on the writer's host; null while the server has none.
     #[serde(default)]
     pub cache: Option<CacheStatus>,
+    /// The work of parallel query, if the running server has that feature.
+    #[serde(default)]
+    pub parallel_query: Option<ParallelQueryStatus>,
     /// The memory of the running server.
     #[serde(default)]
     pub memory: Option<MemoryStatus>,
@@ -162,10 +166,10 @@ pub struct InstanceStatus {
 }
 
 impl InstanceStatus {
-    /// Removes the last report about the server's memory and backends if it no longer runs.
+    /// Removes the last report about the server's memory, backends and scans if it no longer runs.
     pub(crate) fn forget_ended_server(&mut self) {
         if self.postmaster_pid.is_none() {
-            (self.memory, self.backends) = (None, 0);
+            (self.memory, self.backends, self.parallel_query) = (None, 0, None);
         }
     }
 
@@ -211,6 +215,25 @@ pub struct CacheStatus {
     /// Why the disk is not used any more, if it should be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failure: Option<String>,
+}
+
+/// The work of parallel query since the server started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ParallelQueryStatus {
+    /// The scans that have started.
+    pub scans: u64,
+    /// The pages that the server has evaluated.
+    pub local_pages: u64,
+    /// The pages that storage nodes have evaluated.
+    pub storage_pages: u64,
+    /// The pages that were left to the server's own executor, by reason.
+    pub handed_back_pages: BTreeMap<String, u64>,
+    /// The pages that were sent to storage, and came back to be evaluated by the server.
+    pub declined_pages: u64,
+    /// The size of the storage nodes' answers.
+    pub storage_bytes: u64,
+    /// The rows that Bloom filters have removed.
+    pub bloom_filtered_rows: u64,
 }
 
 /// One copy's replacement.

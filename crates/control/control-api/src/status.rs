@@ -14,7 +14,7 @@ use crate::clusters::ListedCluster;
 use crate::encryption::Encryption;
 use crate::global::GlobalDatabase;
 use crate::membership::ListedHost;
-pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, Proxy, Role, Scrub, Storage};
+pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, ParallelQuery, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
 
 operations! {

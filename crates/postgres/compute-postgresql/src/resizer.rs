@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use compute::capacity::{Assignment, CAPACITY_BYTES_MIN, CapacityFile, POLL_INTERVAL};
 use compute::memory::Room;
-use compute::status::{CacheStatus, InstanceState, InstanceStatus, MemoryStatus};
+use compute::status::{CacheStatus, InstanceState, InstanceStatus, MemoryStatus, ParallelQueryStatus};
 use compute::task::Task;
+use page_cache::scan_counters::{HAND_BACK_REASONS, ScanCounts};
 use page_cache::sizing::{CACHE_PARTS, LOGIN, Report, Request, Shared, Sizes};
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use units::PAGE_BYTES;
@@ -95,7 +96,7 @@ impl Resizer {
         self.request.take_if(|request| *request != Request::UNLIMITED);
     }
 
-    /// Follows the capacity, and reports the memory and the backends.
+    /// Follows the capacity, and reports the memory, the backends and the scans.
     pub(crate) fn tick(&mut self, cache: &Cache, status: &mut InstanceStatus) {
         let now = Instant::now();
         // A failover compares the caches of readers, also of one that has just opened.
@@ -138,6 +139,7 @@ impl Resizer {
         let (cacheable_bytes, cached_bytes) =
             occupancy(bytes(sizes.buffer_pages), &status.cache.clone().unwrap_or_default());
         status.backends = report.backends.into();
+        status.parallel_query = Some(parallel_query_status(report.scans));
         status.memory = Some(MemoryStatus {
             capacity_bytes: self.assignment.applied(),
             capacity_bytes_max: self.capacity_bytes_max,
@@ -177,6 +179,19 @@ impl Resizer {
             }
             _ => next(self.available_parts),
         };
+    }
+}
+
+fn parallel_query_status(counts: ScanCounts) -> ParallelQueryStatus {
+    let reasons = HAND_BACK_REASONS.into_iter().map(str::to_owned);
+    ParallelQueryStatus {
+        scans: counts.scans,
+        local_pages: counts.local_pages,
+        storage_pages: counts.storage_pages,
+        handed_back_pages: reasons.zip(counts.handed_back_pages).collect(),
+        declined_pages: counts.declined_pages,
+        storage_bytes: counts.storage_bytes,
+        bloom_filtered_rows: counts.bloom_filtered_rows,
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::process::Command;
 
+use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
 pub use pg_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
@@ -95,6 +96,8 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
     command.arg("-D").arg(config.data_directory());
     // Otherwise the library's errors would show their stack to clients.
     command.env_remove("RUST_BACKTRACE");
+    // An isolated server inherits none of Borealis's variables.
+    command.envs(std::env::vars_os().filter(|(name, _)| name == INJECTED_BUGS_VARIABLE));
     // Backends allocate as those of a stock server do.
     for (name, _) in supervision::ALLOCATOR {
         command.env_remove(name);

@@ -29,6 +29,7 @@ mod history;
 mod layout;
 mod memory;
 mod partition;
+pub mod scan_counters;
 pub mod sizing;
 mod tiers;
 

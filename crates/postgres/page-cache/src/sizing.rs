@@ -1,6 +1,6 @@
 //! The sizes that the instance process requests for shared buffers and the page cache, and what the server reports back.
 //!
-//! Both are words of a small unnamed file. The server maps it, and the instance process reads and writes it as a file. Every word
+//! Both are words of a small unnamed file. The server maps it, and the instance process reads and writes it as a file. Every size
 //! has 32 bits, so no report of an untrusted server makes a size in bytes overflow.
 
 use std::io;
@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 
 use crate::memory::Memory;
+use crate::scan_counters::{ScanCounters, ScanCounts};
 
 /// The variable of the server's environment that names the file.
 pub const VARIABLE: &str = "BOREALIS_SIZING";
@@ -88,6 +89,8 @@ pub struct Report {
     pub completed: u32,
     /// See [`Shared::backends`].
     pub backends: u32,
+    /// See [`Shared::scans`].
+    pub scans: ScanCounts,
 }
 
 impl Report {
@@ -104,6 +107,7 @@ impl Report {
             max,
             completed,
             backends,
+            scans: ScanCounts::read(file, offset_of!(Shared, scans) as u64)?,
         }))
     }
 }
@@ -119,6 +123,8 @@ pub struct Shared {
     pub completed: AtomicU32,
     /// The number of processes that serve clients.
     pub backends: AtomicU32,
+    /// The work of parallel query.
+    pub scans: ScanCounters,
 }
 
 impl Shared {

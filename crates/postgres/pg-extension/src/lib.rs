@@ -9,6 +9,7 @@
 //! | `storage` | the storage manager, the page cache and the overlay |
 //! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
 //! | `replica` | WAL replay on a reader, and promotion |
+//! | `query` | parallel query |
 //! | `sql` | SQL functions, and statements that are changed or refused |
 //! | `load` | the samples and query counts of Performance Insights |
 //! | `configuration` | settings |
@@ -23,6 +24,7 @@ mod configuration;
 mod hooks;
 mod load;
 mod memory;
+mod query;
 mod replica;
 mod server;
 mod session;
@@ -50,6 +52,7 @@ pub extern "C-unwind" fn _PG_init() {
     if !unsafe { pg_sys::process_shared_preload_libraries_in_progress } {
         return;
     }
+    query::settings::define();
     settings::define();
     hooks::fopen::install();
     server::isolation::install();

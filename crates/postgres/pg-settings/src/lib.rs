@@ -6,6 +6,7 @@
 //! `shared_preload_libraries`, where what users name follows our library.
 
 pub mod library;
+pub mod parallel_query;
 pub mod pause;
 pub mod roles;
 
@@ -95,7 +96,9 @@ pub fn refusal(name: &str) -> Option<&'static str> {
     if let Some(library) = name.strip_prefix("borealis.") {
         let reason =
             "the library's own settings are set by the instance process, except the documented BOREALIS_PG_BOREALIS_*";
-        return (!LIBRARY_SETTINGS.contains(&library)).then_some(reason);
+        let is_injected_bug = library == "parallel_query_injected_bug"
+            && std::env::var_os(parallel_query::INJECTED_BUGS_VARIABLE).is_some();
+        return (!LIBRARY_SETTINGS.contains(&library) && !is_injected_bug).then_some(reason);
     }
     OWNED
         .iter()
@@ -115,6 +118,8 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "warm_start",
     "insights",
     "poolable_libraries",
+    "parallel_query_min_table_size",
+    "parallel_query_location",
 ];
 
 #[cfg(test)]

@@ -179,6 +179,10 @@ catalog! {
     UnreachableRegions: "Borealis", Cluster, Count;
     /// Whether commits wait because every secondary region is further behind than the RPO (1), or not (0).
     RPOExceeded: "Borealis", Cluster, Count;
+    /// Pages that parallel query has evaluated in the instance. PostgreSQL only.
+    ParallelQueryLocalPages: "Borealis", Instance, CountPerSecond;
+    /// Pages that parallel query has evaluated in storage nodes. PostgreSQL only.
+    ParallelQueryStoragePages: "Borealis", Instance, CountPerSecond;
 }
 
 impl std::str::FromStr for Metric {

@@ -126,6 +126,9 @@ pub struct Instance {
     pub capacity: Option<InstanceCapacity>,
     /// Its page cache.
     pub cache: Option<Cache>,
+    /// The work of parallel query, while PostgreSQL is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallel_query: Option<ParallelQuery>,
     /// What it is doing, in words.
     pub activity: Option<String>,
     /// What prevents its server from starting.
@@ -180,6 +183,19 @@ pub struct Cache {
     /// Why the disk is no longer used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failure: Option<String>,
+}
+
+/// Where parallel query has evaluated pages. The counters start with the database server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ParallelQuery {
+    /// The scans that have started.
+    pub scans: u64,
+    /// The pages that the server has evaluated.
+    pub local_pages: u64,
+    /// The pages that storage nodes have evaluated.
+    pub storage_pages: u64,
+    /// The pages that were left to the server's own executor, by reason.
+    pub handed_back_pages: BTreeMap<String, u64>,
 }
 
 /// The control process.

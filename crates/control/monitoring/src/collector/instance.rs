@@ -26,6 +26,7 @@ impl Reading {
         let is_available = scrape.is_some_and(|scrape| scrape.value("instance_available") == Some(1.0));
         sample.set(Metric::InstanceAvailable, Some(is_available.into()));
         let Some(scrape) = scrape else { return };
+        self.add_parallel_query(sample, scrape, at);
         let mut increase = |name| self.increase(name, at, scrape.value(name));
         let pages = increase("instance_pages_read_total");
         sample.set(Metric::VolumeReadIOPs, amount(pages));
@@ -129,6 +130,21 @@ impl Reading {
             self.increase("buffer_requests", at, Some(hits + misses)),
         );
         sample.set(Metric::BufferCacheHitRatio, share.map(|share| 100.0 * share));
+    }
+
+    fn add_parallel_query(&mut self, sample: &mut Sample, scrape: &Scrape, at: Instant) {
+        for (metric, name) in [
+            (
+                Metric::ParallelQueryLocalPages,
+                "instance_parallel_query_pages_total{location=\"local\"}",
+            ),
+            (
+                Metric::ParallelQueryStoragePages,
+                "instance_parallel_query_pages_total{location=\"storage\"}",
+            ),
+        ] {
+            sample.set(metric, rate(self.increase(name, at, scrape.value(name))));
+        }
     }
 
     /// `None` for the first reading, for a repeated one, and for a total that a restart has reset.

@@ -10,7 +10,7 @@ use cluster_config::{hosts, maintenance, probe};
 use compute::status::{self, InstanceStatus};
 use control_api::global::GlobalDatabase;
 use control_api::instances::State;
-use control_api::status::{Cache, Instance, Isolation, Role};
+use control_api::status::{Cache, Instance, Isolation, ParallelQuery, Role};
 use supervision::Process;
 
 use super::survey::Survey;
@@ -141,6 +141,12 @@ fn describe(answer: InstanceStatus) -> Instance {
             disk_hits: cache.disk_hits,
             failure: cache.failure,
             disk_failure: cache.disk_failure,
+        }),
+        parallel_query: answer.parallel_query.map(|work| ParallelQuery {
+            scans: work.scans,
+            local_pages: work.local_pages,
+            storage_pages: work.storage_pages,
+            handed_back_pages: work.handed_back_pages,
         }),
         activity: Some(answer.activity),
         failure: answer.failure,

@@ -8,6 +8,7 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, Pg_finfo_record};
 use pgrx::{IntoDatum, PgSqlErrorCode, Spi, pg_guard};
 
 use crate::memory::{shared_memory, sizing};
+use crate::query;
 use crate::server::errors;
 use crate::storage::{cache, overlay, sizes, storage_manager};
 
@@ -83,7 +84,11 @@ pub extern "C-unwind" fn borealis_counters(_call: FunctionCallInfo) -> Datum {
         ("relation_sizes", known),
         ("relation_sizes_changed", changed),
     ]);
-    let fields: Vec<String> = all.iter().map(|(name, value)| format!("\"{name}\": {value}")).collect();
+    let all = all.into_iter().map(|(name, value)| (name.to_owned(), value));
+    let fields: Vec<String> = all
+        .chain(query::counters::all())
+        .map(|(name, value)| format!("\"{name}\": {value}"))
+        .collect();
     datum(format!("{{{}}}", fields.join(", ")))
 }
 
