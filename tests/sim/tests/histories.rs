@@ -56,10 +56,10 @@ fn a_window_keeps_every_moment_from_reign_to_reign() {
 #[test]
 fn an_archive_gives_what_users_saw_whatever_its_store_does() {
     let run = |seed| sim::run(sim::OF_ARCHIVE | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let reports: Vec<sim::Report> = (0..100).map(run).collect();
+    let reports: Vec<sim::Report> = (0..scaled(40, 100)).map(run).collect();
     let restores: u64 = reports.iter().map(|report| report.restores).sum();
-    assert!(100 < restores, "only {restores} restores got everything");
-    assert!(10 < reports.iter().filter(|report| 0 < report.gaps).count());
+    assert!(scaled(40, 100) < restores, "only {restores} restores got everything");
+    assert!(scaled(4, 10) < reports.iter().filter(|report| 0 < report.gaps).count());
 }
 
 #[test]

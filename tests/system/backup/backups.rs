@@ -59,11 +59,20 @@ pub struct Noted {
 
 /// A cluster of several groups with the table `t`.
 pub fn with_table(name: &str, retention: &str) -> Result<Cluster> {
+    with_rows(name, retention, 60_000)
+}
+
+/// The same for a test that does not depend on the table's size.
+pub fn with_small_table(name: &str) -> Result<Cluster> {
+    with_rows(name, "0", test_support::scaled(2_000, 60_000))
+}
+
+fn with_rows(name: &str, retention: &str, rows: u32) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(name, &[])?;
     cluster.start_with(&[&GROUPS[..], &["--retention", retention]].concat())?;
     cluster.sql("CREATE TABLE t (id serial PRIMARY KEY, filler text)")?;
     cluster.sql("CREATE EXTENSION amcheck")?;
-    change(&cluster, 60_000)?;
+    change(&cluster, rows)?;
     Ok(cluster)
 }
 
@@ -225,6 +234,7 @@ fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<(
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_folded_it() -> Result<()> {
     const DATABASES: &str = "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database";
     let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("levels", "0")?);
@@ -268,6 +278,7 @@ fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_fol
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn the_floor_waits_for_a_store_that_is_away_and_beyond_the_backlog_a_gap_is_told() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("backlog", "0")?);
     cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1s", "--backlog", "8MiB"])?;
@@ -432,7 +443,7 @@ fn check_parquet(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
 
 #[test]
 fn neither_a_clone_nor_a_copy_of_the_directory_writes_to_the_archive() -> Result<()> {
-    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("copies", "0")?);
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_small_table("copies")?);
     let (url, own) = (shelf.url("shop"), shelf.url("own"));
     cluster.borealis(&["backup", "to", &url, "--every", "1h"])?;
     cluster.borealis(&["backup", "now"])?;

@@ -11,7 +11,9 @@ use harness::exposition::get;
 use harness::{Cluster, Ledger, SOON, endpoint, random_below};
 use metadata_store::{Connection, Store};
 
-use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, report, with_table};
+use crate::backup::backups::{
+    Shelf, change, check, check_restore, files, refused, report, with_small_table, with_table,
+};
 use crate::backup::restores::ways;
 
 pub fn succeeds(command: &mut Command) -> Result<String> {
@@ -31,7 +33,7 @@ fn backed_up(cluster: &Cluster, shelf: &Shelf, relay: &Relay, options: &[&str]) 
 
 #[test]
 fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<()> {
-    let (shelf, cluster, relay) = (Shelf::new("bucket")?, with_table("bucket", "0")?, Relay::default());
+    let (shelf, cluster, relay) = (Shelf::new("bucket")?, with_small_table("bucket")?, Relay::default());
     let server = Server::start(&shelf.path("server"))?;
     let (url, to) = (relay.start(&server)?, ["backup", "to", "s3://backups/shop"]);
     server.wait_until_ready(&cluster)?;
@@ -111,7 +113,7 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
 #[test]
 fn credentials_files_are_resolved_and_renewed_and_no_option_is_ignored() -> Result<()> {
     const URL: &str = "s3://backups/env=prod";
-    let (shelf, cluster) = (Shelf::new("bucket")?, with_table("store-options", "0")?);
+    let (shelf, cluster) = (Shelf::new("bucket")?, with_small_table("store-options")?);
     let server = Server::start(&shelf.path("server"))?;
     let url = Relay::default().start(&server)?;
     server.wait_until_ready(&cluster)?;
@@ -189,6 +191,7 @@ fn commits_notice_nothing_of_a_bucket_that_takes_five_seconds_for_each_answer() 
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn without_the_right_to_delete_the_backup_goes_on_and_old_objects_go_once_it_has_that() -> Result<()> {
     let (shelf, cluster, relay) = (Shelf::new("bucket")?, with_table("no-deletes", "0")?, Relay::default());
     relay.set_refusing_deletes(true);

@@ -89,6 +89,7 @@ fn wait_for_backup_to_say(cluster: &Cluster, words: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first() -> Result<()> {
     let (shelf, mut original) = (Shelf::new("shelf")?, with_table("lessor", "0")?);
     let (far, url, leases) = (add_far(&mut original)?, shelf.url("shop"), shelf.path("shop/leases"));

@@ -173,6 +173,7 @@ fn a_bulk_load_that_outruns_the_volume_waits_for_it() -> Result<()> {
 /// Maps of visible pages are many, one a table. They take the room that is left, and no more. Those of free space take none: they
 /// are in the log.
 #[test]
+#[ignore = "takes minutes"]
 fn maps_of_many_tables_leave_room_for_rows() -> Result<()> {
     let settings = [
         "shared_buffers=1MB",

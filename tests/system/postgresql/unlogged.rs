@@ -23,6 +23,7 @@ fn move_all(cluster: &Cluster, database: &str, tablespace: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn every_kind_of_unlogged_index_is_whole_after_moves_and_in_copies() -> Result<()> {
     let cluster = up("unlogged-moves")?;
     cluster

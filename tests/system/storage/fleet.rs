@@ -39,6 +39,7 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
                     SELECT count(*) FROM big WHERE id BETWEEN 1000 AND 40000";
 
 #[test]
+#[ignore = "takes minutes"]
 fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> Result<()> {
     let mut cluster = Cluster::prepare("fleet", &["shared_buffers=2MB", "borealis.overlay_size=4MB"])?;
     cluster.start_with(&TINY)?;

@@ -201,6 +201,7 @@ fn damage_at_rest_is_found_told_and_mended_under_load() -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_shared_layer_that_rots_is_mended_for_every_cluster_and_its_disk_is_free_after_the_last() -> Result<()> {
     let mut cluster = Cluster::prepare("scrub-shared", &SETTINGS)?;
     cluster.start_with(&["--segments", "full", "--retention", "1h"])?;

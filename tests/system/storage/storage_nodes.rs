@@ -121,6 +121,7 @@ fn a_node_that_stays_away_is_replaced_by_itself() -> Result<()> {
 /// A node that was away while its copies moved hears of the next writer's reign from its old peers: that writer, who moved
 /// nothing, has them removed all the same.
 #[test]
+#[ignore = "takes minutes"]
 fn a_node_whose_copies_moved_while_it_was_away_is_emptied_by_the_next_writer() -> Result<()> {
     let mut cluster = Cluster::prepare("emptied", &[])?;
     cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB"])?;

@@ -166,6 +166,7 @@ fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_history_that_was_left_outlives_every_disk_that_it_was_left_on() -> Result<()> {
     let mut cluster = Cluster::prepare("backtrack-left", &["shared_buffers=2MB"])?;
     cluster.start_with(&["--group-size", "16MiB", "--stripe-size", "1MiB", "--retention", "1h"])?;

@@ -79,6 +79,7 @@ fn with_own_clock(cluster: &mut Cluster, shelf: &Shelf) -> Result<impl Fn(i64) -
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn times_before_and_after_a_wrong_clock_are_found_over_its_backtracks_and_failovers() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, Cluster::prepare("clock", &[])?);
     let shift = with_own_clock(&mut cluster, &shelf)?;

@@ -88,7 +88,7 @@ fn pieces() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(6000))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(1000, 6000)))]
 
     #[test]
     fn arbitrary_records_on_arbitrary_pages_never_panic(

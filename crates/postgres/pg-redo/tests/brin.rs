@@ -195,7 +195,7 @@ fn the_mask_hides_no_item_of_the_map() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3000))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(1000, 3000)))]
 
     #[test]
     fn damage_gives_a_page_or_an_error(

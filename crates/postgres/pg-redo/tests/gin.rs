@@ -394,7 +394,7 @@ fn what_is_sound_is_applied() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3000))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(1000, 3000)))]
 
     #[test]
     fn damage_gives_a_page_or_an_error(

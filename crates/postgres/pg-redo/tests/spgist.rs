@@ -349,7 +349,7 @@ fn check_items(page: &Page) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4000))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(1000, 4000)))]
 
     /// Sound records and pages, damaged here and there.
     #[test]

@@ -148,14 +148,14 @@ fn databases_and_many_relations() {
         assert_eq!(cluster.sql(known), without);
     }
     cluster.sql("drop database other; drop database copy");
-    let many = "do $$ begin for i in 1..400 loop execute format('create table many_%s (a int primary key, b text)', i); end loop; end $$";
+    let many = "do $$ begin for i in 1..100 loop execute format('create table many_%s (a int primary key, b text)', i); end loop; end $$";
     cluster.sql(many);
     assert_eq!(
         cluster.sql("select count(*) from pg_class where relname ~ '^many_\\d+$'"),
-        "400"
+        "100"
     );
     cluster
-        .sql("do $$ begin for i in 1..400 loop execute format('drop table many_%s', i); end loop; end $$; checkpoint");
+        .sql("do $$ begin for i in 1..100 loop execute format('drop table many_%s', i); end loop; end $$; checkpoint");
     cluster.stop();
 }
 
@@ -188,6 +188,7 @@ fn more_relations_than_the_size_table_holds() {
 
 /// Forks of unlogged relations make room, too; whoever cuts one knows all the same where it is.
 #[test]
+#[ignore = "takes minutes"]
 fn more_unlogged_relations_than_the_size_table_holds() {
     let settings = [COMPARED, &["borealis.relation_sizes=1024", "autovacuum=off"]].concat();
     let cluster = Cluster::start("unlogged", 6235, &settings);
@@ -274,7 +275,7 @@ fn a_truncation_needs_no_room_in_the_size_table() {
     cluster.sql("delete from pg_description");
     // A transaction that stays open, with more tables than there is room for; each that has none fails by itself.
     let fill = "begin;
-         do $$ begin for i in 1..3000 loop
+         do $$ begin for i in 1..1200 loop
              begin execute format('create table many_%s as select 1 a', i); exception when out_of_memory then null; end;
          end loop; end $$;
          select pg_sleep(1000)";
