@@ -8,6 +8,7 @@
 //! - A page that is handed back changes no group.
 //! - Any page and any program give a result or an error, in bounded time and memory.
 
+pub mod bloom;
 pub mod config;
 mod datum;
 pub mod outcome;
