@@ -202,6 +202,13 @@ const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` 
 /// Why a parameter that names a file or a program cannot be managed.
 const OF_HOST: &str = "it depends on the host, so it belongs in the settings file";
 
+/// Fails unless both engines understand the value as on or off.
+fn require_boolean(name: &str, value: &str) -> Result<()> {
+    let is_boolean = ["0", "1", "on", "off", "true", "false"].contains(&value.to_ascii_lowercase().as_str());
+    control_api::require!(is_boolean, InvalidArgument, "{name} is either 0 or 1");
+    Ok(())
+}
+
 /// Runs a program with this input. Returns its output if it has succeeded, and its log in any case.
 fn run_trial(command: &mut Command, scratch: &Path, input: &str) -> Result<(Option<String>, String)> {
     let path = scratch.join("input");

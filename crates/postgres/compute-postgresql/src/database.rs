@@ -125,7 +125,7 @@ impl Database for PostgreSql {
         let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
         let data = config.data_directory();
         let restored = Restored {
-            raised_limits: raised_limits(&config.postgresql_bin, &data, &prepared_bytes)
+            raised_limits: raised_limits(&config.postgresql_bin, &config.directory, &data, &prepared_bytes)
                 .map_err(|error| broken("the limits for prepared transactions", &error))?,
             subscriptions: Subscriptions::prepare(opened.descriptor.first_start, end.catalog, &data)?,
             volume,

@@ -2,8 +2,10 @@
 
 use std::io;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
+
+use crate::settings;
 
 /// A lock takes this much of a prepared transaction's state: `TwoPhaseRecordOnDisk` and an aligned `TwoPhaseLockRecord` or
 /// `TwoPhasePredicateRecord`.
@@ -18,7 +20,8 @@ pub(crate) fn wal_compression(postgresql_bin: &Path) -> &'static str {
 
 fn compression_or_fallback(postgresql_bin: &Path, method: &'static str) -> &'static str {
     let options = ["--config-file=/dev/null", &format!("--wal-compression={method}")];
-    match show(postgresql_bin, postgresql_bin, "wal_compression", &options) {
+    let server = server_user::command(postgresql_bin.join("postgres"));
+    match show(server, postgresql_bin, "wal_compression", &options) {
         Ok(_) => method,
         Err(error) => {
             tracing::info!(%error, "settings.default: wal_compression is pglz");
@@ -31,11 +34,13 @@ fn compression_or_fallback(postgresql_bin: &Path, method: &'static str) -> &'sta
 /// PostgreSQL restores each such transaction with its locks before anybody can resolve it.
 pub(crate) fn raised_limits(
     postgresql_bin: &Path,
+    directory: &Path,
     data: &Path,
     state_bytes: &[usize],
 ) -> io::Result<Vec<(&'static str, usize)>> {
     limits_for(state_bytes, |name| {
-        show(postgresql_bin, data, name, &[])?.parse().map_err(io::Error::other)
+        let server = settings::server(postgresql_bin, directory);
+show(server, data, name, &[])?.parse().map_err(io::Error::other)
     })
 }
 
@@ -63,8 +68,8 @@ fn limits_for(
 }
 
 /// The value of a setting, from `postgres -C`.
-fn show(postgresql_bin: &Path, data: &Path, name: &str, options: &[&str]) -> io::Result<String> {
-    let output = server_user::command(postgresql_bin.join("postgres"))
+fn show(mut server: Command, data: &Path, name: &str, options: &[&str]) -> io::Result<String> {
+    let output = server
         .args(["-C", name, "-D"])
         .arg(data)
         .args(options)

@@ -3,12 +3,13 @@
 //! What Borealis owns stands on the command line, which wins over `postgresql.conf` and `ALTER SYSTEM`. Libraries to preload are
 //! both's: ours goes first, those that users name in either follow.
 
+use std::path::{self, Path};
 use std::process::Command;
 
 use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
-pub use pg_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
+pub use pg_settings::{LIBRARY_PATH, LIBRARY_SETTINGS, OWNED, OwnedSetting, parallel_query, refusal};
 use units::{Lsn, VolumeId};
 
 use crate::config::InstanceConfig;
@@ -90,9 +91,24 @@ fn list_entry(folder: &str) -> String {
     format!("\"{}\"", folder.replace('"', "\"\""))
 }
 
+/// PostgreSQL's server, for any run that reads the settings files of the cluster in `directory`. The dynamic loader loads the library
+/// first, because PostgreSQL would reject `aurora_parallel_query` in a file before it came to `shared_preload_libraries`.
+pub(crate) fn server(postgresql_bin: &Path, directory: &Path) -> Command {
+    let program = postgresql_bin.join("postgres");
+    let program = path::absolute(&program).unwrap_or(program);
+    let libraries = match std::env::var("LD_PRELOAD") {
+        Ok(others) => format!("{others}:{LIBRARY_PATH}"),
+        Err(_) => LIBRARY_PATH.to_owned(),
+    };
+    let mut command = server_user::command_with_preload(&program.to_string_lossy(), &libraries);
+    // The library's path is relative, because the loader would split an absolute one at a space.
+    command.current_dir(directory);
+    command
+}
+
 /// The command that starts PostgreSQL. Must be spawned from the main thread: the parent-death signal follows it.
 pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
-    let mut command = server_user::command(config.postgresql_bin.join("postgres"));
+    let mut command = server(&config.postgresql_bin, &config.directory);
     command.arg("-D").arg(config.data_directory());
     // Otherwise the library's errors would show their stack to clients.
     command.env_remove("RUST_BACKTRACE");

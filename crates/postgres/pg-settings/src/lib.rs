@@ -10,6 +10,8 @@ pub mod parallel_query;
 pub mod pause;
 pub mod roles;
 
+/// The library's path in a cluster's directory.
+pub const LIBRARY_PATH: &str = "lib/borealis.so";
 /// Set in the environment of a trial start, in which the library only sizes its shared memory.
 pub const TRIAL_VARIABLE: &str = "BOREALIS_TRIAL_START";
 

@@ -17,3 +17,8 @@ pub const MIN_TABLE_BLOCKS: Range = Range {
 };
 /// A server with this variable in its environment has the setting `borealis.parallel_query_injected_bug`.
 pub const INJECTED_BUGS_VARIABLE: &str = "BOREALIS_TEST_INJECTED_BUGS";
+
+/// Whether this name, in lowercase, is that of [`SWITCH`].
+pub fn is_switch(name: &str) -> bool {
+    name.as_bytes() == SWITCH.to_bytes()
+}

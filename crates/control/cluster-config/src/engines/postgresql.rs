@@ -56,7 +56,7 @@ impl Engine for PostgreSql {
     }
 
     fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
-        ("lib/borealis.so", libraries.postgresql)
+        (compute_postgresql::settings::LIBRARY_PATH, libraries.postgresql)
     }
 
     fn first_files(&self) -> &'static [(&'static str, &'static str)] {

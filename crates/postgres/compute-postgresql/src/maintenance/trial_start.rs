@@ -16,7 +16,7 @@ use server_user::impersonate;
 use crate::config::InstanceConfig;
 use crate::data_directory::default_settings;
 use crate::memory::MemorySettings;
-use crate::settings::{PRELOAD, preloaded};
+use crate::settings::{PRELOAD, preloaded, server};
 use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::user_settings;
@@ -126,7 +126,7 @@ fn command(config: &InstanceConfig, files: &SettingsFiles, scratch: &Path) -> Co
     if fs::read_to_string("/proc/meminfo").is_ok_and(|text| has_huge_pages(&text)) {
         settings.push("huge_pages=off".to_owned());
     }
-    let mut command = server_user::command(config.postgresql_bin.join("postgres"));
+    let mut command = server(&config.postgresql_bin, &config.directory);
     command.arg("-D").arg(scratch).env("LC_ALL", "C").stdin(Stdio::null());
     command.args(settings.iter().flat_map(|setting| ["-c", setting]));
     command

@@ -8,12 +8,13 @@
 use std::ffi::CString;
 use std::os::unix::fs::{chown, symlink};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::{env, fs, io};
 
 use pg_settings::TRIAL_VARIABLE;
 use pgrx::pg_sys;
 
+use crate::configuration::early_load;
 use crate::server::c_string::text;
 
 /// The file that `ALTER SYSTEM` writes in the data directory, where every process of PostgreSQL works.
@@ -132,12 +133,7 @@ fn show(name: &str, option: Option<&str>) -> Result<String, Failure> {
             text(pg_sys::Dynamic_library_path),
         )
     };
-    let output = Command::new(program)
-        .args([
-            "-C",
-            name,
-            "-D",
-            DIRECTORY,
+    let output = early_load::command(program)?.args(["-C", name, "-D"]).arg(std::path::absolute(DIRECTORY)?).args([
             "--log-line-prefix=",
             "--lc-messages=C",
             "--log-error-verbosity=default",

@@ -15,12 +15,13 @@ use compute_mariadb::programs::SERVER;
 use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::managed_settings::lines;
+use compute_postgresql::settings::parallel_query;
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
 use super::audit;
-use crate::engines::{OF_HOST, ParameterRules, run_trial};
+use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
 use crate::layout::Layout;
 
 /// A bootstrap run crashes if it reads the variables of replication. The second pattern lists those that have an option, although
@@ -105,16 +106,12 @@ impl ParameterRules for Rules {
         if name.starts_with(AUDIT_PREFIX) {
             audit::require_installed()?;
         }
+        require!(!parallel_query::is_switch(name), InvalidArgument, "{name} cannot be set: only PostgreSQL clusters have parallel query");
         let Some(definition) = definition else {
             fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
         };
         // The server takes any other word for off.
-        let is_boolean = ["0", "1", "on", "off", "true", "false"].contains(&value.to_ascii_lowercase().as_str());
-        require!(
-            definition.data_type != DataType::Boolean || is_boolean,
-            InvalidArgument,
-            "{name} is either 0 or 1"
-        );
+if definition.data_type == DataType::Boolean { require_boolean(name, value)?; }
         if name == "innodb_buffer_pool_size" {
             let fits = |bytes| 16 << 20 <= bytes && Room::of_host().is_none_or(|room| bytes <= room.bytes);
             require!(

@@ -8,14 +8,14 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::refusal;
+use compute_postgresql::settings::{parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
 use super::audit::{self, PRELOAD};
-use crate::engines::{OF_HOST, ParameterRules, run_trial};
+use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
 use crate::files::make_folder;
 use crate::layout::{Layout, write_atomically};
 
@@ -86,6 +86,7 @@ impl ParameterRules for Rules {
                 .or(is_of_host(one).then_some(OF_HOST))
                 .map(str::to_owned);
         }
+        definitions.push(parallel_query_switch());
         Ok(definitions)
     }
 
@@ -93,6 +94,9 @@ impl ParameterRules for Rules {
         let is_of_host = HOST_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         if let Some(reason) = refusal(name).or(is_of_host.then_some(OF_HOST)) {
             fail!(InvalidArgument, "{name} cannot be modified: {reason}");
+        }
+        if parallel_query::is_switch(name) {
+            return require_boolean(name, value);
         }
         // A name with a dot belongs to an extension or to the application.
         require!(
@@ -121,7 +125,9 @@ impl ParameterRules for Rules {
         for name in CACHED_FILES {
             fs::copy(cache.join(name), scratch.join(name))?;
         }
-        fs::write(scratch.join(SETTINGS), lines(parameters))?;
+        let mut of_stock = parameters.clone();
+        of_stock.retain(|name, _| !parallel_query::is_switch(name));
+        fs::write(scratch.join(SETTINGS), lines(&of_stock))?;
         fs::write(scratch.join(AUTO_SETTINGS), "")?;
         let mut libraries = modules();
         libraries.extend(
@@ -156,6 +162,19 @@ impl ParameterRules for Rules {
         Ok(messages(&log, |line| {
             line.starts_with("WARNING:") && line.contains("parameter")
         }))
+    }
+}
+
+/// Borealis's library defines this parameter, and the trials run without that library.
+fn parallel_query_switch() -> Definition {
+    Definition {
+        name: parallel_query::SWITCH.to_string_lossy().into_owned(),
+        description: parallel_query::DESCRIPTION.to_string_lossy().into_owned(),
+        data_type: DataType::Boolean,
+        default: Some("on".to_owned()),
+        allowed_values: None,
+        is_static: false,
+        refusal: None,
     }
 }
 
