@@ -100,7 +100,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
                 "ExportableLogTypes": [],
                 "SupportsLogExportsToCloudwatchLogs": false,
                 "SupportsReadReplica": false,
-                "SupportsParallelQuery": false,
+                "SupportsParallelQuery": engine == EngineName::Postgresql,
                 "SupportsGlobalDatabases": true,
             }));
         }

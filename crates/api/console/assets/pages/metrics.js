@@ -7,6 +7,10 @@ import { metricChart, missingHosts, readMetrics, timeRange } from "../history.js
 import { option, setOption } from "../route.js";
 import { card, muted, select } from "../widgets.js";
 
+const OF_POSTGRESQL = {
+  ParallelQueryLocalPages: "Pages evaluated locally",
+  ParallelQueryStoragePages: "Pages evaluated in storage",
+};
 const OF_INSTANCES = {
   CPUUtilization: "CPU",
   DatabaseConnections: "Connections",
@@ -18,6 +22,7 @@ const OF_INSTANCES = {
   ReadLatency: "Read latency",
   BufferCacheHitRatio: "Buffer cache hits",
   FreeableMemory: "Available memory",
+  ...OF_POSTGRESQL,
 };
 /** The title of each charted metric, by its name in CloudWatch. */
 export const METRICS = { ...OF_INSTANCES, VolumeBytesUsed: "Volume size", StorageDiskUtilization: "Storage disks used" };
@@ -28,16 +33,17 @@ export const ROLES = [
 ];
 
 /** @param {Cluster} cluster */
-export async function metricsPage({ name, status }) {
+export async function metricsPage({ name, engine, status }) {
   const range = timeRange(["5m", "15m", "1h", "6h", "24h", "7d", "15d"], "15m");
   const instance = option("instance") ?? "";
   const subjects = instance ? [{ name: instance, subject: { instance } }] : ROLES;
-  const queries = Object.entries(METRICS).flatMap(([metric, title]) =>
+  const shown = Object.entries(METRICS).filter(([metric]) => engine === "postgresql" || !(metric in OF_POSTGRESQL));
+  const queries = shown.flatMap(([metric, title]) =>
     metric in OF_INSTANCES ? subjects.map((subject) => ({ metric, ...subject })) : [{ metric, name: title }],
   );
   const history = await readMetrics(name, range, queries);
   const lines = history.series.map((series, index) => ({ ...series, ...queries[index] }));
-  const charts = Object.entries(METRICS).map(([metric, title]) => {
+  const charts = shown.map(([metric, title]) => {
     const own = lines.filter((line) => line.metric === metric);
     return card(title, muted(metric), metricChart(title, range, own));
   });
