@@ -6,6 +6,7 @@
 
 mod comparison;
 pub mod extension;
+mod plans;
 mod server;
 mod sources;
 mod suite;

@@ -55,6 +55,9 @@ pub enum Server {
 }
 
 impl Server {
+    /// The [name](Server::name) of the stock side.
+    pub const STOCK: &str = "stock";
+
     /// Starts stock PostgreSQL.
     pub fn stock() -> Server {
         let scratch = Scratch::new("suites-stock");
@@ -67,13 +70,24 @@ impl Server {
         Server::Stock(server, scratch)
     }
 
-    /// Starts a cluster; in compare mode, it ends itself when a page differs from the one that files would have.
-    pub fn cluster(in_compare_mode: bool, has_default_cache: bool, has_reader: bool) -> Result<Server> {
+    /// Starts a cluster; in compare mode, it ends itself when a page differs from the one that files would have. Parallel query
+    /// either replaces every scan that it can, at the given location, or is off.
+    pub fn cluster(
+        in_compare_mode: bool,
+        has_default_cache: bool,
+        has_reader: bool,
+        parallel_query: Option<&str>,
+    ) -> Result<Server> {
+        let location = parallel_query.map(|location| format!("borealis.parallel_query_location={location}"));
         let mut settings = SETTINGS.to_vec();
         settings.push(OVERLAY);
         settings.extend(has_default_cache.then_some("borealis.cache_size="));
         if in_compare_mode {
             settings.push("borealis.compare=on");
+        }
+        match &location {
+            Some(location) => settings.extend([location.as_str(), "borealis.parallel_query_min_table_size=0"]),
+            None => settings.push("aurora_parallel_query=off"),
         }
         let cluster = Cluster::up_without_reader("suites", &settings)?;
         if has_reader {
@@ -85,7 +99,7 @@ impl Server {
     /// The word for it in tables and paths.
     pub fn name(&self) -> &'static str {
         match self {
-            Server::Stock(..) => "stock",
+            Server::Stock(..) => Server::STOCK,
             Server::Cluster(_) => "borealis",
         }
     }

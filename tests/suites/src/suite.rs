@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use harness::end_of;
 
+use crate::plans::without_plans;
 use crate::server::{Server, make_folder};
 use crate::sources::{Sources, isolation_program, regress_program};
 
@@ -55,6 +56,13 @@ pub struct Outcome {
     pub is_expected: bool,
     /// Its answers, if it came to give any.
     pub answers: Vec<u8>,
+}
+
+impl Outcome {
+    /// Removes the plans from its answers, and sorts the rows of statements that do not order them.
+    pub fn ignore_plans(&mut self) {
+        self.answers = without_plans(&self.answers);
+    }
 }
 
 impl Suite {
@@ -124,7 +132,7 @@ impl Suite {
 
     /// Runs it against a server; what it writes goes below `work`. What became of each test, in order of their names.
     pub fn run(&self, server: &Server, work: &Path) -> Result<BTreeMap<String, Outcome>> {
-        let output = work.join(server.name()).join(self.name.replace(' ', "-"));
+        let output = self.folder(server.name(), work);
         make_folder(&output)?;
         // Tests let the server write files there, and that of a cluster is another user.
         make_folder(&output.join("results"))?;
@@ -151,10 +159,16 @@ impl Suite {
             command.env("LD_PRELOAD", library).env("PGISOLATIONTIMEOUT", "10");
         }
         command.args(&self.tests);
-        let log = output.join("log");
-        self.wait_for(&mut command, &log)?;
+        self.wait_for(&mut command, &output.join("log"))?;
         server.check()?;
-        let said = std::fs::read_to_string(&log)?;
+        self.outcomes(server.name(), work)
+    }
+
+    /// The outcomes of its last run against the server of this name.
+    pub fn outcomes(&self, server: &str, work: &Path) -> Result<BTreeMap<String, Outcome>> {
+        let output = self.folder(server, work);
+        let log = output.join("log");
+        let said = std::fs::read_to_string(&log).with_context(|| format!("read {}", log.display()))?;
         let mut outcomes = BTreeMap::new();
         for (test, is_expected) in said.lines().filter_map(result) {
             let answers = std::fs::read(output.join("results").join(format!("{test}.out"))).unwrap_or_default();
@@ -164,6 +178,10 @@ impl Suite {
             bail!("{}: no test ran; see {}", self.name, log.display());
         }
         Ok(outcomes)
+    }
+
+    fn folder(&self, server: &str, work: &Path) -> PathBuf {
+        work.join(server).join(self.name.replace(' ', "-"))
     }
 
     /// It fails if any of its tests does, which says nothing yet.

@@ -40,7 +40,7 @@ pub(crate) fn raised_limits(
 ) -> io::Result<Vec<(&'static str, usize)>> {
     limits_for(state_bytes, |name| {
         let server = settings::server(postgresql_bin, directory);
-show(server, data, name, &[])?.parse().map_err(io::Error::other)
+        show(server, data, name, &[])?.parse().map_err(io::Error::other)
     })
 }
 

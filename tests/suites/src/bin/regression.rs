@@ -1,10 +1,12 @@
 //! `make regression`: PostgreSQL's suites on stock PostgreSQL, then on a cluster, and a table of what is the same.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use suites::{Comparison, Server, Sources, Suite};
+use harness::Cluster;
+use suites::{Comparison, Outcome, Server, Sources, Suite};
 
 /// PostgreSQL's own regression, isolation and contrib suites, on stock PostgreSQL and on a cluster.
 #[derive(Parser)]
@@ -30,6 +32,12 @@ struct Arguments {
     /// Each session gets another backend after every transaction.
     #[arg(long)]
     moves_always: bool,
+    /// Parallel query replaces every scan that it can, and evaluates pages here. Plans are not compared. Otherwise it is off.
+    #[arg(long, value_name = "LOCATION", value_parser = ["local", "storage"])]
+    parallel_query: Option<String>,
+    /// Take stock PostgreSQL's answers from the previous run in the work directory.
+    #[arg(long)]
+    reuse_stock: bool,
     /// Only the suites of these names: `regress`, `isolation`, or a module of contrib.
     suites: Vec<String>,
 }
@@ -53,10 +61,10 @@ fn main() -> Result<()> {
             arguments.suites.join(" or ")
         );
     }
-    println!("on stock PostgreSQL:");
-    let stock = run_all(&suites, &Server::stock(), work)?;
+    let mut stock = stock_outcomes(&suites, &arguments)?;
+    let location = arguments.parallel_query.as_deref();
     println!("on a cluster:");
-    let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader)?;
+    let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader, location)?;
     if let Server::Cluster(cluster) = &server {
         // The suites' own library would pin the sessions that call it.
         cluster.script("ALTER SYSTEM SET borealis.poolable_libraries = 'regress'; SELECT pg_reload_conf();")?;
@@ -66,7 +74,15 @@ fn main() -> Result<()> {
     if arguments.moves_always {
         suites.iter_mut().for_each(|suite| suite.follow_sessions(&sources));
     }
-    let cluster = run_all(&suites, &server, work)?;
+    let mut cluster = run_all(&suites, &server, work)?;
+    if let (Server::Cluster(running), Some(location)) = (&server, location) {
+        report_pages(running, location)?;
+        stock
+            .iter_mut()
+            .chain(&mut cluster)
+            .flat_map(Outcomes::values_mut)
+            .for_each(Outcome::ignore_plans);
+    }
     let survival = server.survives();
     let mut comparison = Comparison::default();
     for ((suite, stock), cluster) in suites.iter().zip(&stock).zip(&cluster) {
@@ -84,8 +100,34 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-type Outcomes = std::collections::BTreeMap<String, suites::Outcome>;
+type Outcomes = BTreeMap<String, Outcome>;
 
 fn run_all(suites: &[Suite], server: &Server, work: &std::path::Path) -> Result<Vec<Outcomes>> {
     suites.iter().map(|suite| suite.run(server, work)).collect()
+}
+
+fn stock_outcomes(suites: &[Suite], arguments: &Arguments) -> Result<Vec<Outcomes>> {
+    let work = &arguments.work;
+    if arguments.reuse_stock {
+        return suites.iter().map(|suite| suite.outcomes(Server::STOCK, work)).collect();
+    }
+    println!("on stock PostgreSQL:");
+    run_all(suites, &Server::stock(), work)
+}
+
+/// Prints the counters of parallel query, and fails if no page was evaluated at this location.
+fn report_pages(cluster: &Cluster, location: &str) -> Result<()> {
+    let counters: BTreeMap<String, u64> = serde_json::from_str(&cluster.sql("SELECT borealis_counters()")?)?;
+    println!("parallel query:");
+    for (name, count) in &counters {
+        if let Some(name) = name.strip_prefix("parallel_query_") {
+            println!("  {name:<28} {count:>12}");
+        }
+    }
+    let pages = counters.get(&format!("parallel_query_{location}_pages"));
+    ensure!(
+        pages.is_some_and(|pages| 0 < *pages),
+        "parallel query has evaluated no {location} page"
+    );
+    Ok(())
 }

@@ -55,7 +55,9 @@ pub fn before_open() {
 pub fn command(program: &str) -> io::Result<Command> {
     let mut command = Command::new(program);
     if let Some((value, directory)) = PRELOAD.get() {
-        command.env(VARIABLE, value).current_dir(directory.as_ref().map_err(io::Error::other)?);
+        command
+            .env(VARIABLE, value)
+            .current_dir(directory.as_ref().map_err(io::Error::other)?);
     }
     Ok(command)
 }

@@ -133,11 +133,10 @@ fn show(name: &str, option: Option<&str>) -> Result<String, Failure> {
             text(pg_sys::Dynamic_library_path),
         )
     };
-    let output = early_load::command(program)?.args(["-C", name, "-D"]).arg(std::path::absolute(DIRECTORY)?).args([
-            "--log-line-prefix=",
-            "--lc-messages=C",
-            "--log-error-verbosity=default",
-        ])
+    let output = early_load::command(program)?
+        .args(["-C", name, "-D"])
+        .arg(std::path::absolute(DIRECTORY)?)
+        .args(["--log-line-prefix=", "--lc-messages=C", "--log-error-verbosity=default"])
         .arg(format!("--dynamic-library-path={library_path}"))
         .args(option)
         .env(TRIAL_VARIABLE, "1")

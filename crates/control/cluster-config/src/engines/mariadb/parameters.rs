@@ -106,12 +106,18 @@ impl ParameterRules for Rules {
         if name.starts_with(AUDIT_PREFIX) {
             audit::require_installed()?;
         }
-        require!(!parallel_query::is_switch(name), InvalidArgument, "{name} cannot be set: only PostgreSQL clusters have parallel query");
+        require!(
+            !parallel_query::is_switch(name),
+            InvalidArgument,
+            "{name} cannot be set: only PostgreSQL clusters have parallel query"
+        );
         let Some(definition) = definition else {
             fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
         };
         // The server takes any other word for off.
-if definition.data_type == DataType::Boolean { require_boolean(name, value)?; }
+        if definition.data_type == DataType::Boolean {
+            require_boolean(name, value)?;
+        }
         if name == "innodb_buffer_pool_size" {
             let fits = |bytes| 16 << 20 <= bytes && Room::of_host().is_none_or(|room| bytes <= room.bytes);
             require!(
