@@ -75,6 +75,7 @@ def test_the_catalog_describes_the_installed_engine(borealis, rds):
     defaults = {one["ParameterName"]: one for one in pages.search("EngineDefaults.Parameters")}
     assert (defaults["work_mem"]["ParameterValue"], defaults["work_mem"]["ApplyType"]) == ("4096", "dynamic")
     assert defaults["pg_stat_statements.max"]["ApplyType"] == "static"
+    assert version["SupportsParallelQuery"] and defaults["aurora_parallel_query"]["IsModifiable"]
     assert not defaults["fsync"]["IsModifiable"]
     assert all(quota["Used"] <= quota["Max"] for quota in rds.describe_account_attributes()["AccountQuotas"])
     assert rds.describe_pending_maintenance_actions()["PendingMaintenanceActions"] == []
@@ -97,6 +98,7 @@ def test_an_invalid_parameter_changes_nothing(rds):
             ("plperl.on_init", "1", "cannot be modified"),
             ("include", "other.conf", "no parameter"),
             ("rds.force_ssl", "1", "Amazon"),
+            ("aurora_parallel_query", "maybe", "0 or 1"),
             ("app.note", "a'\nfsync = on", "one line"),
         ]:
             with refused("InvalidParameterValue", reason):
@@ -110,11 +112,12 @@ def test_a_group_reloads_dynamic_parameters_and_reports_static_ones(borealis, rd
     note = "it's <b> # \\"
     assert borealis.psql("pg", "SELECT setting::int <= 32768 FROM pg_settings WHERE name = 'shared_buffers'") == "t"
     with group(rds, "DBCluster", "tuned", POSTGRESQL) as tuned:
-        tuned.set(work_mem="8192", **{"app.note": note})
+        tuned.set(work_mem="8192", aurora_parallel_query="0", **{"app.note": note})
         tuned.set("pending-reboot", max_connections="123")
         rds.modify_db_cluster(DBClusterIdentifier="pg", **tuned.name)
         assert settled(borealis, "pg") == ["pending-reboot"]
         assert borealis.psql("pg", "SHOW work_mem; SHOW app.note; SHOW max_connections") == f"8MB\n{note}\n100"
+        assert borealis.psql("pg", "SHOW aurora_parallel_query") == "off"
         with refused("InvalidDBParameterGroupState"):
             tuned.close()
         rds.modify_db_cluster(DBClusterIdentifier="pg", **tuned.default)
@@ -132,6 +135,8 @@ def test_mariadb_takes_the_parameters_of_aurora_mysql(borealis, rds, mysql):
         for name, value in [("max_connections", "1"), ("slow_query_log", "maybe"), ("character_set_client", "latin1")]:
             with refused("InvalidParameterValue", name):
                 maria.set(**{name: value})
+        with refused("InvalidParameterValue", "only PostgreSQL"):
+            maria.set(aurora_parallel_query="1")
         maria.set(
             max_connections="77",
             time_zone="UTC",
