@@ -59,6 +59,8 @@ const WRITE_QUORUM_LOST_WITH: [&str; 3] = ["storage-1", "storage-2", "storage-3"
 
 /// Where Debian keeps PostgreSQL's programs.
 pub const POSTGRESQL_BIN: &str = "/usr/lib/postgresql/15/bin";
+/// A setting for tests whose sequential scans have to read every page through the buffers and the page cache.
+pub const STOCK_SCANS: &str = "aurora_parallel_query=off";
 
 /// A running cluster in a directory of its own.
 pub struct Cluster {

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, SOON, Session, random_below, signal};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS, Session, random_below, signal};
 use wire_format::feed::{Drain, FeedEvent, FeedRequest};
 use wire_format::frame::encode_fed;
 
@@ -143,7 +143,12 @@ fn there_is_one_writer_and_a_complete_ledger_whatever_dies_during_a_promotion() 
 #[test]
 fn each_promoted_reader_has_the_last_writers_pages_but_for_those_that_changed() -> Result<()> {
     const PAGES: u64 = 2000;
-    let settings = ["shared_buffers=2MB", "borealis.cache_size=64MB", "autovacuum=off"];
+    let settings = [
+        "shared_buffers=2MB",
+        "borealis.cache_size=64MB",
+        "autovacuum=off",
+        STOCK_SCANS,
+    ];
     let cluster = with_readers("adoption", &settings, &["1"])?;
     cluster.sql(&format!("CREATE TABLE t WITH (fillfactor = 10) AS SELECT 0 n, repeat('x', 900) FROM generate_series(1, {PAGES}); CHECKPOINT"))?;
     for (next, round) in ["reader-1", "instance-1", "reader-1", "instance-1"]

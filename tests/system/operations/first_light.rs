@@ -1,7 +1,7 @@
 //! What the README promises: one command, an ordinary PostgreSQL, down and up again.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON};
+use harness::{Cluster, SOON, STOCK_SCANS};
 
 #[test]
 fn a_cluster_comes_up_serves_goes_down_and_comes_up_again() -> Result<()> {
@@ -155,7 +155,10 @@ fn files(folder: &std::path::Path) -> Result<Vec<(std::path::PathBuf, u64)>> {
 
 #[test]
 fn pages_come_from_the_storage_nodes() -> Result<()> {
-    let cluster = Cluster::up("from-storage", &["shared_buffers=2MB", "borealis.overlay_size=2MB"])?;
+    let cluster = Cluster::up(
+        "from-storage",
+        &["shared_buffers=2MB", "borealis.overlay_size=2MB", STOCK_SCANS],
+    )?;
     // 40 MB of rows: twenty times the buffer cache.
     cluster.sql("CREATE TABLE wide AS SELECT n, repeat('x', 900) AS filler FROM generate_series(1, 40000) AS n")?;
     cluster.wait_for("the table to be durable", SOON, |cluster| {

@@ -1,7 +1,7 @@
 //! The page cache on the writer's host: it outlives PostgreSQL, and never shows a page of the past.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON, Session};
+use harness::{Cluster, SOON, STOCK_SCANS, Session};
 use serde_json::Value;
 
 const ROWS: &str = "
@@ -24,7 +24,10 @@ fn read(cluster: &Cluster) -> Result<(u64, u64)> {
 
 #[test]
 fn a_killed_writer_finds_its_pages_again_but_for_those_that_changed() -> Result<()> {
-    let cluster = Cluster::up_without_reader("cache", &["shared_buffers=1MB", "borealis.cache_size=256MB"])?;
+    let cluster = Cluster::up_without_reader(
+        "cache",
+        &["shared_buffers=1MB", "borealis.cache_size=256MB", STOCK_SCANS],
+    )?;
     cluster.script(ROWS)?;
     cluster.sql("CHECKPOINT")?;
     // The sequence leaves the buffers, and then gives values that no record tells of.
@@ -60,7 +63,10 @@ fn a_killed_writer_finds_its_pages_again_but_for_those_that_changed() -> Result<
 
 #[test]
 fn whoever_takes_over_on_the_same_host_has_the_pages_too() -> Result<()> {
-    let cluster = Cluster::up_without_reader("takeover", &["shared_buffers=1MB", "borealis.cache_size=256MB"])?;
+    let cluster = Cluster::up_without_reader(
+        "takeover",
+        &["shared_buffers=1MB", "borealis.cache_size=256MB", STOCK_SCANS],
+    )?;
     cluster.script(ROWS)?;
     let sums = cluster.sql(SUMS)?;
     cluster.sql("CHECKPOINT")?;
@@ -80,7 +86,7 @@ fn whoever_takes_over_on_the_same_host_has_the_pages_too() -> Result<()> {
 #[test]
 fn the_disk_cache_is_encrypted_and_detects_damage() -> Result<()> {
     const READ: &str = "SELECT count(*), sum(n) FROM rows";
-    let settings = ["shared_buffers=1MB", "borealis.cache_size=1MB"];
+    let settings = ["shared_buffers=1MB", "borealis.cache_size=1MB", STOCK_SCANS];
     let mut cluster = Cluster::prepare("cache-disk", &settings)?.without_reader();
     cluster.start_with(&["--cache-disk", "100MB"])?;
     cluster.script(ROWS)?;
@@ -122,7 +128,12 @@ fn the_disk_cache_is_encrypted_and_detects_damage() -> Result<()> {
 fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()> {
     let cluster = Cluster::up_without_reader(
         "workers",
-        &["autovacuum=off", "shared_buffers=4MB", "borealis.cache_size=512MB"],
+        &[
+            "autovacuum=off",
+            "shared_buffers=4MB",
+            "borealis.cache_size=512MB",
+            STOCK_SCANS,
+        ],
     )?;
     cluster
         .sql("CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 20000)")?;
@@ -146,7 +157,7 @@ fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()>
 
 #[test]
 fn a_scan_changes_no_page_of_a_vacuumed_table_and_still_prunes_others() -> Result<()> {
-    let cluster = Cluster::up_without_reader("pruned", &["autovacuum=off", "shared_buffers=4MB"])?;
+    let cluster = Cluster::up_without_reader("pruned", &["autovacuum=off", "shared_buffers=4MB", STOCK_SCANS])?;
     cluster.script(
         "CREATE EXTENSION pageinspect;
          CREATE TABLE vacuumed AS SELECT generate_series(1, 400000) AS n; DELETE FROM vacuumed WHERE n % 100 = 0; VACUUM vacuumed;
@@ -166,7 +177,10 @@ fn a_scan_changes_no_page_of_a_vacuumed_table_and_still_prunes_others() -> Resul
 #[test]
 fn memory_in_use_moves_into_huge_pages_with_its_rows_unless_that_is_off() -> Result<()> {
     const WRITER_OF_BUFFERS: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'";
-    let cluster = Cluster::up_without_reader("huge", &["shared_buffers=16MB", "borealis.cache_size=16MB"])?;
+    let cluster = Cluster::up_without_reader(
+        "huge",
+        &["shared_buffers=16MB", "borealis.cache_size=16MB", STOCK_SCANS],
+    )?;
     cluster.script(ROWS)?;
     let (before, session) = (cluster.sql(SUMS)?, Session::open(cluster.url())?);
     let maps = format!("/proc/{}/smaps_rollup", session.sql("SELECT pg_backend_pid()")?);

@@ -37,7 +37,11 @@ fn check_counters(cluster: &Cluster, session: &Session, name: &str, role: &str) 
         Ok(cluster.available(name, role)?["parallel_query"]["local_pages"] == pages.local)
     })?;
     let counters: Value = serde_json::from_str(&session.sql("SELECT borealis_counters()")?)?;
-    let metrics = scrape(cluster.available(name, role)?["metrics"].as_str().context("an address")?)?;
+    let metrics = scrape(
+        cluster.available(name, role)?["metrics"]
+            .as_str()
+            .context("an address")?,
+    )?;
     for (counter, metric, expected) in [
         ("scans", "scans_total", 2),
         ("local_pages", "pages_total{location=\"local\"}", pages.local),
@@ -45,7 +49,11 @@ fn check_counters(cluster: &Cluster, session: &Session, name: &str, role: &str) 
         ("storage_bytes", "storage_bytes_total", pages.storage_bytes),
     ] {
         assert_eq!(counters[format!("parallel_query_{counter}")], expected, "{counter}");
-        assert_eq!(metrics.value(&format!("instance_parallel_query_{metric}"))?, expected as f64, "{metric}");
+        assert_eq!(
+            metrics.value(&format!("instance_parallel_query_{metric}"))?,
+            expected as f64,
+            "{metric}"
+        );
     }
     Ok(())
 }
@@ -63,7 +71,9 @@ fn check_files(cluster: &Cluster) -> Result<()> {
     cluster.borealis(&["restart"])?;
     wait_for_setting(cluster, "off|configuration file|postgresql.auto.conf")?;
     // Programs that the server starts could not load the library.
-    cluster.sql("COPY (SELECT WHERE false) TO PROGRAM 'test -z \"$LD_PRELOAD\"'").map(drop)
+    cluster
+        .sql("COPY (SELECT WHERE false) TO PROGRAM 'test -z \"$LD_PRELOAD\"'")
+        .map(drop)
 }
 
 fn wait_for_setting(cluster: &Cluster, expected: &str) -> Result<()> {
@@ -79,7 +89,10 @@ fn check_sessions(cluster: &Cluster) -> Result<()> {
     assert_eq!(cluster.sql_at(&url, SHOW)?, "on|database|");
     cluster.sql_at(&url, "ALTER ROLE analyst SET aurora_parallel_query = off")?;
     assert_eq!(cluster.sql_at(&url, SHOW)?, "off|user|");
-    assert_eq!(cluster.sql_at(&format!("{url}?options=-caurora_parallel_query%3Don"), SHOW)?, "on|client|");
+    assert_eq!(
+        cluster.sql_at(&format!("{url}?options=-caurora_parallel_query%3Don"), SHOW)?,
+        "on|client|"
+    );
     Session::open(cluster.url())?.refusal("SET borealis.parallel_query_injected_bug = old_lsn")?;
 
     cluster.configure_proxy(json!({ "backends_max": 1 }))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
-use harness::{Cluster, Ledger, SOON, Session};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS, Session};
 use serde_json::Value;
 use test_support::scaled;
 
@@ -287,6 +287,7 @@ fn a_pause_releases_the_page_cache_and_keeps_its_disk_tier() -> Result<()> {
         "shared_buffers=1MB",
         "borealis.cache_size=4MB",
         "borealis.warm_start=off",
+        STOCK_SCANS,
     ];
     let mut cluster = Cluster::prepare("paused-cache", &settings)?.without_reader();
     cluster.start_with(&["--cache-disk", "100MB"])?;

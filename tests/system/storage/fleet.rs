@@ -1,7 +1,7 @@
 //! A volume of many groups on a fleet of more than six storage nodes: where new groups go, and how all copies of a node move.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, Load, SOON, storage_node};
+use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS, storage_node};
 use serde_json::Value;
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
@@ -41,7 +41,10 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
 #[test]
 #[ignore = "takes minutes"]
 fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> Result<()> {
-    let mut cluster = Cluster::prepare("fleet", &["shared_buffers=2MB", "borealis.overlay_size=4MB"])?;
+    let mut cluster = Cluster::prepare(
+        "fleet",
+        &["shared_buffers=2MB", "borealis.overlay_size=4MB", STOCK_SCANS],
+    )?;
     cluster.start_with(&TINY)?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;

@@ -1,7 +1,7 @@
 //! A volume of many small groups: it grows under load, loses nodes, zones, writers and everything, and gives space back.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
@@ -20,7 +20,10 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
 
 #[test]
 fn a_volume_of_many_groups_grows_survives_and_shrinks() -> Result<()> {
-    let mut cluster = Cluster::prepare("groups", &["shared_buffers=2MB", "borealis.overlay_size=4MB"])?;
+    let mut cluster = Cluster::prepare(
+        "groups",
+        &["shared_buffers=2MB", "borealis.overlay_size=4MB", STOCK_SCANS],
+    )?;
     cluster.start_with(&TINY)?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, SOON};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS};
 use serde_json::Value;
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
@@ -23,7 +23,7 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
 
 /// A cluster with several groups and some load in it.
 fn loaded(name: &str, arguments: &[&str]) -> Result<(Cluster, Ledger, String)> {
-    let mut cluster = Cluster::prepare(name, &["shared_buffers=2MB", "borealis.overlay_size=4MB"])?;
+    let mut cluster = Cluster::prepare(name, &["shared_buffers=2MB", "borealis.overlay_size=4MB", STOCK_SCANS])?;
     cluster.start_with(&[&TINY[..], arguments].concat())?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "1"])?;

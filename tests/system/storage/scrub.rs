@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, SOON, endpoint, storage_node};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS, endpoint, storage_node};
 use serde_json::Value;
 
 /// Small, so that every page is read from a storage node.
-const SETTINGS: [&str; 2] = ["shared_buffers=1MB", "borealis.overlay_size=1MB"];
+const SETTINGS: [&str; 3] = ["shared_buffers=1MB", "borealis.overlay_size=1MB", STOCK_SCANS];
 /// The least that a node may have: its tables become layers soon.
 const MEMORY_BYTES: u64 = 64 << 20;
 /// Layers that are merged away before they are looked at, one after the other.

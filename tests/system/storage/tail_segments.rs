@@ -1,7 +1,7 @@
 //! A volume of three full segments and three tails: what each kind survives without, and what a tail costs.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS};
 
 /// One in each zone, like the full ones.
 const TAILS: [&str; 3] = ["storage-2", "storage-4", "storage-6"];
@@ -40,7 +40,7 @@ fn wait_until_tails_are_empty(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_volume_with_tails_survives_what_six_full_copies_do() -> Result<()> {
-    let mut cluster = Cluster::prepare("tail-segments", &["shared_buffers=8MB"])?;
+    let mut cluster = Cluster::prepare("tail-segments", &["shared_buffers=8MB", STOCK_SCANS])?;
     cluster.start_with(&["--segments", "full-and-tail"])?;
     ensure!(
         numbers(&cluster, "tails")? == [0, 1, 0, 1, 0, 1],

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::wire::{Wire, execute, parse};
-use harness::{Cluster, Ledger, SOON};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS};
 
 use crate::machine::Machine;
 use crate::spread::distribution;
@@ -125,7 +125,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 /// A new cluster: one that has had hundreds of writers within its window takes longer to open.
 fn loaded() -> Result<Cluster> {
-    let cluster = Cluster::up_without_reader("failovers", &[])?;
+    let cluster = Cluster::up_without_reader("failovers", &[STOCK_SCANS])?;
     cluster.pgbench(&["-i", "-q", "-s", "10"])?;
     Ok(cluster)
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::Args;
-use harness::{Cluster, Session};
+use harness::{Cluster, STOCK_SCANS, Session};
 
 use crate::clients::transactions_a_second;
 use crate::cpu;
@@ -74,7 +74,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let mut stock = Stock::start("standby", Copies::None)?;
     let mut run = Run {
         sizes,
-        cluster: Cluster::up_without_reader("readers", &[])?,
+        cluster: Cluster::up_without_reader("readers", &[STOCK_SCANS])?,
         times: String::new(),
         figures: String::new(),
     };
@@ -165,7 +165,7 @@ impl Run<'_> {
     }
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
-        let alone = Cluster::up_without_reader("no-readers", &[])?;
+        let alone = Cluster::up_without_reader("no-readers", &[STOCK_SCANS])?;
         self.load(alone.url(), SMALL_SCALE)?;
         self.set_readers(2)?;
         let (readers, began) = (self.cluster.readers()?, Instant::now());

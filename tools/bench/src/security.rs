@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use clap::Args;
-use harness::{Cluster, new_directory};
+use harness::{Cluster, STOCK_SCANS, new_directory};
 
 use crate::machine::Machine;
 use crate::spread::{in_turns, median, ratios};
@@ -76,7 +76,7 @@ fn measure(sizes: &Sizes, key_file: &Path) -> Result<String> {
 }
 
 fn start(isolation: &str, sizes: &Sizes) -> Result<Cluster> {
-    let mut cluster = Cluster::prepare("security", &["autovacuum=off"])?.without_reader();
+    let mut cluster = Cluster::prepare("security", &["autovacuum=off", STOCK_SCANS])?.without_reader();
     cluster.start_with(&["--isolation", isolation])?;
     cluster.pgbench(&["-i", "-q", "-s", &sizes.scale.to_string()])?;
     cpu::wait_for_rest(cluster.directory());

@@ -26,6 +26,9 @@ const SYSBENCH_RELATIONS: &str = "'sbtest1', 'sbtest1_pkey', 'k_1'";
 const KEYS_COUNT: u32 = 5_000;
 /// What a full scan is charged for.
 const SCANNED: &str = "a page of a full scan";
+/// The scans measure what reading a page costs, so they run without parallel query. Stock PostgreSQL lacks the setting.
+const STOCK_EXECUTOR: &str =
+    "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'aurora_parallel_query'";
 /// Where a dump is restored to.
 const RESTORED: &str = "restored";
 
@@ -215,7 +218,17 @@ impl Turn<'_> {
         let database = self.extent.database;
         let blocks = self.system.blocks_read(database)?;
         let used = cpu::used(self.system.directory());
-        let arguments = ["-X", "-c", before, "-c", r"\timing on", "-c", statement];
+        let arguments = [
+            "-X",
+            "-c",
+            STOCK_EXECUTOR,
+            "-c",
+            before,
+            "-c",
+            r"\timing on",
+            "-c",
+            statement,
+        ];
         let text = self.system.client(database, "psql", &arguments)?;
         let used = cpu::difference(&used, &cpu::used(self.system.directory()));
         if self.extent.caches == Caches::Empty {

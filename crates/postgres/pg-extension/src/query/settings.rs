@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32};
 use pg_settings::parallel_query::{DESCRIPTION, INJECTED_BUGS_VARIABLE, MIN_TABLE_BLOCKS, SWITCH};
 use pgrx::pg_sys::{self, GucContext, config_enum_entry};
 
+use crate::configuration::settings;
+
 static IS_ENABLED: AtomicBool = AtomicBool::new(true);
 static TABLE_BLOCKS_MIN: AtomicI32 = AtomicI32::new(MIN_TABLE_BLOCKS.default);
 static LOCATION: Choice<Location> = Choice::of(&[
@@ -68,7 +70,11 @@ pub fn min_table_blocks() -> u32 {
 
 /// `borealis.parallel_query_location`. A change invalidates no plan.
 pub fn location() -> Location {
-    LOCATION.get()
+    match LOCATION.get() {
+        // Compare mode can check only the pages that this server reads.
+        Location::Auto if settings::compare() => Location::Local,
+        location => location,
+    }
 }
 
 /// `borealis.parallel_query_injected_bug`, which exists only in a server that was started for tests.
