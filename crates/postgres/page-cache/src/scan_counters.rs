@@ -39,6 +39,7 @@ pub struct ScanCounts {
 }
 
 /// [`ScanCounts`] that several processes share. Any bytes are a valid instance.
+#[derive(Default)]
 #[repr(transparent)]
 pub struct ScanCounters([AtomicU64; WORDS_COUNT]);
 
