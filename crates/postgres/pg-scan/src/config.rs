@@ -6,7 +6,7 @@ pub const COLUMNS_MAX: usize = 1600;
 /// The nesting of an expression. A program that exceeds this limit, or one of the next five, is left to PostgreSQL.
 pub const DEPTH_MAX: usize = 48;
 
-/// The operators, column references and constants of a program. An `IN` list counts as one.
+/// The steps of a program. An operator, column, constant or `IN` list is one step, and a branch up to three.
 pub const STEPS_MAX: usize = 1024;
 
 /// The keys and aggregates of a program together, and also its joins.
@@ -18,14 +18,11 @@ pub const LIST_ELEMENTS_MAX: usize = 16_384;
 /// The text and UUID constants of a program together.
 pub const CONSTANTS_BYTES_MAX: usize = 256 << 10;
 
-/// The `LIKE` patterns of a program together.
-pub const PATTERNS_BYTES_MAX: usize = 1024;
+/// The text that a program's steps would read for the worst possible page.
+pub const PAGE_TEXT_BYTES_MAX: usize = 16 << 20;
 
 /// The display scale of a `numeric`. A page with a larger one is handed back.
 pub const SCALE_MAX: u8 = 38;
-
-/// The text that is compared, matched or hashed for one page, in all steps together. A page that needs more is handed back.
-pub const PAGE_TEXT_BYTES_MAX: usize = 4 << 20;
 
 /// The groups at which an evaluator is full. The page that fills it may exceed this by its rows.
 pub const GROUPS_MAX: usize = 16_384;

@@ -81,3 +81,22 @@ pub(crate) fn varlena_bytes(bytes: &[u8]) -> Option<usize> {
 fn has_short_header(first: u8) -> bool {
     first & 1 == 1
 }
+
+/// The bytes from `offset` on, filled up with zeros where `bytes` end. Reading past a datum avoids a branch on its length.
+#[inline]
+pub(crate) fn bytes_at<const COUNT: usize>(bytes: &[u8], offset: usize) -> [u8; COUNT] {
+    #[cold]
+    fn filled_up<const COUNT: usize>(bytes: &[u8], offset: usize) -> [u8; COUNT] {
+        std::array::from_fn(|index| bytes.get(offset + index).copied().unwrap_or(0))
+    }
+    match bytes.get(offset..offset + COUNT).and_then(<[u8]>::first_chunk) {
+        Some(chunk) => *chunk,
+        None => filled_up(bytes, offset),
+    }
+}
+
+/// Eight bytes, as [`bytes_at`] reads them.
+#[inline]
+pub(crate) fn word_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_le_bytes(bytes_at(bytes, offset))
+}

@@ -11,6 +11,8 @@
 pub mod bloom;
 pub mod config;
 mod datum;
+pub mod evaluator;
+pub mod numeric;
 pub mod outcome;
 pub mod page;
 pub mod program;

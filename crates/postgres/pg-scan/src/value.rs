@@ -50,3 +50,27 @@ pub enum Value {
     /// Text without its length header, or a UUID.
     Bytes(Vec<u8>),
 }
+
+impl Type {
+    /// `attlen`, or `None` for a type of variable length.
+    pub(crate) fn fixed_bytes(self) -> Option<u16> {
+        match self {
+            Type::Bool => Some(1),
+            Type::Int2 => Some(2),
+            Type::Int4 | Type::Float4 | Type::Date => Some(4),
+            Type::Int8 | Type::Float8 | Type::Timestamp => Some(8),
+            Type::Uuid => Some(16),
+            Type::Numeric | Type::Text => None,
+        }
+    }
+}
+
+impl Value {
+    /// The length of a text or UUID, and zero for other values.
+    pub(crate) fn text_bytes(&self) -> usize {
+        match self {
+            Value::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Stored `numeric` values, and exact arithmetic on them (PostgreSQL 15, `numeric.c`).
+//!
+//! A stored value has a sign, a display scale, digits in base 10,000, and a weight, which is the first digit's exponent.
+
+use std::cmp::Ordering;
+
+use crate::config::SCALE_MAX;
+use crate::value::Decimal;
+
+const BASE: u16 = 10_000;
+const FORMAT_MASK: u16 = 0xC000;
+const LONG_NEGATIVE: u16 = 0x4000;
+const SHORT: u16 = 0x8000;
+const SPECIAL: u16 = 0xC000;
+const SHORT_NEGATIVE: u16 = 0x2000;
+const SHORT_SCALE_MASK: u16 = 0x1F80;
+const SHORT_SCALE_SHIFT: u32 = 7;
+
+static POWERS_OF_TEN: [i128; SCALE_MAX as usize + 1] = {
+    let mut powers = [1; _];
+    let mut exponent = 1;
+    while exponent < powers.len() {
+        powers[exponent] = 10 * powers[exponent - 1];
+        exponent += 1;
+    }
+    powers
+};
+
+/// Decodes the bytes that follow the varlena header. `None` stands for NaN, an infinity, too many digits or damage.
+pub fn decode(content: &[u8]) -> Option<Decimal> {
+    let mut words = content.as_chunks().0.iter().map(|word| u16::from_le_bytes(*word));
+    let header = words.next()?;
+    let (is_negative, scale, weight) = match header & FORMAT_MASK {
+        SPECIAL => return None,
+        SHORT => (
+            header & SHORT_NEGATIVE != 0,
+            (header & SHORT_SCALE_MASK) >> SHORT_SCALE_SHIFT,
+            short_weight(header),
+        ),
+        sign => (
+            sign == LONG_NEGATIVE,
+            header & !FORMAT_MASK,
+            i32::from(words.next()?.cast_signed()),
+        ),
+    };
+    let scale = u8::try_from(scale).ok().filter(|&scale| scale <= SCALE_MAX)?;
+    let mut exponent = 4 * weight + i32::from(scale);
+    let mut magnitude = 0_i128;
+    for digit in words {
+        let power = power_of_ten(u8::try_from(exponent.unsigned_abs()).ok()?)?;
+        let term = if exponent < 0 {
+            let divisor = u16::try_from(power)
+                .ok()
+                .filter(|&divisor| digit.is_multiple_of(divisor))?;
+            i128::from(digit / divisor)
+        } else {
+            power.checked_mul(i128::from(digit))?
+        };
+        magnitude = magnitude.checked_add(term)?;
+        exponent -= 4;
+    }
+    Some(Decimal {
+        unscaled: if is_negative { -magnitude } else { magnitude },
+        scale,
+    })
+}
+
+/// Decodes the usual values of one scale without a loop or a division: those with short headers and up to four digits.
+#[derive(Clone, Copy)]
+pub(crate) struct ShortDecoder {
+    header: u16,
+    fraction_digits: i32,
+    /// The decimal zeros that fill up the last digit.
+    padding: u32,
+    /// The inverse of five to the power of `padding`, modulo 2⁶⁴. Multiplying by it is an exact division.
+    inverse: u64,
+}
+
+impl ShortDecoder {
+    pub fn new(scale: u8) -> ShortDecoder {
+        const INVERSE_OF_FIVE: u64 = 0xCCCC_CCCC_CCCC_CCCD;
+        let padding = u32::from(scale.next_multiple_of(4) - scale);
+        ShortDecoder {
+            header: SHORT | u16::from(scale) << SHORT_SCALE_SHIFT,
+            fraction_digits: i32::from(scale.div_ceil(4)),
+            padding,
+            inverse: INVERSE_OF_FIVE.wrapping_pow(padding),
+        }
+    }
+
+    /// The unscaled value of the varlena with which `bytes` begin, or `None` if it needs [`decode`].
+    #[inline]
+    pub fn decode(self, bytes: &[u8; 11]) -> Option<i64> {
+        const STORED_MASKS: [u64; 5] = [0, 0xFFFF, 0xFFFF_FFFF, 0xFFFF_FFFF_FFFF, u64::MAX];
+        const EVEN_DIGITS: u64 = 0x0000_FFFF_0000_FFFF;
+        let [first, low, high, digits @ ..] = *bytes;
+        let header = u16::from_le_bytes([low, high]);
+        // A one-byte varlena header is 7 plus 4 for each digit. The rotation turns every other byte into a large count.
+        let stored_count = u32::from(first).wrapping_sub(7).rotate_right(2);
+        // This includes the trailing zero digits, which are not stored.
+        let count = self
+            .fraction_digits
+            .wrapping_add(short_weight(header) + 1)
+            .cast_unsigned();
+        if header & (FORMAT_MASK | SHORT_SCALE_MASK) != self.header || 4 < count || count < stored_count {
+            return None;
+        }
+        let digits = (u64::from_le_bytes(digits) & STORED_MASKS[stored_count as usize]).rotate_right(16 * count);
+        let pairs = (digits & EVEN_DIGITS) * u64::from(BASE) + (digits >> 16 & EVEN_DIGITS);
+        let padded = (pairs & 0xFFFF_FFFF) * u64::from(BASE).pow(2) + (pairs >> 32);
+        let magnitude = padded
+            .wrapping_shr(self.padding)
+            .wrapping_mul(self.inverse)
+            .cast_signed();
+        Some(if header & SHORT_NEGATIVE == 0 {
+            magnitude
+        } else {
+            magnitude.wrapping_neg()
+        })
+    }
+}
+
+impl Decimal {
+    /// The digits at a scale that is at least its own.
+    #[inline]
+    pub(crate) fn unscaled_at(self, scale: u8) -> Option<i128> {
+        if scale == self.scale || self.unscaled == 0 {
+            return Some(self.unscaled);
+        }
+        self.unscaled.checked_mul(power_of_ten(scale.checked_sub(self.scale)?)?)
+    }
+
+    /// A sum has the larger scale (`add_var`).
+    #[inline]
+    pub(crate) fn plus(self, other: Decimal) -> Option<Decimal> {
+        let scale = self.scale.max(other.scale);
+        Some(Decimal {
+            unscaled: self.unscaled_at(scale)?.checked_add(other.unscaled_at(scale)?)?,
+            scale,
+        })
+    }
+
+    /// Compares the numbers, so 1.0 equals 1.00.
+    #[inline]
+    pub(crate) fn compare(self, other: Decimal) -> Ordering {
+        let scale = self.scale.max(other.scale);
+        match (self.unscaled_at(scale), other.unscaled_at(scale)) {
+            (Some(left), Some(right)) => left.cmp(&right),
+            // The one that overflows has the larger magnitude.
+            (None, _) => self.unscaled.cmp(&0),
+            (_, None) => 0.cmp(&other.unscaled),
+        }
+    }
+
+    /// The digits at any scale, rounded down and rounded up. They saturate.
+    pub(crate) fn floor_and_ceiling(self, scale: u8) -> (i128, i128) {
+        if self.scale <= scale {
+            let exact = self.unscaled_at(scale).unwrap_or(self.unscaled.signum() * i128::MAX);
+            return (exact, exact);
+        }
+        match power_of_ten(self.scale - scale) {
+            Some(divisor) => {
+                let floor = self.unscaled.div_euclid(divisor);
+                (floor, floor + i128::from(self.unscaled % divisor != 0))
+            }
+            None => (self.unscaled.signum().min(0), self.unscaled.signum().max(0)),
+        }
+    }
+}
+
+#[inline]
+pub(crate) fn power_of_ten(exponent: u8) -> Option<i128> {
+    POWERS_OF_TEN.get(usize::from(exponent)).copied()
+}
+
+/// Extends the sign of the lowest seven bits.
+#[inline]
+fn short_weight(header: u16) -> i32 {
+    i32::from(header) << 25 >> 25
+}
