@@ -14,7 +14,6 @@ mod ledger;
 mod load;
 mod logs;
 pub mod marker;
-mod object_ids;
 mod ports;
 mod programs;
 pub mod regions;
@@ -24,6 +23,7 @@ pub mod small_table;
 mod status;
 mod template;
 pub mod wire;
+mod wraparound;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -37,12 +37,12 @@ use serde_json::Value;
 pub use footprint::Footprint;
 pub use ledger::{Ledger, Troubles};
 pub use load::Load;
-pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
 pub use programs::{Lines, end_of, endpoint, run_tool, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 pub use status::storage_node;
+pub use wraparound::{programs_before_transaction_wraparound, programs_with_early_tables};
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy
 /// machine with a slow disk is no failure of the product: what must be fast is held to a time of its own.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use harness::Session;
 use tokio_postgres::error::{DbError, SqlState};
 
@@ -26,6 +26,7 @@ pub enum Order {
 }
 
 /// The answers to one query with `aurora_parallel_query` on and off.
+#[derive(Clone, Debug)]
 pub struct Answers {
     pub on: Answer,
     pub off: Answer,
@@ -49,11 +50,7 @@ pub fn same_rows(session: &Session, query: &str, order: Order) -> Result<Vec<Str
 /// The rows or the error of a query, which must not depend on `aurora_parallel_query`.
 pub fn same_answer(session: &Session, query: &str, order: Order) -> Result<Answer> {
     let answers = Answers::of(session, query, order)?;
-    if answers.on != answers.off {
-        let plan = session.sql(&format!("EXPLAIN (VERBOSE, SETTINGS) {query}"));
-        let plan = plan.unwrap_or_else(|error| format!("{error:#}"));
-        bail!("parallel query changes the answer to\n{query}\n{plan}\n{answers}");
-    }
+    answers.ensure_equal(session, query)?;
     Ok(answers.on)
 }
 
@@ -78,6 +75,16 @@ impl Answers {
         let off = answer(session, "off", query, order)?;
         session.sql(end)?;
         Ok(Answers { on, off })
+    }
+
+    /// Fails with the query's plan if they differ. The error can be downcast to [`Answers`].
+    pub fn ensure_equal(&self, session: &Session, query: &str) -> Result<()> {
+        if self.on == self.off {
+            return Ok(());
+        }
+        let plan = session.sql(&format!("EXPLAIN (VERBOSE, SETTINGS) {query}"));
+        let plan = plan.unwrap_or_else(|error| format!("{error:#}"));
+        Err(anyhow!(self.clone()).context(format!("parallel query changes the answer to\n{query}\n{plan}")))
     }
 }
 

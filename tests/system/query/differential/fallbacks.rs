@@ -1,0 +1,103 @@
+//! Fixed queries for what only PostgreSQL can do: finish a handed-back page, raise an error, and detect write skew.
+
+use anyhow::{Result, ensure};
+use harness::Session;
+use tokio_postgres::error::{DbError, SqlState};
+
+use super::servers::Servers;
+use crate::query::answers::{Answer, Order, force, same_answer, same_rows, server_error};
+use crate::query::pages::Pages;
+
+const TABLE: &str = "CREATE TABLE edges AS SELECT id,
+      CASE id WHEN 100 THEN repeat('ab', 2000) ELSE 'a' END AS compressed,
+      CASE id WHEN 300 THEN incompressible() ELSE 'a' END AS external,
+      CASE id WHEN 500 THEN 'NaN' ELSE id * 0.5 END AS amount
+    FROM generate_series(1, 1000) id";
+
+/// A query for each reason that valid pages can have.
+const HANDED_BACK: [(&str, &str); 6] = [
+    ("toast", "SELECT id FROM edges WHERE compressed LIKE '%b'"),
+    ("toast", "SELECT count(*) FROM edges WHERE external LIKE '%b%'"),
+    ("numeric", "SELECT id % 2, sum(amount) FROM edges GROUP BY 1"),
+    ("arithmetic", "SELECT id FROM edges WHERE 100 / (id - 9) < 0 LIMIT 8"),
+    (
+        "memory",
+        "SELECT id, md5(max(CASE WHEN id < 200 THEN repeat('a', 4000) END)) FROM edges GROUP BY 1",
+    ),
+    (
+        "skipped",
+        "SELECT count(*) FROM edges WHERE amount < (SELECT 'NaN'::numeric)",
+    ),
+];
+
+const FAILING: [(SqlState, &str); 3] = [
+    (
+        SqlState::DIVISION_BY_ZERO,
+        "SELECT id FROM edges WHERE 100 / (id - 900) = 1000",
+    ),
+    (
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "SELECT count(id * 2147484) FROM edges",
+    ),
+    (
+        SqlState::DATETIME_FIELD_OVERFLOW,
+        "SELECT min(date '5874896-01-01' + id) FROM edges",
+    ),
+];
+
+pub fn check(servers: &Servers) -> Result<()> {
+    let session = &servers.writer;
+    session.sql(TABLE)?;
+    for location in ["local", "storage"] {
+        force(session, location)?;
+        for (reason, query) in HANDED_BACK {
+            same_rows(session, query, Order::Any)?;
+            let pages = Pages::of(session, query)?;
+            ensure!(pages.reasons.contains_key(reason), "{location}: {query}: {pages:?}");
+        }
+        for (expected, query) in FAILING {
+            let answer = same_answer(session, query, Order::Exact)?;
+            ensure!(
+                matches!(&answer, Answer::Error(code, _) if *code == expected),
+                "{query}: {answer:?}"
+            );
+        }
+    }
+    for query in ["SELECT count(*) FROM edges", "SELECT id FROM edges WHERE id < 0"] {
+        // A write finds the predicate lock of an earlier scan, and a scan finds the row of an earlier write.
+        write_skew(servers, query, true)?;
+        write_skew(servers, query, false)?;
+    }
+    Ok(())
+}
+
+/// Two serializable transactions each insert a row that the other's query misses, so the second must not commit.
+fn write_skew(servers: &Servers, query: &str, reads_first: bool) -> Result<()> {
+    servers.admin.sql("VACUUM FREEZE edges")?;
+    let sessions = [
+        Session::open(servers.cluster.url())?,
+        Session::open(servers.cluster.url())?,
+    ];
+    for session in &sessions {
+        force(session, "storage")?;
+        session.sql("BEGIN ISOLATION LEVEL SERIALIZABLE")?;
+    }
+    for is_read in [reads_first, !reads_first] {
+        for session in &sessions {
+            if is_read {
+                let pages = Pages::of(session, query)?;
+                ensure!(0 < pages.local && pages.in_storage == 0, "{query}: {pages:?}");
+            } else {
+                session.sql("INSERT INTO edges VALUES (-1)")?;
+            }
+        }
+    }
+    sessions[0].sql("COMMIT")?;
+    let second = sessions[1].sql("COMMIT");
+    let code = second.as_ref().err().and_then(server_error).map(DbError::code);
+    ensure!(
+        code == Some(&SqlState::T_R_SERIALIZATION_FAILURE),
+        "write skew with {query}: {second:?}"
+    );
+    Ok(())
+}
