@@ -62,18 +62,21 @@ impl Block {
         first.map(|(_, version)| version.position)
     }
 
-    /// Calls `add` with every version of the keys `first` to `last`, both included.
-    pub(crate) fn collect_run(&self, first: &Key, last: &Key, add: &mut impl FnMut(&Key, Version)) {
-        let from = |start: u32| entries(self.bytes.slice(start as usize..));
-        let is_before = |start: &u32| Key::read(&mut from(*start).input).expect(CHECKED) < *first;
-        let Some(start) = self.keys.get(self.keys.partition_point(is_before)) else {
-            return;
-        };
-        let mut entries = from(*start);
+    /// The versions of `first` and of all later keys.
+    pub(crate) fn entries_from(&self, first: &Key) -> Entries {
+        let from = |start: &u32| entries(self.bytes.slice(*start as usize..));
+        let is_before = |start: &u32| Key::read(&mut from(start).input).expect(CHECKED) < *first;
+        let start = self.keys.get(self.keys.partition_point(is_before));
+        start.map_or_else(|| entries(Bytes::new()), from)
+    }
+
+    /// Calls `add` with every version of the key.
+    pub(crate) fn collect(&self, wanted: &Key, mut add: impl FnMut(Version)) {
+        let mut entries = self.entries_from(wanted);
         while let Some((key, version)) = entries.next().expect(CHECKED)
-            && key <= *last
+            && key == *wanted
         {
-            add(&key, version);
+            add(version);
         }
     }
 }
@@ -146,7 +149,7 @@ mod tests {
         let block = block_of(&versions).expect("in order");
         for relation in 0..201 {
             let (key, mut found) = (truncations_of(relation), Vec::new());
-            block.collect_run(&key, &key, &mut |_, version| found.push(version));
+            block.collect(&key, |version| found.push(version));
             let of_key = versions.iter().filter(|(of, _)| *of == key);
             let expected: Vec<Version> = of_key.map(|(_, lsn)| version(*lsn)).collect();
             assert_eq!(found, expected, "relation {relation}");

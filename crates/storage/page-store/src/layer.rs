@@ -3,11 +3,14 @@
 mod authentication;
 mod blocks;
 mod check;
+mod cursor;
 pub(crate) mod runs;
 mod scan;
 mod sparse;
 pub(crate) mod writer;
 
+use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::io as std_io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -22,8 +25,9 @@ use wire_format::versions::Extent;
 
 use crate::block::{Block, Entries, buffer_bytes, entries};
 use crate::cache::Cache;
+use crate::compression::Compressed;
 use crate::error::ReadError;
-use crate::key::{Key, Version};
+use crate::key::Key;
 use crate::search::{Depth, Search, View};
 use crate::settled::SettledBlocks;
 use blocks::Index;
@@ -31,16 +35,13 @@ use sparse::Unfetched;
 
 pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
 pub(crate) use check::Lost;
+pub(crate) use cursor::Cursor;
 pub(crate) use scan::{Scan, ScannedBlock};
 pub(crate) use sparse::Piece;
 
 pub(crate) const FOLDER: &str = "layers";
 pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"BORLAYR3";
-/// A block holds at least one version, and a record can be long.
-const BLOCK_BYTES_MAX: usize = 1 << 30;
-/// The most that LZ4 makes of a byte, about: no memory is taken for a length that cannot be.
-const EXPANSION_MAX: usize = 256;
 /// Blocks of one key that a search reads rather than to choose among them.
 const FEW_BLOCKS: usize = 3;
 /// index offset, index bytes, index checksum, magic.
@@ -180,10 +181,15 @@ impl Layer {
         self.require_fetched(entry.offset..entry.end())?;
         let mut packed = buffer(entry.bytes as usize);
         read_at(&*self.disk, &file_name(self.number), entry.offset, &mut packed)?;
-        if !entry.is_of(&packed) {
+        unpack(&self.check_and_decrypt(entry, &packed)?).map_err(|what| self.corrupt(&what))
+    }
+
+    /// The compressed block in bytes that were just read from the file.
+    fn check_and_decrypt<'a>(&self, entry: &BlockEntry, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, ReadError> {
+        if !entry.is_of(stored) {
             return Err(self.corrupt("a block has another checksum"));
         }
-        unpack(&self.decrypt(entry, &packed)?).map_err(|what| self.corrupt(&what))
+        self.decrypt(entry, stored)
     }
 
     /// The versions of a block, read without the cache.
@@ -239,7 +245,7 @@ impl Layer {
         for (at, entry) in blocks {
             let (block, is_from_file) = self.block(at, &entry, cache)?;
             self.searched_blocks.fetch_add(is_from_file.into(), Ordering::Relaxed);
-            block.collect_run(key, key, &mut |_, version| search.offer(&version));
+            block.collect(key, |version| search.offer_owned(version));
             if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
                 break;
             }
@@ -279,24 +285,6 @@ impl Layer {
         Ok(())
     }
 
-    /// Calls `add` with every version of `count` keys, both named ones included. `false`: not with any, for they fill many blocks each.
-    pub(crate) fn collect_run(
-        &self,
-        (first, last): (&Key, &Key),
-        count: u32,
-        cache: &BlockCache,
-        add: &mut impl FnMut(&Key, Version),
-    ) -> Result<bool, ReadError> {
-        let blocks = self.blocks_of(first, last)?;
-        if FEW_BLOCKS * (count as usize + 1) < blocks.len() {
-            return Ok(false);
-        }
-        for (at, entry) in blocks {
-            self.block(at, &entry, cache)?.0.collect_run(first, last, add);
-        }
-        Ok(true)
-    }
-
     /// The blocks that may have versions of the keys `first` to `last`, each with its number.
     fn blocks_of(&self, first: &Key, last: &Key) -> Result<Vec<(usize, BlockEntry)>, ReadError> {
         let mut blocks = Vec::new();
@@ -311,11 +299,18 @@ impl Layer {
     }
 }
 
+/// The order for a search: once it has found a base, it skips the layers below.
+pub(crate) fn newest_first(layers: &[Arc<Layer>]) -> Vec<&Layer> {
+    let mut layers = Vec::from_iter(layers.iter().map(Arc::as_ref));
+    layers.sort_by_key(|layer| Reverse(layer.extent.newest()));
+    layers
+}
+
 /// Reads one layer after the other. It goes on behind one that lacks a piece or would wait for the disk, so that what all of them lack
 /// is on its way at once.
-pub(crate) fn each_layer<'a>(
-    layers: impl IntoIterator<Item = &'a Arc<Layer>>,
-    mut read: impl FnMut(&'a Arc<Layer>) -> Result<(), ReadError>,
+pub(crate) fn each_layer<L>(
+    layers: impl IntoIterator<Item = L>,
+    mut read: impl FnMut(L) -> Result<(), ReadError>,
 ) -> Result<(), ReadError> {
     let mut all = Ok(());
     for layer in layers {
@@ -384,21 +379,12 @@ impl Section {
     }
 }
 
-/// How many bytes were packed, as the packed ones say.
-fn unpacked_bytes(packed: &[u8]) -> Option<usize> {
-    let length = packed.first_chunk::<4>()?;
-    Some(u32::from_le_bytes(*length) as usize)
-}
-
 /// The bytes that were packed.
 pub(crate) fn unpack(packed: &[u8]) -> Result<Bytes, String> {
-    let is_possible = |length: &usize| *length <= BLOCK_BYTES_MAX.min(EXPANSION_MAX * packed.len());
-    let Some(length) = unpacked_bytes(packed).filter(is_possible) else {
-        return Err("a block has an impossible length".to_owned());
-    };
-    let mut bytes = buffer(length);
-    let length = lz4_flex::decompress_into(&packed[size_of::<u32>()..], &mut bytes);
-    bytes.truncate(length.map_err(|error| error.to_string())?);
+    let compressed = Compressed::new(packed)?;
+    let mut bytes = buffer(compressed.room_bytes());
+    let length = compressed.decompress_into(&mut bytes)?;
+    bytes.truncate(length);
     Ok(bytes.into())
 }
 

@@ -1,5 +1,6 @@
 //! Making a page from its versions.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use engine::EngineError;
@@ -9,10 +10,10 @@ use wire_format::SentPage;
 
 use crate::cache::Cache;
 use crate::error::ReadError;
-use crate::key::{Key, Value, Version};
-use crate::layer::{BlockCache, both};
+use crate::key::{Key, Value, Version, order};
+use crate::layer::{BlockCache, Cursor, both, each_layer, newest_first};
 use crate::marks::Marks;
-use crate::search::{Depth, View};
+use crate::search::{Depth, Search, View};
 use crate::segment_store::SegmentStore;
 
 /// Truncations of one fork: each with the first block that is gone.
@@ -39,6 +40,9 @@ pub(crate) struct MadePage {
 
 /// Pages that were made.
 pub(crate) type PageCache = Cache<(SegmentId, PageKey), Arc<MadePage>>;
+
+/// Takes the block number and the bytes of each page of a run, and decides whether the run continues.
+pub type PageVisitor<'a> = dyn FnMut(u32, &[u8]) -> ControlFlow<()> + 'a;
 
 /// What a read needs besides the segment.
 pub(crate) struct Reading<'a> {
@@ -145,32 +149,60 @@ impl Reading<'_> {
         self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))
     }
 
-    /// `count` pages from `first` on, as of the read point, found with one search. Nobody is expected to ask for them again soon:
-    /// they push no others out of the cache.
+    /// Visits `count` pages from `first` on, as of the read point, in one pass over each layer. They bypass the page cache.
     pub(crate) fn run(
         &self,
         segment: &SegmentStore,
         first: PageKey,
         count: u32,
         read_point: Lsn,
-    ) -> Result<Vec<SentPage>, ReadError> {
-        let end = first.block.saturating_add(count);
-        let run = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks);
-        let (run, marks) = both(run, || segment.marks(first.fork, self.blocks))?;
-        let Some(run) = run else {
-            return (first.block..end)
-                .map(|block| self.page(segment, first.fork.page(block), read_point))
-                .collect();
-        };
-        let truncations = self.seen_truncations(&marks, read_point);
-        let pages = (first.block..end).zip(run).map(|(block, versions)| {
-            let key = first.fork.page(block);
-            let (page, _) = self.make_of(segment, key, read_point, None, versions, (&marks, &truncations))?;
-            Ok(page)
+        visit: &mut PageVisitor<'_>,
+    ) -> Result<(), ReadError> {
+        let blocks = first.block..first.block.saturating_add(count);
+        if blocks.is_empty() {
+            return Ok(());
+        }
+        let keys = (&Key::Page(first), &Key::Page(first.fork.page(blocks.end - 1)));
+        // Memtables come before layers, so that a version that moves in between is seen twice rather than missed.
+        let mut recent = segment.recent_versions(keys).into_iter().peekable();
+        let (layers, mut cursors) = (segment.layers(), Vec::new());
+        let opened = each_layer(newest_first(&layers), |layer| {
+            Cursor::open(layer, keys, count).map(|cursor| cursors.extend(cursor))
         });
-        let pages: Result<Vec<SentPage>, ReadError> = pages.collect();
+        let ((), marks) = both(opened, || segment.marks(first.fork, self.blocks))?;
+        // Everything that the run reads is now fixed, so a later compaction takes nothing from it.
         segment.check_not_materialized(read_point)?;
-        pages
+        let truncations = self.seen_truncations(&marks, read_point);
+        let (mut found, mut buffer) = (Vec::new(), Vec::new());
+        for block in blocks {
+            let key = first.fork.page(block);
+            let mut search = Search {
+                key: &Key::Page(key),
+                after: Position::ZERO,
+                view: Some(self.view(read_point)),
+                depth: Depth::Base,
+                found,
+            };
+            while let Some((_, version)) = recent.next_if(|(of, _)| *of == block) {
+                search.offer_owned(version);
+            }
+            each_layer(&mut cursors, |cursor| cursor.search(&mut search, self.blocks))?;
+            found = search.found;
+            order(&mut found);
+            let (_, chain) = self.chain(key, read_point, None, &found, (&marks, &truncations))?;
+            let page: &[u8] = match chain {
+                [Version { value: Value::Image(image), .. }] if image.len() == segment.page_bytes => image,
+                chain => {
+                    materialise(segment, key, None, chain, &mut buffer)?;
+                    &buffer
+                }
+            };
+            if visit(block, page).is_break() {
+                break;
+            }
+            found.clear();
+        }
+        Ok(())
     }
 
     /// The page as of each of these positions, which rise along the path: each is made from the one before.
@@ -212,49 +244,70 @@ impl Reading<'_> {
         key: PageKey,
         read_point: Lsn,
         made: Option<Arc<MadePage>>,
-        mut versions: Vec<Version>,
-        (marks, truncations): (&Marks, &Truncations),
+        versions: Vec<Version>,
+        marks: (&Marks, &Truncations),
     ) -> Result<(SentPage, Option<Position>), ReadError> {
+        let (start, chain) = self.chain(key, read_point, made.as_deref(), &versions, marks)?;
+        if let (Some(start), []) = (start, chain) {
+            return Ok((start.clone(), None));
+        }
+        let mut page = Vec::new();
+        materialise(segment, key, start, chain, &mut page)?;
+        Ok((sent_page(page), chain.last().map(|newest| newest.position)))
+    }
+
+    /// Which of these ordered versions make the page, and the earlier page that they apply to, if any.
+    fn chain<'a>(
+        &self,
+        key: PageKey,
+        read_point: Lsn,
+        made: Option<&'a MadePage>,
+        versions: &'a [Version],
+        (marks, truncations): (&Marks, &Truncations),
+    ) -> Result<(Option<&'a SentPage>, &'a [Version]), ReadError> {
         if versions.is_empty() && made.is_none() {
             self.check_readable(marks, Position::ZERO, read_point)?;
-            return Ok((materialise(segment, key, None, &[])?, None));
+            return Ok((None, versions));
         }
-        let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
+        let after = made.map_or(Position::ZERO, |made| made.newest);
         let gone = truncations.last(key.block);
-        versions.retain(|version| gone < version.position);
+        let versions = &versions[versions.partition_point(|version| version.position <= gone)..];
         let base = versions.iter().rposition(Version::is_base);
         let known = base.map_or(gone.max(after), |base| versions[base].position);
         self.check_readable(marks, known, read_point)?;
-        let versions = &versions[base.unwrap_or(0)..];
         let start = made.filter(|_| gone <= after && base.is_none());
-        let start = start.map(|made| made.page.clone());
-        let page = materialise(segment, key, start, versions)?;
-        Ok((page, versions.last().map(|newest| newest.position)))
+        Ok((start.map(|made| &made.page), &versions[base.unwrap_or(0)..]))
     }
 }
 
-/// The page after all of these versions, oldest first, of which only the oldest may be an image. Without one, or a start, it begins
-/// with zeros.
+/// A page that a [`Reading`] has made.
+pub(crate) fn sent_page(page: Vec<u8>) -> SentPage {
+    SentPage::new(page.into()).expect("it has the size of its engine's pages")
+}
+
+/// Replaces `page` with the result of these versions, oldest first, of which only the oldest may be an image. Without one, or a start,
+/// it begins with zeros.
 fn materialise(
     segment: &SegmentStore,
     key: PageKey,
-    start: Option<SentPage>,
+    start: Option<&SentPage>,
     versions: &[Version],
-) -> Result<SentPage, ReadError> {
-    let mut page = match (versions.first().map(|oldest| &oldest.value), start) {
-        (None, Some(start)) => return Ok(start),
-        (Some(Value::Image(image)), _) => image.to_vec(),
-        (_, Some(start)) => start.to_vec(),
-        (_, None) => vec![0; segment.page_bytes],
-    };
+    page: &mut Vec<u8>,
+) -> Result<(), ReadError> {
+    page.clear();
+    match (versions.first().map(|oldest| &oldest.value), start) {
+        (Some(Value::Image(image)), _) => page.extend_from_slice(image),
+        (_, Some(start)) => page.extend_from_slice(start),
+        (_, None) => page.resize(segment.page_bytes, 0),
+    }
     for Version { position, value } in versions {
         if page.len() != segment.page_bytes {
             let (end, what) = (position.lsn, format!("an image of {} bytes", page.len()));
             return Err(EngineError::Malformed { end, what }.into());
         }
         if let Value::Delta { record, .. } = value {
-            segment.engine.apply(record, position.lsn, key, &mut page)?;
+            segment.engine.apply(record, position.lsn, key, page)?;
         }
     }
-    Ok(SentPage::new(page.into()).expect("it has the size of its engine's pages"))
+    Ok(())
 }

@@ -44,13 +44,28 @@ pub(crate) struct Search<'a> {
 impl Search<'_> {
     /// Keeps a version of the key, if it is of use.
     pub(crate) fn offer(&mut self, version: &Version) {
-        if self.after < version.position && self.view.is_none_or(|view| view.sees(version.position)) {
-            if self.depth == Depth::Base && version.is_base() {
-                self.after = version.position;
-                // Within a window a page has hundreds of versions before its newest image.
-                self.found.retain(|found| version.position <= found.position);
-            }
-            self.found.push(version.clone());
+        if self.wants(version.position) {
+            self.keep(version.clone());
         }
+    }
+
+    /// The same, without a clone.
+    pub(crate) fn offer_owned(&mut self, version: Version) {
+        if self.wants(version.position) {
+            self.keep(version);
+        }
+    }
+
+    fn wants(&self, position: Position) -> bool {
+        self.after < position && self.view.is_none_or(|view| view.sees(position))
+    }
+
+    fn keep(&mut self, version: Version) {
+        if self.depth == Depth::Base && version.is_base() {
+            self.after = version.position;
+            // Within a window a page has hundreds of versions before its newest image.
+            self.found.retain(|found| version.position <= found.position);
+        }
+        self.found.push(version);
     }
 }

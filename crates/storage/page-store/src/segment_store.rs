@@ -1,13 +1,12 @@
 //! What the store holds of one segment: memtables, layers, and how far they may be materialized.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use engine::Engine;
 use timeline::Path;
-use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
+use units::{ForkKey, Lsn, Position, SegmentId};
 use wire_format::message::VersionCursor;
 use wire_format::{Batch, Item};
 
@@ -18,7 +17,7 @@ use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
 use crate::key::{Key, Value, Version, order};
 use crate::layer::writer::LayerWriter;
-use crate::layer::{BlockCache, Layer, both, each_layer};
+use crate::layer::{BlockCache, Layer, both, each_layer, newest_first};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
@@ -397,53 +396,23 @@ impl SegmentStore {
             of_key.flatten().for_each(|version| search.offer(version));
         }
         let layers = self.layers();
-        let mut newest_first: Vec<&Arc<Layer>> = layers.iter().collect();
-        newest_first.sort_by_key(|layer| Reverse(layer.extent.newest()));
-        each_layer(newest_first, |layer| layer.search(&mut search, cache))?;
+        each_layer(newest_first(&layers), |layer| layer.search(&mut search, cache))?;
         order(&mut search.found);
         Ok(search.found)
     }
 
-    /// As [`SegmentStore::visible`], of `count` pages from `first` on, each with its own: with one search for all of them. `None`:
-    /// they have so many versions that a search for each reads less.
-    pub(crate) fn visible_run(
-        &self,
-        first: PageKey,
-        count: u32,
-        path: &Path,
-        read_point: Lsn,
-        cache: &BlockCache,
-    ) -> Result<Option<Vec<Vec<Version>>>, ReadError> {
-        let mut run = vec![Vec::new(); count as usize];
-        let Some(more) = count.checked_sub(1) else {
-            return Ok(Some(run));
-        };
-        let last = first.fork.page(first.block.saturating_add(more));
-        let (first_key, last_key) = (Key::Page(first), Key::Page(last));
-        let mut add = |key: &Key, version: Version| {
-            let Key::Page(page) = key else { return };
-            if version.position.lsn <= read_point && path.sees(version.position) {
-                run[(page.block - first.block) as usize].push(version);
-            }
-        };
-        {
-            // Memtables before layers, as above.
-            let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
-            for memtable in memtables.both() {
-                for (key, versions) in memtable.versions.range(&first_key..=&last_key) {
-                    versions.iter().for_each(|version| add(key, version.clone()));
-                }
+    /// The versions that the memtables have of the pages `first` through `last` of one fork, sorted by block.
+    pub(crate) fn recent_versions(&self, (first, last): (&Key, &Key)) -> Vec<(u32, Version)> {
+        let mut found = Vec::new();
+        let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+        for (key, versions) in memtables.both().flat_map(|memtable| memtable.versions.range(first..=last)) {
+            if let Key::Page(page) = key {
+                found.extend(versions.iter().map(|version| (page.block, version.clone())));
             }
         }
-        let mut are_few = true;
-        each_layer(self.layers().iter(), |layer| {
-            are_few = are_few && layer.collect_run((&first_key, &last_key), count, cache, &mut add)?;
-            Ok(())
-        })?;
-        Ok(are_few.then(|| {
-            run.iter_mut().for_each(order);
-            run
-        }))
+        drop(memtables);
+        found.sort_by_key(|(block, _)| *block);
+        found
     }
 
     /// What ends pages of a fork, and what nobody could read.

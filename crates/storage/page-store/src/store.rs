@@ -1,6 +1,7 @@
 //! The store of one node: one journal, many segments.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -30,7 +31,7 @@ use crate::lock::Ranked;
 use crate::log_index::{RANGES_WITH_A_HEADER, Range};
 use crate::loss::Loss;
 use crate::manifest::Manifest;
-use crate::read::{PageCache, Reading};
+use crate::read::{PageCache, PageVisitor, Reading, sent_page};
 use crate::reserve::Reserve;
 use crate::search::View;
 use crate::segment_store::SegmentStore;
@@ -277,13 +278,32 @@ impl PageStore {
         first: PageKey,
         count: u32,
     ) -> Result<Vec<SentPage>, ReadError> {
+        if count == 1 {
+            let segment = self.indexed_segment(segment)?;
+            let page = self.reading(path).page(&segment, first, read_point);
+            return Ok(vec![self.noting_loss(&segment, page)?]);
+        }
+        let mut pages = Vec::new();
+        self.visit_pages(segment, path, read_point, first, count, &mut |_, page| {
+            pages.push(sent_page(page.to_vec()));
+            ControlFlow::Continue(())
+        })?;
+        Ok(pages)
+    }
+
+    /// Lends the same pages to `visit` in block order, without allocating them. No lock is held while it runs.
+    pub fn visit_pages(
+        &self,
+        segment: SegmentId,
+        path: &Path,
+        read_point: Lsn,
+        first: PageKey,
+        count: u32,
+        visit: &mut PageVisitor<'_>,
+    ) -> Result<(), ReadError> {
         let segment = self.indexed_segment(segment)?;
-        let reading = self.reading(path);
-        let pages = match count {
-            1 => reading.page(&segment, first, read_point).map(|page| vec![page]),
-            _ => reading.run(&segment, first, count, read_point),
-        };
-        self.noting_loss(&segment, pages)
+        let visited = self.reading(path).run(&segment, first, count, read_point, visit);
+        self.noting_loss(&segment, visited)
     }
 
     pub(crate) fn reading<'a>(&'a self, path: &'a Path) -> Reading<'a> {

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wire_format::versions::Extent;
 
-use super::{BlockEntry, Layer, Walk, file_name, read_at, unpack, unpacked_bytes};
+use super::{BlockEntry, Layer, Walk, file_name, read_at, unpack};
+use crate::compression::Compressed;
 use crate::block::{Entries, entries};
 use crate::error::ReadError;
 use crate::key::{Key, Version};
@@ -27,7 +28,7 @@ pub(crate) struct ScannedBlock {
 impl ScannedBlock {
     /// Bytes of its versions.
     pub(crate) fn unpacked_bytes(&self) -> usize {
-        unpacked_bytes(&self.packed).unwrap_or(0)
+        Compressed::new(&self.packed).map_or(0, |block| block.length)
     }
 }
 

@@ -1,6 +1,7 @@
 //! A store, and a naive model of what ought to be read back from it.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use engine::Engine;
@@ -281,6 +282,21 @@ impl World {
         self.missed.retain(|batch| batch.batch().position() < last);
     }
 
+    /// A run that begins and is stopped anywhere visits the pages that single reads return.
+    fn check_run(&self, store: &PageStore, read_point: Lsn) {
+        let first = read_point.raw() as u32 % 7 % BLOCKS;
+        let last = first + read_point.raw() as u32 % 11 % (BLOCKS - first);
+        let mut blocks = Vec::new();
+        let visited = store.visit_pages(SEGMENT, &self.path, read_point, FORK.page(first), BLOCKS, &mut |block, page| {
+            let single = store.read_pages(SEGMENT, &self.path, read_point, FORK.page(block), 1);
+            assert!(single.expect("a page")[0].bytes() == page, "block {block} as of {read_point}");
+            blocks.push(block);
+            if block < last { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        visited.expect("pages");
+        assert_eq!(blocks, Vec::from_iter(first..=last));
+    }
+
     /// Pages and catalog of a store that has this world's history are the model's.
     pub(super) fn check_store(&self, store: &PageStore, read_point: Lsn) {
         let pages = store.read_pages(SEGMENT, &self.path, read_point, FORK.page(0), BLOCKS);
@@ -292,6 +308,7 @@ impl World {
                 self.floor
             );
         }
+        self.check_run(store, read_point);
         let entries = store.scan_catalog(SEGMENT, &self.path, read_point, None, 100);
         let entries = entries.expect("the catalog").into_iter();
         let entries: Vec<_> = entries
