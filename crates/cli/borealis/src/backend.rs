@@ -38,7 +38,13 @@ impl Backend for Local {
         select_log_format(&home);
         let layout = home.named(cluster.unwrap_or(FIRST_NAME))?;
         let operations = Box::new(Operations::new(directory.to_owned(), self.libraries));
-        Ok(daemons::run(&layout, kind, name, api_server::daemon(home, operations)))
+        Ok(daemons::run(
+            &layout,
+            kind,
+            name,
+            api_server::daemon(home, operations),
+            Vec::new(),
+        ))
     }
 }
 

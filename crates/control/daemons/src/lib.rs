@@ -16,6 +16,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -36,8 +37,11 @@ pub const REPLACED: u8 = 3;
 /// Starts the API process, given the address for its metrics. The caller provides it, because the API depends on this crate.
 pub type ServeApi = Box<dyn FnOnce(Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Result<Infallible>>>>>;
 
+/// What evaluates queries in a storage node. The caller provides it, so that the control plane does not depend on an evaluator.
+pub type Scanners = Vec<Arc<dyn storage_node::Scanner>>;
+
 /// Runs a daemon to its end.
-pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> ExitCode {
+pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners: Scanners) -> ExitCode {
     leave_session();
     if let Err(error) = telemetry::log_to(&layout.log_file(name)) {
         eprintln!("error: {}: {error}", layout.log_file(name).display());
@@ -51,7 +55,7 @@ pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Exit
         eprintln!("error: {error:#}");
         return ExitCode::FAILURE;
     }
-    match serve(layout, kind, name, serve_api) {
+    match serve(layout, kind, name, serve_api, scanners) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -125,7 +129,7 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
     }
 }
 
-fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result<ExitCode> {
+fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners: Scanners) -> Result<ExitCode> {
     let cluster = Cluster::load(layout)?;
     cluster_config::isolation::prepare_daemon(layout, &cluster, kind, name)?;
     let subject = matches!(kind, Kind::Instance | Kind::Proxy | Kind::Backup).then(|| layout.name());
@@ -147,6 +151,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 apart(storage_node::run(
                     config,
                     engines::redo(),
+                    scanners,
                     Box::new(archives),
                     cluster_config::keys::keyring(layout)?,
                     metrics,

@@ -18,7 +18,9 @@ impl Compressed<'_> {
             sequences,
         });
         let length_max = BLOCK_BYTES_MAX.min(EXPANSION_MAX * packed.len());
-        block.filter(|block| block.length <= length_max).ok_or("a block has an impossible length")
+        block
+            .filter(|block| block.length <= length_max)
+            .ok_or("a block has an impossible length")
     }
 
     /// The size of the buffer that it needs.

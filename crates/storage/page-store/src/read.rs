@@ -191,7 +191,12 @@ impl Reading<'_> {
             order(&mut found);
             let (_, chain) = self.chain(key, read_point, None, &found, (&marks, &truncations))?;
             let page: &[u8] = match chain {
-                [Version { value: Value::Image(image), .. }] if image.len() == segment.page_bytes => image,
+                [
+                    Version {
+                        value: Value::Image(image),
+                        ..
+                    },
+                ] if image.len() == segment.page_bytes => image,
                 chain => {
                     materialise(segment, key, None, chain, &mut buffer)?;
                     &buffer

@@ -405,7 +405,10 @@ impl SegmentStore {
     pub(crate) fn recent_versions(&self, (first, last): (&Key, &Key)) -> Vec<(u32, Version)> {
         let mut found = Vec::new();
         let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
-        for (key, versions) in memtables.both().flat_map(|memtable| memtable.versions.range(first..=last)) {
+        for (key, versions) in memtables
+            .both()
+            .flat_map(|memtable| memtable.versions.range(first..=last))
+        {
             if let Key::Page(page) = key {
                 found.extend(versions.iter().map(|version| (page.block, version.clone())));
             }

@@ -151,6 +151,11 @@ impl Segment {
         self.state.volume
     }
 
+    /// The engine of its volume.
+    pub fn engine(&self) -> &EngineId {
+        &self.state.engine
+    }
+
     /// Its group.
     pub fn group(&self) -> GroupId {
         self.state.group

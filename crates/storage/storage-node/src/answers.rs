@@ -48,6 +48,11 @@ impl Answers {
         (answers, write(writer, queued))
     }
 
+    /// Whether the connection has ended.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.queue.is_closed()
+    }
+
     /// The connection's task writes it, together with others.
     pub(crate) fn queue(&self, answer: Answer) {
         if let Err(mpsc::error::TrySendError::Full(_)) = self.queue.try_send(answer) {

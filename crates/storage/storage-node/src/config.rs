@@ -64,6 +64,17 @@ pub struct StorageConfig {
     pub scrub_bytes_per_second: u64,
 }
 
+/// Scan requests that may wait for a thread.
+pub const SCAN_QUEUE_MAX: usize = 64;
+/// A scan request that has run this long is answered for the pages that it has evaluated.
+pub const SCAN_TIME_MAX: Duration = Duration::from_millis(100);
+/// Scans whose contexts are cached.
+pub const SCAN_CONTEXTS_MAX: usize = 256;
+/// Every queued or running request can have a cached context of its own.
+const SCAN_THREADS_MAX: usize = SCAN_CONTEXTS_MAX - SCAN_QUEUE_MAX - 1;
+/// A scan thread needs a few MiB for its groups and its answer. A node starts at most one for this much of its memory.
+const MEMORY_BYTES_PER_SCAN_THREAD: u64 = 64 << 20;
+
 /// An instance, its successor and five peers have to find a place.
 const CONNECTIONS_MIN: usize = 16;
 
@@ -94,7 +105,7 @@ fn default_journal() -> u64 {
 impl StorageConfig {
     /// The page store's share: an eighth for memtables, but no more than by default (three times as much while they cannot be
     /// written out as fast as log comes in), an eighth for cached blocks, a quarter of that for the indexes of layers, and what the
-    /// page cache takes by default. The rest is for the journal's tail at start, messages on their way, and the links of batches.
+    /// page cache takes by default. The rest is for the journal's tail at start, messages on their way, scans, and the links of batches.
     pub fn store(&self) -> StoreConfig {
         let share = usize::try_from(self.memory_bytes / 8).unwrap_or(usize::MAX);
         StoreConfig {
@@ -109,6 +120,22 @@ impl StorageConfig {
     /// Log that may wait for the journal: a sixteenth, which is many flushes.
     pub fn waiting_log_bytes(&self) -> u32 {
         u32::try_from(self.memory_bytes / 16).unwrap_or(u32::MAX)
+    }
+
+    /// Memory for the contexts of scans.
+    pub fn scan_context_bytes(&self) -> u32 {
+        u32::try_from(self.memory_bytes / 16).unwrap_or(u32::MAX)
+    }
+
+    /// Memory for the answers of scans that wait for their connection.
+    pub fn scan_answer_bytes(&self) -> u32 {
+        u32::try_from(self.memory_bytes / 16).unwrap_or(u32::MAX)
+    }
+
+    /// Scans get half of the CPUs. A small host has two threads nevertheless, since one may be waiting for the disk.
+    pub fn scan_threads_max(&self, processors_count: usize) -> usize {
+        let by_memory = usize::try_from(self.memory_bytes / MEMORY_BYTES_PER_SCAN_THREAD).unwrap_or(usize::MAX);
+        (processors_count / 2).clamp(2, SCAN_THREADS_MAX).min(by_memory)
     }
 
     /// When everything at rest is read again.

@@ -16,6 +16,7 @@
 //! | `ticks` | when the journal thread lets time pass for the segments |
 //! | `farewell` | the end of a node that is asked to end |
 //! | `reads`, `read_queue` | the reading threads, and what waits for them |
+//! | `scans` | the threads that evaluate parallel queries |
 //! | `network`, `answers` | connections of instances and peers, and the way back on each |
 //! | `permission`, `sharing` | what other hosts and regions may request |
 //! | `streaming`, `subscribers` | the threads that send batches to other regions |
@@ -54,6 +55,7 @@ mod reads;
 pub mod reencryption;
 mod repair;
 mod sampling;
+mod scans;
 mod scrub;
 mod sharing;
 mod streaming;
@@ -79,6 +81,7 @@ pub use archives::Archives;
 pub use config::StorageConfig;
 use contained::Contained;
 pub use disk_space::DiskSpace;
+pub use engine::Scanner;
 pub use error::StorageError;
 pub use error::{FORMAT_VERSION, IdentityError};
 use last_pass::LastPass;
@@ -94,17 +97,27 @@ pub use sharing::{Sharing, SharingAnswer};
 pub fn run(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
+    scanners: Vec<Arc<dyn Scanner>>,
     archives: Box<dyn Archives>,
     keyring: Keyring,
     metrics_address: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Daemon<StorageError> {
-    Box::pin(serve(config, engines, archives, keyring, metrics_address, stop))
+    Box::pin(serve(
+        config,
+        engines,
+        scanners,
+        archives,
+        keyring,
+        metrics_address,
+        stop,
+    ))
 }
 
 async fn serve(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
+    scanners: Vec<Arc<dyn Scanner>>,
     archives: Box<dyn Archives>,
     keyring: Keyring,
     metrics_address: Option<SocketAddr>,
@@ -143,6 +156,7 @@ async fn serve(
         node: node.clone(),
         work: work.clone(),
         reads: read_queue.0.clone(),
+        scans: scans::Scans::new(&config, &node, scanners),
         copies,
         shares,
         hosts: config.remote.as_ref().map(|(link, _)| link.clone()),

@@ -1,7 +1,7 @@
 //! What a storage node tells in numbers.
 
 use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
-use wire_format::message::{Refusal, Request};
+use wire_format::message::{Refusal, Request, Response};
 
 telemetry::metrics! {
     /// A storage node.
@@ -84,7 +84,7 @@ telemetry::metrics! {
     pub(crate) MEND_FAILED: Counter = Counter::new("storage_mend_failed_total");
     /// Background tasks, such as memtable flushes and compactions, that failed and are retried.
     pub(crate) UPKEEP_FAILED: Counter = Counter::new("storage_upkeep_failed_total");
-    /// Pages read.
+    /// Pages read, including those that scans evaluated in the node.
     pub(crate) PAGES_READ: Sampled = Sampled::counter("storage_pages_read_total", &[]);
     /// Time to serve a page read request, excluding its time in the queue.
     pub(crate) PAGE_READ_SECONDS: Histogram<16> = Histogram::seconds("storage_page_read_seconds");
@@ -98,6 +98,19 @@ telemetry::metrics! {
     ]);
     /// Read requests waiting for a thread.
     pub(crate) READ_QUEUE: Sampled = Sampled::gauge("storage_read_queue", &[]);
+    /// Scan requests of parallel queries, by result. `busy`: the queue or the memory for scans was full. `context_forgotten`: the
+    /// instance has to send the query again. `unsupported`: the node cannot run the query. `refused`: the pages cannot be read here.
+    pub(crate) SCANS: CounterBy<5> = CounterBy::new("storage_scans_total", &["result"], [
+        "answered", "busy", "context_forgotten", "unsupported", "refused"
+    ]);
+    /// Pages that scans evaluated in the node.
+    pub(crate) SCAN_PAGES: Counter = Counter::new("storage_scan_pages_total");
+    /// Rows and partial aggregates that scans returned.
+    pub(crate) SCAN_SENT_BYTES: Counter = Counter::new("storage_scan_sent_bytes_total");
+    /// Time to serve a scan request, excluding its time in the queue.
+    pub(crate) SCAN_SECONDS: Histogram<16> = Histogram::seconds("storage_scan_seconds");
+    /// Scan requests waiting for a thread.
+    pub(crate) SCAN_QUEUE: Sampled = Sampled::gauge("storage_scan_queue", &[]);
     /// Size of the memtables.
     pub(crate) TABLE_BYTES: Sampled = Sampled::gauge("storage_table_bytes", &[]);
     /// Size of the caches for layer blocks, layer indexes and materialized pages.
@@ -170,4 +183,16 @@ pub(crate) fn count_refusal(refusal: &Refusal) {
         _ => 6,
     };
     READS_REFUSED.add(at, 1);
+}
+
+/// Counts a scan request by its response.
+pub(crate) fn count_scan(response: &Response) {
+    let at = match response {
+        Response::Scanned { .. } => 0,
+        Response::Refused(Refusal::ScanBusy) => 1,
+        Response::Refused(Refusal::ContextForgotten) => 2,
+        Response::Refused(Refusal::ScanUnsupported { .. }) => 3,
+        _ => 4,
+    };
+    SCANS.add(at, 1);
 }

@@ -24,6 +24,7 @@ use crate::handshakes::PendingHandshakes;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
 use crate::read_queue::ReadQueue;
+use crate::scans::Scans;
 use crate::work::{ReadWork, ReplyTo, Work};
 use crate::{permission, reads, streaming};
 
@@ -36,6 +37,7 @@ pub(crate) struct Served {
     pub(crate) node: Arc<Node>,
     pub(crate) work: mpsc::Sender<Work>,
     pub(crate) reads: Arc<ReadQueue<ReadWork>>,
+    pub(crate) scans: Arc<Scans>,
     /// Peers that take whole segments.
     pub(crate) copies: mpsc::Sender<ReadWork>,
     /// Requests to share layers with a fork.
@@ -271,6 +273,7 @@ impl Connection {
                     () = answers.stuck.notified() => Err(io::Error::other("cut off: its answers are not read")),
                 };
                 writing.abort();
+                served.scans.forget_connection(number);
                 ended
             }
             Err(error) => Err(error),
@@ -302,56 +305,9 @@ async fn answer_all(
             if let Err(refusal) = permission::check(&served.node, remote.as_ref(), &request).await {
                 tracing::warn!(connection, "request.refuse: {refusal}");
                 reply.send(&Response::Refused(refusal));
-                next = next_request(&mut buffer, &answers)?;
-                continue;
-            }
-            let taken = match request {
-                Request::Status => {
-                    reply.send(&Response::Status(served.node.status()));
-                    true
-                }
-                Request::VolumeStatus { volume } => {
-                    reply.send(&Response::Status(served.node.status_of(Some(volume))));
-                    true
-                }
-                Request::OpenStream { .. } => return Err(io::Error::other("only a first request opens a stream")),
-                Request::Scrub => {
-                    served.node.scrub.ask();
-                    reply.send(&Response::Status(served.node.status()));
-                    true
-                }
-                Request::TellStanding { segment } => {
-                    reply.send(&served.node.standing(segment));
-                    true
-                }
-                request if request.is_answered_from_memory() => {
-                    reply.send(&served.node.answer_from_memory(&request));
-                    true
-                }
-                request @ (Request::FetchVersions { .. }
-                | Request::FetchHistory { .. }
-                | Request::ExportHistory { .. }
-                | Request::ReadFlushes { .. }
-                | Request::FillSegment { .. }
-                | Request::OutlineSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),
-                request @ Request::ShareLayers { .. } => served.shares.send(ReadWork { reply, request }).await.is_ok(),
-                request if is_read(&request) => match reads::answer_at_once(&served.node, &request) {
-                    Some(response) => {
-                        reply.send(&response);
-                        true
-                    }
-                    None => served.reads.push(ReadWork { reply, request }).await,
-                },
-                request => {
-                    let Some(room) = served.node.room_for(&request).await else {
-                        return Ok(());
-                    };
-                    let work = Work::Request { reply, request, room };
-                    served.work.send(work).await.is_ok()
-                }
-            };
-            if !taken {
-                // The threads are gone: the node ends.
+            } else if let Request::OpenStream { .. } = request {
+                return Err(io::Error::other("only a first request opens a stream"));
+            } else if !dispatch(served, reply, request).await {
                 return Ok(());
             }
             next = next_request(&mut buffer, &answers)?;
@@ -359,6 +315,44 @@ async fn answer_all(
         handshake::read_more(&mut reader, &mut buffer).await?;
         next = next_request(&mut buffer, &answers)?;
     }
+}
+
+/// Answers a request, or queues it for its thread. Returns `false` if that thread is gone because the node is ending.
+async fn dispatch(served: &Served, reply: ReplyTo, request: Request) -> bool {
+    let node = &served.node;
+    let response = match request {
+        Request::Status => Response::Status(node.status()),
+        Request::VolumeStatus { volume } => Response::Status(node.status_of(Some(volume))),
+        Request::Scrub => {
+            node.scrub.ask();
+            Response::Status(node.status())
+        }
+        Request::TellStanding { segment } => node.standing(segment),
+        _ if request.is_answered_from_memory() => node.answer_from_memory(&request),
+        Request::FetchVersions { .. }
+        | Request::FetchHistory { .. }
+        | Request::ExportHistory { .. }
+        | Request::ReadFlushes { .. }
+        | Request::FillSegment { .. }
+        | Request::OutlineSegment { .. } => return served.copies.send(ReadWork { reply, request }).await.is_ok(),
+        Request::ShareLayers { .. } => return served.shares.send(ReadWork { reply, request }).await.is_ok(),
+        Request::ScanPages { .. } => {
+            served.scans.submit(ReadWork { reply, request });
+            return true;
+        }
+        _ if is_read(&request) => match reads::answer_at_once(node, &request) {
+            Some(response) => response,
+            None => return served.reads.push(ReadWork { reply, request }).await,
+        },
+        _ => {
+            let Some(room) = node.room_for(&request).await else {
+                return false;
+            };
+            return served.work.send(Work::Request { reply, request, room }).await.is_ok();
+        }
+    };
+    reply.send(&response);
+    true
 }
 
 /// Takes the next request off `buffer`, and answers the pings before it.

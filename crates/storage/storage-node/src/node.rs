@@ -131,6 +131,11 @@ impl Node {
         room.acquire_many_owned(bytes.min(self.waiting_log_bytes)).await.ok()
     }
 
+    /// Whether log has arrived that is not acknowledged yet.
+    pub(crate) fn has_waiting_log(&self) -> bool {
+        self.waiting_log.available_permits() < self.waiting_log_bytes as usize
+    }
+
     /// Log came in just now.
     pub(crate) fn note_log(&self) {
         self.note(&self.log_came_ms);

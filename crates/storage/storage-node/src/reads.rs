@@ -97,14 +97,14 @@ pub(crate) fn try_answer(node: &Node, request: &Request) -> Result<Response, u64
 }
 
 /// Why there is no answer yet, or none but a refusal.
-enum Failure {
+pub(crate) enum Failure {
     Refused(Refusal),
     /// The error, and the reign that the segment knows.
     Read(ReadError, Epoch),
 }
 
 impl Failure {
-    fn into_response(self) -> Response {
+    pub(crate) fn into_response(self) -> Response {
         let (error, epoch) = match self {
             Failure::Refused(refusal) => return Response::Refused(refusal),
             Failure::Read(error, epoch) => (error, epoch),
@@ -138,7 +138,7 @@ fn carry_out(node: &Node, request: &Request) -> Result<Response, Failure> {
 }
 
 /// The read behind a request, of which segment it is, and the reign that this one knows.
-fn permit(node: &Node, request: &Request) -> Result<(SegmentId, Read, Epoch), Refusal> {
+pub(crate) fn permit(node: &Node, request: &Request) -> Result<(SegmentId, Read, Epoch), Refusal> {
     let id = request.segment().ok_or_else(|| Refusal::Malformed {
         what: "a read without a segment".to_owned(),
     })?;

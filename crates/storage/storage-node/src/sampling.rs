@@ -23,6 +23,7 @@ pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scra
     let queued_count = group_commit::QUEUE_MAX.saturating_sub(served.work.capacity());
     scrape.set(&metrics::JOURNAL_QUEUE, &[], queued_count as u64);
     scrape.set(&metrics::READ_QUEUE, &[], served.reads.count() as u64);
+    scrape.set(&metrics::SCAN_QUEUE, &[], served.scans.queued_count() as u64);
     scrape.set(&metrics::JOURNAL_STOPPED, &[], u64::from(node.stopped().is_some()));
     scrape.set(&metrics::JOURNAL_BYTES_MAX, &[], node.journal_retained_bytes_max);
     scrape.set(&metrics::MEMORY_LIMIT_BYTES, &[], memory_bytes);

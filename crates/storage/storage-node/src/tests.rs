@@ -125,6 +125,7 @@ impl Running {
             runtime.block_on(crate::run(
                 config,
                 vec![its_engine, Arc::new(pg_redo::PostgreSql)],
+                Vec::new(),
                 Box::new(crate::archives::tests::NoArchives),
                 encryption::Keyring::default(),
                 None,

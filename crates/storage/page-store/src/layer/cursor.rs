@@ -84,7 +84,10 @@ impl<'a> Cursor<'a> {
     }
 
     fn advance(&mut self) -> Result<(), ReadError> {
-        self.head = self.rest.next().map_err(|error| self.layer.corrupt(&error.to_string()))?;
+        self.head = self
+            .rest
+            .next()
+            .map_err(|error| self.layer.corrupt(&error.to_string()))?;
         Ok(())
     }
 
@@ -102,7 +105,9 @@ impl<'a> Cursor<'a> {
 
     fn unpack(&mut self, index: usize) -> Result<Bytes, ReadError> {
         let place = self.read(index)?;
-        let packed = self.layer.check_and_decrypt(&self.blocks[index].1, &self.stored[place])?;
+        let packed = self
+            .layer
+            .check_and_decrypt(&self.blocks[index].1, &self.stored[place])?;
         let corrupt = |what| self.layer.corrupt(what);
         let compressed = Compressed::new(&packed).map_err(corrupt)?;
         let free = self.buffers.iter().position(Bytes::is_unique);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use wire_format::versions::Extent;
 
 use super::{BlockEntry, Layer, Walk, file_name, read_at, unpack};
-use crate::compression::Compressed;
 use crate::block::{Entries, entries};
+use crate::compression::Compressed;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
 

@@ -136,7 +136,13 @@ fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
         let segment = target.store.segment(SEGMENT).expect("it is there");
         let (page, at) = (FORK.page(2), target.complete.lsn);
         segment
-            .visible(&crate::key::Key::Page(page), &world.path, Default::default(), at, &target.store.blocks)
+            .visible(
+                &crate::key::Key::Page(page),
+                &world.path,
+                Default::default(),
+                at,
+                &target.store.blocks,
+            )
             .is_ok()
     });
     assert!(!of_marks.is_subset(&of_versions), "the marks lie in other pieces");

@@ -287,12 +287,26 @@ impl World {
         let first = read_point.raw() as u32 % 7 % BLOCKS;
         let last = first + read_point.raw() as u32 % 11 % (BLOCKS - first);
         let mut blocks = Vec::new();
-        let visited = store.visit_pages(SEGMENT, &self.path, read_point, FORK.page(first), BLOCKS, &mut |block, page| {
-            let single = store.read_pages(SEGMENT, &self.path, read_point, FORK.page(block), 1);
-            assert!(single.expect("a page")[0].bytes() == page, "block {block} as of {read_point}");
-            blocks.push(block);
-            if block < last { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
+        let visited = store.visit_pages(
+            SEGMENT,
+            &self.path,
+            read_point,
+            FORK.page(first),
+            BLOCKS,
+            &mut |block, page| {
+                let single = store.read_pages(SEGMENT, &self.path, read_point, FORK.page(block), 1);
+                assert!(
+                    single.expect("a page")[0].bytes() == page,
+                    "block {block} as of {read_point}"
+                );
+                blocks.push(block);
+                if block < last {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            },
+        );
         visited.expect("pages");
         assert_eq!(blocks, Vec::from_iter(first..=last));
     }
