@@ -2,3 +2,4 @@
 
 pub mod counters;
 pub mod settings;
+pub mod translate;

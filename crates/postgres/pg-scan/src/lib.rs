@@ -15,6 +15,7 @@ pub mod evaluator;
 pub mod numeric;
 pub mod outcome;
 pub mod page;
+pub mod partial_state;
 pub mod program;
 pub mod rows;
 pub mod value;

@@ -15,3 +15,10 @@ pub unsafe fn pointers<T>(list: *mut List) -> Vec<*mut T> {
             .collect()
     }
 }
+
+/// A list of these pointers in the current memory context.
+pub fn from_pointers<T>(elements: impl IntoIterator<Item = *mut T>) -> *mut List {
+    // SAFETY: the list is null or was returned by `lappend`, which does not read its elements.
+    let append = |list, element: *mut T| unsafe { pgrx::pg_sys::lappend(list, element.cast()) };
+    elements.into_iter().fold(std::ptr::null_mut(), append)
+}

@@ -1,0 +1,368 @@
+//! Translation of PostgreSQL's expressions into the evaluator's.
+//!
+//! An expression is translated when it is planned, to see whether that is possible, and again at each start of a scan, with the
+//! values of its parameters.
+//!
+//! Invariants:
+//! - Only listed kinds of node, built-in functions and types are translated.
+//! - Translation raises no error of the expression, and runs no subquery.
+//! - The translation performs every fallible step that PostgreSQL performs for a row.
+
+mod constants;
+mod functions;
+mod locale;
+mod tree;
+mod values;
+
+use pg_scan::config::{DEPTH_MAX, PATTERNS_BYTES_MAX, STEPS_MAX};
+use pg_scan::program::{ColumnIndex, Comparison, Expression};
+use pg_scan::value::{Type, Value};
+use pgrx::pg_sys::{self, BoolExprType, BoolTestType, Datum, EState, Index, Node, NullTestType, Oid};
+
+use constants::Constant;
+use functions::Operation;
+pub use locale::{is_deterministic, orders_by_bytes};
+use tree::{Call, Kind, Tree};
+pub use values::{columns, type_of};
+
+/// One of PostgreSQL's nodes becomes at most this many levels of the evaluator's.
+const EXPANSION_MAX: usize = 3;
+
+/// When an expression is translated.
+#[derive(Clone, Copy)]
+pub enum Stage {
+    /// A scan of this range table entry is being planned. Values that are not known yet appear as NULL.
+    Planning(Index),
+    /// The scan is starting in this execution.
+    Execution(*mut EState),
+}
+
+/// Whether the evaluator can compute an expression from the rows of this range table entry.
+///
+/// # Safety
+/// `node` must be an expression of the query that is being planned.
+pub unsafe fn is_supported(node: *mut Node, relid: Index) -> bool {
+    // SAFETY: see above.
+    unsafe { Stage::Planning(relid).value(node) }.is_some()
+}
+
+/// Translates a supported expression with the current values of its parameters.
+///
+/// The result is `None` if a value cannot be computed or represented, or comes from a subquery that has not run yet.
+///
+/// # Safety
+/// `node` must be an expression of a running scan of this execution.
+pub unsafe fn expression(node: *mut Node, execution: *mut EState) -> Option<Expression> {
+    // SAFETY: see above.
+    unsafe { Stage::Execution(execution).value(node) }
+}
+
+impl Stage {
+    /// # Safety
+    /// `node` must be an expression of the scan that is at this stage.
+    pub unsafe fn value(self, node: *mut Node) -> Option<Expression> {
+        // SAFETY: see above.
+        Translator::new(self).value(unsafe { Tree::new(node) })
+    }
+
+    /// Whether an expression is NULL. This is possible for a column of any type.
+    ///
+    /// # Safety
+    /// As for [`Stage::value`].
+    pub unsafe fn null_test(self, node: *mut Node) -> Option<Expression> {
+        // SAFETY: see above.
+        Translator::new(self).null_test(unsafe { Tree::new(node) })
+    }
+}
+
+struct Translator<'a> {
+    stage: Stage,
+    /// An operand that is needed twice is translated twice, so this also bounds nested duplication.
+    nodes_count: usize,
+    depth: usize,
+    case_operands: Vec<Tree<'a>>,
+}
+
+impl<'a> Translator<'a> {
+    fn new(stage: Stage) -> Self {
+        Translator {
+            stage,
+            nodes_count: 0,
+            depth: 0,
+            case_operands: Vec::new(),
+        }
+    }
+
+    fn value(&mut self, tree: Tree<'a>) -> Option<Expression> {
+        self.nodes_count += 1;
+        self.depth += 1;
+        require(self.nodes_count * EXPANSION_MAX <= STEPS_MAX && self.depth * EXPANSION_MAX <= DEPTH_MAX)?;
+        let result = result_type(tree)?;
+        let translated = match Constant::of(tree) {
+            Some(_) => Expression::Constant(self.scalar(tree)?, result),
+            None => self.varying(tree, result)?,
+        };
+        self.depth -= 1;
+        Some(translated)
+    }
+
+    fn varying(&mut self, tree: Tree<'a>, result: Type) -> Option<Expression> {
+        Some(match tree.kind() {
+            Kind::Var(var) => Expression::Column(self.column(var)?, result),
+            Kind::Relabel(operand) if result_type(operand)? == result => self.value(operand)?,
+            Kind::Call(call) => self.call(&call, result)?,
+            Kind::Any(call) => self.membership(&call, Comparison::Equal)?,
+            Kind::All(call) => not(self.membership(&call, Comparison::NotEqual)?),
+            Kind::NullIf(call) => when(
+                self.call(&call, Type::Bool)?,
+                null(result),
+                self.value(call.arguments[0])?,
+            ),
+            Kind::Logic(BoolExprType::AND_EXPR, operands) => Expression::And(self.values(&operands)?),
+            Kind::Logic(BoolExprType::OR_EXPR, operands) => Expression::Or(self.values(&operands)?),
+            Kind::Logic(BoolExprType::NOT_EXPR, operands) => not(self.value(operands[0])?),
+            Kind::NullTest(NullTestType::IS_NULL, operand) => self.null_test(operand)?,
+            Kind::NullTest(NullTestType::IS_NOT_NULL, operand) => not(self.null_test(operand)?),
+            Kind::BooleanTest(test, operand) => boolean_test(test, self.value(operand)?)?,
+            Kind::Coalesce(operands) => {
+                let (last, others) = operands.split_last()?;
+                let arms = others
+                    .iter()
+                    .map(|&operand| Some((not(self.null_test(operand)?), self.value(operand)?)));
+                Expression::Case(arms.collect::<Option<_>>()?, self.value(*last)?.into())
+            }
+            Kind::Case {
+                operand,
+                arms,
+                otherwise,
+            } => {
+                let enclosing_count = self.case_operands.len();
+                self.case_operands.extend(operand);
+                let arms = arms
+                    .iter()
+                    .map(|&(condition, result)| Some((self.value(condition)?, self.value(result)?)));
+                let arms = arms.collect::<Option<_>>()?;
+                self.case_operands.truncate(enclosing_count);
+                Expression::Case(arms, self.value(otherwise)?.into())
+            }
+            Kind::CaseOperand => {
+                let operand = self.case_operands.pop()?;
+                let translated = self.value(operand)?;
+                self.case_operands.push(operand);
+                translated
+            }
+            _ => return None,
+        })
+    }
+
+    fn values(&mut self, trees: &[Tree<'a>]) -> Option<Vec<Expression>> {
+        trees.iter().map(|&tree| self.value(tree)).collect()
+    }
+
+    fn column(&self, var: &pg_sys::Var) -> Option<ColumnIndex> {
+        if let Stage::Planning(relid) = self.stage {
+            require(var.varno as Index == relid && var.varlevelsup == 0)?;
+        }
+        u16::try_from(var.varattno - 1).map(ColumnIndex).ok()
+    }
+
+    fn null_test(&mut self, tree: Tree<'a>) -> Option<Expression> {
+        Some(match tree.without_labels().kind() {
+            Kind::Var(var) => Expression::ColumnIsNull(self.column(var)?),
+            _ => Expression::IsNull(self.value(tree)?.into()),
+        })
+    }
+
+    fn call(&mut self, call: &Call<'a>, result: Type) -> Option<Expression> {
+        let operation = functions::operation(call.function)?;
+        Some(match (operation, call.arguments.as_slice()) {
+            (Operation::Compare(comparison), &[left, right]) => {
+                let (left, right) = self.compared(comparison, left, right, call.collation)?;
+                Expression::Compare(comparison, left.into(), right.into())
+            }
+            (Operation::Arithmetic(operator), &[left, right]) => Expression::Arithmetic(
+                operator,
+                self.cast(left, result)?.into(),
+                self.cast(right, result)?.into(),
+            ),
+            (Operation::DateArithmetic(operator), &[left, right]) => {
+                Expression::Arithmetic(operator, self.value(left)?.into(), self.value(right)?.into())
+            }
+            (Operation::Negate, &[operand]) => Expression::Negate(self.value(operand)?.into()),
+            (Operation::Cast, &[operand]) => self.cast(operand, result)?,
+            (Operation::TrimPadding, &[operand]) => Expression::TrimPadding(self.value(operand)?.into()),
+            (Operation::Like { is_negated }, &[text, pattern]) => {
+                let like = self.like(text, pattern, call.collation)?;
+                if is_negated { not(like) } else { like }
+            }
+            _ => return None,
+        })
+    }
+
+    fn cast(&mut self, tree: Tree<'a>, to: Type) -> Option<Expression> {
+        let from = result_type(tree)?;
+        Some(match (self.value(tree)?, from, to) {
+            (same, ..) if from == to => same,
+            (Expression::Constant(value, _), Type::Int2, Type::Int4)
+            | (Expression::Constant(value, _), Type::Int2 | Type::Int4, Type::Int8) => Expression::Constant(value, to),
+            (other, ..) => Expression::Cast(other.into(), to),
+        })
+    }
+
+    /// The operands of a comparison, with one type.
+    fn compared(
+        &mut self,
+        comparison: Comparison,
+        left: Tree<'a>,
+        right: Tree<'a>,
+        collation: Oid,
+    ) -> Option<(Expression, Expression)> {
+        let common = common_type(result_type(left)?, result_type(right)?);
+        require(common != Type::Text || compares_bytes(comparison, collation))?;
+        Some(if has_time_zone(left) == has_time_zone(right) {
+            (self.comparable(left, common)?, self.comparable(right, common)?)
+        } else if Constant::of(left).is_some() {
+            (self.across_time_zone(left)?, self.cast(right, common)?)
+        } else {
+            (self.cast(left, common)?, self.across_time_zone(right)?)
+        })
+    }
+
+    fn comparable(&mut self, tree: Tree<'a>, common: Type) -> Option<Expression> {
+        Some(match self.cast(tree, common)? {
+            unpadded if tree.base_type() != pg_sys::BPCHAROID => unpadded,
+            Expression::Constant(value, _) => Expression::Constant(without_padding(value), common),
+            padded => Expression::TrimPadding(padded.into()),
+        })
+    }
+
+    /// Converts a constant between local time and UTC, so that the column with which it is compared needs no time zone.
+    fn across_time_zone(&self, tree: Tree<'a>) -> Option<Expression> {
+        let Value::Integer(time) = self.scalar(tree)? else {
+            return Some(null(Type::Timestamp));
+        };
+        let time = locale::ordinary_timestamp(time, tree.base_type())?;
+        let offset = locale::steady_utc_offset(time)?;
+        let converted = if has_time_zone(tree) {
+            time + offset
+        } else {
+            time - offset
+        };
+        Some(Expression::Constant(Value::Integer(converted), Type::Timestamp))
+    }
+
+    /// Whether the first argument is in the array that is the second, provided that the operator is `expected`.
+    fn membership(&mut self, call: &Call<'a>, expected: Comparison) -> Option<Expression> {
+        require(functions::operation(call.function) == Some(Operation::Compare(expected)))?;
+        let (operand, array) = (call.arguments[0], call.arguments[1]);
+        // SAFETY: a transaction is open, and the second argument of `ANY` and `ALL` is an array.
+        let element_oid = unsafe { pg_sys::getBaseType(pg_sys::get_element_type(array.base_type())) };
+        let element = values::of_base_type(element_oid)?;
+        let common = common_type(result_type(operand)?, element);
+        // Integers and floats keep their `Value` in a wider type, but dates and timestamps do not.
+        require(common != Type::Timestamp || element_oid == operand.base_type())?;
+        require(common != Type::Text || compares_bytes(expected, call.collation))?;
+        // SAFETY: the datum is that of the array.
+        let mut list = self.constant(array, |datum| unsafe { values::elements(datum, element) })?;
+        if operand.base_type() == pg_sys::BPCHAROID {
+            list = list.into_iter().map(without_padding).collect();
+        }
+        Some(Expression::In(self.comparable(operand, common)?.into(), list))
+    }
+
+    fn like(&mut self, text: Tree<'a>, pattern: Tree<'a>, collation: Oid) -> Option<Expression> {
+        require(compares_bytes(Comparison::Equal, collation))?;
+        let encoding = locale::encoding()?;
+        let text = self.value(text)?.into();
+        let Value::Bytes(pattern) = self.scalar(pattern)? else {
+            return Some(Expression::In(text, vec![Value::Null]));
+        };
+        // A pattern that ends with its escape character is an error for some texts.
+        let final_backslashes_count = pattern.iter().rev().take_while(|&&byte| byte == b'\\').count();
+        require(final_backslashes_count % 2 == 0 && pattern.len() <= PATTERNS_BYTES_MAX)?;
+        Some(Expression::Like(text, pattern, encoding))
+    }
+
+    fn scalar(&self, tree: Tree<'a>) -> Option<Value> {
+        let of = result_type(tree)?;
+        // SAFETY: the datum has the type of its expression.
+        self.constant(tree, |datum| unsafe { values::value(datum, of) })
+    }
+
+    fn constant<T>(&self, tree: Tree<'a>, copy: impl FnOnce(Option<Datum>) -> Option<T>) -> Option<T> {
+        let constant = Constant::of(tree)?;
+        let datum = match (self.stage, tree.kind()) {
+            // SAFETY: the caller of `Stage::value` vouches for the execution.
+            (Stage::Execution(execution), _) => return unsafe { constant.evaluate(execution, copy) },
+            (Stage::Planning(_), Kind::Const(literal)) if !literal.constisnull => Some(literal.constvalue),
+            (Stage::Planning(_), _) => None,
+        };
+        copy(datum)
+    }
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+/// `CASE WHEN condition THEN result ELSE otherwise END`.
+pub fn when(condition: Expression, result: Expression, otherwise: Expression) -> Expression {
+    Expression::Case(vec![(condition, result)], otherwise.into())
+}
+
+pub fn null(of: Type) -> Expression {
+    Expression::Constant(Value::Null, of)
+}
+
+pub fn boolean(value: bool) -> Expression {
+    Expression::Constant(Value::Integer(value.into()), Type::Bool)
+}
+
+fn not(operand: Expression) -> Expression {
+    Expression::Not(operand.into())
+}
+
+fn boolean_test(test: BoolTestType::Type, operand: Expression) -> Option<Expression> {
+    Some(match test {
+        BoolTestType::IS_TRUE => when(operand, boolean(true), boolean(false)),
+        BoolTestType::IS_NOT_TRUE => when(operand, boolean(false), boolean(true)),
+        BoolTestType::IS_FALSE => when(not(operand), boolean(true), boolean(false)),
+        BoolTestType::IS_NOT_FALSE => when(not(operand), boolean(false), boolean(true)),
+        BoolTestType::IS_UNKNOWN => Expression::IsNull(operand.into()),
+        BoolTestType::IS_NOT_UNKNOWN => not(Expression::IsNull(operand.into())),
+        _ => return None,
+    })
+}
+
+fn result_type(tree: Tree) -> Option<Type> {
+    values::of_base_type(tree.base_type())
+}
+
+/// The wider of two types that have a built-in comparison.
+fn common_type(left: Type, right: Type) -> Type {
+    match (left, right) {
+        (Type::Int2 | Type::Float4 | Type::Date, _) | (Type::Int4, Type::Int8) => right,
+        _ => left,
+    }
+}
+
+fn has_time_zone(tree: Tree) -> bool {
+    tree.base_type() == pg_sys::TIMESTAMPTZOID
+}
+
+fn compares_bytes(comparison: Comparison, collation: Oid) -> bool {
+    // SAFETY: expressions are translated in a transaction.
+    unsafe {
+        match comparison {
+            Comparison::Equal | Comparison::NotEqual => is_deterministic(collation),
+            _ => orders_by_bytes(collation),
+        }
+    }
+}
+
+fn without_padding(mut value: Value) -> Value {
+    if let Value::Bytes(text) = &mut value {
+        text.truncate(text.iter().rposition(|&byte| byte != b' ').map_or(0, |last| last + 1));
+    }
+    value
+}

@@ -1,0 +1,119 @@
+//! PostgreSQL's types, datums and table descriptions as the evaluator's.
+
+use std::ptr::null_mut;
+
+use pg_scan::config::{CONSTANTS_BYTES_MAX, LIST_ELEMENTS_MAX};
+use pg_scan::program::Column;
+use pg_scan::value::{Type, Value};
+use pgrx::FromDatum;
+use pgrx::pg_sys::{self, Datum, Oid};
+
+/// The evaluator's type for a type or a domain.
+///
+/// # Safety
+/// A transaction must be open, and the type must exist.
+pub unsafe fn type_of(type_oid: Oid) -> Option<Type> {
+    // SAFETY: see above.
+    of_base_type(type_oid).or_else(|| of_base_type(unsafe { pg_sys::getBaseType(type_oid) }))
+}
+
+pub fn of_base_type(type_oid: Oid) -> Option<Type> {
+    Some(match type_oid {
+        pg_sys::BOOLOID => Type::Bool,
+        pg_sys::INT2OID => Type::Int2,
+        pg_sys::INT4OID => Type::Int4,
+        pg_sys::INT8OID => Type::Int8,
+        pg_sys::FLOAT4OID => Type::Float4,
+        pg_sys::FLOAT8OID => Type::Float8,
+        pg_sys::NUMERICOID => Type::Numeric,
+        pg_sys::DATEOID => Type::Date,
+        pg_sys::TIMESTAMPOID | pg_sys::TIMESTAMPTZOID => Type::Timestamp,
+        pg_sys::UUIDOID => Type::Uuid,
+        pg_sys::TEXTOID | pg_sys::VARCHAROID | pg_sys::BPCHAROID => Type::Text,
+        _ => return None,
+    })
+}
+
+/// A datum's value, if the evaluator can represent it.
+///
+/// # Safety
+/// The datum must have this type. `None` stands for NULL.
+pub unsafe fn value(datum: Option<Datum>, of: Type) -> Option<Value> {
+    let Some(datum) = datum else { return Some(Value::Null) };
+    // SAFETY: only called for varlenas, which `from_datum` detoasts.
+    let contents = || unsafe { <&[u8]>::from_datum(datum, false) }.filter(|bytes| bytes.len() <= CONSTANTS_BYTES_MAX);
+    let bits = datum.value();
+    Some(match of {
+        Type::Bool => Value::Integer((bits != 0).into()),
+        Type::Int2 => Value::Integer((bits as i16).into()),
+        Type::Int4 | Type::Date => Value::Integer((bits as i32).into()),
+        Type::Int8 | Type::Timestamp => Value::Integer(bits as i64),
+        Type::Float4 => Value::Float(f32::from_bits(bits as u32).into()),
+        Type::Float8 => Value::Float(f64::from_bits(bits as u64)),
+        Type::Numeric => Value::Numeric(pg_scan::numeric::decode(contents()?)?),
+        // SAFETY: the datum of a UUID points to its bytes.
+        Type::Uuid => Value::Bytes(unsafe { *datum.cast_mut_ptr::<[u8; 16]>() }.to_vec()),
+        Type::Text => Value::Bytes(contents()?.to_vec()),
+    })
+}
+
+/// An array's elements, if the evaluator can represent them. For `IN`, a NULL array is the same as an array of one NULL.
+///
+/// # Safety
+/// A transaction must be open, and the datum must be an array of this type.
+pub unsafe fn elements(datum: Option<Datum>, of: Type) -> Option<Vec<Value>> {
+    let Some(datum) = datum else {
+        return Some(vec![Value::Null]);
+    };
+    // SAFETY: see above. The iterator and its datums are used while the detoasted array exists.
+    unsafe {
+        let iterator =
+            pg_sys::array_create_iterator(pg_sys::pg_detoast_datum(datum.cast_mut_ptr()).cast(), 0, null_mut());
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        let (mut element, mut is_null) = (Datum::null(), false);
+        while pg_sys::array_iterate(iterator, &mut element, &mut is_null) {
+            values.push(value((!is_null).then_some(element), of)?);
+            if let Some(Value::Bytes(text)) = values.last() {
+                bytes += text.len();
+            }
+            if LIST_ELEMENTS_MAX < values.len() || CONSTANTS_BYTES_MAX < bytes {
+                return None;
+            }
+        }
+        Some(values)
+    }
+}
+
+/// How a table's columns are stored.
+///
+/// # Safety
+/// The descriptor must be that of an open table.
+pub unsafe fn columns(descriptor: pg_sys::TupleDesc) -> Vec<Column> {
+    // SAFETY: a descriptor has `natts` attributes, and a missing value has the type of its attribute.
+    unsafe {
+        let missing = |attribute: &pg_sys::FormData_pg_attribute| {
+            if !attribute.atthasmissing || attribute.attisdropped {
+                return Some(Value::Null);
+            }
+            let mut is_null = false;
+            let datum = pg_sys::getmissingattr(descriptor, attribute.attnum.into(), &mut is_null);
+            value((!is_null).then_some(datum), type_of(attribute.atttypid)?)
+        };
+        let column = |attribute: &pg_sys::FormData_pg_attribute| Column {
+            fixed_bytes: u16::try_from(attribute.attlen).ok(),
+            alignment: match attribute.attalign as u8 {
+                pg_sys::TYPALIGN_DOUBLE => 8,
+                pg_sys::TYPALIGN_INT => 4,
+                pg_sys::TYPALIGN_SHORT => 2,
+                _ => 1,
+            },
+            missing: missing(attribute),
+        };
+        (*descriptor)
+            .attrs
+            .as_slice((*descriptor).natts as usize)
+            .iter()
+            .map(column)
+            .collect()
+    }
+}
