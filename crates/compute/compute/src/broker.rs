@@ -22,11 +22,13 @@ use wire_format::broker::{
     ANSWER_PAGES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion, BrokerRequest, ERROR_BYTES_MAX, FORKS_LISTED_MAX,
     ForkSize, PagesHead, REQUEST_BYTES, Status,
 };
+use wire_format::scan::SCAN_GREETING;
 
 use crate::catalog::Forks;
 use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
 use crate::pages::{PageSource, ReadPagesError};
 use crate::read_ahead::ReadAhead;
+use crate::scans::Relay;
 use crate::socket::{QuietStream, accept, listen};
 use crate::topology::Topology;
 
@@ -51,6 +53,7 @@ pub struct Broker {
     topology: Rc<Topology>,
     ahead: RefCell<ReadAhead>,
     arrived: Notify,
+    relay: Rc<Relay>,
     backends: Cell<usize>,
     backends_max: usize,
     record_end: Box<dyn Fn(Lsn) -> Lsn>,
@@ -74,6 +77,7 @@ impl Broker {
             topology,
             ahead: RefCell::new(ReadAhead::new(readahead_pages_max)),
             arrived: Notify::new(),
+relay: Relay::new(),
             backends: Cell::new(0),
             backends_max,
             record_end: Box::new(record_end),
@@ -99,7 +103,7 @@ impl Broker {
         let listener = server_user::impersonate(|| listen(socket))?;
         loop {
             let stream = accept(&listener).await;
-            if self.backends_max <= self.backends.get() {
+            if self.backends_max + self.relay.scans_count() <= self.backends.get() {
                 BACKENDS_REFUSED.increment();
                 tracing::warn!(
                     limit = self.backends_max,
@@ -128,6 +132,10 @@ impl Broker {
         answer[..4].copy_from_slice(&BROKER_VERSION.to_le_bytes());
         answer[4..].copy_from_slice(&std::process::id().to_le_bytes());
         stream.write_all(&answer).await?;
+        if version == SCAN_GREETING {
+            let locate = |needed| (self.source(), (self.record_end)(needed));
+            return self.relay.serve(stream, locate).await;
+        }
         if version != BROKER_VERSION {
             tracing::error!(
                 theirs = version,

@@ -24,6 +24,18 @@ pub const READERS_MAX: usize = 15;
 pub const TRANSFER_BYTES_PER_SECOND_DEFAULT: u64 = 64 << 20;
 /// The lowest such rate.
 pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+/// The scans of parallel query that one instance relays to the storage nodes. Further ones read their pages.
+pub const SCANS_MAX: usize = 256;
+/// The memory for their contexts, and for answers that their backends have not taken yet.
+pub const SCAN_MEMORY_BYTES_MAX: usize = 64 << 20;
+/// The unanswered commands of one scan.
+pub const SCAN_COMMANDS_MAX: usize = 32;
+/// The requests of all scans that one instance has at the storage nodes. Further ones wait.
+pub const SCAN_REQUESTS_MAX: usize = 24;
+/// The unanswered requests at which a node gets no further one. They include those of cancelled scans.
+pub const NODE_SCAN_REQUESTS_MAX: usize = SCAN_REQUESTS_MAX;
+/// The time after which a request is declined, so that the backend reads its pages.
+pub const SCAN_REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Which instances are readers, asked anew each time: they come and go while the writer runs.
 #[derive(Clone, Default)]

@@ -6,13 +6,15 @@ use std::rc::Rc;
 use node_link::keepalive::{PING, take_pings};
 use node_link::{Addresses, Caller, Credentials, NodeLink, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 use units::{ClusterId, ForkKey, GroupId, Lsn, Page, Position, SegmentId};
 use wire_format::frame::encode_response;
+use wire_format::scan::ScanContext;
 use wire_format::{CatalogEntry, CatalogKey, Refusal, Request, Response};
 
 use crate::pages::ReadCopy;
+use crate::scan_link::ScanLink;
 
 const SEGMENT: SegmentId = SegmentId::from_bytes([3; 16]);
 
@@ -28,7 +30,13 @@ pub(crate) enum Node {
     Fetches(Cell<u32>),
     /// With these forks, of ten blocks each, one in each answer.
     HasForks(Vec<ForkKey>),
+    /// With the function's response to the number of pages and the context of a scan.
+    Scans(Box<ScanResponder>),
+    /// By closing the connection, as at a request that it does not know.
+    Closes,
 }
+
+type ScanResponder = dyn Fn(u32, &ScanContext) -> Response;
 
 impl Node {
     fn answer(&self, request: &Request) -> Option<Response> {
@@ -60,6 +68,7 @@ impl Node {
                 };
                 Some(Response::Catalog(next.map(entry).into_iter().collect()))
             }
+            (Node::Scans(respond), Request::ScanPages { count, context, .. }) => Some(respond(*count, context)),
             (_, other) => panic!("the test is about something else: {other:?}"),
         }
     }
@@ -76,7 +85,12 @@ pub(crate) fn on_one_thread(test: impl Future<Output = ()>) {
 pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound").to_string();
-    tokio::task::spawn_local(serve(listener, node));
+    tokio::task::spawn_local(async move {
+        let node = Rc::new(node);
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::task::spawn_local(serve(stream, node.clone()));
+        }
+    });
     let connected = Rc::new(Notify::new());
     let notify = connected.clone();
     let caller = Caller {
@@ -91,13 +105,13 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
         kind: units::SegmentKind::Full,
         node: name.to_owned(),
         link,
+scan_link: ScanLink::new(&caller, name, &address),
         complete: Cell::new(Position::ZERO),
         late_at: Cell::new(None),
     })
 }
 
-async fn serve(listener: TcpListener, node: Node) {
-    let (mut stream, _) = listener.accept().await.expect("a connection");
+async fn serve(mut stream: TcpStream, node: Rc<Node>) {
     stream.set_nodelay(true).expect("a connection");
     handshake::meet(&mut stream, &credentials()).await.expect("a greeting");
     handshake::admit(&mut stream).await.expect("it listens");
@@ -107,6 +121,9 @@ async fn serve(listener: TcpListener, node: Node) {
             stream.write_all(PING).await.expect("the instance reads");
         }
         if let Some((number, request)) = handshake::take_request(&mut buffer).expect("a request") {
+            if matches!(*node, Node::Closes) {
+return;
+}
             let Some(response) = node.answer(&request) else {
                 continue;
             };

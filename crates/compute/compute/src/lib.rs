@@ -82,6 +82,8 @@ mod replay;
 pub mod route;
 mod sampling;
 pub mod saved_volume;
+mod scan_link;
+mod scans;
 pub mod server_log;
 mod shipping;
 pub mod socket;

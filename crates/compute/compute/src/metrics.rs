@@ -91,6 +91,20 @@ telemetry::metrics! {
     pub(crate) READ_AHEAD_PAGES: Counter = Counter::new("instance_readahead_pages_total");
     /// Page requests of backends that were served from read-ahead.
     pub(crate) READ_AHEAD_HITS: Counter = Counter::new("instance_readahead_hits_total");
+    /// Scans of parallel query that are open to the storage nodes. Each parallel worker has its own.
+    pub(crate) SCANS: Gauge = Gauge::new("instance_scans");
+    /// Scan requests that a storage node has `answered`, or that were `declined`, so that the backend read their pages.
+    pub(crate) SCAN_REQUESTS: CounterBy<2> = CounterBy::new("instance_scan_requests_total", &["result"], [
+        "answered", "declined"
+    ]);
+    /// Scan requests that were sent to another segment before the first one had answered.
+    pub(crate) SCANS_HEDGED: Counter = Counter::new("instance_scan_requests_hedged_total");
+    /// Pages that storage nodes have read for scans, without sending them.
+    pub(crate) SCAN_PAGES: Counter = Counter::new("instance_scan_pages_total");
+    /// Programs, transaction status and Bloom filters sent to storage nodes.
+    pub(crate) SCAN_SENT_BYTES: Counter = Counter::new("instance_scan_sent_bytes_total");
+    /// Results of scans received from storage nodes.
+    pub(crate) SCAN_RECEIVED_BYTES: Counter = Counter::new("instance_scan_received_bytes_total");
     /// Connections of database backends to the page broker.
     pub(crate) BACKENDS: Gauge = Gauge::new("instance_backends");
     /// Backend connections that the page broker refused at its connection limit.

@@ -4,6 +4,7 @@
 //! when all were asked, all are asked again, until one answers or the read's limit is over.
 
 mod asked;
+mod operation;
 mod read_copy;
 
 use std::cell::{Cell, RefCell};
@@ -13,25 +14,25 @@ use std::time::Duration;
 
 use node_link::Distance;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentKind};
-use wire_format::{Refusal, Request, Response, SentPage};
+use wire_format::{Refusal, Response, SentPage};
 
 use crate::catalog::Catalog;
 use crate::config::Limits;
 use crate::groups::Groups;
 use crate::latency::Hedge;
-use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_HEDGED, READS_UNDER_WAY};
+use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_UNDER_WAY};
 use crate::replay::Replay;
 pub(crate) use asked::Asked;
+use operation::{PageRead, RETRY_PAUSE};
+pub(crate) use operation::{Operation, ReadAttempt};
 pub use read_copy::ReadCopy;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
 /// Pause while a group that was asleep is woken.
 const WAKING_PAUSE: Duration = Duration::from_millis(2);
-/// Pause before all copies are tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long the copies that were asked may take before one more is asked, once two were. Doubles with every attempt, up to a
 /// quarter of the read's limit: where all are slow, asking more often would make them slower.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -200,6 +201,7 @@ impl PageSource {
         let pages = self.read_until(began + limit, first, count, needed).await?;
         PAGE_READ_SECONDS.observe_duration(began.elapsed());
         PAGES_READ.add(pages.len() as u64);
+        self.pages_read.set(self.pages_read.get() + pages.len() as u64);
         Ok(pages)
     }
 
@@ -210,35 +212,23 @@ impl PageSource {
         count: u32,
         needed: Lsn,
     ) -> Result<Vec<SentPage>, ReadPagesError> {
-        let mut pages = self.read_run(deadline, first, count, needed).await?;
+        let mut pages = self.read_run(&PageRead, deadline, first, count, needed).await?;
         // The pages behind a stripe's end may be in another group.
         while (pages.len() as u32) < count {
             let done = pages.len() as u32;
             let next = first.fork.page(first.block + done);
-            pages.extend(self.read_run(deadline, next, count - done, needed).await?);
+            pages.extend(self.read_run(&PageRead, deadline, next, count - done, needed).await?);
         }
         Ok(pages)
     }
 
-    /// The first of `count` pages from `first` on: those that one group has.
-    async fn read_run(
-        &self,
-        deadline: Instant,
-        first: PageKey,
-        count: u32,
-        needed: Lsn,
-    ) -> Result<Vec<SentPage>, ReadPagesError> {
-        let read_point = match self.reach(needed).await {
-            Ok(durable) => durable,
-            Err(durable) => {
-                let what = format!("the volume is durable up to {durable} only; is a write quorum missing?");
-                return Err(ReadPagesError::Unreachable {
-                    key: first,
-                    needed,
-                    what,
-                });
-            }
-        };
+    /// Runs an operation on the first of `count` pages from `first` on: those that one group has.
+    pub(crate) async fn read_run<O: Operation>(&self, operation: &O, deadline: Instant, first: PageKey, count: u32, needed: Lsn) -> Result<O::Answer, ReadPagesError> {
+        let read_point = self.reach(needed).await.map_err(|durable| ReadPagesError::Unreachable {
+            key: first,
+            needed,
+            what: format!("the volume is durable up to {durable} only; is a write quorum missing?"),
+        })?;
         let _under_way = UnderWay::begin(&self.under_way, read_point);
         let (group, count) = {
             let catalog = self.catalog.borrow();
@@ -247,7 +237,7 @@ impl PageSource {
                 catalog.stripes.run(first, count).max(1),
             )
         };
-        let (mut patience, not_fetched) = (PATIENCE, RefCell::new(None));
+        let (mut patience, mut attempts_count, not_fetched) = (PATIENCE, 0, RefCell::new(None));
         loop {
             let Some(needed) = self.groups.needed(group, needed) else {
                 if deadline < Instant::now() + RETRY_PAUSE {
@@ -271,11 +261,8 @@ impl PageSource {
                 deadline,
                 not_fetched: &not_fetched,
             };
-            let what = match self.read_once(&attempt).await {
-                Ok(pages) => {
-                    self.pages_read.set(self.pages_read.get() + pages.len() as u64);
-                    return Ok(pages);
-                }
+            let what = match self.read_once(operation, &attempt).await {
+Ok(answer) => return Ok(answer),
                 Err(Failure::Fenced(epoch)) if self.replay.is_some() => {
                     self.groups.forget_woken_without_writer();
                     format!("the writer of epoch {epoch} is not heard yet")
@@ -284,7 +271,8 @@ impl PageSource {
                 Err(Failure::Wrong(what)) => return Err(ReadPagesError::Wrong { key: first, what }),
                 Err(Failure::Other(what)) => not_fetched.borrow().clone().unwrap_or(what),
             };
-            if deadline < Instant::now() + RETRY_PAUSE {
+            attempts_count += 1;
+            if deadline < Instant::now() + RETRY_PAUSE || !operation.is_worth_repeating(attempts_count) {
                 return Err(ReadPagesError::Unreachable {
                     key: first,
                     needed,
@@ -297,31 +285,31 @@ impl PageSource {
     }
 
     /// Asks one copy after the other: the next as soon as one refuses, or when those that were asked take long. The first that
-    /// has the pages counts.
-    async fn read_once(&self, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
+    /// answers counts.
+    async fn read_once<O: Operation>(&self, operation: &O, attempt: &ReadAttempt<'_>) -> Result<O::Answer, Failure> {
         let mut said = "no segment is connected".to_owned();
         let mut asked = Asked::default();
-        let mut candidates = self.candidates(attempt).into_iter();
+        let mut candidates = self.candidates(operation, attempt).into_iter();
         let (mut pause, mut has_hedged) = (self.hedge.delay, false);
         loop {
             match candidates.next() {
                 Some(copy) => {
                     if !asked.is_empty() {
-                        READS_HEDGED.increment();
+                        operation.note_hedged();
                     }
                     // Both segments of the own zone may be on one silent host, so another zone is always tried soon.
                     let may_share_host = copy.link.distance() == Distance::SameZone && 0 < candidates.len();
                     if !has_hedged || may_share_host {
                         pause = self.hedge.delay_for(copy.link.remote_round_trip());
                     }
-                    let answer = self.ask(copy.clone(), attempt);
+                    let answer = self.ask(operation, copy.clone(), attempt);
                     asked.add(copy, answer);
                 }
                 // Every copy was asked. After a last pause they are asked anew: one that refused may be ready by now.
                 None if asked.is_empty() => return Err(Failure::Other(said)),
                 None => {}
             }
-            let limit = |pause| attempt.deadline.min(Instant::now() + pause);
+            let limit = |pause| attempt.deadline.min(Instant::now() + operation.hedge_delay(pause));
             let mut answer = timeout_at(limit(pause), asked.answer()).await;
             // The next copy would wait for the same backup, and fetch the same bytes once more.
             if answer.is_err() && pause < attempt.patience && attempt.not_fetched.borrow().is_some() {
@@ -331,7 +319,7 @@ impl PageSource {
                 Ok((copy, Err(Failure::Other(what)))) => said = format!("{}: {what}", copy.node),
                 Ok((_, answer)) => return answer,
                 Err(_) => {
-                    asked.note_late();
+                    asked.copies().for_each(|copy| operation.note_late(copy));
                     let silent = asked.nodes().join(", ");
                     said = format!("{silent}: no answer in time");
                     if candidates.len() == 0 || attempt.deadline <= Instant::now() {
@@ -343,10 +331,9 @@ impl PageSource {
         }
     }
 
-    /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`. Among
-    /// those that are about equally busy, the own host comes first, and then the own zone.
-    fn candidates(&self, attempt: &ReadAttempt<'_>) -> Vec<Rc<ReadCopy>> {
-        let (first, needed) = (attempt.first, attempt.needed);
+    /// The copies to ask, best first.
+    fn candidates(&self, operation: &impl Operation, attempt: &ReadAttempt<'_>) -> Vec<Rc<ReadCopy>> {
+        let first = attempt.first;
         let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
         let copies = self.copies.borrow();
         let copies = copies.get(&attempt.group).map_or(&[][..], Vec::as_slice);
@@ -355,43 +342,16 @@ impl PageSource {
             .map(|offset| copies[(start + offset) % count].clone())
             .filter(|copy| copy.link.is_connected())
             .collect();
-        connected.sort_by_key(|copy| {
-            let is_behind = copy.complete.get().lsn < needed;
-            (
-                copy.is_suspect(),
-                is_behind,
-                copy.link.in_flight() / 8,
-                copy.link.distance(),
-            )
-        });
+        operation.rank(&mut connected, attempt.needed);
         connected
     }
 
-    /// A copy that waits for a backup says so soon. It is asked again until it has the pages.
-    async fn ask(&self, copy: Rc<ReadCopy>, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
-        let count = attempt.count;
+    async fn ask<O: Operation>(&self, operation: &O, copy: Rc<ReadCopy>, attempt: &ReadAttempt<'_>) -> Result<O::Answer, Failure> {
         let wanted = Position::new(self.epoch.get(), attempt.read_point);
         let at = self
             .groups
             .read_point_on(copy.group, copy.segment, wanted, attempt.needed);
-        let request = Request::ReadPages {
-            segment: copy.segment,
-            epoch: at.epoch,
-            read_point: at.lsn,
-            needed: Position::new(at.epoch, attempt.needed),
-            first: attempt.first,
-            count,
-        };
-        let response = loop {
-            let again = Instant::now() + RETRY_PAUSE;
-            match copy.link.call(request.clone()).await {
-                Ok(Response::Refused(Refusal::NotFetched { what })) => attempt.not_fetched.replace(Some(what)),
-                response => break response,
-            };
-            sleep_until(again).await;
-        };
-        match response {
-            Ok(Response::Pages(pages)) if pages.len() == count as usize => Ok(pages),
+        match operation.call(&copy, at, attempt).await {
             Ok(Response::Refused(Refusal::StaleEpoch { promised, .. })) => Err(Failure::Fenced(promised)),
             Ok(Response::Refused(Refusal::Redo { what })) => Err(Failure::Wrong(what)),
             Ok(Response::Refused(refusal)) => {
@@ -400,7 +360,7 @@ impl PageSource {
                 }
                 Err(Failure::Other(refusal.to_string()))
             }
-            Ok(_) => Err(Failure::Other("an answer to another question".into())),
+            Ok(response) => O::answer(response, attempt.count).ok_or_else(|| Failure::Other("an answer to another question".into())),
             Err(error) => Err(Failure::Other(error.to_string())),
         }
     }
@@ -420,19 +380,6 @@ enum Failure {
     Fenced(Epoch),
     Wrong(String),
     Other(String),
-}
-
-/// One attempt to read pages from the copies.
-struct ReadAttempt<'a> {
-    group: GroupId,
-    first: PageKey,
-    count: u32,
-    needed: Lsn,
-    read_point: Lsn,
-    patience: Duration,
-    deadline: Instant,
-    /// What a copy said last of the backup that it waits for: that tells more than the silence of others that wait, too.
-    not_fetched: &'a RefCell<Option<String>>,
 }
 
 /// A read under way at its read point.

@@ -8,12 +8,13 @@ use units::GroupId;
 use wire_format::Member;
 
 use crate::pages::ReadCopy;
+use crate::scan_link::ScanLink;
 
 /// See the module. A clone shares the connections that there are.
 #[derive(Clone)]
 pub(crate) struct ReadLinks {
     caller: Caller,
-    by_node: BTreeMap<String, NodeLink>,
+    by_node: BTreeMap<String, (NodeLink, Rc<ScanLink>)>,
 }
 
 impl ReadLinks {
@@ -26,9 +27,9 @@ impl ReadLinks {
 
     /// A member of a group, to be read. Starts connecting to its node, if it is the first one there.
     pub(crate) fn copy(&mut self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
-        let start = || NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ());
-        let link = self.by_node.entry(member.node.clone()).or_insert_with(start);
-        ReadCopy::new(group, member, link.clone())
+        let start = || (NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ()), ScanLink::new(&self.caller, &member.node, &member.address));
+        let (link, scan_link) = self.by_node.entry(member.node.clone()).or_insert_with(start);
+        ReadCopy::new(group, member, link.clone(), scan_link.clone())
     }
 
     /// Forgets the nodes that have none of these copies.

@@ -73,7 +73,7 @@ impl StateReader {
                     },
                     Err(_) => {
                         why = format!("{}: no answer in time", asked.nodes().join(", "));
-                        asked.note_late();
+                        asked.copies().for_each(ReadCopy::note_late);
                         if patience <= pause {
                             asked = Asked::default();
                         }

@@ -166,7 +166,7 @@ impl Sampler {
         Some(Reading {
             at,
             process: process.token(directory).ok()?,
-            pages_read: value("instance_pages_read_total")?,
+            pages_read: value("instance_pages_read_total")? + value("instance_scan_pages_total").unwrap_or(0),
             flushes: value("volume_flush_bytes_count")?,
             wal_bytes: value("volume_flush_bytes_sum")?,
             // An instance process of an earlier release has neither metric.

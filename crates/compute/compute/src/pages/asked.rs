@@ -28,12 +28,11 @@ impl<F: Future> Asked<F> {
     }
 
     pub(crate) fn nodes(&self) -> Vec<&str> {
-        self.waiting.iter().map(|(copy, _)| copy.node.as_str()).collect()
+        self.copies().map(|copy| copy.node.as_str()).collect()
     }
 
-    /// All of them are overdue.
-    pub(crate) fn note_late(&self) {
-        self.waiting.iter().for_each(|(copy, _)| copy.note_late());
+    pub(crate) fn copies(&self) -> impl Iterator<Item = &ReadCopy> {
+        self.waiting.iter().map(|(copy, _)| &**copy)
     }
 
     /// The next answer of any of them; never, if there are none. Cancel-safe.

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use node_link::{Distance, NodeLink};
 use tokio::time::Instant;
-use units::{GroupId, Position, SegmentId, SegmentKind};
+use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
 use wire_format::Member;
+
+use crate::scan_link::ScanLink;
 
 /// How long a late segment is avoided at most. By then its link has noticed if the host is silent.
 const AVOIDED_MAX: Duration = Duration::from_secs(4);
@@ -24,6 +26,8 @@ pub struct ReadCopy {
     pub node: String,
     /// The connection for reads, apart from the log's.
     pub link: NodeLink,
+    /// The connection for scans.
+    pub(crate) scan_link: Rc<ScanLink>,
     /// Up to where the copy is complete, as far as acknowledged.
     pub complete: Cell<Position>,
     /// When a reply was last overdue.
@@ -32,16 +36,22 @@ pub struct ReadCopy {
 
 impl ReadCopy {
     /// A member of a group, of which it is not known yet how complete it is.
-    pub(crate) fn new(group: GroupId, member: &Member, link: NodeLink) -> Rc<ReadCopy> {
+    pub(crate) fn new(group: GroupId, member: &Member, link: NodeLink, scan_link: Rc<ScanLink>) -> Rc<ReadCopy> {
         Rc::new(ReadCopy {
             group,
             segment: member.segment,
             kind: member.kind,
             node: member.node.clone(),
             link,
+            scan_link,
             complete: Cell::new(Position::ZERO),
             late_at: Cell::new(None),
         })
+    }
+
+    /// Whether it may lack log up to `needed`.
+    pub(crate) fn is_behind(&self, needed: Lsn) -> bool {
+        self.complete.get().lsn < needed
     }
 
     /// A reply is overdue. If the segment is on another host, that host may have failed without closing the connection.
