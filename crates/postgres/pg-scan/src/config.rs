@@ -41,3 +41,18 @@ pub const BLOOM_REMOVED_PERCENT_MIN: usize = 10;
 
 /// The rows that pass untested before an ineffective Bloom filter is measured again.
 pub const BLOOM_PAUSE_ROWS: usize = 16 * BLOOM_SAMPLE_ROWS;
+
+/// The size of a program as it is sent to a storage node. A longer one runs only in the backend.
+pub const PROGRAM_BYTES_MAX: usize = 256 << 10;
+
+/// The runs of blocks that one process has at the storage for one scan.
+pub const RUNS_IN_FLIGHT_MAX: usize = 8;
+
+/// The scans that one process has open at the storage. Further ones read their pages.
+pub const PROCESS_STORAGE_SCANS_MAX: usize = 8;
+
+/// The tiles of verdicts that one answer asks for.
+pub const MISSING_TILES_MAX: usize = 4096;
+
+/// How long a scan waits until the WAL that it sees is durable. After that, it reads its pages.
+pub const DURABILITY_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(1);

@@ -9,7 +9,10 @@
 //! - Any page and any program give a result or an error, in bounded time and memory.
 
 pub mod bloom;
+pub mod answer;
+pub mod codec;
 pub mod config;
+pub mod context;
 mod datum;
 pub mod evaluator;
 pub mod numeric;
@@ -18,4 +21,11 @@ pub mod page;
 pub mod partial_state;
 pub mod program;
 pub mod rows;
+pub mod pushdown;
+mod scanner;
+pub mod snapshot;
 pub mod value;
+pub mod verdicts;
+mod visibility;
+
+pub use scanner::HeapScanner;
