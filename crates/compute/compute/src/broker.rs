@@ -77,7 +77,7 @@ impl Broker {
             topology,
             ahead: RefCell::new(ReadAhead::new(readahead_pages_max)),
             arrived: Notify::new(),
-relay: Relay::new(),
+            relay: Relay::new(),
             backends: Cell::new(0),
             backends_max,
             record_end: Box::new(record_end),

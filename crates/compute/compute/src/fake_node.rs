@@ -105,7 +105,7 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
         kind: units::SegmentKind::Full,
         node: name.to_owned(),
         link,
-scan_link: ScanLink::new(&caller, name, &address),
+        scan_link: ScanLink::new(&caller, name, &address),
         complete: Cell::new(Position::ZERO),
         late_at: Cell::new(None),
     })
@@ -122,8 +122,8 @@ async fn serve(mut stream: TcpStream, node: Rc<Node>) {
         }
         if let Some((number, request)) = handshake::take_request(&mut buffer).expect("a request") {
             if matches!(*node, Node::Closes) {
-return;
-}
+                return;
+            }
             let Some(response) = node.answer(&request) else {
                 continue;
             };

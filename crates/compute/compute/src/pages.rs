@@ -25,8 +25,8 @@ use crate::latency::Hedge;
 use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_UNDER_WAY};
 use crate::replay::Replay;
 pub(crate) use asked::Asked;
-use operation::{PageRead, RETRY_PAUSE};
 pub(crate) use operation::{Operation, ReadAttempt};
+use operation::{PageRead, RETRY_PAUSE};
 pub use read_copy::ReadCopy;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
@@ -223,12 +223,22 @@ impl PageSource {
     }
 
     /// Runs an operation on the first of `count` pages from `first` on: those that one group has.
-    pub(crate) async fn read_run<O: Operation>(&self, operation: &O, deadline: Instant, first: PageKey, count: u32, needed: Lsn) -> Result<O::Answer, ReadPagesError> {
-        let read_point = self.reach(needed).await.map_err(|durable| ReadPagesError::Unreachable {
-            key: first,
-            needed,
-            what: format!("the volume is durable up to {durable} only; is a write quorum missing?"),
-        })?;
+    pub(crate) async fn read_run<O: Operation>(
+        &self,
+        operation: &O,
+        deadline: Instant,
+        first: PageKey,
+        count: u32,
+        needed: Lsn,
+    ) -> Result<O::Answer, ReadPagesError> {
+        let read_point = self
+            .reach(needed)
+            .await
+            .map_err(|durable| ReadPagesError::Unreachable {
+                key: first,
+                needed,
+                what: format!("the volume is durable up to {durable} only; is a write quorum missing?"),
+            })?;
         let _under_way = UnderWay::begin(&self.under_way, read_point);
         let (group, count) = {
             let catalog = self.catalog.borrow();
@@ -262,7 +272,7 @@ impl PageSource {
                 not_fetched: &not_fetched,
             };
             let what = match self.read_once(operation, &attempt).await {
-Ok(answer) => return Ok(answer),
+                Ok(answer) => return Ok(answer),
                 Err(Failure::Fenced(epoch)) if self.replay.is_some() => {
                     self.groups.forget_woken_without_writer();
                     format!("the writer of epoch {epoch} is not heard yet")
@@ -346,7 +356,12 @@ Ok(answer) => return Ok(answer),
         connected
     }
 
-    async fn ask<O: Operation>(&self, operation: &O, copy: Rc<ReadCopy>, attempt: &ReadAttempt<'_>) -> Result<O::Answer, Failure> {
+    async fn ask<O: Operation>(
+        &self,
+        operation: &O,
+        copy: Rc<ReadCopy>,
+        attempt: &ReadAttempt<'_>,
+    ) -> Result<O::Answer, Failure> {
         let wanted = Position::new(self.epoch.get(), attempt.read_point);
         let at = self
             .groups
@@ -360,7 +375,9 @@ Ok(answer) => return Ok(answer),
                 }
                 Err(Failure::Other(refusal.to_string()))
             }
-            Ok(response) => O::answer(response, attempt.count).ok_or_else(|| Failure::Other("an answer to another question".into())),
+            Ok(response) => {
+                O::answer(response, attempt.count).ok_or_else(|| Failure::Other("an answer to another question".into()))
+            }
             Err(error) => Err(Failure::Other(error.to_string())),
         }
     }

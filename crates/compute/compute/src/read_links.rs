@@ -27,7 +27,12 @@ impl ReadLinks {
 
     /// A member of a group, to be read. Starts connecting to its node, if it is the first one there.
     pub(crate) fn copy(&mut self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
-        let start = || (NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ()), ScanLink::new(&self.caller, &member.node, &member.address));
+        let start = || {
+            (
+                NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ()),
+                ScanLink::new(&self.caller, &member.node, &member.address),
+            )
+        };
         let (link, scan_link) = self.by_node.entry(member.node.clone()).or_insert_with(start);
         ReadCopy::new(group, member, link.clone(), scan_link.clone())
     }

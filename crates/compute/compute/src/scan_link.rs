@@ -68,7 +68,11 @@ impl ScanLink {
                 is_connected.send_replace(!matches!(event, LinkEvent::Disconnected));
             })
         });
-        self.is_connected.subscribe().wait_for(|is_connected| *is_connected).await.or(Err(CallError::Disconnected))?;
+        self.is_connected
+            .subscribe()
+            .wait_for(|is_connected| *is_connected)
+            .await
+            .or(Err(CallError::Disconnected))?;
         let response = link.call(request()).await;
         match response {
             Ok(_) => self.was_late.set(false),

@@ -71,8 +71,15 @@ impl Relay {
     }
 
     /// Serves a connection after its greeting. For a backend's LSN, `locate` gives the current source and the end of the record.
-    pub(crate) async fn serve(self: &Rc<Relay>, stream: QuietStream, locate: impl Fn(Lsn) -> (Rc<PageSource>, Lsn)) -> io::Result<()> {
-        let _place = self.places.try_acquire().map_err(|_| io::Error::other("too many scans are open"))?;
+    pub(crate) async fn serve(
+        self: &Rc<Relay>,
+        stream: QuietStream,
+        locate: impl Fn(Lsn) -> (Rc<PageSource>, Lsn),
+    ) -> io::Result<()> {
+        let _place = self
+            .places
+            .try_acquire()
+            .map_err(|_| io::Error::other("too many scans are open"))?;
         let _counted = SCANS.hold();
         let (mut commands, replies) = tokio::io::split(stream);
         let scan = Rc::new(Scan {
@@ -95,7 +102,12 @@ impl Relay {
             };
             match command {
                 ScanCommand::Append(part) => scan.context.borrow_mut().append(&part, &self.memory)?,
-                ScanCommand::Scan { number, first, count, needed } => {
+                ScanCommand::Scan {
+                    number,
+                    first,
+                    count,
+                    needed,
+                } => {
                     let is_allowed = (1..=SCAN_PAGES_MAX).contains(&count) && running.len() < SCAN_COMMANDS_MAX;
                     let end = first.block.checked_add(count).filter(|_| is_allowed);
                     let end = end.ok_or_else(|| io::Error::other("a scan asks for too many pages"))?;
@@ -107,7 +119,11 @@ impl Relay {
     }
 
     /// Cancel-safe.
-    async fn next_command(&self, commands: &mut ReadHalf<QuietStream>, buffer: &mut BytesMut) -> io::Result<ScanCommand> {
+    async fn next_command(
+        &self,
+        commands: &mut ReadHalf<QuietStream>,
+        buffer: &mut BytesMut,
+    ) -> io::Result<ScanCommand> {
         loop {
             if let Some(frame) = take_frame(buffer, SCAN_FRAME_BYTES_MAX).map_err(io::Error::other)? {
                 return decode_fed(frame).map_err(io::Error::other);
@@ -116,7 +132,10 @@ impl Relay {
             if buffer.capacity() < SHORT_BUFFER_BYTES {
                 *buffer = BytesMut::from(&buffer[..]);
             }
-            let _reserved = self.memory.reserve(buffer.capacity()).ok_or(io::ErrorKind::OutOfMemory)?;
+            let _reserved = self
+                .memory
+                .reserve(buffer.capacity())
+                .ok_or(io::ErrorKind::OutOfMemory)?;
             read_more(commands, buffer).await?;
         }
     }
@@ -133,7 +152,14 @@ impl Relay {
 
 impl Scan {
     /// Replies for the blocks from `first` up to `end`. A stripe's end or a node's time limit divides them into several requests.
-    async fn run(self: Rc<Scan>, source: Rc<PageSource>, number: u32, mut first: PageKey, end: u32, needed: Lsn) -> io::Result<()> {
+    async fn run(
+        self: Rc<Scan>,
+        source: Rc<PageSource>,
+        number: u32,
+        mut first: PageKey,
+        end: u32,
+        needed: Lsn,
+    ) -> io::Result<()> {
         while first.block < end {
             let rest = end - first.block;
             let (count, answer, _reserved) = match self.request(&source, first, rest, needed).await {
@@ -144,7 +170,12 @@ impl Scan {
                 }
             };
             SCAN_REQUESTS.add(usize::from(answer.is_none()), 1);
-            let reply = encode_fed(&ScanReply { number, first_block: first.block, count, answer });
+            let reply = encode_fed(&ScanReply {
+                number,
+                first_block: first.block,
+                count,
+                answer,
+            });
             self.replies.lock().await.write_all(&reply).await?;
             first.block += count;
         }
@@ -152,16 +183,32 @@ impl Scan {
     }
 
     /// The answer for the first of `count` pages, with their number.
-    async fn request(&self, source: &PageSource, first: PageKey, count: u32, needed: Lsn) -> io::Result<(u32, Bytes, Reservation)> {
+    async fn request(
+        &self,
+        source: &PageSource,
+        first: PageKey,
+        count: u32,
+        needed: Lsn,
+    ) -> io::Result<(u32, Bytes, Reservation)> {
         let deadline = Instant::now() + SCAN_REQUEST_TIME_MAX;
-        let _slot = timeout_at(deadline, self.relay.request_slots.acquire()).await?.map_err(io::Error::other)?;
+        let _slot = timeout_at(deadline, self.relay.request_slots.acquire())
+            .await?
+            .map_err(io::Error::other)?;
         let request = ScanRequest::new(&self.context, &self.relay.latency);
         let scanning = source.read_run(&request, deadline, first, count.min(self.request_pages.get()), needed);
         let (count, answer) = timeout_at(deadline, scanning).await?.map_err(io::Error::other)?;
         SCAN_PAGES.add(count.into());
         let pages = ANSWER_BYTES * count as usize / answer.len().max(1);
-        self.request_pages.set(pages.clamp(REQUEST_PAGES_MIN, SCAN_PAGES_MAX as usize).next_power_of_two() as u32);
-        let reserved = self.relay.memory.reserve(answer.len()).ok_or(io::ErrorKind::OutOfMemory)?;
+        self.request_pages.set(
+            pages
+                .clamp(REQUEST_PAGES_MIN, SCAN_PAGES_MAX as usize)
+                .next_power_of_two() as u32,
+        );
+        let reserved = self
+            .relay
+            .memory
+            .reserve(answer.len())
+            .ok_or(io::ErrorKind::OutOfMemory)?;
         Ok((count, answer, reserved))
     }
 }

@@ -2,4 +2,5 @@
 
 pub mod counters;
 pub mod settings;
+pub mod storage;
 pub mod translate;

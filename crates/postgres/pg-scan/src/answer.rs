@@ -37,7 +37,10 @@ layout! { enum PageOutcome { 0 => Evaluated, 1 => Rows(rows), 2 => HandedBack(re
 
 impl Answer {
     pub(crate) fn declined(blocks: Range<u32>) -> Answer {
-        Answer { pages: blocks.map(|block| (block, PageOutcome::Declined)).collect(), ..Answer::default() }
+        Answer {
+            pages: blocks.map(|block| (block, PageOutcome::Declined)).collect(),
+            ..Answer::default()
+        }
     }
 
     /// Reads a node's answer for exactly these blocks, and the numbers of the tiles that the node has lacked.
@@ -54,7 +57,10 @@ impl Answer {
         };
         let missing_tiles = Vec::read(&mut input, "missing tiles")?;
         input.finish()?;
-        answer.matches(output).then_some((answer, missing_tiles)).ok_or(CodecError::Malformed("result"))
+        answer
+            .matches(output)
+            .then_some((answer, missing_tiles))
+            .ok_or(CodecError::Malformed("result"))
     }
 
     pub(crate) fn encode(&self, missing_tiles: &[u32]) -> Bytes {
@@ -82,12 +88,19 @@ impl Answer {
     }
 
     pub(crate) fn declined_count(&self) -> usize {
-        self.pages.iter().filter(|(_, outcome)| *outcome == PageOutcome::Declined).count()
+        self.pages
+            .iter()
+            .filter(|(_, outcome)| *outcome == PageOutcome::Declined)
+            .count()
     }
 
     /// Whether a program with this output can have given the answer.
     fn matches(&self, output: &Output) -> bool {
-        let RowCounts { visible, removed_by_conditions, removed_by_bloom_filters } = self.counts;
+        let RowCounts {
+            visible,
+            removed_by_conditions,
+            removed_by_bloom_filters,
+        } = self.counts;
         let has_shape = match output {
             Output::Rows(_) => self.groups.is_empty(),
             Output::Groups { keys, aggregates } => {
@@ -95,7 +108,11 @@ impl Answer {
                     (group.keys.len(), group.states.len()) == (keys.len(), aggregates.len())
                         && group.states.iter().all(|state| state.count <= visible)
                 };
-                self.groups.iter().all(fits) && !self.pages.iter().any(|(_, outcome)| matches!(outcome, PageOutcome::Rows(_)))
+                self.groups.iter().all(fits)
+                    && !self
+                        .pages
+                        .iter()
+                        .any(|(_, outcome)| matches!(outcome, PageOutcome::Rows(_)))
             }
         };
         has_shape

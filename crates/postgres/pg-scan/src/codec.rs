@@ -7,7 +7,9 @@ use wire_format::{CodecError, Element, layout};
 
 use crate::config::DEPTH_MAX;
 use crate::outcome::{Group, HandBack, RowCounts, State};
-use crate::program::{Aggregate, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program};
+use crate::program::{
+    Aggregate, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program,
+};
 use crate::value::{Decimal, Type, Value};
 
 layout! { struct Program { columns, conditions, join_keys, output } }
@@ -165,7 +167,10 @@ fn read_expression(input: &mut Reader, of: &'static str, depth: usize) -> Result
         11 => Expression::Not(boxed(input)?),
         12 => Expression::And(input.list(of, operand)?),
         13 => Expression::Or(input.list(of, operand)?),
-        14 => Expression::Case(input.list(of, |input| Ok((operand(input)?, operand(input)?)))?, boxed(input)?),
+        14 => Expression::Case(
+            input.list(of, |input| Ok((operand(input)?, operand(input)?)))?,
+            boxed(input)?,
+        ),
         _ => return Err(CodecError::Malformed(of)),
     })
 }
@@ -186,7 +191,8 @@ mod tests {
     fn values_read_back_at_their_edges() {
         let integers = [i64::MIN, -1, 0, i64::MAX].map(Value::Integer);
         let floats = [f64::NAN, -0.0, f64::INFINITY, 0.1].map(Value::Float);
-        let decimals = [i128::MIN, -1, 1 << 63, i128::MAX].map(|unscaled| Value::Numeric(Decimal { unscaled, scale: 38 }));
+        let decimals =
+            [i128::MIN, -1, 1 << 63, i128::MAX].map(|unscaled| Value::Numeric(Decimal { unscaled, scale: 38 }));
         let values = [integers, floats, decimals].concat();
         let decoded: Vec<Value> = decode(encode(&values), "values").unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{values:?}"));
@@ -199,17 +205,32 @@ mod tests {
             (Expression::Column(ColumnIndex(300), Type::Uuid), &[0, 172, 2, 9]),
             (Expression::Constant(Value::Integer(-2), Type::Date), &[2, 1, 3, 7]),
             (Expression::Cast(leaf(), Type::Int4), &[3, 1, 7, 2]),
-            (Expression::Arithmetic(Operator::Modulo, leaf(), leaf()), &[4, 4, 1, 7, 1, 7]),
+            (
+                Expression::Arithmetic(Operator::Modulo, leaf(), leaf()),
+                &[4, 4, 1, 7, 1, 7],
+            ),
             (Expression::Negate(leaf()), &[5, 1, 7]),
-            (Expression::Compare(Comparison::Less, leaf(), leaf()), &[6, 2, 1, 7, 1, 7]),
-            (Expression::In(leaf(), vec![Value::Null, Value::Bytes(vec![9])]), &[7, 1, 7, 2, 0, 4, 1, 9]),
-            (Expression::Like(leaf(), vec![b'%'], Encoding::Utf8), &[8, 1, 7, 1, b'%', 1]),
+            (
+                Expression::Compare(Comparison::Less, leaf(), leaf()),
+                &[6, 2, 1, 7, 1, 7],
+            ),
+            (
+                Expression::In(leaf(), vec![Value::Null, Value::Bytes(vec![9])]),
+                &[7, 1, 7, 2, 0, 4, 1, 9],
+            ),
+            (
+                Expression::Like(leaf(), vec![b'%'], Encoding::Utf8),
+                &[8, 1, 7, 1, b'%', 1],
+            ),
             (Expression::TrimPadding(leaf()), &[9, 1, 7]),
             (Expression::IsNull(leaf()), &[10, 1, 7]),
             (Expression::Not(leaf()), &[11, 1, 7]),
             (Expression::And(vec![*leaf()]), &[12, 1, 1, 7]),
             (Expression::Or(Vec::new()), &[13, 0]),
-            (Expression::Case(vec![(*leaf(), Expression::Not(leaf()))], leaf()), &[14, 1, 1, 7, 11, 1, 7, 1, 7]),
+            (
+                Expression::Case(vec![(*leaf(), Expression::Not(leaf()))], leaf()),
+                &[14, 1, 1, 7, 11, 1, 7, 1, 7],
+            ),
         ];
         for (expression, bytes) in cases {
             assert_eq!(encode(&expression), bytes);

@@ -56,7 +56,10 @@ impl Opening {
         match input.u8("version")? {
             SCAN_VERSION if input.remaining() <= PROGRAM_BYTES_MAX => codec::decode(bytes.slice(1..), "program"),
             SCAN_VERSION => Err(CodecError::Malformed("program length")),
-            found => Err(CodecError::Version { found, spoken: SCAN_VERSION }),
+            found => Err(CodecError::Version {
+                found,
+                spoken: SCAN_VERSION,
+            }),
         }
     }
 }

@@ -8,8 +8,8 @@
 //! - A page that is handed back changes no group.
 //! - Any page and any program give a result or an error, in bounded time and memory.
 
-pub mod bloom;
 pub mod answer;
+pub mod bloom;
 pub mod codec;
 pub mod config;
 pub mod context;
@@ -20,8 +20,8 @@ pub mod outcome;
 pub mod page;
 pub mod partial_state;
 pub mod program;
-pub mod rows;
 pub mod pushdown;
+pub mod rows;
 mod scanner;
 pub mod snapshot;
 pub mod value;

@@ -82,7 +82,13 @@ impl<T: Transactions> Pushdown<T> {
             context_bytes: 0,
             lookups_left: LOOKUPS_AT_FIRST,
         };
-        pushdown.append(Opening { horizon, program: program.clone() }.encode()?);
+        pushdown.append(
+            Opening {
+                horizon,
+                program: program.clone(),
+            }
+            .encode()?,
+        );
         // Recent transactions are the likeliest on pages that are not all-visible.
         pushdown.add_tiles_after(horizon.end.wrapping_sub(TILES_AHEAD * TILE_IDS) / TILE_IDS);
         Some(pushdown)
@@ -102,7 +108,12 @@ impl<T: Transactions> Pushdown<T> {
     pub fn submit(&mut self, blocks: Range<u32>) {
         assert!((1..=RUN_PAGES_MAX as usize).contains(&blocks.len()));
         self.lookups_left += LOOKUPS_PER_PAGE * blocks.len();
-        self.runs.push_back(Run { blocks: blocks.clone(), awaited: BTreeMap::new(), answers: BTreeMap::new(), repeats_count: 0 });
+        self.runs.push_back(Run {
+            blocks: blocks.clone(),
+            awaited: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            repeats_count: 0,
+        });
         self.request(self.runs.len() - 1, blocks);
         self.check();
     }
@@ -110,7 +121,10 @@ impl<T: Transactions> Pushdown<T> {
     /// Applies a join's filter to later requests, if the context has room for it.
     pub fn set_bloom_filter(&mut self, index: usize, filter: &BloomFilter) {
         if self.fits(filter.bytes().len(), OPTIONAL_BYTES_MAX) {
-            self.append(codec::encode(&Part::Filter { index: index as u32, words: filter.bytes().clone() }));
+            self.append(codec::encode(&Part::Filter {
+                index: index as u32,
+                words: filter.bytes().clone(),
+            }));
         }
     }
 
@@ -121,8 +135,12 @@ impl<T: Transactions> Pushdown<T> {
 
     /// Accepts a reply for the first blocks that its request still awaits. An error changes nothing.
     pub fn receive(&mut self, reply: ScanReply) -> Result<(), CodecError> {
-        let awaits = |rest: &Range<u32>| rest.start == reply.first_block && (1..=rest.len()).contains(&(reply.count as usize));
-        let index = self.runs.iter().position(|run| run.awaited.get(&reply.number).is_some_and(awaits));
+        let awaits =
+            |rest: &Range<u32>| rest.start == reply.first_block && (1..=rest.len()).contains(&(reply.count as usize));
+        let index = self
+            .runs
+            .iter()
+            .position(|run| run.awaited.get(&reply.number).is_some_and(awaits));
         let index = index.ok_or(CodecError::Malformed("range of blocks"))?;
         let blocks = reply.first_block..reply.first_block + reply.count;
         let (answer, missing_tiles) = match reply.answer {
@@ -149,7 +167,8 @@ impl<T: Transactions> Pushdown<T> {
     pub fn decline_awaited(&mut self) {
         for run in &mut self.runs {
             let awaited = std::mem::take(&mut run.awaited).into_values();
-            run.answers.extend(awaited.map(|blocks| (blocks.start, Answer::declined(blocks))));
+            run.answers
+                .extend(awaited.map(|blocks| (blocks.start, Answer::declined(blocks))));
         }
         self.check();
     }
@@ -176,14 +195,22 @@ impl<T: Transactions> Pushdown<T> {
         for &number in missing_tiles.iter().take(MISSING_TILES_MAX) {
             self.add_tile(number, usize::MAX, CONTEXT_BYTES_MAX);
         }
-        let Some(&last) = missing_tiles.last() else { return false };
+        let Some(&last) = missing_tiles.last() else {
+            return false;
+        };
         self.add_tiles_after(last);
-        missing_tiles.iter().all(|number| self.tiles.get(number).is_some_and(|since| request_number < *since))
+        missing_tiles
+            .iter()
+            .all(|number| self.tiles.get(number).is_some_and(|since| request_number < *since))
     }
 
     fn add_tiles_after(&mut self, number: u32) {
         for distance in 1..=TILES_AHEAD {
-            self.add_tile(number.wrapping_add(distance) % TILES_COUNT, LOOKUPS_AHEAD_MAX, OPTIONAL_BYTES_MAX);
+            self.add_tile(
+                number.wrapping_add(distance) % TILES_COUNT,
+                LOOKUPS_AHEAD_MAX,
+                OPTIONAL_BYTES_MAX,
+            );
         }
     }
 
@@ -214,10 +241,15 @@ impl<T: Transactions> Pushdown<T> {
         assert!(self.runs.len() <= RUNS_IN_FLIGHT_MAX);
         assert!(self.context_bytes <= CONTEXT_BYTES_MAX);
         for run in &self.runs {
-            let answered = run.answers.iter().map(|(first, answer)| *first..first + answer.pages.len() as u32);
+            let answered = run
+                .answers
+                .iter()
+                .map(|(first, answer)| *first..first + answer.pages.len() as u32);
             let mut pieces = Vec::from_iter(answered.chain(run.awaited.values().cloned()));
             pieces.sort_unstable_by_key(|piece| piece.start);
-            let end = pieces.iter().try_fold(run.blocks.start, |next, piece| (piece.start == next).then_some(piece.end));
+            let end = pieces.iter().try_fold(run.blocks.start, |next, piece| {
+                (piece.start == next).then_some(piece.end)
+            });
             assert_eq!(end, Some(run.blocks.end), "each block is accounted for exactly once");
         }
     }

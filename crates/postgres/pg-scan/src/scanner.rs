@@ -44,7 +44,9 @@ impl Scanner for HeapScanner {
             match codec::decode(part.clone(), "part").map_err(refusal)? {
                 Part::Tile { number, verdicts } => tiles.push((number, verdicts)),
                 Part::Filter { index, words } => match BloomFilter::from_bytes(words) {
-                    Some(filter) if (index as usize) < program.join_keys.len() => evaluator.set_bloom_filter(index as usize, Some(filter)),
+                    Some(filter) if (index as usize) < program.join_keys.len() => {
+                        evaluator.set_bloom_filter(index as usize, Some(filter))
+                    }
                     _ => return Err(refusal("a Bloom filter is malformed")),
                 },
             }
@@ -61,8 +63,13 @@ impl Scanner for HeapScanner {
 
 impl PageScan for HeapScan {
     fn evaluate(&mut self, block: u32, page: &[u8]) {
-        let outcome = page.try_into().or(Err(HandBack::Layout)).and_then(|page| self.outcome_of(page));
-        self.answer.pages.push((block, outcome.unwrap_or_else(PageOutcome::HandedBack)));
+        let outcome = page
+            .try_into()
+            .or(Err(HandBack::Layout))
+            .and_then(|page| self.outcome_of(page));
+        self.answer
+            .pages
+            .push((block, outcome.unwrap_or_else(PageOutcome::HandedBack)));
     }
 
     fn finish(mut self: Box<Self>) -> Bytes {
@@ -71,8 +78,16 @@ impl PageScan for HeapScan {
         if bytes.len() <= ANSWER_BYTES_MAX {
             return bytes;
         }
-        let pages = self.answer.pages.iter().map(|(block, _)| (*block, PageOutcome::Declined));
-        Answer { pages: pages.collect(), ..Answer::default() }.encode(&[])
+        let pages = self
+            .answer
+            .pages
+            .iter()
+            .map(|(block, _)| (*block, PageOutcome::Declined));
+        Answer {
+            pages: pages.collect(),
+            ..Answer::default()
+        }
+        .encode(&[])
     }
 }
 

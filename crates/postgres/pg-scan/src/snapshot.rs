@@ -50,7 +50,11 @@ impl Snapshot {
 
     /// How often the tile looks into `pg_subtrans` at most, which is the only slow step.
     pub(crate) fn lookups_count(&self, number: u32) -> usize {
-        if self.has_overflowed { ids_in(number, self.horizon.xmin, self.xmax).len() } else { 0 }
+        if self.has_overflowed {
+            ids_in(number, self.horizon.xmin, self.xmax).len()
+        } else {
+            0
+        }
     }
 
     pub(crate) fn tile(&self, number: u32, transactions: &impl Transactions) -> Bytes {
@@ -84,7 +88,11 @@ impl Snapshot {
 fn ids_in(number: u32, start: u32, end: u32) -> impl ExactSizeIterator<Item = u32> {
     let first = number * TILE_IDS;
     let from = i64::from(start.wrapping_sub(first).cast_signed());
-    let count = if precedes(start, end) { end.wrapping_sub(start) } else { 0 };
+    let count = if precedes(start, end) {
+        end.wrapping_sub(start)
+    } else {
+        0
+    };
     let clamp = |position: i64| position.clamp(FIRST_NORMAL_ID.saturating_sub(first).into(), TILE_IDS.into()) as u32;
     (clamp(from)..clamp(from + i64::from(count))).map(move |position| first + position)
 }
@@ -116,7 +124,9 @@ mod tests {
     impl Transactions for History {
         fn status_page(&self, number: u32) -> Option<Page> {
             let code = |position: usize| status((number * TILE_IDS + position as u32).wrapping_sub(self.0));
-            Some(std::array::from_fn(|at| (0..4).map(|id| code(4 * at + id) << (2 * id)).sum()))
+            Some(std::array::from_fn(|at| {
+                (0..4).map(|id| code(4 * at + id) << (2 * id)).sum()
+            }))
         }
 
         fn was_running(&self, id: u32) -> bool {
@@ -135,7 +145,12 @@ mod tests {
         for oldest in [700, TILE_IDS, (1 << 31) - 70_060].into_iter().chain(wrapping) {
             let id = |distance| oldest.wrapping_add(distance);
             let snapshot = Snapshot {
-                horizon: Horizon { oldest, xmin: id(XMIN), end: id(END), trusts_all_visible: true },
+                horizon: Horizon {
+                    oldest,
+                    xmin: id(XMIN),
+                    end: id(END),
+                    trusts_all_visible: true,
+                },
                 xmax: id(XMAX),
                 running: LISTED.map(id).into(),
                 has_overflowed: true,
@@ -143,7 +158,9 @@ mod tests {
             };
             let numbers = Vec::from_iter((0..=TILES_COUNT).filter(|number| snapshot.has_tile(*number)));
             assert!(numbers.len() <= 4);
-            let tiles = numbers.into_iter().map(|number| (number, snapshot.tile(number, &History(oldest))));
+            let tiles = numbers
+                .into_iter()
+                .map(|number| (number, snapshot.tile(number, &History(oldest))));
             let mut verdicts = Verdicts::new(snapshot.horizon, tiles.collect());
             assert_eq!(verdicts.of(oldest - 1), Some(Verdict::Ask));
             for distance in (0..2 * END).filter(|distance| FIRST_NORMAL_ID <= id(*distance)) {

@@ -60,7 +60,12 @@ pub(crate) struct Verdicts {
 
 impl Verdicts {
     pub(crate) fn new(horizon: Horizon, tiles: BTreeMap<u32, Bytes>) -> Verdicts {
-        Verdicts { horizon, tiles, missing: BTreeSet::new(), latest: (0, Some(Verdict::Unseen)) }
+        Verdicts {
+            horizon,
+            tiles,
+            missing: BTreeSet::new(),
+            latest: (0, Some(Verdict::Unseen)),
+        }
     }
 
     /// `None` if the ID's tile is missing.
@@ -151,7 +156,14 @@ mod tests {
 
     #[test]
     fn a_tile_has_every_verdict_in_at_most_one_page() {
-        for (run_ids, bytes) in [(TILE_IDS, 3), (TILE_IDS - 1, 6), (32, 3072), (13, 7563), (12, PAGE_BYTES), (1, PAGE_BYTES)] {
+        for (run_ids, bytes) in [
+            (TILE_IDS, 3),
+            (TILE_IDS - 1, 6),
+            (32, 3072),
+            (13, 7563),
+            (12, PAGE_BYTES),
+            (1, PAGE_BYTES),
+        ] {
             let verdict = |id| [Verdict::Seen, Verdict::Unseen, Verdict::Ask][(id / run_ids % 3) as usize];
             let mut codes = [0; PAGE_BYTES];
             (0..TILE_IDS).for_each(|id| set_verdict(&mut codes, id, verdict(id)));

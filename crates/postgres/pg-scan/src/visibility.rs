@@ -17,7 +17,11 @@ const XMAX_IS_MULTI: u16 = 0x1000;
 const MOVED: u16 = 0xC000;
 
 /// Collects the offset numbers of the visible rows. The result is `None` if a tile is missing.
-pub(crate) fn visible_items<'a>(page: HeapPage<'_>, verdicts: &mut Verdicts, items: &'a mut Vec<u16>) -> Result<Option<&'a [u16]>, HandBack> {
+pub(crate) fn visible_items<'a>(
+    page: HeapPage<'_>,
+    verdicts: &mut Verdicts,
+    items: &'a mut Vec<u16>,
+) -> Result<Option<&'a [u16]>, HandBack> {
     items.clear();
     let mut is_complete = true;
     for item in page.items() {
@@ -70,7 +74,12 @@ mod tests {
         let mut codes = [0; units::PAGE_BYTES];
         set_verdict(&mut codes, seen, Seen);
         set_verdict(&mut codes, own, Ask);
-        let horizon = Horizon { oldest: 10, xmin: unseen, end: future, trusts_all_visible: true };
+        let horizon = Horizon {
+            oldest: 10,
+            xmin: unseen,
+            end: future,
+            trusts_all_visible: true,
+        };
         let mut verdicts = Verdicts::new(horizon, [(0, encode_tile(&codes))].into());
         for (infomask, xmin, xmax, expected) in [
             (XMAX_INVALID, seen, seen, Some(Seen)),
@@ -93,7 +102,11 @@ mod tests {
             (XMAX_IS_MULTI, unseen, seen, Some(Unseen)),
             (0x4000, seen, 0, Some(Ask)),
         ] {
-            assert_eq!(row_verdict(infomask, xmin, xmax, &mut verdicts), expected, "{infomask:#x}, {xmin}, {xmax}");
+            assert_eq!(
+                row_verdict(infomask, xmin, xmax, &mut verdicts),
+                expected,
+                "{infomask:#x}, {xmin}, {xmax}"
+            );
         }
         assert_eq!(verdicts.missing, [1].into());
     }

@@ -63,7 +63,14 @@ impl Operation for PageRead {
     /// Segments that are known to be complete enough come first. Among those that are about equally busy, the own host comes first,
     /// and then the own zone.
     fn rank(&self, copies: &mut Vec<Rc<ReadCopy>>, needed: Lsn) {
-        copies.sort_by_key(|copy| (copy.is_suspect(), copy.is_behind(needed), copy.link.in_flight() / 8, copy.link.distance()));
+        copies.sort_by_key(|copy| {
+            (
+                copy.is_suspect(),
+                copy.is_behind(needed),
+                copy.link.in_flight() / 8,
+                copy.link.distance(),
+            )
+        });
     }
 
     /// A segment that waits for a backup reports that soon. It is asked again until it has the pages.

@@ -41,7 +41,9 @@ impl Context {
         if self.parts.len() == CONTEXT_PARTS_MAX || CONTEXT_BYTES_MAX < self.bytes + part.len() {
             return Err(io::Error::other("the scan's context is too large"));
         }
-        let reservation = memory.reserve(part.len() + PART_OVERHEAD_BYTES).ok_or(io::ErrorKind::OutOfMemory)?;
+        let reservation = memory
+            .reserve(part.len() + PART_OVERHEAD_BYTES)
+            .ok_or(io::ErrorKind::OutOfMemory)?;
         self.parts.push((Bytes::copy_from_slice(part), reservation));
         self.bytes += part.len();
         Ok(())
@@ -53,6 +55,10 @@ impl Context {
         let known_count = sent_count.filter(|_| !has_forgotten).unwrap_or(0);
         let parts = Vec::from_iter(self.parts[known_count..].iter().map(|(part, _)| part.clone()));
         SCAN_SENT_BYTES.add(parts.iter().map(|part| part.len() as u64).sum());
-        ScanContext { id: self.id, known_count: known_count as u32, parts }
+        ScanContext {
+            id: self.id,
+            known_count: known_count as u32,
+            parts,
+        }
     }
 }

@@ -19,7 +19,10 @@ impl Memory {
     pub(super) fn reserve(&self, bytes: usize) -> Option<Reservation> {
         (self.0.get() + bytes <= SCAN_MEMORY_BYTES_MAX).then(|| {
             self.0.set(self.0.get() + bytes);
-            Reservation { memory: self.clone(), bytes }
+            Reservation {
+                memory: self.clone(),
+                bytes,
+            }
         })
     }
 

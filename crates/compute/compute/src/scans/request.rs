@@ -31,7 +31,11 @@ pub(super) struct ScanRequest<'a> {
 
 impl<'a> ScanRequest<'a> {
     pub(super) fn new(context: &'a RefCell<Context>, latency: &'a Cell<Duration>) -> ScanRequest<'a> {
-        ScanRequest { context, latency, has_met_lag: Cell::new(false) }
+        ScanRequest {
+            context,
+            latency,
+            has_met_lag: Cell::new(false),
+        }
     }
 }
 
@@ -42,7 +46,13 @@ impl Operation for ScanRequest<'_> {
     /// The least busy node comes first at any distance, since answers are short and all nodes are to work at once.
     fn rank(&self, copies: &mut Vec<Rc<ReadCopy>>, needed: Lsn) {
         copies.retain(|copy| copy.scan_link.takes_requests() && !self.context.borrow().refused_by.contains(&copy.node));
-        copies.sort_by_key(|copy| (copy.is_suspect(), copy.is_behind(needed), copy.scan_link.requests_count()));
+        copies.sort_by_key(|copy| {
+            (
+                copy.is_suspect(),
+                copy.is_behind(needed),
+                copy.scan_link.requests_count(),
+            )
+        });
     }
 
     async fn call(&self, copy: &ReadCopy, at: Position, attempt: &ReadAttempt<'_>) -> Result<Response, CallError> {
@@ -75,12 +85,16 @@ impl Operation for ScanRequest<'_> {
     }
 
     fn answer(response: Response, asked_count: u32) -> Option<(u32, Bytes)> {
-        let Response::Scanned { count, answer } = response else { return None };
+        let Response::Scanned { count, answer } = response else {
+            return None;
+        };
         ((1..=asked_count).contains(&count) && answer.len() <= ANSWER_BYTES_MAX).then_some((count, answer))
     }
 
     fn hedge_delay(&self, read_delay: Duration) -> Duration {
-        read_delay.max(HEDGE_DELAY_MIN).max(HEDGE_LATENCIES * self.latency.get())
+        read_delay
+            .max(HEDGE_DELAY_MIN)
+            .max(HEDGE_LATENCIES * self.latency.get())
     }
 
     fn note_hedged(&self) {

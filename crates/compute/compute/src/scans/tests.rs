@@ -25,11 +25,27 @@ impl Backend {
             copies.push(copy(&format!("storage-{}", copies.len()), node).await);
         }
         let (durable, hedge) = (tokio::sync::watch::channel(DURABLE).1, Limits::default().hedge());
-        let source = Rc::new(PageSource::new(Epoch::ZERO, copies.clone(), Default::default(), durable, Duration::from_secs(60), hedge));
+        let source = Rc::new(PageSource::new(
+            Epoch::ZERO,
+            copies.clone(),
+            Default::default(),
+            durable,
+            Duration::from_secs(60),
+            hedge,
+        ));
         let (relay, (stream, theirs)) = (Relay::new(), UnixStream::pair().unwrap());
         let serving = relay.clone();
-        tokio::task::spawn_local(async move { serving.serve(QuietStream::new(theirs)?, |lsn| (source.clone(), lsn)).await });
-        Backend { stream, buffer: BytesMut::new(), relay, copies }
+        tokio::task::spawn_local(async move {
+            serving
+                .serve(QuietStream::new(theirs)?, |lsn| (source.clone(), lsn))
+                .await
+        });
+        Backend {
+            stream,
+            buffer: BytesMut::new(),
+            relay,
+            copies,
+        }
     }
 
     async fn send(&mut self, command: ScanCommand) {
@@ -37,14 +53,27 @@ impl Backend {
     }
 
     async fn reply(&mut self) -> Option<(u32, u32, Option<Bytes>)> {
-        let reply: ScanReply = hear(&mut self.stream, &mut self.buffer, SCAN_FRAME_BYTES_MAX).await.ok()?;
+        let reply: ScanReply = hear(&mut self.stream, &mut self.buffer, SCAN_FRAME_BYTES_MAX)
+            .await
+            .ok()?;
         Some((reply.first_block, reply.count, reply.answer))
     }
 }
 
 fn scan(block: u32, count: u32) -> ScanCommand {
-    let first = RelationKey { tablespace: 1663, database: 5, relation: 9 }.fork(0).page(block);
-    ScanCommand::Scan { number: block, first, count, needed: DURABLE }
+    let first = RelationKey {
+        tablespace: 1663,
+        database: 5,
+        relation: 9,
+    }
+    .fork(0)
+    .page(block);
+    ScanCommand::Scan {
+        number: block,
+        first,
+        count,
+        needed: DURABLE,
+    }
 }
 
 fn scanning(respond: impl Fn(u32, &ScanContext) -> Response + 'static) -> Node {
@@ -52,7 +81,10 @@ fn scanning(respond: impl Fn(u32, &ScanContext) -> Response + 'static) -> Node {
 }
 
 fn answering(answer: Bytes) -> Node {
-    scanning(move |count, _| Response::Scanned { count, answer: answer.clone() })
+    scanning(move |count, _| Response::Scanned {
+        count,
+        answer: answer.clone(),
+    })
 }
 
 #[test]
@@ -60,7 +92,10 @@ fn partial_answers_are_continued_and_parts_are_sent_again_only_when_forgotten() 
     on_one_thread(async {
         let mut backend = Backend::over([scanning(|count, context| match (count, context.known_count) {
             (56, 1..) => Response::Refused(Refusal::ContextForgotten),
-            _ => Response::Scanned { count: count.min(100), answer: context.parts.concat().into() },
+            _ => Response::Scanned {
+                count: count.min(100),
+                answer: context.parts.concat().into(),
+            },
         })])
         .await;
         backend.send(ScanCommand::Append("program".into())).await;
@@ -93,7 +128,10 @@ fn all_nodes_work_and_a_silent_one_is_asked_only_once() {
 fn pages_are_declined_when_nodes_are_busy_old_or_wrong() {
     on_one_thread(async {
         let busy = scanning(|_, _| Response::Refused(Refusal::ScanBusy));
-        let wrong = scanning(|count, _| Response::Scanned { count: count + 1, answer: Bytes::new() });
+        let wrong = scanning(|count, _| Response::Scanned {
+            count: count + 1,
+            answer: Bytes::new(),
+        });
         let mut backend = Backend::over([busy, wrong, Node::Closes]).await;
         backend.send(scan(7, 30)).await;
         assert_eq!(backend.reply().await, Some((7, 30, None)));
@@ -107,9 +145,16 @@ fn a_backend_that_exceeds_a_limit_loses_its_connection() {
     on_one_thread(async {
         let part = ScanCommand::Append(vec![0; CONTEXT_BYTES_MAX / 2 + 1].into());
         let ranges = [scan(0, 0), scan(0, SCAN_PAGES_MAX + 1), scan(u32::MAX, 1)].map(|command| (command, 1));
-        for (command, times) in ranges.into_iter().chain([(part, 2), (scan(0, 1), SCAN_COMMANDS_MAX + 1)]) {
+        for (command, times) in ranges
+            .into_iter()
+            .chain([(part, 2), (scan(0, 1), SCAN_COMMANDS_MAX + 1)])
+        {
             let mut backend = Backend::over([Node::Hangs]).await;
-            backend.stream.write_all(&encode_fed(&command).repeat(times)).await.unwrap();
+            backend
+                .stream
+                .write_all(&encode_fed(&command).repeat(times))
+                .await
+                .unwrap();
             assert_eq!(backend.reply().await, None);
         }
     });
@@ -119,7 +164,10 @@ fn a_backend_that_exceeds_a_limit_loses_its_connection() {
 fn a_backend_that_takes_no_replies_gives_its_memory_back() {
     on_one_thread(async {
         let mut backend = Backend::over([answering(vec![0; ANSWER_BYTES_MAX].into())]).await;
-        let _others = backend.relay.memory.reserve(crate::config::SCAN_MEMORY_BYTES_MAX / 2 - ANSWER_BYTES_MAX / 2);
+        let _others = backend
+            .relay
+            .memory
+            .reserve(crate::config::SCAN_MEMORY_BYTES_MAX / 2 - ANSWER_BYTES_MAX / 2);
         backend.send(scan(0, 1)).await;
         let released = async {
             for is_scarce in [true, false] {

@@ -22,8 +22,13 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Waits until the next snapshot has all commits up to `wanted`; `false` if that takes longer.
 pub fn wait_for(wanted: Lsn, limit: Duration) -> bool {
+    wait_until(|| replayed().unwrap_or_else(inserted), wanted, limit)
+}
+
+/// Waits until a position reaches `wanted`; `false` if that takes longer.
+pub fn wait_until(position: impl Fn() -> Lsn, wanted: Lsn, limit: Duration) -> bool {
     let began = Instant::now();
-    while replayed().unwrap_or_else(inserted) < wanted {
+    while position() < wanted {
         if limit <= began.elapsed() {
             return false;
         }

@@ -12,6 +12,8 @@ pub const OVERLAY_SPACE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB1;
 pub const SWITCHOVER: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
 /// A statement waits for the read lease.
 pub const READ_LEASE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB7;
+/// A parallel query waits for the storage nodes.
+pub const STORAGE_SCAN: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB8;
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
 pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
 
@@ -39,6 +41,7 @@ pub fn name(event: u32) -> String {
     let own = match event {
         0 => load_sample::CPU,
         OVERLAY_SPACE => "IO:OverlaySpace",
+        STORAGE_SCAN => "IO:ParallelQuery",
         SWITCHOVER => "IPC:Switchover",
         READ_LEASE => "IPC:ReadLease",
         pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP => "IO:XactSync",

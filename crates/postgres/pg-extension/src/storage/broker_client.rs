@@ -213,6 +213,17 @@ fn wait_after(stream: &UnixStream, error: io::Error, events: i16) -> Result<(), 
     Ok(())
 }
 
+/// The same for a connection that stays usable: an interrupt is processed here, and may raise an error.
+pub fn wait_or_interrupt(stream: &UnixStream, error: io::Error, events: i16) -> io::Result<()> {
+    match wait_after(stream, error, events) {
+        Ok(()) => {}
+        // SAFETY: `is_interrupted` has found that interrupts can be processed.
+        Err(AskError::Interrupted) => unsafe { pg_sys::ProcessInterrupts() },
+        Err(AskError::Io(error)) => return Err(error),
+    }
+    Ok(())
+}
+
 /// Whether PostgreSQL wants attention and this is a place to give it (`INTERRUPTS_CAN_BE_PROCESSED`).
 fn is_interrupted() -> bool {
     // SAFETY: plain variables of this process; the first is set by signal handlers, hence volatile.
