@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use harness::Session;
 use tokio_postgres::error::{DbError, SqlState};
 
@@ -26,7 +26,6 @@ pub enum Order {
 }
 
 /// The answers to one query with `aurora_parallel_query` on and off.
-#[derive(Clone, Debug)]
 pub struct Answers {
     pub on: Answer,
     pub off: Answer,
@@ -77,14 +76,14 @@ impl Answers {
         Ok(Answers { on, off })
     }
 
-    /// Fails with the query's plan if they differ. The error can be downcast to [`Answers`].
+    /// Fails with the query's plan if they differ.
     pub fn ensure_equal(&self, session: &Session, query: &str) -> Result<()> {
         if self.on == self.off {
             return Ok(());
         }
         let plan = session.sql(&format!("EXPLAIN (VERBOSE, SETTINGS) {query}"));
         let plan = plan.unwrap_or_else(|error| format!("{error:#}"));
-        Err(anyhow!(self.clone()).context(format!("parallel query changes the answer to\n{query}\n{plan}")))
+        bail!("parallel query changes the answer to\n{query}\n{plan}\n{self}")
     }
 }
 

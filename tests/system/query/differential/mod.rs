@@ -20,11 +20,16 @@ use test_support::{SEED_VARIABLE, scaled, seed};
 use round::{Coverage, Round};
 use servers::Servers;
 
+/// On a busy machine, storage may decline so many pages that the coverage takes more rounds.
+const EXTRA_ROUNDS_MAX: u64 = 5;
+
 #[test]
 fn answers_do_not_depend_on_parallel_query() -> Result<()> {
     let servers = Servers::start()?;
     let mut coverage = Coverage::default();
-    for number in 0..scaled(1, 20) {
+    let rounds_count = scaled(1, 20);
+for number in 0..rounds_count + EXTRA_ROUNDS_MAX {
+if rounds_count <= number && coverage.check().is_ok() { break; }
         run_round(&servers, number, &mut coverage)
             .with_context(|| format!("{SEED_VARIABLE}={}, round {number}", seed()))?;
     }

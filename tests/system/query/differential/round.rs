@@ -6,6 +6,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use anyhow::{Context, Result, ensure};
 use chaos::random::Random;
 use harness::Session;
+use test_support::is_long;
 use tokio_postgres::error::SqlState;
 
 use super::expression::Expressions;
@@ -139,7 +140,10 @@ impl<'a> Round<'a> {
         for (name, values) in SETTINGS {
             begin += &format!(" SET LOCAL {name} = '{}';", pick(random, values));
         }
-        session.sql(&format!("{begin} SELECT setseed(0.{})", random.number()))?;
+        if is_long() && random.percent(3) {
+begin += " SET LOCAL jit = on; SET LOCAL jit_above_cost = 0;";
+}
+session.sql(&format!("{begin} SELECT setseed(0.{})", random.number()))?;
         for _ in 0..QUERIES_PER_SNAPSHOT {
             paces.iter().try_for_each(|pace| pace.send(()))?;
             if observer == Observer::OwnWrites {
@@ -185,7 +189,7 @@ impl Coverage {
         Ok(())
     }
 
-    /// Fails if the comparisons have proved little. Any seed meets these bounds by a wide margin.
+    /// Fails if the comparisons have proved little.
     pub fn check(&self) -> Result<()> {
         for (observer, pages) in &self.pages {
             ensure!(

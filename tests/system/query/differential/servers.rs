@@ -23,7 +23,7 @@ const SETTINGS: [&str; 7] = [
 const PLANNER_SETTINGS: &str = "SET borealis.parallel_query_min_table_size = 0;
     SET enable_indexscan = off; SET enable_bitmapscan = off; SET enable_nestloop = off; SET enable_mergejoin = off;
     SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0;
-    SET max_parallel_workers_per_gather = 0";
+    SET max_parallel_workers_per_gather = 0; SET jit_inline_above_cost = -1; SET jit_optimize_above_cost = -1";
 
 const OBJECTS: &str = "CREATE ROLE restricted IN ROLE pg_read_all_data;
     CREATE TABLE commits ();

@@ -19,6 +19,7 @@ pub const DEFINITIONS: &str = r"
     CREATE COLLATION icu_english (provider = icu, locale = 'en');
     CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
     CREATE DOMAIN quantity AS int4;
+    CREATE TYPE pair AS (a int, b int);
     CREATE FUNCTION word(n int) RETURNS text IMMUTABLE PARALLEL SAFE RETURN
       (ARRAY['a', 'A', 'ab', 'B', 'é', 'a ', 'Éa', '日本', 'a_b', 'abababab', 'z%', '😀b'])[n % 12 + 1]
       || (ARRAY['', 'b', 'ß', ' a'])[n / 12 % 4 + 1];
@@ -42,7 +43,7 @@ const TEXT_EDGES: &str =
     r"'';' ';'\';E'a\t';U&'e\0301';repeat('a', 126);repeat('é', 64);repeat('ab', 2000);incompressible()";
 const SUMMAND_EDGES: &str = "'NaN';'Infinity';'-Infinity';'-0'";
 
-pub static TYPES: [Type; 26] = [
+pub static TYPES: [Type; 27] = [
     Type::new("bool", "bool", "# % 2 = 0", "NULL"),
     Type::new("int2", "int2", "# % 150 + 1", "0;-1;32767;-32768;182"),
     Type::new("int4", "int4", "# - 3", INT4_EDGES),
@@ -122,7 +123,8 @@ pub static TYPES: [Type; 26] = [
         "'24:00+00'",
     ),
     Type::new("macaddr", "other", "left(md5(#::text), 12)", "NULL"),
-    Type::new("name", "other", "word(#)", "''"),
+    Type::new("pair", "other", "ROW(nullif(# % 2, 0), nullif(# % 3, 0))", "NULL"),
+Type::new("name", "other", "word(#)", "''"),
     Type::new(
         "int8[]",
         "other",

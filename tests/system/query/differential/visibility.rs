@@ -2,14 +2,16 @@
 //!
 //! After each stage of a history, the writer and the reader compare answers in the snapshot from before the stage, and in a new one.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use harness::{SOON, Session};
+use test_support::is_long;
 
 use super::servers::Servers;
 use super::writes::subtransactions;
-use crate::query::answers::{Answers, Order, force, same_rows};
+use crate::query::answers::{Answer, Answers, Order, force, same_rows};
 use crate::query::pages::Pages;
 
 /// A part has pages of its own, with room for its new row versions. A page that storage cannot judge thus hides no other part.
@@ -18,7 +20,11 @@ const TABLE: &str = "DROP TABLE IF EXISTS versions;
       SELECT id / 100 AS part, id % 100 AS item, 0 AS version FROM generate_series(0, 799) id";
 const ROWS: &str = "SELECT part, item, version FROM versions WHERE version <> 0 OR item % 7 = 0";
 const GROUPS: &str = "SELECT part, count(*), sum(version) FROM versions GROUP BY part";
-const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT";
+const REPEATABLE_READ: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT";
+/// Nothing else writes during a comparison, so its snapshots are equal even at this level.
+const READ_COMMITTED: &str = "BEGIN";
+const IN_A_WORKER: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
+    SET LOCAL max_parallel_workers_per_gather = 1; SET LOCAL parallel_leader_participation = off; SELECT";
 
 enum Stage {
     /// Another session runs these statements.
@@ -29,8 +35,8 @@ enum Stage {
 
 struct History {
     name: &'static str,
-    /// The injected bug that must change an answer.
-    catches: Option<&'static str>,
+    /// The injected bugs that must change an answer.
+ catches: &'static [&'static str],
     stages: Vec<Stage>,
 }
 
@@ -65,12 +71,12 @@ fn histories() -> Vec<History> {
     vec![
         history(
             "commits",
-            Some("old_lsn"),
-            vec![other(&[&change(0)]), other(&["VACUUM FREEZE versions", &change(2)])],
+            &[],
+            vec![other(&["SET synchronous_commit = off", &change(0)]), other(&["VACUUM FREEZE versions", &change(2)])],
         ),
         history(
             "rollbacks below and above xmin",
-            Some("commit_status"),
+            &["commit_status"],
             vec![
                 other(&[&rolled_back(0), &prepared("a", &change(2)), &rolled_back(4), &change(6)]),
                 other(&["ROLLBACK PREPARED 'a'"]),
@@ -78,12 +84,12 @@ fn histories() -> Vec<History> {
         ),
         history(
             "more subtransactions than a snapshot lists",
-            Some("subtransactions"),
+            &["subtransactions"],
             vec![other(&["BEGIN", &overflowing(0)]), other(&["COMMIT"])],
         ),
         history(
             "multixacts that lock, update and roll back",
-            None,
+            &[],
             vec![
                 other(&[&prepared("a", lock), lock]),
                 other(&[
@@ -95,7 +101,7 @@ fn histories() -> Vec<History> {
         ),
         history(
             "own writes",
-            Some("own_wal"),
+            &["own_wal", "old_lsn"],
             vec![
                 // The WAL writer leaves the last, incomplete page of WAL alone.
                 Stage::Own(change(0)),
@@ -108,8 +114,13 @@ fn histories() -> Vec<History> {
 /// Every history gives the same answers, and each injected bug changes one.
 pub fn check(servers: &Servers) -> Result<()> {
     for history in histories() {
-        run(servers, &history.stages, &mut compare).context(history.name)?;
-        if let Some(bug) = history.catches {
+        // Workers are slow to start, and differ from their leader mostly in what they know of its writes.
+let has_own_writes = matches!(history.stages[0], Stage::Own(_));
+let worker = (has_own_writes || is_long()).then_some(IN_A_WORKER);
+for begin in [REPEATABLE_READ, READ_COMMITTED].into_iter().chain(worker) {
+verify(servers, &history.stages, begin).with_context(|| format!("{} after {begin}", history.name))?;
+}
+for bug in history.catches {
             catch(servers, &history.stages, bug).with_context(|| format!("{} with the bug {bug}", history.name))?;
         }
     }
@@ -130,71 +141,75 @@ pub fn wrap_around(servers: &Servers) -> Result<()> {
         other(&["VACUUM FREEZE versions", &change(6)]),
     ];
     ensure!(servers.wraparounds_count()? == 0);
-    run(servers, &stages, &mut compare).context("the wraparound")?;
+    let were_pushed = run(servers, &stages, REPEATABLE_READ, compare).context("the wraparound")?;
+ensure!(were_pushed.contains(&true));
     ensure!(servers.wraparounds_count()? == 1);
     Ok(())
 }
 
-fn run(servers: &Servers, stages: &[Stage], observe: &mut dyn FnMut(&Session) -> Result<()>) -> Result<()> {
+/// Repeats a history until storage has taken part in each of its comparisons.
+fn verify(servers: &Servers, stages: &[Stage], begin: &str) -> Result<()> {
+    let mut were_pushed = BTreeMap::<usize, bool>::new();
+    until("storage evaluates pages", || {
+        for (index, was_pushed) in run(servers, stages, begin, compare)?.into_iter().enumerate() {
+            *were_pushed.entry(index).or_default() |= was_pushed;
+        }
+        Ok(were_pushed.values().all(|&was_pushed| was_pushed))
+    })
+}
+
+fn catch(servers: &Servers, stages: &[Stage], bug: &str) -> Result<()> {
+    let differs = |session: &Session| {
+        session.sql(&format!("SET LOCAL borealis.parallel_query_injected_bug = {bug}"))?;
+        force(session, "storage")?;
+        let answers = Answers::of(session, GROUPS, Order::Any)?;
+        Ok(matches!((answers.on, answers.off), (Answer::Rows(on), Answer::Rows(off)) if on != off))
+    };
+    until("an answer differs", || Ok(run(servers, stages, REPEATABLE_READ, differs)?.contains(&true)))
+}
+
+/// Returns the result of each observation.
+fn run(servers: &Servers, stages: &[Stage], begin: &str, observe: impl Fn(&Session) -> Result<bool>) -> Result<Vec<bool>> {
     let Servers { writer, reader, .. } = servers;
     let other = Session::open(servers.cluster.url())?;
     other.sql(TABLE)?;
     // The writer's snapshot is the older one and lasts longer, so that no WAL record conflicts with the reader's.
-    let begin = || {
+    let start = || {
         servers.commit()?;
-        writer.sql(SNAPSHOT)?;
+        writer.sql(begin)?;
         servers.catch_up()?;
-        reader.sql(SNAPSHOT)
+        reader.sql(begin)
     };
     let end = || reader.sql("COMMIT").and_then(|_| writer.sql("COMMIT"));
-    begin()?;
+    let mut results = Vec::new();
+    start()?;
     for (index, stage) in stages.iter().enumerate() {
         match stage {
             Stage::Own(statements) => writer.sql(statements).map(drop)?,
-            Stage::Other(statements) => {
-                statements
-                    .iter()
-                    .try_for_each(|statement| other.sql(statement).map(drop))?;
-                servers.catch_up()?;
-            }
+            Stage::Other(statements) => statements.iter().try_for_each(|statement| other.sql(statement).map(drop))?,
         }
-        let mut observe_both = |snapshot: &str| {
-            observe(writer).with_context(|| format!("the writer's snapshot from {snapshot} stage {index}"))?;
-            observe(reader).with_context(|| format!("the reader's snapshot from {snapshot} stage {index}"))
-        };
-        observe_both("before")?;
+        let observe = |session, what: &str| observe(session).with_context(|| format!("{what} at stage {index}"));
+        results.push(observe(writer, "the writer's old transaction")?);
+        servers.catch_up()?;
+        results.push(observe(reader, "the reader's old transaction")?);
         end()?;
-        begin()?;
-        observe_both("after")?;
+        start()?;
+        results.push(observe(writer, "the writer's new transaction")?);
+        results.push(observe(reader, "the reader's new transaction")?);
     }
-    end().map(drop)
+    end()?;
+    Ok(results)
 }
 
-fn compare(session: &Session) -> Result<()> {
+/// Returns whether storage evaluated a page.
+fn compare(session: &Session) -> Result<bool> {
     force(session, "storage")?;
-    until("storage evaluates a page", || {
-        same_rows(session, ROWS, Order::Exact)?;
-        same_rows(session, GROUPS, Order::Any)?;
-        Ok(0 < Pages::of(session, GROUPS)?.in_storage)
-    })?;
+    same_rows(session, GROUPS, Order::Any)?;
+    same_rows(session, ROWS, Order::Exact)?;
+    let pages = Pages::of(session, GROUPS)?;
     force(session, "local")?;
-    same_rows(session, GROUPS, Order::Any).map(drop)
-}
-
-fn catch(servers: &Servers, stages: &[Stage], bug: &str) -> Result<()> {
-    until("an answer differs", || {
-        let mut is_caught = false;
-        run(servers, stages, &mut |session| {
-            session.sql(&format!("SET LOCAL borealis.parallel_query_injected_bug = {bug}"))?;
-            force(session, "storage")?;
-            match same_rows(session, GROUPS, Order::Any) {
-                Err(error) if error.is::<Answers>() => is_caught = true,
-                compared => drop(compared?),
-            }
-            Ok(())
-        })?;
-        Ok(is_caught)
-    })
+    same_rows(session, GROUPS, Order::Any)?;
+    Ok(0 < pages.in_storage)
 }
 
 /// Repeats an attempt that a busy node can decline, or a checkpoint can spoil by flushing the WAL. An error is never retried.
