@@ -2,6 +2,7 @@
 //!
 //! The seed decides the schemas, the rows and all statements. It does not decide how the sessions interleave.
 
+mod edges;
 mod expression;
 mod fallbacks;
 mod grammar;
@@ -28,8 +29,10 @@ fn answers_do_not_depend_on_parallel_query() -> Result<()> {
     let servers = Servers::start()?;
     let mut coverage = Coverage::default();
     let rounds_count = scaled(1, 20);
-for number in 0..rounds_count + EXTRA_ROUNDS_MAX {
-if rounds_count <= number && coverage.check().is_ok() { break; }
+    for number in 0..rounds_count + EXTRA_ROUNDS_MAX {
+        if rounds_count <= number && coverage.check().is_ok() {
+            break;
+        }
         run_round(&servers, number, &mut coverage)
             .with_context(|| format!("{SEED_VARIABLE}={}, round {number}", seed()))?;
     }
@@ -37,6 +40,7 @@ if rounds_count <= number && coverage.check().is_ok() { break; }
     coverage.check()?;
     visibility::check(&servers)?;
     fallbacks::check(&servers)?;
+    edges::check(&servers.admin)?;
     // A scan that panics in a storage node falls back to the backend, and its answer would not show that.
     chaos::checks::no_panic(servers.cluster.directory())
 }

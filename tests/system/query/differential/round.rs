@@ -141,9 +141,9 @@ impl<'a> Round<'a> {
             begin += &format!(" SET LOCAL {name} = '{}';", pick(random, values));
         }
         if is_long() && random.percent(3) {
-begin += " SET LOCAL jit = on; SET LOCAL jit_above_cost = 0;";
-}
-session.sql(&format!("{begin} SELECT setseed(0.{})", random.number()))?;
+            begin += " SET LOCAL jit = on; SET LOCAL jit_above_cost = 0;";
+        }
+        session.sql(&format!("{begin} SELECT setseed(0.{})", random.number()))?;
         for _ in 0..QUERIES_PER_SNAPSHOT {
             paces.iter().try_for_each(|pace| pace.send(()))?;
             if observer == Observer::OwnWrites {

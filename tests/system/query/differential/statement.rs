@@ -127,8 +127,11 @@ fn aggregate(from: &mut Expressions) -> (String, &'static str) {
             (format!("{sum}({})", from.value(base)), "#")
         }
         _ => match from.key() {
-            key if key.base == "bool" => (format!("{}({})", pick(from.random, &["bool_and", "bool_or"]), key.sql), "#"),
-key if key.base == "uuid" => (format!("count({})", key.sql), "#"),
+            key if key.base == "bool" => (
+                format!("{}({})", pick(from.random, &["bool_and", "bool_or"]), key.sql),
+                "#",
+            ),
+            key if key.base == "uuid" => (format!("count({})", key.sql), "#"),
             key => (
                 format!("{}({})", pick(from.random, &["min", "max"]), key.sql),
                 key.canonical,

@@ -124,7 +124,7 @@ pub static TYPES: [Type; 27] = [
     ),
     Type::new("macaddr", "other", "left(md5(#::text), 12)", "NULL"),
     Type::new("pair", "other", "ROW(nullif(# % 2, 0), nullif(# % 3, 0))", "NULL"),
-Type::new("name", "other", "word(#)", "''"),
+    Type::new("name", "other", "word(#)", "''"),
     Type::new(
         "int8[]",
         "other",
@@ -173,6 +173,13 @@ impl Type {
             _ => self.ordinary.replace('#', &random.below(50).to_string()),
         };
         self.cast(&value)
+    }
+
+    /// NULL, one ordinary value, and all edge values.
+    pub fn samples(&self) -> Vec<String> {
+        let ordinary = self.ordinary.replace('#', "5");
+        let values = ["NULL", &ordinary].into_iter().chain(self.edges.split(';'));
+        values.map(|value| self.cast(value)).collect()
     }
 
     /// An expression that draws a new value for each row.

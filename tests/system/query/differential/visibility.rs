@@ -36,7 +36,7 @@ enum Stage {
 struct History {
     name: &'static str,
     /// The injected bugs that must change an answer.
- catches: &'static [&'static str],
+    catches: &'static [&'static str],
     stages: Vec<Stage>,
 }
 
@@ -72,7 +72,10 @@ fn histories() -> Vec<History> {
         history(
             "commits",
             &[],
-            vec![other(&["SET synchronous_commit = off", &change(0)]), other(&["VACUUM FREEZE versions", &change(2)])],
+            vec![
+                other(&["SET synchronous_commit = off", &change(0)]),
+                other(&["VACUUM FREEZE versions", &change(2)]),
+            ],
         ),
         history(
             "rollbacks below and above xmin",
@@ -115,12 +118,12 @@ fn histories() -> Vec<History> {
 pub fn check(servers: &Servers) -> Result<()> {
     for history in histories() {
         // Workers are slow to start, and differ from their leader mostly in what they know of its writes.
-let has_own_writes = matches!(history.stages[0], Stage::Own(_));
-let worker = (has_own_writes || is_long()).then_some(IN_A_WORKER);
-for begin in [REPEATABLE_READ, READ_COMMITTED].into_iter().chain(worker) {
-verify(servers, &history.stages, begin).with_context(|| format!("{} after {begin}", history.name))?;
-}
-for bug in history.catches {
+        let has_own_writes = matches!(history.stages[0], Stage::Own(_));
+        let worker = (has_own_writes || is_long()).then_some(IN_A_WORKER);
+        for begin in [REPEATABLE_READ, READ_COMMITTED].into_iter().chain(worker) {
+            verify(servers, &history.stages, begin).with_context(|| format!("{} after {begin}", history.name))?;
+        }
+        for bug in history.catches {
             catch(servers, &history.stages, bug).with_context(|| format!("{} with the bug {bug}", history.name))?;
         }
     }
@@ -142,7 +145,7 @@ pub fn wrap_around(servers: &Servers) -> Result<()> {
     ];
     ensure!(servers.wraparounds_count()? == 0);
     let were_pushed = run(servers, &stages, REPEATABLE_READ, compare).context("the wraparound")?;
-ensure!(were_pushed.contains(&true));
+    ensure!(were_pushed.contains(&true));
     ensure!(servers.wraparounds_count()? == 1);
     Ok(())
 }
@@ -165,11 +168,18 @@ fn catch(servers: &Servers, stages: &[Stage], bug: &str) -> Result<()> {
         let answers = Answers::of(session, GROUPS, Order::Any)?;
         Ok(matches!((answers.on, answers.off), (Answer::Rows(on), Answer::Rows(off)) if on != off))
     };
-    until("an answer differs", || Ok(run(servers, stages, REPEATABLE_READ, differs)?.contains(&true)))
+    until("an answer differs", || {
+        Ok(run(servers, stages, REPEATABLE_READ, differs)?.contains(&true))
+    })
 }
 
 /// Returns the result of each observation.
-fn run(servers: &Servers, stages: &[Stage], begin: &str, observe: impl Fn(&Session) -> Result<bool>) -> Result<Vec<bool>> {
+fn run(
+    servers: &Servers,
+    stages: &[Stage],
+    begin: &str,
+    observe: impl Fn(&Session) -> Result<bool>,
+) -> Result<Vec<bool>> {
     let Servers { writer, reader, .. } = servers;
     let other = Session::open(servers.cluster.url())?;
     other.sql(TABLE)?;
@@ -186,7 +196,9 @@ fn run(servers: &Servers, stages: &[Stage], begin: &str, observe: impl Fn(&Sessi
     for (index, stage) in stages.iter().enumerate() {
         match stage {
             Stage::Own(statements) => writer.sql(statements).map(drop)?,
-            Stage::Other(statements) => statements.iter().try_for_each(|statement| other.sql(statement).map(drop))?,
+            Stage::Other(statements) => statements
+                .iter()
+                .try_for_each(|statement| other.sql(statement).map(drop))?,
         }
         let observe = |session, what: &str| observe(session).with_context(|| format!("{what} at stage {index}"));
         results.push(observe(writer, "the writer's old transaction")?);
