@@ -21,6 +21,8 @@ mod join_filter;
 mod keys;
 mod like;
 mod load;
+#[cfg(test)]
+mod tests;
 mod text;
 mod vector;
 
