@@ -107,6 +107,8 @@ fn install_hooks() {
     hooks::before_authentication::install();
     hooks::client_authentication::install();
     hooks::emit_log::install();
+    hooks::planner::install();
+    hooks::set_rel_pathlist::install();
     hooks::executor_start::install();
     hooks::process_utility::install();
     hooks::object_access::install();

@@ -1,6 +1,14 @@
 //! Parallel query: sequential scans whose pages are evaluated a page at a time, in the backend or in the storage nodes.
 
+pub mod conditions;
+pub mod cost;
 pub mod counters;
+pub mod eligibility;
+pub mod explain;
+pub mod handed_back;
+pub mod node;
+pub mod page_scan;
+pub mod rows;
 pub mod settings;
 pub mod storage;
 pub mod translate;

@@ -19,6 +19,7 @@ pub mod numeric;
 pub mod outcome;
 pub mod page;
 pub mod partial_state;
+pub mod placement;
 pub mod program;
 pub mod pushdown;
 pub mod rows;

@@ -167,8 +167,7 @@ impl Buffer {
         // SAFETY: as in `InvalidateBuffer`. While the tag's partition is locked, no process can find the buffer and pin it.
         unsafe {
             let hash = pg_sys::BufTableHashCode(&raw mut tag);
-            let index = pg_sys::BUFFER_MAPPING_LWLOCK_OFFSET + hash % pg_sys::NUM_BUFFER_PARTITIONS;
-            let lock = &raw mut (*pg_sys::MainLWLockArray.add(index as usize)).lock;
+            let lock = mapping_lock(hash);
             pg_sys::LWLockAcquire(lock, LWLockMode::LW_EXCLUSIVE);
             let is_claimed = self.claim(Some(key_of(tag)));
             if is_claimed {
@@ -223,4 +222,23 @@ impl Buffer {
             unsafe { pg_sys::StrategyFreeBuffer(self.descriptor()) };
         }
     }
+}
+
+/// Whether a shared buffer has this page, or is reading it.
+pub fn has(mut tag: BufferTag) -> bool {
+    // SAFETY: as in `PrefetchSharedBuffer`. The lookup has its partition locked.
+    unsafe {
+        let hash = pg_sys::BufTableHashCode(&raw mut tag);
+        pg_sys::LWLockAcquire(mapping_lock(hash), LWLockMode::LW_SHARED);
+        let index = pg_sys::BufTableLookup(&raw mut tag, hash);
+        pg_sys::LWLockRelease(mapping_lock(hash));
+        0 <= index
+    }
+}
+
+/// `BufMappingPartitionLock`.
+fn mapping_lock(hash: u32) -> *mut pg_sys::LWLock {
+    let index = pg_sys::BUFFER_MAPPING_LWLOCK_OFFSET + hash % pg_sys::NUM_BUFFER_PARTITIONS;
+    // SAFETY: PostgreSQL's array has a lock for each partition.
+    unsafe { &raw mut (*pg_sys::MainLWLockArray.add(index as usize)).lock }
 }

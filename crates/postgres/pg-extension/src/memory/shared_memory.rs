@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 
 use load_sample::{QueryTable, SharedText};
+use pg_scan::placement::PushedTables;
 use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
 
@@ -45,6 +46,7 @@ struct Shared {
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
     queries: *mut QueryTable,
+    pushed_tables: *mut PushedTables,
     logins: *mut [Login],
     pause_state: *mut PauseState,
     client_states: *mut [ClientState],
@@ -143,6 +145,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         held_since: arena.take(1),
         direct_clients: arena.take(1),
         queries: arena.take(1),
+        pushed_tables: arena.take(1),
         // SAFETY: a plain variable that is fixed when the server starts.
         logins: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
         pause_state: arena.take(1),
@@ -237,6 +240,12 @@ pub fn counters() -> &'static Counters {
 pub fn queries() -> &'static QueryTable {
     // SAFETY: as in `counters`.
     unsafe { &*shared().queries }
+}
+
+/// The tables that parallel query has recently scanned in storage.
+pub fn pushed_tables() -> &'static PushedTables {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().pushed_tables }
 }
 
 /// The logins of the client backends, by the number of their `PGPROC`.

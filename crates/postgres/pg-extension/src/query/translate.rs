@@ -14,7 +14,7 @@ mod locale;
 mod tree;
 mod values;
 
-use pg_scan::config::{DEPTH_MAX, PATTERNS_BYTES_MAX, STEPS_MAX};
+use pg_scan::config::{DEPTH_MAX, STEPS_MAX};
 use pg_scan::program::{ColumnIndex, Comparison, Expression};
 use pg_scan::value::{Type, Value};
 use pgrx::pg_sys::{self, BoolExprType, BoolTestType, Datum, EState, Index, Node, NullTestType, Oid};
@@ -279,7 +279,7 @@ impl<'a> Translator<'a> {
         };
         // A pattern that ends with its escape character is an error for some texts.
         let final_backslashes_count = pattern.iter().rev().take_while(|&&byte| byte == b'\\').count();
-        require(final_backslashes_count % 2 == 0 && pattern.len() <= PATTERNS_BYTES_MAX)?;
+        require(final_backslashes_count % 2 == 0)?;
         Some(Expression::Like(text, pattern, encoding))
     }
 

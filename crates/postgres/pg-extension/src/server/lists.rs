@@ -1,19 +1,27 @@
 //! PostgreSQL's lists as Rust's.
 
-use pgrx::pg_sys::List;
+use pgrx::pg_sys::{List, ListCell};
+
+/// The elements of a list, without a copy.
+///
+/// # Safety
+/// `list` must be a list that does not change while the result is used, or null, which is the empty one.
+pub unsafe fn cells<'a>(list: *mut List) -> &'a [ListCell] {
+    // SAFETY: a list has as many elements as it says.
+    unsafe {
+        list.as_ref().map_or(&[], |list| {
+            std::slice::from_raw_parts(list.elements, list.length as usize)
+        })
+    }
+}
 
 /// The elements of a list of pointers.
 ///
 /// # Safety
 /// `list` must be such a list, or null, which is the empty one.
 pub unsafe fn pointers<T>(list: *mut List) -> Vec<*mut T> {
-    // SAFETY: a list has as many elements as it says.
-    unsafe {
-        let count = list.as_ref().map_or(0, |list| list.length as usize);
-        (0..count)
-            .map(|at| (*(*list).elements.add(at)).ptr_value.cast())
-            .collect()
-    }
+    // SAFETY: the caller vouches for the kind of list.
+    unsafe { cells(list).iter().map(|cell| cell.ptr_value.cast()).collect() }
 }
 
 /// A list of these pointers in the current memory context.

@@ -115,6 +115,7 @@ pub extern "C-unwind" fn borealis_evict_all(_call: FunctionCallInfo) -> Datum {
             "",
         ),
     };
+    shared_memory::pushed_tables().clear();
     datum(relations.into_iter().filter(|relation| evict(*relation)).count() as i64)
 }
 

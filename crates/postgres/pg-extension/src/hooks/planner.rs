@@ -1,0 +1,40 @@
+//! `planner_hook`: PostgreSQL plans a statement.
+
+use std::ffi::{c_char, c_int};
+
+use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
+
+use crate::query::eligibility;
+
+static mut PREVIOUS: pg_sys::planner_hook_type = None;
+
+// Declared without the binding's error guard.
+unsafe extern "C-unwind" {
+    fn standard_planner(
+        query: *mut Query,
+        text: *const c_char,
+        options: c_int,
+        parameters: ParamListInfo,
+    ) -> *mut PlannedStmt;
+}
+
+/// Installs the hook. Runs in the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and the postmaster has one thread.
+    unsafe {
+        PREVIOUS = pg_sys::planner_hook;
+        pg_sys::planner_hook = Some(dispatch);
+    }
+}
+
+/// This frame has no guard and no destructor, so that the statement's error keeps all its fields (see `process_utility`).
+unsafe extern "C-unwind" fn dispatch(
+    query: *mut Query,
+    text: *const c_char,
+    options: c_int,
+    parameters: ParamListInfo,
+) -> *mut PlannedStmt {
+    // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
+    let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
+    eligibility::while_planning(query, options.cast_unsigned(), plan)
+}

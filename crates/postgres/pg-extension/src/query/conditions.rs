@@ -1,0 +1,85 @@
+//! Which of a scan's conditions the evaluator takes.
+//!
+//! Invariant: a condition that could fail or have an effect sees exactly the rows that it sees in a sequential scan.
+
+use pgrx::pg_sys::{self, Index, List, Node, NodeTag, RestrictInfo};
+
+use crate::query::translate;
+use crate::server::lists;
+
+/// The conditions that are tested for each row. The planner tests the others once, above the scan.
+///
+/// # Safety
+/// `restrictions` must be a list of `RestrictInfo`.
+pub unsafe fn per_row<'a>(restrictions: *mut List) -> Vec<&'a RestrictInfo> {
+    // SAFETY: the caller vouches for the list.
+    unsafe {
+        let all = lists::pointers::<RestrictInfo>(restrictions).into_iter();
+        all.map(|condition| &*condition)
+            .filter(|condition| !condition.pseudoconstant)
+            .collect()
+    }
+}
+
+/// The positions of the conditions that the evaluator takes.
+///
+/// # Safety
+/// The conditions must be those of the relation `relid`, in their order of execution.
+pub unsafe fn evaluated(conditions: &[&RestrictInfo], relid: Index) -> Vec<usize> {
+    let mut positions = Vec::new();
+    let mut passed_level = None;
+    for (position, condition) in conditions.iter().enumerate() {
+        // `EXPLAIN ANALYZE` shows why pages were handed back, so no condition may overtake a row security policy.
+        if passed_level.is_some_and(|level| level != condition.security_level) {
+            break;
+        }
+        // SAFETY: the clause is a planned expression.
+        unsafe {
+            if translate::is_supported(condition.clause.cast(), relid) {
+                positions.push(position);
+            } else if is_harmless(condition.clause.cast()) {
+                passed_level = Some(condition.security_level);
+            } else {
+                break;
+            }
+        }
+    }
+    positions
+}
+
+/// Whether an expression can neither fail nor have an effect, so that it may be evaluated for more or fewer rows.
+///
+/// # Safety
+/// `node` must be a planned expression, a target entry, or a list of those.
+pub unsafe fn is_harmless(node: *mut Node) -> bool {
+    // SAFETY: each node is cast to the type that its tag names.
+    unsafe {
+        pg_sys::check_stack_depth();
+        let is_harmless_call = |operator, arguments: *mut List| {
+            let function = pg_sys::get_opcode(operator);
+            pg_sys::get_func_leakproof(function)
+                && pg_sys::func_volatile(function) as u8 != pg_sys::PROVOLATILE_VOLATILE
+                && is_harmless(arguments.cast())
+        };
+        match node.as_ref().map_or(NodeTag::T_List, |node| node.type_) {
+            NodeTag::T_Var | NodeTag::T_Const => true,
+            NodeTag::T_Param => (*node.cast::<pg_sys::Param>()).paramkind == pg_sys::ParamKind::PARAM_EXTERN,
+            NodeTag::T_List => lists::pointers(node.cast())
+                .into_iter()
+                .all(|element| is_harmless(element)),
+            NodeTag::T_TargetEntry => is_harmless((*node.cast::<pg_sys::TargetEntry>()).expr.cast()),
+            NodeTag::T_RelabelType => is_harmless((*node.cast::<pg_sys::RelabelType>()).arg.cast()),
+            NodeTag::T_NullTest => is_harmless((*node.cast::<pg_sys::NullTest>()).arg.cast()),
+            NodeTag::T_BoolExpr => is_harmless((*node.cast::<pg_sys::BoolExpr>()).args.cast()),
+            NodeTag::T_OpExpr => {
+                let call = &*node.cast::<pg_sys::OpExpr>();
+                is_harmless_call(call.opno, call.args)
+            }
+            NodeTag::T_ScalarArrayOpExpr => {
+                let call = &*node.cast::<pg_sys::ScalarArrayOpExpr>();
+                is_harmless_call(call.opno, call.args)
+            }
+            _ => false,
+        }
+    }
+}

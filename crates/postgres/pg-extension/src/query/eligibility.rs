@@ -1,0 +1,110 @@
+//! The scans that parallel query may take over. All others keep PostgreSQL's own plan nodes.
+
+use std::collections::BTreeSet;
+use std::ptr::null_mut;
+use std::sync::atomic::AtomicPtr;
+use std::sync::atomic::Ordering::Relaxed;
+
+use pgrx::pg_sys::{self, CmdType, Index, List, PlannerInfo, Query, RTEKind, RelOptInfo, RelOptKind};
+
+use crate::query::settings;
+
+/// The statement that is being planned, unless it is for a cursor. The pointer is only compared.
+static FORWARD_STATEMENT: AtomicPtr<Query> = AtomicPtr::new(null_mut());
+
+/// Plans a statement with these cursor options, which the planner does not pass on to its other hooks.
+///
+/// A cursor that declares nothing can scroll if its plan can, so it must keep its plan. An error may pass over this frame. If a
+/// function catches it while an outer statement is planned, the rest of that statement does without parallel query.
+pub fn while_planning<R>(statement: *mut Query, options: u32, plan: impl FnOnce() -> R) -> R {
+    let is_forward = options & (pg_sys::CURSOR_OPT_PARALLEL_OK | pg_sys::CURSOR_OPT_NO_SCROLL) != 0
+        && options & (pg_sys::CURSOR_OPT_SCROLL | pg_sys::CURSOR_OPT_FAST_PLAN) == 0;
+    let outer = FORWARD_STATEMENT.load(Relaxed);
+    FORWARD_STATEMENT.store(if is_forward { statement } else { null_mut() }, Relaxed);
+    let planned = plan();
+    FORWARD_STATEMENT.store(outer, Relaxed);
+    planned
+}
+
+/// Whether every eligible scan is taken over, whatever the gain.
+pub fn is_forced() -> bool {
+    settings::min_table_blocks() == 0
+}
+
+/// Whether parallel query may scan this relation.
+///
+/// # Safety
+/// `rel` must be a relation of `root`, with its size estimated.
+pub unsafe fn is_eligible(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> bool {
+    // SAFETY: the planner's structures are valid, and a simple relation has an entry in the range table.
+    unsafe {
+        let is_supplied = |number| {
+            0 <= number || [pg_sys::SelfItemPointerAttributeNumber, pg_sys::TableOidAttributeNumber].contains(&number)
+        };
+        settings::is_enabled()
+            && settings::min_table_blocks() <= (*rel).pages
+            && pg_sys::enable_seqscan
+            && pg_sys::old_snapshot_threshold < 0
+            && matches!(
+                (*rel).reloptkind,
+                RelOptKind::RELOPT_BASEREL | RelOptKind::RELOPT_OTHER_MEMBER_REL
+            )
+            && (*rel).lateral_relids.is_null()
+            && only_reads_forward(&*root)
+            && is_user_heap(&**(*root).simple_rte_array.add((*rel).relid as usize))
+            && !pg_sys::is_dummy_rel(rel)
+            && {
+                let conditions = pg_sys::extract_actual_clauses((*rel).baserestrictinfo, false);
+                attributes(&[(*(*rel).reltarget).exprs, conditions], (*rel).relid)
+                    .into_iter()
+                    .all(is_supplied)
+            }
+    }
+}
+
+/// The numbers of a relation's attributes that these expressions use. Zero is the whole row, and system columns are negative.
+///
+/// # Safety
+/// The lists must consist of planned expressions or target entries.
+pub unsafe fn attributes(lists: &[*mut List], relid: Index) -> BTreeSet<i32> {
+    // SAFETY: `pull_varattnos` accepts such lists, and null is the empty set.
+    unsafe {
+        let mut set = null_mut();
+        for list in lists {
+            pg_sys::pull_varattnos(list.cast(), relid, &raw mut set);
+        }
+        let next = |previous: &i32| Some(pg_sys::bms_next_member(set, *previous)).filter(|member| 0 <= *member);
+        let members = std::iter::successors(next(&-1), next);
+        members
+            .map(|member| member + pg_sys::FirstLowInvalidHeapAttributeNumber)
+            .collect()
+    }
+}
+
+/// Whether neither this query level nor an outer one locks or changes rows, which EvalPlanQual would check again, or is a cursor.
+unsafe fn only_reads_forward(root: &PlannerInfo) -> bool {
+    // SAFETY: each level has a query, and its parent outlives it.
+    unsafe {
+        matches!((*root.parse).commandType, CmdType::CMD_SELECT | CmdType::CMD_INSERT)
+            && root.rowMarks.is_null()
+            && match root.parent_root.as_ref() {
+                Some(parent) => only_reads_forward(parent),
+                None => root.parse == FORWARD_STATEMENT.load(Relaxed),
+            }
+    }
+}
+
+unsafe fn is_user_heap(entry: &pg_sys::RangeTblEntry) -> bool {
+    let is_table = entry.rtekind == RTEKind::RTE_RELATION
+        && matches!(entry.relkind as u8, pg_sys::RELKIND_RELATION | pg_sys::RELKIND_MATVIEW);
+    if !is_table || entry.inh || !entry.tablesample.is_null() || entry.relid.to_u32() < pg_sys::FirstNormalObjectId {
+        return false;
+    }
+    // SAFETY: the planner holds a lock on each table of its range table.
+    unsafe {
+        let table = pg_sys::table_open(entry.relid, pg_sys::NoLock as i32);
+        let is_heap = (*table).rd_tableam == pg_sys::GetHeapamTableAmRoutine();
+        pg_sys::table_close(table, pg_sys::NoLock as i32);
+        is_heap
+    }
+}

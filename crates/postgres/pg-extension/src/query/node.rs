@@ -1,0 +1,156 @@
+//! What the executor nodes for rows and for aggregates have in common: their memory, and their callbacks for parallel plans.
+
+use std::ffi::{CStr, c_int, c_void};
+
+use pgrx::pg_sys::{self, CustomExecMethods, CustomScan, CustomScanState, EState, ParallelContext, TupleTableSlot};
+use pgrx::{PgMemoryContexts, pg_guard};
+
+use crate::query::explain;
+use crate::query::page_scan::{PageScan, Shared};
+
+/// A table of callbacks that can be a `static`.
+pub struct Methods<T>(pub T);
+
+// SAFETY: the tables hold only the addresses of functions and of static names, and are never changed.
+unsafe impl<T> Sync for Methods<T> {}
+
+/// An executor node. `Node<()>` is a prefix of all others.
+#[repr(C)]
+pub struct Node<T> {
+    pub base: CustomScanState,
+    pub pages: PageScan,
+    /// The real plan, while a parallel-aware copy stands in for it (see [`begin`]).
+    serial_plan: Option<*mut pg_sys::Plan>,
+    pub state: T,
+}
+
+impl<T> Node<T> {
+    /// # Safety
+    /// [`create`] must have made the node, with a state of this type unless that is `()`.
+    #[inline]
+    pub unsafe fn of<'a>(node: *mut CustomScanState) -> &'a mut Node<T> {
+        // SAFETY: the caller vouches for the type.
+        unsafe { &mut *node.cast() }
+    }
+}
+
+/// Completes a node's own callbacks with the common ones.
+pub const fn methods(
+    name: &'static CStr,
+    begin: unsafe extern "C-unwind" fn(*mut CustomScanState, *mut EState, c_int),
+    execute: unsafe extern "C-unwind" fn(*mut CustomScanState) -> *mut TupleTableSlot,
+    end: unsafe extern "C-unwind" fn(*mut CustomScanState),
+    rescan: unsafe extern "C-unwind" fn(*mut CustomScanState),
+) -> Methods<CustomExecMethods> {
+    Methods(CustomExecMethods {
+        CustomName: name.as_ptr(),
+        BeginCustomScan: Some(begin),
+        ExecCustomScan: Some(execute),
+        EndCustomScan: Some(end),
+        ReScanCustomScan: Some(rescan),
+        MarkPosCustomScan: None,
+        RestrPosCustomScan: None,
+        EstimateDSMCustomScan: Some(shared_bytes),
+        InitializeDSMCustomScan: Some(share),
+        ReInitializeDSMCustomScan: Some(share),
+        InitializeWorkerCustomScan: Some(attach),
+        ShutdownCustomScan: Some(shut_down),
+        ExplainCustomScan: Some(show),
+    })
+}
+
+/// Makes a node that is dropped with the current memory context, since `EndCustomScan` does not run after an error.
+///
+/// # Safety
+/// The current memory context must be the query's, as it is in `CreateCustomScanState`.
+pub unsafe fn create<T>(methods: &'static Methods<CustomExecMethods>, state: T) -> *mut pg_sys::Node {
+    let mut base = CustomScanState::default();
+    base.ss.ps.type_ = pg_sys::NodeTag::T_CustomScanState;
+    base.methods = &methods.0;
+    let node = Node {
+        base,
+        pages: PageScan::default(),
+        serial_plan: None,
+        state,
+    };
+    PgMemoryContexts::CurrentMemoryContext
+        .leak_and_drop_on_delete(node)
+        .cast()
+}
+
+/// Connects the node with its table.
+///
+/// Workers also run nodes that are not parallel aware, and `execParallel.c` gives those no shared memory. So that `EXPLAIN ANALYZE`
+/// can count their pages, such a node passes for parallel aware until it is shut down.
+///
+/// # Safety
+/// This must be called from `BeginCustomScan` of a node from [`create`], with a heap that the executor has opened.
+pub unsafe fn begin(node: *mut CustomScanState, table: pg_sys::Relation) {
+    // SAFETY: the node has its plan and its executor state. The plan may be cached, so only a copy is changed.
+    unsafe {
+        let this = Node::<()>::of(node);
+        this.pages.begin(node.cast(), table);
+        let (plan, estate) = (this.base.ss.ps.plan, &*this.base.ss.ps.state);
+        let is_parallel = (*estate.es_plannedstmt).parallelModeNeeded || 0 <= pg_sys::ParallelWorkerNumber;
+        let is_run = estate.es_top_eflags.cast_unsigned() & pg_sys::EXEC_FLAG_EXPLAIN_ONLY == 0;
+        if estate.es_instrument != 0 && is_parallel && is_run && !(*plan).parallel_aware {
+            let mut copy = *plan.cast::<CustomScan>();
+            copy.scan.plan.parallel_aware = true;
+            this.base.ss.ps.plan = allocate(copy).cast();
+            this.serial_plan = Some(plan);
+        }
+    }
+}
+
+/// Moves one of PostgreSQL's structures into the current memory context.
+pub fn allocate<T: Copy>(value: T) -> *mut T {
+    const { assert!(align_of::<T>() <= pg_sys::MAXIMUM_ALIGNOF as usize) };
+    // SAFETY: `palloc` returns aligned memory of this size, or raises an error.
+    unsafe {
+        let pointer = pg_sys::palloc(size_of::<T>()).cast::<T>();
+        pointer.write(value);
+        pointer
+    }
+}
+
+extern "C-unwind" fn shared_bytes(_: *mut CustomScanState, _: *mut ParallelContext) -> usize {
+    size_of::<Shared>()
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn share(node: *mut CustomScanState, _context: *mut ParallelContext, shared: *mut c_void) {
+    // SAFETY: the leader calls this before it launches workers, and shuts the node down before it unmaps the memory.
+    unsafe {
+        let node = Node::<()>::of(node);
+        node.pages.share(shared.cast(), node.serial_plan.is_none());
+    }
+}
+
+unsafe extern "C-unwind" fn attach(node: *mut CustomScanState, _: *mut pg_sys::shm_toc, shared: *mut c_void) {
+    // SAFETY: `share` has initialized the memory, which a worker maps until it exits.
+    unsafe { Node::<()>::of(node).pages.attach(shared.cast()) }
+}
+
+/// PostgreSQL also calls this after each partial fetch from a portal, so the scan must be able to continue.
+#[pg_guard]
+unsafe extern "C-unwind" fn shut_down(node: *mut CustomScanState) {
+    // SAFETY: only nodes from `create` have this callback.
+    let node = unsafe { Node::<()>::of(node) };
+    node.pages.detach();
+    if let Some(plan) = node.serial_plan.take() {
+        node.base.ss.ps.plan = plan;
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn show(
+    node: *mut CustomScanState,
+    _ancestors: *mut pg_sys::List,
+    output: *mut pg_sys::ExplainState,
+) {
+    // SAFETY: only nodes from `create` have this callback, and the output is PostgreSQL's own.
+    unsafe {
+        let node = Node::<()>::of(node);
+        explain::show(&node.base.ss.ps, node.pages.counts(), output);
+    }
+}

@@ -1,0 +1,268 @@
+//! Runs the scan of rows.
+//!
+//! A row reaches a virtual slot either from the evaluator, or from a page that was handed back, after PostgreSQL has tested the
+//! conditions up to the last one of the evaluator. The remaining conditions and the projection then run on that slot.
+
+use std::ffi::{CStr, c_int};
+use std::ops::Range;
+use std::ptr::null_mut;
+
+use pg_scan::bloom::BloomFilter;
+use pg_scan::program::{ColumnIndex, Expression, Output, Program};
+use pgrx::pg_guard;
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{
+    self, CustomScan, CustomScanState, List, NodeTag, PlanState, ScanDirection, TableScanDesc, TupleTableSlot,
+};
+
+use crate::query::node::{self, Methods, Node};
+use crate::query::page_scan::Step;
+use crate::query::rows::expressions;
+use crate::query::rows::slot::{self, Filler};
+use crate::query::{conditions, eligibility, translate};
+use crate::server::lists;
+
+pub const NAME: &CStr = c"Parallel Query";
+
+static METHODS: Methods<pg_sys::CustomExecMethods> = node::methods(NAME, begin, execute, end, rescan);
+
+// Declared without the binding's error guard.
+unsafe extern "C-unwind" {
+    fn heap_getnextslot(scan: TableScanDesc, direction: ScanDirection::Type, slot: *mut TupleTableSlot) -> bool;
+    fn ProcessInterrupts();
+}
+
+#[derive(Default)]
+struct RowScan {
+    /// The conditions of the evaluator, and the others.
+    evaluated: Vec<*mut pg_sys::Node>,
+    remaining: *mut List,
+    join_keys: Vec<Vec<Expression>>,
+    projection: Vec<ColumnIndex>,
+    /// Fills the scan slot, or the result slot if nothing is left to compute.
+    filler: Filler,
+    /// The slot and the conditions for pages that are handed back.
+    tuple_slot: *mut TupleTableSlot,
+    tuple_conditions: *mut pg_sys::ExprState,
+    source: Source,
+}
+
+/// Where the rows of the current page come from.
+#[derive(Default)]
+enum Source {
+    #[default]
+    None,
+    Evaluated {
+        block: u32,
+        rows: Range<usize>,
+    },
+    HandedBack(TableScanDesc),
+}
+
+/// Whether this node is a scan of rows.
+///
+/// # Safety
+/// `node` must be an initialized executor node.
+pub unsafe fn is_node(node: *mut PlanState) -> bool {
+    // SAFETY: the tag is checked before the cast.
+    unsafe {
+        (*node).type_ == NodeTag::T_CustomScanState
+            && std::ptr::eq((*node.cast::<CustomScanState>()).methods, &METHODS.0)
+    }
+}
+
+/// Registers the keys of a join above the node, and returns the index for their Bloom filter. Returns `None` for another kind of
+/// node, or if removing rows early could hide an error or an effect.
+///
+/// # Safety
+/// `node` must be an initialized executor node that has not run yet.
+pub unsafe fn add_join_keys(node: *mut PlanState, keys: Vec<Expression>) -> Option<usize> {
+    // SAFETY: the kind of node is checked before the cast, and both lists belong to its plan.
+    unsafe {
+        let scan = is_node(node).then(|| &mut Node::<RowScan>::of(node.cast()).state)?;
+        let is_harmless = conditions::is_harmless(scan.remaining.cast())
+            && conditions::is_harmless((*(*node).plan).targetlist.cast());
+        is_harmless.then(|| {
+            scan.join_keys.push(keys);
+            scan.join_keys.len() - 1
+        })
+    }
+}
+
+/// Sets a join's filter, which survives rescans. If one is replaced or withdrawn, the node must be rescanned before its next row.
+///
+/// # Safety
+/// [`add_join_keys`] must have returned `index` for this node.
+pub unsafe fn set_bloom_filter(node: *mut PlanState, index: usize, filter: Option<BloomFilter>) {
+    // SAFETY: `add_join_keys` has checked the kind of node.
+    unsafe { Node::<RowScan>::of(node.cast()) }
+        .pages
+        .set_bloom_filter(index, filter);
+}
+
+/// `CreateCustomScanState`.
+#[pg_guard]
+pub unsafe extern "C-unwind" fn create(_plan: *mut CustomScan) -> *mut pg_sys::Node {
+    // SAFETY: the executor initializes its nodes in the query's memory context.
+    unsafe { node::create(&METHODS, RowScan::default()) }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sys::EState, _flags: c_int) {
+    // SAFETY: `ExecInitCustomScan` has opened the table, made both slots virtual, and compiled the plan's expressions.
+    unsafe {
+        let (plan, table) = (&*(*node).ss.ps.plan.cast::<CustomScan>(), (*node).ss.ss_currentRelation);
+        node::begin(node, table);
+
+        let all = lists::pointers::<pg_sys::Node>(plan.scan.plan.qual);
+        let positions: Vec<_> = lists::cells(plan.custom_private)
+            .iter()
+            .map(|cell| cell.int_value as usize)
+            .collect();
+        let others = (0..all.len()).filter(|position| !positions.contains(position));
+        let remaining = lists::from_pointers(others.map(|position| all[position]));
+        let mut tuple_conditions = null_mut();
+        if let Some(&last) = positions.last() {
+            expressions::replace_conditions(node.cast(), remaining);
+            tuple_conditions =
+                expressions::compile_for_tuples(node.cast(), lists::from_pointers(all[..=last].iter().copied()));
+        }
+
+        let (descriptor, targets) = ((*table).rd_att, plan.scan.plan.targetlist);
+        let used = eligibility::attributes(&[targets, remaining], plan.scan.scanrelid);
+        let attributes = (*descriptor).attrs.as_slice((*descriptor).natts as usize).iter();
+        let projection: Vec<_> = attributes
+            .filter(|attribute| used.contains(&attribute.attnum.into()) || used.contains(&0) && !attribute.attisdropped)
+            .map(|attribute| ColumnIndex(attribute.attnum as u16 - 1))
+            .collect();
+        let scan_slot = (*node).ss.ss_ScanTupleSlot;
+        let in_place = projection.iter().map(|&column| (column.0.into(), column));
+        let mut filler = Filler::new(scan_slot, descriptor, &projection, in_place.collect());
+        if remaining.is_null()
+            && let Some(columns) = plain_columns(targets, descriptor)
+        {
+            filler = Filler::new((*node).ss.ps.ps_ResultTupleSlot, descriptor, &projection, columns);
+        }
+
+        Node::of(node).state = RowScan {
+            evaluated: positions.iter().map(|&position| all[position]).collect(),
+            remaining,
+            projection,
+            filler,
+            tuple_slot: pg_sys::table_slot_create(table, &raw mut (*estate).es_tupleTable),
+            tuple_conditions,
+            ..RowScan::default()
+        };
+    }
+}
+
+/// The position and the column of each target, if all are ordinary columns that `CheckVarSlotCompatibility` would accept.
+unsafe fn plain_columns(targets: *mut List, table: pg_sys::TupleDesc) -> Option<Vec<(usize, ColumnIndex)>> {
+    // SAFETY: the list has target entries, and an expression's tag is checked before the cast.
+    unsafe {
+        let attributes = (*table).attrs.as_slice((*table).natts as usize);
+        let column = |(position, target): (usize, *mut pg_sys::TargetEntry)| {
+            let expression = (*target).expr;
+            let variable = ((*expression).type_ == NodeTag::T_Var).then(|| &*expression.cast::<pg_sys::Var>())?;
+            let index = u16::try_from(variable.varattno - 1).ok()?;
+            (attributes.get(usize::from(index))?.atttypid == variable.vartype).then_some((position, ColumnIndex(index)))
+        };
+        lists::pointers(targets).into_iter().enumerate().map(column).collect()
+    }
+}
+
+/// This frame has no guard and no destructor, so that the error of an expression keeps all its fields.
+unsafe extern "C-unwind" fn execute(node: *mut CustomScanState) -> *mut TupleTableSlot {
+    // SAFETY: `begin` has prepared the slots and the conditions. A row's page stays unchanged or pinned until the next call.
+    unsafe {
+        let scan_slot = (*node).ss.ss_ScanTupleSlot;
+        loop {
+            if (&raw const pg_sys::InterruptPending).read_volatile() != 0 {
+                ProcessInterrupts();
+            }
+            let Node::<RowScan> { pages, state: scan, .. } = Node::of(node);
+            if let Source::Evaluated { block, rows } = &mut scan.source
+                && let Some(row) = rows.next()
+                && let Some((rows, page)) = pages.rows()
+            {
+                scan.filler.store_evaluated(rows, row, page);
+                pgrx::itemptr::item_pointer_set_all(&mut (*scan_slot).tts_tid, *block, rows.item(row));
+            } else if let Source::HandedBack(tuples) = scan.source
+                && heap_getnextslot(tuples, ScanDirection::ForwardScanDirection, scan.tuple_slot)
+            {
+                if !expressions::passes(node.cast(), scan.tuple_conditions, scan.tuple_slot) {
+                    continue;
+                }
+                scan.filler.store_tuple(scan.tuple_slot);
+                (*scan_slot).tts_tid = (*scan.tuple_slot).tts_tid;
+            } else if guarded(|| next_page(node)) {
+                continue;
+            } else {
+                slot::clear(scan_slot);
+                return null_mut();
+            }
+            if scan.filler.slot != scan_slot {
+                // `WHERE CURRENT OF` can name a portal of the protocol, and looks for the row's position in the scan slot.
+                slot::mark_stored(scan_slot);
+                return scan.filler.slot;
+            }
+            // An `INSERT` above may have overwritten this in the previous row.
+            (*scan_slot).tts_tableOid = (*(*node).ss.ss_currentRelation).rd_id;
+            if expressions::passes(node.cast(), (*node).ss.ps.qual, scan_slot) {
+                return expressions::project(node.cast(), scan_slot);
+            }
+        }
+    }
+}
+
+/// Moves to the next page that may have rows, and returns whether there is one.
+unsafe fn next_page(node: *mut CustomScanState) -> bool {
+    // SAFETY: the executor runs the node, and the conditions are those that the planner found supported.
+    unsafe {
+        let (estate, table) = ((*node).ss.ps.state, (*node).ss.ss_currentRelation);
+        let Node::<RowScan> { pages, state: scan, .. } = Node::of(node);
+        let step = pages.next(&mut || {
+            let conditions = scan
+                .evaluated
+                .iter()
+                .map(|&condition| translate::expression(condition, estate));
+            Some(Program {
+                conditions: conditions.collect::<Option<_>>()?,
+                columns: translate::columns((*table).rd_att),
+                join_keys: scan.join_keys.clone(),
+                output: Output::Rows(scan.projection.clone()),
+            })
+        });
+        scan.source = match step {
+            Some(Step::Rows(block)) => Source::Evaluated {
+                block,
+                rows: 0..pages.rows().expect("the step has rows").0.len(),
+            },
+            Some(Step::HandedBack(block)) => Source::HandedBack(pages.scan_block(block)),
+            Some(Step::Groups(_)) => unreachable!("a program for rows has no groups"),
+            None => Source::None,
+        };
+        step.is_some()
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn rescan(node: *mut CustomScanState) {
+    // SAFETY: `begin` has prepared the node. `ExecReScan` clears the set of changed parameters only after this call.
+    unsafe {
+        let node = Node::<RowScan>::of(node);
+        node.state.source = Source::None;
+        slot::clear(node.state.tuple_slot);
+        slot::clear(node.base.ss.ss_ScanTupleSlot);
+        // As for an index scan's keys, a stable function is called again. The statement may have changed a setting that it reads.
+        let is_mutable = |&condition| pg_sys::contain_mutable_functions(condition);
+        node.pages
+            .rescan(!node.base.ss.ps.chgParam.is_null() || node.state.evaluated.iter().any(is_mutable));
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn end(node: *mut CustomScanState) {
+    // SAFETY: only nodes from `create` have this callback.
+    unsafe { Node::<RowScan>::of(node) }.pages.end();
+}
