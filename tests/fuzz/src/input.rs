@@ -38,3 +38,8 @@ impl<'a> Input<'a> {
         self.rest.is_empty()
     }
 }
+
+/// The bytes that [`Input::part`] reads.
+pub(crate) fn part(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u16).to_le_bytes(), bytes].concat()
+}

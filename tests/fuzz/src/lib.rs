@@ -20,6 +20,7 @@ mod objects;
 mod pages;
 mod protocol;
 mod regions;
+mod scan;
 mod seeds;
 mod server_request;
 mod store;
@@ -59,6 +60,9 @@ pub const TARGETS: &[Target] = &[
     target_of("wire-messages", wire::messages),
     target_of("wire-batch", wire::batch),
     target_of("wire-broker", wire::broker),
+    target_of("scan-context", |data| _ = scan::context(data)),
+    target_of("scan-page", |data| _ = scan::page(data)),
+    target_of("scan-reply", |data| _ = scan::reply(data)),
     target_of("segment-state", wire::segment_state),
     target_of("volume-record", wire::volume_record),
     target_of("key-envelope", |data| _ = envelope::open(data)),

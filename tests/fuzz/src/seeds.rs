@@ -8,6 +8,7 @@ mod values;
 
 use pg_wal::resource_manager;
 
+use crate::input::part;
 use crate::store;
 
 pub(crate) use log::WORKLOAD_START;
@@ -38,6 +39,9 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "wire-messages" => messages::all_messages(),
         "wire-batch" => vec![unsealed(values::batch().bytes())],
         "wire-broker" => messages::broker(),
+        "scan-context" => crate::scan::context_seeds(),
+        "scan-page" => crate::scan::page_seeds(),
+        "scan-reply" => crate::scan::reply_seeds(),
         "segment-state" => vec![values::segment_state()],
         "key-envelope" => vec![crate::envelope::SEED.to_vec()],
         "volume-record" => vec![values::volume_descriptor()],
@@ -60,10 +64,6 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "aws-request" => crate::aws::seeds(),
         other => unreachable!("there is no target {other}"),
     }
-}
-
-fn part(bytes: &[u8]) -> Vec<u8> {
-    [&(bytes.len() as u16).to_le_bytes(), bytes].concat()
 }
 
 /// Without its checksum, which the targets put there.

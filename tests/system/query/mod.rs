@@ -2,5 +2,6 @@
 
 mod answers;
 mod differential;
+mod faults;
 mod pages;
 mod settings;

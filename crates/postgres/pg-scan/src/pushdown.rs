@@ -254,3 +254,6 @@ impl<T: Transactions> Pushdown<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
