@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -43,7 +44,7 @@ impl Backend for Local {
             kind,
             name,
             api_server::daemon(home, operations),
-            Vec::new(),
+            vec![Arc::new(pg_scan::HeapScanner)],
         ))
     }
 }
