@@ -382,7 +382,7 @@ impl Section {
 /// The bytes that were packed.
 pub(crate) fn unpack(packed: &[u8]) -> Result<Bytes, String> {
     let compressed = Compressed::new(packed)?;
-    let mut bytes = buffer(compressed.room_bytes());
+    let mut bytes = buffer(compressed.length);
     let length = compressed.decompress_into(&mut bytes)?;
     bytes.truncate(length);
     Ok(bytes.into())

@@ -16,6 +16,7 @@ mod log;
 mod pages;
 mod repair;
 mod rest;
+mod runs;
 mod scrub;
 mod sharing;
 mod sparse;

@@ -112,8 +112,8 @@ impl<'a> Cursor<'a> {
         let compressed = Compressed::new(&packed).map_err(corrupt)?;
         let free = self.buffers.iter().position(Bytes::is_unique);
         let mut buffer = free.map_or_else(BytesMut::new, |free| self.buffers.swap_remove(free).into());
-        if buffer.len() < compressed.room_bytes() {
-            buffer = BytesMut::zeroed(buffer_bytes(compressed.room_bytes()));
+        if buffer.len() < compressed.length {
+            buffer = BytesMut::zeroed(buffer_bytes(compressed.length));
         }
         let length = compressed.decompress_into(&mut buffer).map_err(corrupt)?;
         let buffer = buffer.freeze();
