@@ -48,7 +48,9 @@ fn decode(mut input: &[u8], output: &mut [u8]) -> Option<usize> {
         (input, end) = decode_while_short(input, output, end);
         let token = usize::from(*input.split_off_first()?);
         let literal_bytes = read_length(token >> 4, &mut input)?;
-        output.get_mut(end..end + literal_bytes)?.copy_from_slice(input.split_off(..literal_bytes)?);
+        output
+            .get_mut(end..end + literal_bytes)?
+            .copy_from_slice(input.split_off(..literal_bytes)?);
         end += literal_bytes;
         if input.is_empty() {
             return Some(end);
@@ -80,7 +82,10 @@ fn decode_short<'a>(input: &'a [u8], output: &mut [u8], end: usize) -> Option<(&
     }
     let (written, free) = output.split_at_mut_checked(end)?;
     let free = free.first_chunk_mut::<{ CHUNK_BYTES + SHORT_MATCH_BYTES }>()?;
-    let distance = usize::from(u16::from_le_bytes([sequence[literal_bytes], sequence[literal_bytes + 1]]));
+    let distance = usize::from(u16::from_le_bytes([
+        sequence[literal_bytes],
+        sequence[literal_bytes + 1],
+    ]));
     let end = end + literal_bytes;
     let from = end.wrapping_sub(distance);
     free[..CHUNK_BYTES].copy_from_slice(&sequence[..CHUNK_BYTES]);
@@ -104,7 +109,10 @@ fn decode_short<'a>(input: &'a [u8], output: &mut [u8], end: usize) -> Option<(&
 /// Copies a match from the start of the window to its last [`TOKEN_MATCH_BYTES`], as for the narrow entries of an index.
 #[inline(always)]
 fn copy_near(window: &mut [u8], match_bytes: usize) -> Option<()> {
-    let distance = window.len().checked_sub(TOKEN_MATCH_BYTES).filter(|distance| 0 < *distance)?;
+    let distance = window
+        .len()
+        .checked_sub(TOKEN_MATCH_BYTES)
+        .filter(|distance| 0 < *distance)?;
     if match_bytes <= distance.min(CHUNK_BYTES) {
         window.copy_within(..CHUNK_BYTES, distance);
     } else {
@@ -130,9 +138,11 @@ fn repeat(window: &mut [u8], mut filled: usize) -> Option<()> {
     match filled {
         0 => return None,
         1 => window.fill(window[0]),
-        _ => while filled < window.len() {
-            window.copy_within(..filled.min(window.len() - filled), filled);
-            filled *= 2;
+        _ => {
+            while filled < window.len() {
+                window.copy_within(..filled.min(window.len() - filled), filled);
+                filled *= 2;
+            }
         }
     }
     Some(())

@@ -104,6 +104,15 @@ fn config(folder: &FilePath, copy: u8, address: &str) -> StorageConfig {
 /// For what happens at once where nothing else goes on: a busy machine with a slow disk may take its time.
 const SOON: Duration = Duration::from_secs(60);
 
+async fn wait_until(condition: impl Fn() -> bool) {
+    let poll = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(SOON, poll).await.unwrap();
+}
+
 /// A node in a thread of its own, as a process would run it.
 struct Running {
     stop: watch::Sender<bool>,
@@ -114,6 +123,10 @@ struct Running {
 
 impl Running {
     fn start(config: StorageConfig) -> Running {
+        Running::with_scanners(config, Vec::new())
+    }
+
+    fn with_scanners(config: StorageConfig, scanners: Vec<Arc<dyn engine::Scanner>>) -> Running {
         let (stop, stopping) = watch::channel(false);
         let engine: Arc<dyn Engine> = Arc::new(Toy);
         let its_engine = engine.clone();
@@ -125,7 +138,7 @@ impl Running {
             runtime.block_on(crate::run(
                 config,
                 vec![its_engine, Arc::new(pg_redo::PostgreSql)],
-                Vec::new(),
+                scanners,
                 Box::new(crate::archives::tests::NoArchives),
                 encryption::Keyring::default(),
                 None,
@@ -176,9 +189,17 @@ impl Caller {
     }
 
     async fn ask(&mut self, request: Request) -> Response {
-        for part in handshake::request_frame(7, &request) {
+        self.send(&request).await;
+        self.receive().await
+    }
+
+    async fn send(&mut self, request: &Request) {
+        for part in handshake::request_frame(7, request) {
             self.stream.write_all(&part).await.unwrap();
         }
+    }
+
+    async fn receive(&mut self) -> Response {
         loop {
             if let Some((number, response)) = handshake::take_response(&mut self.buffer).unwrap() {
                 assert_eq!(number, 7);
@@ -265,63 +286,6 @@ fn appended(copy: u8, complete: u64) -> Response {
         epoch: Epoch::from_raw(1),
         complete: position(complete),
     }
-}
-
-#[tokio::test]
-async fn what_was_acknowledged_and_promised_is_there_after_a_restart() {
-    let folder = Folder::new("restart");
-    let config = config(&folder.0, 1, &free_address().await);
-    let node = Running::start(config.clone());
-    let mut caller = Caller::connect(&config).await;
-    assert_eq!(caller.ask(create(1, &[])).await, Response::SegmentCreated);
-    assert_eq!(
-        caller.ask(append(1, 10, Position::ZERO, Position::ZERO)).await,
-        appended(1, 10)
-    );
-    assert_eq!(
-        caller.ask(append(1, 20, position(10), Position::ZERO)).await,
-        appended(1, 20)
-    );
-    let promise = Request::Promise {
-        segment: segment(1),
-        epoch: Epoch::from_raw(2),
-        path: first_path(),
-        above: Position::ZERO,
-    };
-    let promised = caller.ask(promise.clone()).await;
-    assert!(
-        matches!(&promised, Response::Promised(promised) if promised.held.len() == 2),
-        "{promised:?}"
-    );
-    let second = Running::start(config.clone());
-    assert!(second.end().is_err(), "a second process in the same directory");
-    drop(caller);
-    node.end().unwrap();
-
-    let node = Running::start(config.clone());
-    let mut caller = Caller::connect(&config).await;
-    assert_eq!(caller.ask(promise).await, promised);
-    let fenced = caller.ask(append(1, 30, position(20), Position::ZERO)).await;
-    assert!(
-        matches!(fenced, Response::Refused(Refusal::StaleEpoch { .. })),
-        "{fenced:?}"
-    );
-    let Response::Pages(pages) = caller.ask(read(1, 20)).await else {
-        panic!("no page");
-    };
-    assert_eq!(pages[0].bytes()[0], 20);
-    let Response::FlushHeader { end, marks, .. } = caller
-        .ask(Request::ReadFlushHeader {
-            segment: segment(1),
-            epoch: Epoch::from_raw(1),
-            at: Lsn::from_raw(15),
-        })
-        .await
-    else {
-        panic!("no flush header");
-    };
-    assert_eq!((end, &marks[..]), (position(10), &b"marks"[..]));
-    node.end().unwrap();
 }
 
 #[tokio::test]
@@ -489,4 +453,6 @@ mod copying;
 mod engines;
 mod remote;
 mod repair;
+mod restart;
+mod scans;
 mod streaming;

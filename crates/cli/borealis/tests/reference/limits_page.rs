@@ -573,6 +573,39 @@ fn fixed() -> String {
             "The node stops reading from its connections.",
         ),
         (
+            "Scan requests waiting in a storage node",
+            storage_node::config::SCAN_QUEUE_MAX.to_string(),
+            "Another storage node or the instance evaluates the pages.",
+        ),
+        (
+            "Scan threads of a storage node",
+            format!(
+                "half of the CPUs; {} to {} with the default `memory_bytes`",
+                node.scan_threads_max(1),
+                node.scan_threads_max(usize::MAX)
+            ),
+            "Further scan requests wait.",
+        ),
+        (
+            "Duration of a scan request",
+            time(storage_node::config::SCAN_TIME_MAX),
+            "The remaining pages are requested again.",
+        ),
+        (
+            "Scan programs and filters cached in a storage node",
+            format!(
+                "{} scans, and {}",
+                storage_node::config::SCAN_CONTEXTS_MAX,
+                share(node.scan_context_bytes().into())
+            ),
+            "The least recently used are evicted, and sent again when they are needed.",
+        ),
+        (
+            "Scan results that a storage node has not sent yet",
+            share(node.scan_answer_bytes().into()),
+            "Another storage node or the instance evaluates the pages.",
+        ),
+        (
             "Handshake with a storage node",
             format!(
                 "{}, and {} per message",

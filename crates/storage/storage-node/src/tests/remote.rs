@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use host_link::{Authority, HostLink, Keys, Members, Role, Route};
 use node_link::{Addresses, Caller, Distance, Location, NodeLink};
@@ -10,16 +10,7 @@ use tokio::net::TcpListener;
 use units::{Epoch, SegmentId};
 use wire_format::{Request, Response};
 
-use super::{Folder, Running, SOON, config, free_address};
-
-async fn wait_until(condition: impl Fn() -> bool) {
-    let poll = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(SOON, poll).await.unwrap();
-}
+use super::{Folder, Running, config, free_address, position, scans, wait_until};
 
 #[tokio::test]
 async fn a_remote_caller_is_served_within_its_role_until_its_host_is_removed() {
@@ -73,6 +64,15 @@ async fn a_remote_caller_is_served_within_its_role_until_its_host_is_removed() {
             format!("{refused:?}").contains("the role backup may not"),
             "{refused:?}"
         );
+        let scan = scans::scan_of(position(10), 0, 1, scans::context(1, 0, &[]));
+        for (role, refusal) in [
+            (Role::Backup, "may not"),
+            (Role::Storage, "may not"),
+            (Role::Instance, "UnknownSegment"),
+        ] {
+            let response = connect(role).await.call(scan.clone()).await;
+            assert!(format!("{response:?}").contains(refusal), "{response:?}");
+        }
         let instance = connect(Role::Instance).await;
         assert!(!matches!(instance.call(removal).await.unwrap(), Response::Refused(_)));
         assert!(matches!(instance.call(Request::Status).await, Ok(Response::Status(_))));
