@@ -4,4 +4,5 @@ mod answers;
 mod differential;
 mod faults;
 mod pages;
+mod scans;
 mod settings;
