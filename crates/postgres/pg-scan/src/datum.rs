@@ -50,7 +50,9 @@ impl Layout {
 /// The size of a varlena with this first byte, if it is stored inline with a one-byte header.
 #[inline]
 pub(crate) fn short_varlena_bytes(first: u8) -> Option<u8> {
-    (has_short_header(first) && first != EXTERNAL).then_some(first >> 1)
+    // The rotation moves the inverted flag of a short header to the sign, and `EXTERNAL` becomes zero.
+    let size = (first ^ 1).rotate_right(1);
+    (0 < size.cast_signed()).then_some(size)
 }
 
 /// The size of the header of a varlena with this first byte, unless it is compressed or stored out of line.

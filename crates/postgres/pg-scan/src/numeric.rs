@@ -5,9 +5,11 @@
 use std::cmp::Ordering;
 
 use crate::config::SCALE_MAX;
+use crate::datum::short_varlena_bytes;
+use crate::page::Page;
 use crate::value::Decimal;
 
-const BASE: u16 = 10_000;
+const BASE: u64 = 10_000;
 const FORMAT_MASK: u16 = 0xC000;
 const LONG_NEGATIVE: u16 = 0x4000;
 const SHORT: u16 = 0x8000;
@@ -24,6 +26,17 @@ static POWERS_OF_TEN: [i128; SCALE_MAX as usize + 1] = {
         exponent += 1;
     }
     powers
+};
+
+/// 2⁶³ divided by each power of ten, rounded up. Multiplying by it divides a multiple of that power below 2⁶³ exactly.
+static RECIPROCALS: [u64; 16] = {
+    let mut reciprocals = [0; _];
+    let mut exponent = 0;
+    while exponent < reciprocals.len() {
+        reciprocals[exponent] = (1_u64 << 63).div_ceil(POWERS_OF_TEN[exponent] as u64);
+        exponent += 1;
+    }
+    reciprocals
 };
 
 /// Decodes the bytes that follow the varlena header. `None` stands for NaN, an infinity, too many digits or damage.
@@ -65,59 +78,38 @@ pub fn decode(content: &[u8]) -> Option<Decimal> {
     })
 }
 
-/// Decodes the usual values of one scale without a loop or a division: those with short headers and up to four digits.
-#[derive(Clone, Copy)]
-pub(crate) struct ShortDecoder {
-    header: u16,
-    fraction_digits: i32,
-    /// The decimal zeros that fill up the last digit.
-    padding: u32,
-    /// The inverse of five to the power of `padding`, modulo 2⁶⁴. Multiplying by it is an exact division.
-    inverse: u64,
+/// The scale of the varlena with which `bytes` begin, if it has short headers and an accepted scale.
+pub(crate) fn short_scale([first, header @ ..]: [u8; 3]) -> Option<u8> {
+    let header = u16::from_le_bytes(header);
+    let scale = ((header & SHORT_SCALE_MASK) >> SHORT_SCALE_SHIFT) as u8;
+    (short_varlena_bytes(first).is_some() && header & FORMAT_MASK == SHORT && scale <= SCALE_MAX).then_some(scale)
 }
 
-impl ShortDecoder {
-    pub fn new(scale: u8) -> ShortDecoder {
-        const INVERSE_OF_FIVE: u64 = 0xCCCC_CCCC_CCCC_CCCD;
-        let padding = u32::from(scale.next_multiple_of(4) - scale);
-        ShortDecoder {
-            header: SHORT | u16::from(scale) << SHORT_SCALE_SHIFT,
-            fraction_digits: i32::from(scale.div_ceil(4)),
-            padding,
-            inverse: INVERSE_OF_FIVE.wrapping_pow(padding),
-        }
+/// The unscaled value of the varlena at this offset, without a loop or a division. It must have short headers,
+/// this scale and at most four digits. Every other value needs [`decode`].
+#[inline(always)]
+pub(crate) fn decode_short(page: &Page, offset: usize, scale: u8) -> Option<i64> {
+    const STORED_DIGITS: [u64; 5] = [0, 0xFFFF, 0xFFFF_FFFF, 0xFFFF_FFFF_FFFF, u64::MAX];
+    const EVEN_DIGITS: u64 = 0x0000_FFFF_0000_FFFF;
+    let bytes = page.get(offset..offset + 11)?;
+    let header = u16::from_le_bytes(*bytes[1..].first_chunk()?);
+    if header & (FORMAT_MASK | SHORT_SCALE_MASK) != SHORT | u16::from(scale) << SHORT_SCALE_SHIFT {
+        return None;
     }
-
-    /// The unscaled value of the varlena with which `bytes` begin, or `None` if it needs [`decode`].
-    #[inline]
-    pub fn decode(self, bytes: &[u8; 11]) -> Option<i64> {
-        const STORED_MASKS: [u64; 5] = [0, 0xFFFF, 0xFFFF_FFFF, 0xFFFF_FFFF_FFFF, u64::MAX];
-        const EVEN_DIGITS: u64 = 0x0000_FFFF_0000_FFFF;
-        let [first, low, high, digits @ ..] = *bytes;
-        let header = u16::from_le_bytes([low, high]);
-        // A one-byte varlena header is 7 plus 4 for each digit. The rotation turns every other byte into a large count.
-        let stored_count = u32::from(first).wrapping_sub(7).rotate_right(2);
-        // This includes the trailing zero digits, which are not stored.
-        let count = self
-            .fraction_digits
-            .wrapping_add(short_weight(header) + 1)
-            .cast_unsigned();
-        if header & (FORMAT_MASK | SHORT_SCALE_MASK) != self.header || 4 < count || count < stored_count {
-            return None;
-        }
-        let digits = (u64::from_le_bytes(digits) & STORED_MASKS[stored_count as usize]).rotate_right(16 * count);
-        let pairs = (digits & EVEN_DIGITS) * u64::from(BASE) + (digits >> 16 & EVEN_DIGITS);
-        let padded = (pairs & 0xFFFF_FFFF) * u64::from(BASE).pow(2) + (pairs >> 32);
-        let magnitude = padded
-            .wrapping_shr(self.padding)
-            .wrapping_mul(self.inverse)
-            .cast_signed();
-        Some(if header & SHORT_NEGATIVE == 0 {
-            magnitude
-        } else {
-            magnitude.wrapping_neg()
-        })
-    }
+    // A one-byte varlena header is 7 plus 4 for each digit. The rotation turns every other byte into a large count.
+    let digits_count = usize::from(bytes[0]).wrapping_sub(7).rotate_right(2);
+    let digits = u64::from_le_bytes(*bytes.last_chunk()?) & STORED_DIGITS.get(digits_count)?;
+    let pairs = (digits & EVEN_DIGITS) * BASE + (digits >> 16 & EVEN_DIGITS);
+    let padded = (pairs & 0xFFFF_FFFF) * BASE * BASE + (pairs >> 32);
+    // The four digits end in this many decimal zeros beyond the scale.
+    let zeros_count = (12 - i32::from(scale) - 4 * short_weight(header)).cast_unsigned();
+    let reciprocal = *RECIPROCALS.get(zeros_count as usize)?;
+    let magnitude = ((u128::from(padded << 1) * u128::from(reciprocal)) >> 64) as i64;
+    Some(if header & SHORT_NEGATIVE == 0 {
+        magnitude
+    } else {
+        magnitude.wrapping_neg()
+    })
 }
 
 impl Decimal {

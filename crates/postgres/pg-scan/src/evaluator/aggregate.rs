@@ -83,6 +83,7 @@ fn exact_sum(earlier: &Value, input: &Vector, positions: &[u16]) -> Option<Decim
 }
 
 /// Adds in the order of the rows, so it rounds as PostgreSQL does.
+#[inline(never)]
 fn float_sum(
     earlier: &Value,
     scalars: impl Iterator<Item = Scalar>,
@@ -104,6 +105,7 @@ fn float_sum(
 }
 
 /// Of equal values, such as 1.0 and 1.00, the later one wins (`numeric_smaller`, `float8larger`).
+#[inline(never)]
 fn extreme(
     earlier: &Value,
     scalars: impl Iterator<Item = Scalar>,

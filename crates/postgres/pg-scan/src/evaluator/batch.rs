@@ -194,7 +194,15 @@ impl Tuples {
         }
     }
 
+    /// This is the hottest loop of most scans. Inlined, it would run out of CPU registers.
+    #[inline(never)]
     fn pass_varlenas(&mut self, page: &Page, layout: Layout, selection: &[u16], offsets: &mut PerRow) {
+        if selection.len() == self.count {
+            for (cursor, offset) in self.cursors[..self.count].iter_mut().zip(offsets) {
+                (*offset, *cursor) = varlena_extent(page, layout, *cursor);
+            }
+            return;
+        }
         for row in selection.iter().map(|&row| usize::from(row)) {
             (offsets[row], self.cursors[row]) = varlena_extent(page, layout, self.cursors[row]);
         }

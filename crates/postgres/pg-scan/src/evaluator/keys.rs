@@ -12,6 +12,7 @@ use crate::outcome::HandBack;
 use crate::page::{ITEMS_MAX, Page};
 use crate::value::Value;
 
+const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 const PROBES_MAX: usize = 128;
 const EMPTY_SLOT: u16 = u16::MAX;
 const _: () = assert!(GROUPS_MAX + ITEMS_MAX < EMPTY_SLOT as usize);
@@ -20,12 +21,12 @@ const _: () = assert!(GROUPS_MAX + ITEMS_MAX < EMPTY_SLOT as usize);
 #[derive(Clone, Copy, PartialEq)]
 struct Cell {
     word: u64,
-    /// The scale, `NULL_TAG` or `LONG_TEXT_TAG`.
+    /// `NULL_TAG`, `LONG_TEXT_TAG` or the scale, spread over all bits so that no usual word cancels it in the hash.
     tag: u64,
 }
 
-const NULL_TAG: u64 = 0x100;
-const LONG_TEXT_TAG: u64 = 0x200;
+const NULL_TAG: u64 = MULTIPLIER.wrapping_mul(0x100);
+const LONG_TEXT_TAG: u64 = MULTIPLIER.wrapping_mul(0x101);
 
 pub(super) struct Keys {
     columns: Vec<KeyColumn>,
@@ -77,10 +78,11 @@ impl Keys {
             column.hash(formula.vector(column.operand), texts, &mut self.row_hashes);
         }
         let mut text_bytes = 0;
-        for (position, (group, &hash)) in row_groups.iter_mut().zip(&self.row_hashes).enumerate() {
-            let slot = probe(&self.slots, &self.group_hashes, hash, PROBES_MAX).ok_or(HandBack::Memory)?;
-            if self.slots[slot] == EMPTY_SLOT {
-                self.slots[slot] = self.group_hashes.len() as u16;
+        let (slots, row_hashes) = (self.slots.as_mut_slice(), &self.row_hashes[..row_groups.len()]);
+        for (position, &hash) in row_hashes.iter().enumerate() {
+            let slot = probe(slots, &self.group_hashes, hash, PROBES_MAX).ok_or(HandBack::Memory)?;
+            if slots[slot] == EMPTY_SLOT {
+                slots[slot] = self.group_hashes.len() as u16;
                 self.group_hashes.push(hash);
                 for column in &mut self.columns {
                     text_bytes += column.add_group(formula.vector(column.operand), texts, position);
@@ -89,7 +91,7 @@ impl Keys {
                     return Err(HandBack::Memory);
                 }
             }
-            *group = self.slots[slot];
+            row_groups[position] = slots[slot];
         }
         let is_exact = self
             .columns
@@ -149,7 +151,7 @@ impl KeyColumn {
         let cells = &mut self.row_cells;
         let number = |bits: i64, scale: u8| Cell {
             word: bits.cast_unsigned(),
-            tag: u64::from(scale),
+            tag: MULTIPLIER.wrapping_mul(u64::from(scale)),
         };
         cells.clear();
         match (self.operand.kind(), vector.shared_scale()) {
@@ -167,7 +169,7 @@ impl KeyColumn {
             }
         }
         for (hash, cell) in hashes.iter_mut().zip(cells) {
-            *hash = mix(*hash, cell.word).wrapping_add(cell.tag.wrapping_mul(MULTIPLIER.rotate_left(32)));
+            *hash = mix(*hash ^ cell.tag, cell.word);
         }
     }
 
@@ -219,8 +221,6 @@ fn text_cell(texts: Texts<'_>, text: i64) -> Cell {
         tag: LONG_TEXT_TAG,
     }
 }
-
-const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Folds a 128-bit product. The seed keeps 0 and -1 from mapping to themselves.
 #[inline]

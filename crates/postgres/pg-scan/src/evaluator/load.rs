@@ -4,7 +4,7 @@ use super::batch::Batch;
 use super::text::span;
 use super::vector::{Scalar, Vector, from_float};
 use crate::datum::{bytes_at, plain_header_bytes, short_varlena_bytes, varlena_bytes};
-use crate::numeric::{self, ShortDecoder};
+use crate::numeric;
 use crate::outcome::HandBack;
 use crate::page::Page;
 use crate::program::ColumnIndex;
@@ -71,35 +71,29 @@ impl Loader<'_> {
 
     /// Expects the scale of the first value in all others, as in a column with a declared scale.
     fn numerics(&mut self, page: &Page) -> Result<(), HandBack> {
-        let offsets = self.batch.offsets(self.load.column);
-        let first = self
-            .rows
-            .iter()
-            .map(|&row| offsets[usize::from(row)])
-            .find(|&offset| MISSING < offset);
-        let scale = first
-            .map_or(Ok(Scalar::NULL), |offset| any_numeric(page, usize::from(offset)))?
-            .scale;
-        let decoder = ShortDecoder::new(scale);
-        let short = |offset: usize| decoder.decode(page.get(offset..offset + 11)?.first_chunk()?);
-        let of_scale = |offset| match short(offset) {
-            Some(bits) => Ok(bits),
-            None => any_numeric(page, offset)
-                .ok()
-                .filter(|scalar| scalar.scale == scale)
-                .map(|scalar| scalar.bits)
-                .ok_or(()),
-        };
-        if self.batch.all_store(self.load.column) && self.uniform(of_scale).is_ok() {
-            self.result.set_shared_scale(scale);
-            return Ok(());
+        let scale_at = |offset| numeric::short_scale(bytes_at(page, offset));
+        if self.batch.all_store(self.load.column)
+            && let Some(&first) = self.rows.first()
+            && let Some(scale) = scale_at(usize::from(self.batch.offsets(self.load.column)[usize::from(first)]))
+        {
+            let of_scale = |offset| {
+                numeric::decode_short(page, offset, scale)
+                    .or_else(|| numeric_of_scale(page, offset, scale))
+                    .ok_or(())
+            };
+            if self.uniform(of_scale).is_ok() {
+                self.result.set_shared_scale(scale);
+                return Ok(());
+            }
         }
-        self.general(|offset| match short(offset) {
-            Some(bits) => Ok(Scalar {
-                scale,
-                ..Scalar::new(bits)
-            }),
-            None => any_numeric(page, offset),
+        self.general(|offset| {
+            match scale_at(offset).and_then(|scale| Some((numeric::decode_short(page, offset, scale)?, scale))) {
+                Some((bits, scale)) => Ok(Scalar {
+                    scale,
+                    ..Scalar::new(bits)
+                }),
+                None => any_numeric(page, offset),
+            }
         })
     }
 
@@ -134,6 +128,12 @@ fn content(page: &Page, offset: usize) -> Result<(usize, usize), HandBack> {
         offset + header_bytes,
         varlena_bytes(&page[offset..]).ok_or(HandBack::Layout)? - header_bytes,
     ))
+}
+
+#[cold]
+fn numeric_of_scale(page: &Page, offset: usize, scale: u8) -> Option<i64> {
+    let scalar = any_numeric(page, offset).ok()?;
+    (scalar.scale == scale).then_some(scalar.bits)
 }
 
 #[cold]

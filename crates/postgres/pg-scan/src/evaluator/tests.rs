@@ -10,15 +10,16 @@ use table::{COMPRESSED, EXTERNAL, Row, Table, arithmetic, compare, numeric, text
 use super::{Evaluator, ProgramError, Visible};
 use crate::bloom::KeyHash;
 use crate::config::{
-    BLOOM_PAUSE_ROWS, BLOOM_SAMPLE_ROWS, DEPTH_MAX, GROUPS_BYTES_MAX, GROUPS_MAX, LIST_ELEMENTS_MAX, STEPS_MAX,
+    BLOOM_PAUSE_ROWS, BLOOM_SAMPLE_ROWS, DEPTH_MAX, GROUPS_BYTES_MAX, GROUPS_MAX, LIST_ELEMENTS_MAX, SCALE_MAX,
+    STEPS_MAX,
 };
 use crate::outcome::HandBack;
 use crate::page::{ITEMS_MAX, Page};
 use crate::program::Expression::{self, Constant};
 use crate::program::Operator::{Add, Divide, Modulo, Multiply, Subtract};
 use crate::program::{ColumnIndex, Comparison, Encoding, Function};
-use crate::value::Type;
 use crate::value::Value::{self, Float, Integer, Null};
+use crate::value::{Decimal, Type};
 
 fn single(values: impl IntoIterator<Item = Value>) -> Vec<Row> {
     values.into_iter().map(|value| vec![value]).collect()
@@ -91,6 +92,21 @@ fn numerics_keep_their_display_scales() {
         aggregate(&table, Function::Min, table.column(0), &rows),
         Ok(numeric("1.00"))
     );
+}
+
+#[test]
+fn numerics_of_every_length_and_scale_are_decoded() {
+    // The second column keeps the value away from the end of the page, where only the general decoder reads.
+    let table = Table::new(&[Type::Numeric, Type::Uuid]);
+    for scale in 0..=SCALE_MAX {
+        for power in (0..=18).map(|exponent| 10_i128.pow(exponent)) {
+            for unscaled in [power, 1 - power, power + 1] {
+                let value = Value::Numeric(Decimal { unscaled, scale });
+                let rows = [vec![value.clone(), Value::Bytes(vec![0xFF; 16])]];
+                assert_eq!(aggregate(&table, Function::Min, table.column(0), &rows), Ok(value));
+            }
+        }
+    }
 }
 
 #[test]

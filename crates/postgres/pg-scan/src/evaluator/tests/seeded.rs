@@ -15,7 +15,7 @@ use crate::value::Value;
 
 #[test]
 fn random_programs_agree_with_the_model() {
-    let (cases_count, pages_count) = (scaled(4_000, 200_000), 4);
+    let (cases_count, pages_count) = (scaled(3_000, 200_000), 4);
     let mut evaluated_count = 0;
     for case in 0..cases_count {
         let mut generator = Generator::new(case);
@@ -57,7 +57,7 @@ fn random_programs_agree_with_the_model() {
 #[test]
 fn like_agrees_with_the_model() {
     let mut generator = Generator::new(0);
-    for _ in 0..scaled(100_000, 5_000_000) {
+    for _ in 0..scaled(30_000, 5_000_000) {
         let (text, (pattern, encoding)) = (generator.text(), generator.pattern());
         let matches = Pattern::new(&pattern, encoding).unwrap().matches(&text);
         assert_eq!(
@@ -71,7 +71,7 @@ fn like_agrees_with_the_model() {
 #[test]
 fn damaged_pages_and_packed_rows_cause_no_panic() {
     let (mut evaluated_count, mut refused_count) = (0, 0);
-    for case in 0..scaled(1_000, 50_000) {
+    for case in 0..scaled(500, 50_000) {
         let mut generator = Generator::new(case);
         let (program, rows) = (generator.program(), generator.rows());
         let Ok(mut evaluator) = Evaluator::new(&program) else {

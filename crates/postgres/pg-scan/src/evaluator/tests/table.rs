@@ -1,6 +1,7 @@
 //! Builds heap pages as `heap_fill_tuple` and `PageAddItem` do, and the expressions to run on them.
 
 use crate::page::{ITEMS_MAX, Page};
+use crate::partial_state;
 use crate::program::{Aggregate, Column, ColumnIndex, Comparison, Expression, Function, Operator, Output, Program};
 use crate::value::{Decimal, Type, Value};
 
@@ -135,22 +136,13 @@ impl Table {
 }
 
 fn numeric_content(value: Decimal, has_long_header: bool) -> Vec<u8> {
-    let (scale, sign) = (u16::from(value.scale), u16::from(value.unscaled < 0));
-    let mut rest = value.unscaled.abs() * 10_i128.pow(u32::from(scale.next_multiple_of(4) - scale));
-    let mut weight = if rest == 0 { 0 } else { -1 - scale.div_ceil(4) as i16 };
-    let mut digits = Vec::new();
-    while rest != 0 {
-        if !digits.is_empty() || rest % 10_000 != 0 {
-            digits.insert(0, (rest % 10_000) as u16);
-        }
-        (rest, weight) = (rest / 10_000, weight + 1);
+    let short = partial_state::numeric(value);
+    if !has_long_header {
+        return short;
     }
-    let header = if has_long_header {
-        vec![sign << 14 | scale, weight as u16]
-    } else {
-        vec![0x8000 | sign << 13 | scale << 7 | weight as u16 & 0x7F]
-    };
-    header.into_iter().chain(digits).flat_map(u16::to_le_bytes).collect()
+    let header = u16::from(value.unscaled < 0) << 14 | u16::from(value.scale);
+    let weight = i16::from(short[0]) << 9 >> 9;
+    [&header.to_le_bytes(), &weight.to_le_bytes(), &short[2..]].concat()
 }
 
 pub fn numeric(text: &str) -> Value {
