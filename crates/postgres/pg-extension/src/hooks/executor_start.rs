@@ -6,6 +6,7 @@ use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, QueryDesc};
 
 use crate::load::accounting;
+use crate::query::bloom;
 use crate::session::{drain, pooling, read_lease};
 
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
@@ -35,5 +36,8 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
             read_lease::wait();
         });
         PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
+        if bloom::has_starting_scans() {
+            guarded(|| bloom::connect(&*query));
+        }
     }
 }
