@@ -22,6 +22,7 @@ mod small_disk;
 pub mod small_table;
 mod status;
 mod template;
+pub mod tpch;
 pub mod wire;
 mod wraparound;
 

@@ -33,6 +33,7 @@ mod spread;
 mod stock;
 mod system;
 mod time;
+mod tpch;
 mod turn;
 
 use std::path::{Path, PathBuf};
@@ -103,6 +104,8 @@ enum Command {
     Security(security::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
     Serverless(serverless::Sizes),
+    /// Parallel query on the 22 queries derived from TPC-H, beside stock PostgreSQL and DuckDB.
+    Tpch(tpch::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -124,6 +127,7 @@ fn main() -> Result<()> {
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),
+        Some(Command::Tpch(sizes)) => return tpch::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

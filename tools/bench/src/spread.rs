@@ -34,13 +34,13 @@ pub fn median(values: &[f64]) -> f64 {
 }
 
 /// Measures each way once a round, every other round in the opposite order: none always has the machine as the same one left it.
-pub fn in_turns<T: Copy, const N: usize>(
+pub fn in_turns<T: Copy, Value: Copy + Default, const N: usize>(
     rounds_count: usize,
     ways: [T; N],
-    measure: impl Fn(T) -> Result<f64>,
-) -> Result<Vec<[f64; N]>> {
+    measure: impl Fn(T) -> Result<Value>,
+) -> Result<Vec<[Value; N]>> {
     let round = |number: usize| {
-        let mut values = [0.0; N];
+        let mut values = [Value::default(); N];
         for step in 0..N {
             let at = if number.is_multiple_of(2) { step } else { N - 1 - step };
             values[at] = measure(ways[at])?;

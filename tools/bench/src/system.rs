@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{Cluster, POSTGRESQL_BIN};
+use harness::{Cluster, POSTGRESQL_BIN, Session};
 use rustix::fs::{Advice, fadvise};
 use serde_json::Value;
 
@@ -140,6 +140,12 @@ impl System {
         self.run(command.args(arguments))
     }
 
+    /// A connection that stays open.
+    pub fn session(&self, database: &str) -> Result<Session> {
+        let Address { port, password } = self.address();
+        Session::open(&format!("host=127.0.0.1 port={port} user=postgres password='{password}' dbname={database}"))
+    }
+
     /// sysbench on a database of this system. Its output.
     pub fn sysbench(&self, database: &str, arguments: &[&str]) -> Result<String> {
         let Address { port, password } = self.address();
@@ -231,6 +237,14 @@ impl System {
                 stock.start_again()
             }
             Kind::Ours(_) => {
+self.evict(database)?;
+                release(self.directory())
+            }
+        }
+    }
+
+    /// Removes the tables and indexes of a database from the shared buffers and the page cache of Borealis.
+pub fn evict(&self, database: &str) -> Result<()> {
                 let started = Instant::now();
                 // A relation that somebody uses just then is left alone.
                 while self.sql(database, EVICT)? != "t" {
@@ -240,10 +254,8 @@ impl System {
                         self.name
                     );
                 }
-                release(self.directory())
-            }
-        }
-    }
+Ok(())
+}
 
     /// Every setting that is not PostgreSQL's default, apart from addresses and paths.
     pub fn settings(&self) -> Result<String> {

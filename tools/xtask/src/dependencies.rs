@@ -295,6 +295,12 @@ pub fn install_for_hosts_bench() -> Result<()> {
     install_all(&[PROGRAM, HOSTS, HOSTS_BENCH])
 }
 
+/// What the program needs, with the generator of TPC-H's data and DuckDB.
+pub fn install_for_tpch() -> Result<()> {
+    install_all(&[PROGRAM, PYTHON])?;
+    install_python_packages("tests/harness/tpch/requirements.txt")
+}
+
 /// What MariaDB's long tests and its bench need.
 pub fn install_for_mariadb_tests() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH])
@@ -309,9 +315,10 @@ pub fn install() -> Result<()> {
     install_s3_server()
 }
 
-/// The same, with Redis, and with MinIO if it can be installed.
+/// The same, with Redis and TPC-H's tools, and with MinIO if it can be installed.
 pub fn install_for_long_tests() -> Result<()> {
     install()?;
+    install_for_tpch()?;
     install_all(&[EXAMPLES])?;
     if let Err(error) = install_minio() {
         println!("{error:#}; the tests use s3s-fs instead");

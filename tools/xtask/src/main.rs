@@ -142,6 +142,7 @@ fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
+        Some(&"tpch") => dependencies::install_for_tpch()?,
         _ => dependencies::install_for_bench()?,
     }
     if options.first() == Some(&"mariadb") {
