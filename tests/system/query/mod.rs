@@ -6,3 +6,5 @@ mod faults;
 mod pages;
 mod scans;
 mod settings;
+mod joins;
+mod tpch;
