@@ -10,7 +10,9 @@ use crate::{checked, new_directory};
 /// Creates the tables, in PostgreSQL and in DuckDB.
 pub const CREATE_TABLES: &str = include_str!("../tpch/tables.sql");
 /// Their names, from the smallest to the largest.
-pub const TABLES: [&str; 8] = ["region", "nation", "supplier", "customer", "part", "partsupp", "orders", "lineitem"];
+pub const TABLES: [&str; 8] = [
+    "region", "nation", "supplier", "customer", "part", "partsupp", "orders", "lineitem",
+];
 /// How many queries there are.
 pub const QUERIES_COUNT: u8 = 22;
 
@@ -35,7 +37,10 @@ impl Dataset {
     /// Runs `tpchgen-cli`. Scale 1 gives about 1 GB.
     pub fn generate(scale: f64) -> Result<Dataset> {
         let mut command = python_program("tpchgen-cli")?;
-        let dataset = Dataset { directory: new_directory("tpch-data"), scale };
+        let dataset = Dataset {
+            directory: new_directory("tpch-data"),
+            scale,
+        };
         command.args(["csv", "--quiet", "--scale-factor", &scale.to_string(), "--output-dir"]);
         checked("tpchgen-cli", command.arg(&dataset.directory).output()?)?;
         Ok(dataset)
@@ -43,7 +48,12 @@ impl Dataset {
 
     /// The `COPY` statement for each table.
     pub fn copy_statements(&self) -> [String; TABLES.len()] {
-        TABLES.map(|table| format!("COPY {table} FROM '{}/{table}.csv' (FORMAT csv, HEADER)", self.directory.display()))
+        TABLES.map(|table| {
+            format!(
+                "COPY {table} FROM '{}/{table}.csv' (FORMAT csv, HEADER)",
+                self.directory.display()
+            )
+        })
     }
 
     /// Creates, fills, indexes and vacuums the tables. `psql` runs one command.
@@ -60,7 +70,10 @@ impl Dataset {
     pub fn queries(&self) -> Vec<Query> {
         let text = QUERIES.trim_end().replace(":scale", &self.scale.to_string());
         let queries = text.split_terminator(';').zip(1..);
-        let queries = Vec::from_iter(queries.map(|(sql, number)| Query { number, sql: sql.to_owned() }));
+        let queries = Vec::from_iter(queries.map(|(sql, number)| Query {
+            number,
+            sql: sql.to_owned(),
+        }));
         assert_eq!(queries.len(), usize::from(QUERIES_COUNT));
         queries
     }
@@ -76,7 +89,15 @@ impl Drop for Dataset {
 
 /// A program of the checkout's Python environment. Benchmarks run at the top of the checkout, and tests below it.
 pub fn python_program(name: &str) -> Result<Command> {
-    let (current, path) = (std::env::current_dir()?, format!("{}/bin/{name}", test_support::PYTHON_ENVIRONMENT));
-    let program = current.ancestors().map(|folder| folder.join(&path)).find(|program| program.exists());
-    program.map(Command::new).with_context(|| format!("{path} is missing; `make test-long` and `make bench ARGUMENTS=tpch` install it"))
+    let (current, path) = (
+        std::env::current_dir()?,
+        format!("{}/bin/{name}", test_support::PYTHON_ENVIRONMENT),
+    );
+    let program = current
+        .ancestors()
+        .map(|folder| folder.join(&path))
+        .find(|program| program.exists());
+    program
+        .map(Command::new)
+        .with_context(|| format!("{path} is missing; `make test-long` and `make bench ARGUMENTS=tpch` install it"))
 }

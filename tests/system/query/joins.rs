@@ -31,10 +31,12 @@ const TABLES: &str = "
     CREATE STATISTICS successors ON (n + 1) FROM few;
     ANALYZE facts, few, some_facts, kinds, parts";
 
-const SERIAL: &str = "SET jit = off; SET enable_mergejoin = off; SET enable_nestloop = off; SET join_collapse_limit = 1;
+const SERIAL: &str =
+    "SET jit = off; SET enable_mergejoin = off; SET enable_nestloop = off; SET join_collapse_limit = 1;
     SET max_parallel_workers_per_gather = 0; SET hash_mem_multiplier = 1";
 
-const PARALLEL: &str = "SET max_parallel_workers_per_gather = 2; SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0;
+const PARALLEL: &str =
+    "SET max_parallel_workers_per_gather = 2; SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0;
     SET min_parallel_table_scan_size = 0; SET enable_material = off";
 
 #[test]
@@ -81,7 +83,11 @@ fn keys(session: &Session) -> Result<()> {
     ] {
         filtered(session, "Hash Join", &join(condition))?;
     }
-    for condition in ["f.amount = d.amount", "f.name = d.name COLLATE caseless", "f.n + 1 = d.n"] {
+    for condition in [
+        "f.amount = d.amount",
+        "f.name = d.name COLLATE caseless",
+        "f.n + 1 = d.n",
+    ] {
         unfiltered(session, "Hash Join", &join(condition))?;
     }
     Ok(())
@@ -89,13 +95,31 @@ fn keys(session: &Session) -> Result<()> {
 
 fn routes(session: &Session) -> Result<()> {
     for (node, tables) in [
-        ("Hash Semi Join", "facts f WHERE EXISTS (SELECT FROM few d WHERE d.n = f.n AND d.id <> f.kind)"),
-        ("Hash Right Join", "facts f RIGHT JOIN few d ON f.n = d.n AND f.id = d.id"),
+        (
+            "Hash Semi Join",
+            "facts f WHERE EXISTS (SELECT FROM few d WHERE d.n = f.n AND d.id <> f.kind)",
+        ),
+        (
+            "Hash Right Join",
+            "facts f RIGHT JOIN few d ON f.n = d.n AND f.id = d.id",
+        ),
         ("Append", "parts f JOIN few USING (n)"),
-        ("Append", "(SELECT id, n FROM facts UNION ALL SELECT id, n + 100 FROM some_facts) f JOIN few USING (n)"),
-        ("Hash Join", "facts f JOIN kinds k USING (kind) JOIN few d ON d.n = f.n AND d.id <> k.kind"),
-        ("Hash Left Join", "facts f LEFT JOIN some_facts s ON s.id = f.n JOIN few d ON d.n = f.n"),
-        ("Nested Loop", "facts f LEFT JOIN kinds k ON k.kind > f.kind JOIN few d ON d.n = f.n"),
+        (
+            "Append",
+            "(SELECT id, n FROM facts UNION ALL SELECT id, n + 100 FROM some_facts) f JOIN few USING (n)",
+        ),
+        (
+            "Hash Join",
+            "facts f JOIN kinds k USING (kind) JOIN few d ON d.n = f.n AND d.id <> k.kind",
+        ),
+        (
+            "Hash Left Join",
+            "facts f LEFT JOIN some_facts s ON s.id = f.n JOIN few d ON d.n = f.n",
+        ),
+        (
+            "Nested Loop",
+            "facts f LEFT JOIN kinds k ON k.kind > f.kind JOIN few d ON d.n = f.n",
+        ),
     ] {
         filtered(session, node, &format!("SELECT f.id FROM {tables}"))?;
     }
@@ -106,10 +130,19 @@ fn obstacles(session: &Session) -> Result<()> {
     for (node, tables) in [
         ("Hash Left Join", "facts f LEFT JOIN few USING (n)"),
         ("Hash Full Join", "facts f FULL JOIN few USING (n)"),
-        ("Hash Anti Join", "facts f WHERE NOT EXISTS (SELECT FROM few d WHERE d.n = f.n)"),
+        (
+            "Hash Anti Join",
+            "facts f WHERE NOT EXISTS (SELECT FROM few d WHERE d.n = f.n)",
+        ),
         ("Limit", "(SELECT id, n FROM facts LIMIT 9000) f JOIN few USING (n)"),
-        ("WindowAgg", "(SELECT row_number() OVER () AS id, n FROM facts) f JOIN few USING (n)"),
-        ("Unique", "(SELECT DISTINCT ON (id / 4) id, n FROM facts ORDER BY id / 4, id) f JOIN few USING (n)"),
+        (
+            "WindowAgg",
+            "(SELECT row_number() OVER () AS id, n FROM facts) f JOIN few USING (n)",
+        ),
+        (
+            "Unique",
+            "(SELECT DISTINCT ON (id / 4) id, n FROM facts ORDER BY id / 4, id) f JOIN few USING (n)",
+        ),
         ("Hash Join", "guarded f JOIN few USING (n)"),
     ] {
         unfiltered(session, node, &format!("SELECT count(*), sum(f.id) FROM {tables}"))?;
@@ -148,18 +181,30 @@ fn rescans(session: &Session) -> Result<()> {
     };
     for limit in ["ALL", "(SELECT 30)"] {
         // The first table is kept. The second is rebuilt with other keys for each pass, and is empty in one of them.
-        filtered(session, "Hash (actual rows=173 loops=1)", &repeated("few", "f.id % 30 <> pass", limit))?;
+        filtered(
+            session,
+            "Hash (actual rows=173 loops=1)",
+            &repeated("few", "f.id % 30 <> pass", limit),
+        )?;
         filtered(session, "Hash Join", &repeated("few", "d.id % 3 = pass", limit))?;
     }
     session.sql("SET work_mem = '64kB'")?;
-    filtered(session, "temp read", &repeated("some_facts", "f.id % 30 <> pass", "ALL"))?;
+    filtered(
+        session,
+        "temp read",
+        &repeated("some_facts", "f.id % 30 <> pass", "ALL"),
+    )?;
     session.sql("RESET work_mem").map(drop)
 }
 
 fn parallel_hash(session: &Session) -> Result<()> {
     const JOIN: &str = "SELECT count(*), sum(f.id) FROM facts f JOIN some_facts USING (n)";
     session.sql(PARALLEL)?;
-    filtered(session, "Parallel Append", "SELECT sum(f.id) FROM parts f JOIN some_facts USING (n)")?;
+    filtered(
+        session,
+        "Parallel Append",
+        "SELECT sum(f.id) FROM parts f JOIN some_facts USING (n)",
+    )?;
     for (setting, value, node) in [
         ("parallel_leader_participation", "on", "Parallel Hash Join"),
         ("parallel_leader_participation", "off", "Parallel Hash Join"),
@@ -188,10 +233,16 @@ fn unfiltered(session: &Session, node: &str, query: &str) -> Result<()> {
 
 /// `node` is a text that shows that the plan is the intended one.
 fn check(session: &Session, node: &str, query: &str, is_expected: fn(u64) -> bool) -> Result<()> {
-    ensure!(!same_rows(session, query, Order::Any)?.is_empty(), "{query} returns nothing");
+    ensure!(
+        !same_rows(session, query, Order::Any)?.is_empty(),
+        "{query} returns nothing"
+    );
     let plan = session.sql(&format!("EXPLAIN (ANALYZE, BUFFERS, COSTS OFF, TIMING OFF) {query}"))?;
     ensure!(plan.contains(node), "{query} has no {node}:\n{plan}");
     let pages = Pages::of(session, query)?;
-    ensure!(0 < pages.row_scans && is_expected(pages.rows_removed_by_bloom_filter), "{query}\n{plan}\n{pages:?}");
+    ensure!(
+        0 < pages.row_scans && is_expected(pages.rows_removed_by_bloom_filter),
+        "{query}\n{plan}\n{pages:?}"
+    );
     Ok(())
 }

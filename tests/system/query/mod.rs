@@ -3,8 +3,8 @@
 mod answers;
 mod differential;
 mod faults;
+mod joins;
 mod pages;
 mod scans;
 mod settings;
-mod joins;
 mod tpch;

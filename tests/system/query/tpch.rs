@@ -31,7 +31,12 @@ fn all_answers_are_those_of_postgresql_cached_and_uncached() -> Result<()> {
             pages.add(&session, &query.sql)?;
         }
         ensure!(in_storage()? != before, "no page was evaluated in storage");
-        let counts = [pages.aggregate_scans, pages.parallel_scans, pages.local, pages.rows_removed_by_bloom_filter];
+        let counts = [
+            pages.aggregate_scans,
+            pages.parallel_scans,
+            pages.local,
+            pages.rows_removed_by_bloom_filter,
+        ];
         ensure!(!counts.contains(&0), "{pages:?}");
     }
     Ok(())

@@ -143,7 +143,9 @@ impl System {
     /// A connection that stays open.
     pub fn session(&self, database: &str) -> Result<Session> {
         let Address { port, password } = self.address();
-        Session::open(&format!("host=127.0.0.1 port={port} user=postgres password='{password}' dbname={database}"))
+        Session::open(&format!(
+            "host=127.0.0.1 port={port} user=postgres password='{password}' dbname={database}"
+        ))
     }
 
     /// sysbench on a database of this system. Its output.
@@ -237,25 +239,25 @@ impl System {
                 stock.start_again()
             }
             Kind::Ours(_) => {
-self.evict(database)?;
+                self.evict(database)?;
                 release(self.directory())
             }
         }
     }
 
     /// Removes the tables and indexes of a database from the shared buffers and the page cache of Borealis.
-pub fn evict(&self, database: &str) -> Result<()> {
-                let started = Instant::now();
-                // A relation that somebody uses just then is left alone.
-                while self.sql(database, EVICT)? != "t" {
-                    ensure!(
-                        started.elapsed() < EVICTION_LIMIT,
-                        "{}: a table stays in use",
-                        self.name
-                    );
-                }
-Ok(())
-}
+    pub fn evict(&self, database: &str) -> Result<()> {
+        let started = Instant::now();
+        // A relation that somebody uses just then is left alone.
+        while self.sql(database, EVICT)? != "t" {
+            ensure!(
+                started.elapsed() < EVICTION_LIMIT,
+                "{}: a table stays in use",
+                self.name
+            );
+        }
+        Ok(())
+    }
 
     /// Every setting that is not PostgreSQL's default, apart from addresses and paths.
     pub fn settings(&self) -> Result<String> {

@@ -107,13 +107,21 @@ fn cached(stock: &System, ours: &System, references: &[Reference], limits: &[Cos
         |---|---:|---:|---:|---:|---:|---:|---:|---:|\n"
         .to_owned();
     let mut write_row = |name: &str, [stock, ours, limit]: [Cost; 3]| {
-        writeln!(report, "| {name} | {} | {:.0} | {:.0} |", cells(stock, ours), limit.wall_ms, limit.cpu_ms)
+        writeln!(
+            report,
+            "| {name} | {} | {:.0} | {:.0} |",
+            cells(stock, ours),
+            limit.wall_ms,
+            limit.cpu_ms
+        )
     };
     let (stock, ours) = (Analyst::stock(stock)?, Analyst::borealis(ours, "on")?);
     let mut rows = Vec::new();
     for (reference, &limit) in references.iter().zip(limits) {
         // The first round begins with stock, whose answer becomes the reference.
-        let rounds = in_turns(sizes.rounds.into(), [&stock, &ours], |analyst| analyst.run_cached(reference))?;
+        let rounds = in_turns(sizes.rounds.into(), [&stock, &ours], |analyst| {
+            analyst.run_cached(reference)
+        })?;
         let [stock, ours] = Cost::summarize(&rounds, median);
         write_row(&format!("Q{}", reference.query.number), [stock, ours, limit])?;
         rows.push([stock, ours, limit]);
@@ -135,19 +143,33 @@ fn uncached(ours: &System, references: &[Reference], sizes: &Sizes) -> Result<St
             on.run_uncached(reference)?;
             continue;
         }
-        let rounds = in_turns(sizes.rounds.into(), [&off, &on], |analyst| analyst.run_uncached(reference))?;
+        let rounds = in_turns(sizes.rounds.into(), [&off, &on], |analyst| {
+            analyst.run_uncached(reference)
+        })?;
         let [off, on] = Cost::summarize(&rounds, median);
         let share = 100.0 * on.storage_mb / off.storage_mb;
-        writeln!(report, "| Q{number} | {} | {:.1} | {:.1} | {share:.2}% |", cells(off, on), off.storage_mb, on.storage_mb)?;
+        writeln!(
+            report,
+            "| Q{number} | {} | {:.1} | {:.1} | {share:.2}% |",
+            cells(off, on),
+            off.storage_mb,
+            on.storage_mb
+        )?;
     }
-    writeln!(report, "\nAll {} queries returned stock's rows in every run, cached and uncached.", references.len())?;
+    writeln!(
+        report,
+        "\nAll {} queries returned stock's rows in every run, cached and uncached.",
+        references.len()
+    )?;
     Ok(report)
 }
 
 /// Six cells: both wall times and their ratio, and the same for CPU time.
 fn cells(baseline: Cost, ours: Cost) -> String {
     let pairs = [(baseline.wall_ms, ours.wall_ms), (baseline.cpu_ms, ours.cpu_ms)];
-    pairs.map(|(baseline, ours)| format!("{baseline:.0} | {ours:.0} | **{:.2}**", baseline / ours)).join(" | ")
+    pairs
+        .map(|(baseline, ours)| format!("{baseline:.0} | {ours:.0} | **{:.2}**", baseline / ours))
+        .join(" | ")
 }
 
 fn geometric_mean(values: &[f64]) -> f64 {

@@ -135,7 +135,9 @@ impl JoinEstimate {
 
 /// The size of a builder for an estimated number of keys. One word for each leaves room for an estimate that is ten times too low.
 pub fn builder_words_count(keys_estimate: f64) -> usize {
-    (keys_estimate as usize).clamp(BUILDER_WORDS_MIN, WORDS_MAX).next_power_of_two()
+    (keys_estimate as usize)
+        .clamp(BUILDER_WORDS_MIN, WORDS_MAX)
+        .next_power_of_two()
 }
 
 /// The memory for a builder that one process fills.
@@ -188,7 +190,9 @@ fn shrink(mut words: Vec<u64>) -> BloomFilter {
         lower.iter_mut().zip(upper).for_each(|(lower, upper)| *lower |= *upper);
         words.truncate(half);
     }
-    BloomFilter { bytes: words.iter().flat_map(|word| word.to_le_bytes()).collect() }
+    BloomFilter {
+        bytes: words.iter().flat_map(|word| word.to_le_bytes()).collect(),
+    }
 }
 
 fn set_percent(words: &[u64]) -> usize {
@@ -216,7 +220,9 @@ mod tests {
             for count in [0, 1, 100, 4000, 50_000] {
                 let filter: BloomFilter = (0..count).map(key).collect();
                 assert!((0..count).all(|number| filter.may_contain(key(number))));
-                let passed = (count..count + 20_000).filter(|&number| filter.may_contain(key(number))).count();
+                let passed = (count..count + 20_000)
+                    .filter(|&number| filter.may_contain(key(number)))
+                    .count();
                 assert!(passed < 200, "{passed} other keys pass a filter of {count}");
                 assert!(filter.bytes().len() as i64 <= 8 + 5 * count);
                 assert_eq!(BloomFilter::from_bytes(filter.bytes().clone()), Some(filter));
@@ -246,7 +252,13 @@ mod tests {
     #[test]
     fn a_costly_filter_needs_a_selective_join() {
         let favors = |inner_rows, outer_rows, joined_rows| {
-            JoinEstimate { inner_rows, outer_rows, joined_rows, table_rows: inner_rows }.favors_filter()
+            JoinEstimate {
+                inner_rows,
+                outer_rows,
+                joined_rows,
+                table_rows: inner_rows,
+            }
+            .favors_filter()
         };
         assert!(favors(1e3, 1e6, 1e6));
         assert!(favors(1e6, 1e6, 1e3));

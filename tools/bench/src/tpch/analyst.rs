@@ -48,30 +48,52 @@ impl Cost {
     pub fn summarize<const N: usize>(rows: &[[Cost; N]], statistic: fn(&[f64]) -> f64) -> [Cost; N] {
         std::array::from_fn(|column| {
             let of = |figure: fn(Cost) -> f64| statistic(&Vec::from_iter(rows.iter().map(|row| figure(row[column]))));
-            Cost { wall_ms: of(|cost| cost.wall_ms), cpu_ms: of(|cost| cost.cpu_ms), storage_mb: of(|cost| cost.storage_mb) }
+            Cost {
+                wall_ms: of(|cost| cost.wall_ms),
+                cpu_ms: of(|cost| cost.cpu_ms),
+                storage_mb: of(|cost| cost.storage_mb),
+            }
         })
     }
 }
 
 impl fmt::Display for Cost {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cost { wall_ms, cpu_ms, storage_mb } = self;
-        write!(formatter, "{wall_ms:>7.0} ms wall {cpu_ms:>7.0} ms CPU {storage_mb:>7.1} MB from storage")
+        let Cost {
+            wall_ms,
+            cpu_ms,
+            storage_mb,
+        } = self;
+        write!(
+            formatter,
+            "{wall_ms:>7.0} ms wall {cpu_ms:>7.0} ms CPU {storage_mb:>7.1} MB from storage"
+        )
     }
 }
 
 impl Reference {
     pub fn new(query: Query) -> Reference {
-        Reference { query, rows: OnceCell::new() }
+        Reference {
+            query,
+            rows: OnceCell::new(),
+        }
     }
 
     /// The order is ignored, because `ORDER BY` leaves ties in some queries.
     fn check(&self, mut rows: Vec<String>) -> Result<()> {
         rows.sort();
         let expected = self.rows.get_or_init(|| rows.clone());
-        ensure!(rows.len() == expected.len(), "the answer has {} rows, and stock's has {}", rows.len(), expected.len());
+        ensure!(
+            rows.len() == expected.len(),
+            "the answer has {} rows, and stock's has {}",
+            rows.len(),
+            expected.len()
+        );
         for (row, expected) in rows.iter().zip(expected) {
-            ensure!(row == expected, "the answer has the row\n{row}\nwhere stock's has\n{expected}");
+            ensure!(
+                row == expected,
+                "the answer has the row\n{row}\nwhere stock's has\n{expected}"
+            );
         }
         Ok(())
     }
@@ -79,14 +101,22 @@ impl Reference {
 
 impl<'a> Analyst<'a> {
     pub fn stock(system: &'a System) -> Result<Analyst<'a>> {
-        Ok(Analyst { name: "stock", system, session: system.session(DATABASE)? })
+        Ok(Analyst {
+            name: "stock",
+            system,
+            session: system.session(DATABASE)?,
+        })
     }
 
     /// `setting` is the value of `aurora_parallel_query`.
     pub fn borealis(system: &'a System, setting: &'static str) -> Result<Analyst<'a>> {
         let session = system.session(DATABASE)?;
         session.sql(&format!("SET aurora_parallel_query = {setting}"))?;
-        Ok(Analyst { name: setting, system, session })
+        Ok(Analyst {
+            name: setting,
+            system,
+            session,
+        })
     }
 
     pub fn run_cached(&self, reference: &Reference) -> Result<Cost> {
@@ -119,7 +149,10 @@ impl<'a> Analyst<'a> {
             storage_mb: (self.storage_bytes()? - bytes_before) / 1e6 / count,
         };
         println!("  {label:<20} {cost}");
-        answers.into_iter().try_for_each(|rows| reference.check(rows)).context(label)?;
+        answers
+            .into_iter()
+            .try_for_each(|rows| reference.check(rows))
+            .context(label)?;
         Ok(cost)
     }
 
@@ -137,7 +170,10 @@ mod tests {
 
     #[test]
     fn an_answer_must_have_the_rows_of_the_first() {
-        let reference = Reference::new(Query { number: 1, sql: String::new() });
+        let reference = Reference::new(Query {
+            number: 1,
+            sql: String::new(),
+        });
         let accepts = |rows: &str| reference.check(rows.split(' ').map(str::to_owned).collect()).is_ok();
         assert!(accepts("a|1.0 b|2"));
         assert!(accepts("b|2 a|1.0"));

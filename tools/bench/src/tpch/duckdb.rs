@@ -21,7 +21,11 @@ pub fn measure(dataset: &Dataset, queries: &[Query], rounds_count: usize) -> Res
     let times: Vec<Vec<(f64, f64)>> = serde_json::from_slice(&output.stdout).context("read DuckDB's times")?;
     let costs = queries.iter().zip(times).map(|(query, rounds)| {
         let (wall, cpu): (Vec<f64>, Vec<f64>) = rounds.into_iter().unzip();
-        let cost = Cost { wall_ms: median(&wall), cpu_ms: median(&cpu), storage_mb: 0.0 };
+        let cost = Cost {
+            wall_ms: median(&wall),
+            cpu_ms: median(&cpu),
+            storage_mb: 0.0,
+        };
         println!("  {:<20} {cost}", format!("Q{} DuckDB", query.number));
         cost
     });

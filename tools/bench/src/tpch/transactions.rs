@@ -24,23 +24,42 @@ pub fn measure(ours: &System, scan: &str, rounds_count: usize, seconds: u32) -> 
     select_only(ours, "off", seconds)?;
     cpu::wait_for_rest(ours.directory());
 
-    let mut report = "\n## Transactions\n\n| Measurement | Off | On | On relative to off |\n|---|---:|---:|---|\n".to_owned();
+    let mut report =
+        "\n## Transactions\n\n| Measurement | Off | On | On relative to off |\n|---|---:|---:|---|\n".to_owned();
     let mut compare = |name: &str, figure: &dyn Fn(&'static str) -> Result<f64>| -> Result<()> {
         let rounds = in_turns(rounds_count, ["off", "on"], |setting| {
             figure(setting).inspect(|value| println!("  {name}, {setting}: {value:.1}"))
         })?;
         let (off, on): (Vec<f64>, Vec<f64>) = rounds.iter().map(|&[off, on]| (off, on)).unzip();
         let ratio = ratios(&Vec::from_iter(rounds.iter().map(|[off, on]| on / off)))?;
-        Ok(writeln!(report, "| {name} | {:.1} | {:.1} | {ratio} |", median(&off), median(&on))?)
+        Ok(writeln!(
+            report,
+            "| {name} | {:.1} | {:.1} | {ratio} |",
+            median(&off),
+            median(&on)
+        )?)
     };
-    compare("`pgbench -S`, 8 clients, transactions/s", &|setting| select_only(ours, setting, seconds))?;
-    compare("Commit latency beside an uncached scan, p99, ms", &|setting| commit_p99(ours, setting, scan, seconds))?;
+    compare("`pgbench -S`, 8 clients, transactions/s", &|setting| {
+        select_only(ours, setting, seconds)
+    })?;
+    compare("Commit latency beside an uncached scan, p99, ms", &|setting| {
+        commit_p99(ours, setting, scan, seconds)
+    })?;
     Ok(report)
 }
 
 fn select_only(ours: &System, setting: &str, seconds: u32) -> Result<f64> {
-    ours.sql(DATABASE, &format!("ALTER DATABASE {DATABASE} SET aurora_parallel_query = {setting}"))?;
-    number(&ours.pgbench(DATABASE, &["-n", "-S", "-c", "8", "-j", "2", "-T", &seconds.to_string()])?, "tps")
+    ours.sql(
+        DATABASE,
+        &format!("ALTER DATABASE {DATABASE} SET aurora_parallel_query = {setting}"),
+    )?;
+    number(
+        &ours.pgbench(
+            DATABASE,
+            &["-n", "-S", "-c", "8", "-j", "2", "-T", &seconds.to_string()],
+        )?,
+        "tps",
+    )
 }
 
 fn commit_p99(ours: &System, setting: &'static str, scan: &str, seconds: u32) -> Result<f64> {

@@ -47,7 +47,6 @@ struct Join {
     collector: Rc<Collector>,
     /// The collected keys, as columns of the scan's table.
     keys: Vec<Expression>,
-    is_taken: bool,
 }
 
 impl JoinFilters {
@@ -72,20 +71,14 @@ impl JoinFilters {
         self.0.joins.borrow().iter().map(|join| join.keys.clone()).collect()
     }
 
-    /// A filter that the scan has not taken yet, with its position in [`Self::keys`]. The scan may ask only while it fetches a row.
-    pub fn take_completed(&self) -> Option<(usize, BloomFilter)> {
-        let mut joins = self.0.joins.borrow_mut();
-        let mut awaited = joins.iter_mut().enumerate().filter(|(_, join)| !join.is_taken);
-        awaited.find_map(|(index, join)| {
-            let filter = join.collector.filter()?;
-            join.is_taken = true;
-            Some((index, filter))
-        })
+    /// The number of joins.
+    pub fn count(&self) -> usize {
+        self.0.joins.borrow().len()
     }
 
-    /// Notes that the scan has dropped its filters.
-    pub fn restart(&self) {
-        self.0.joins.borrow_mut().iter_mut().for_each(|join| join.is_taken = false);
+    /// The filter of one join, which is valid until a rescan. The scan may ask only while it fetches a row.
+    pub fn filter(&self, index: usize) -> Option<BloomFilter> {
+        self.0.joins.borrow()[index].collector.filter()
     }
 
     /// Requests shared memory for the filters of Parallel Hash joins, in `EstimateDSMCustomScan`.
@@ -120,7 +113,9 @@ impl JoinFilters {
     fn for_each_hosted(&self, action: impl FnMut(&Collector)) {
         let joins = self.0.joins.borrow();
         let collectors = joins.iter().map(|join| &*join.collector);
-        collectors.filter(|collector| collector.accept_host(self.0.scan)).for_each(action);
+        collectors
+            .filter(|collector| collector.accept_host(self.0.scan))
+            .for_each(action);
     }
 }
 
@@ -135,8 +130,11 @@ pub fn has_starting_scans() -> bool {
 /// The statement's executor must have started, and must not have run yet.
 pub unsafe fn connect(query: &pg_sys::QueryDesc) {
     // Partition pruning can run another statement while this one starts.
-    let (mut targets, others): (Vec<_>, Vec<_>) =
-        STARTING.take().iter().filter_map(Weak::upgrade).partition(|target| target.executor == query.estate);
+    let (mut targets, others): (Vec<_>, Vec<_>) = STARTING
+        .take()
+        .iter()
+        .filter_map(Weak::upgrade)
+        .partition(|target| target.executor == query.estate);
     HAS_STARTING.store(!others.is_empty(), Ordering::Relaxed);
     STARTING.set(others.iter().map(Rc::downgrade).collect());
     targets.sort_by_key(|target| target.scan);
@@ -188,7 +186,10 @@ unsafe fn connect_join(join: *mut HashJoinState, targets: &[Rc<Target>]) {
             (unsafe { Collector::install(join, &keys) }, keys)
         });
         if let Some(keys) = collected.iter().map(|key| route.column(*key)).collect() {
-            joins.push(Join { collector: Rc::clone(collector), keys, is_taken: false });
+            joins.push(Join {
+                collector: Rc::clone(collector),
+                keys,
+            });
         }
     }
 }

@@ -37,7 +37,7 @@ pub unsafe fn evaluated(conditions: &[&RestrictInfo], relid: Index) -> Vec<usize
         unsafe {
             if translate::is_supported(condition.clause.cast(), relid) {
                 positions.push(position);
-            } else if is_harmless(condition.clause.cast()) {
+            } else if is_harmless(condition.clause.cast(), &[]) {
                 passed_level = Some(condition.security_level);
             } else {
                 break;
@@ -48,10 +48,11 @@ pub unsafe fn evaluated(conditions: &[&RestrictInfo], relid: Index) -> Vec<usize
 }
 
 /// Whether an expression can neither fail nor have an effect, so that it may be evaluated for more or fewer rows.
+/// Reading one of the executor's parameters may run an InitPlan, unless it is among those that a nested loop sets.
 ///
 /// # Safety
 /// `node` must be a planned expression, a target entry, or a list of those.
-pub unsafe fn is_harmless(node: *mut Node) -> bool {
+pub unsafe fn is_harmless(node: *mut Node, loop_parameters: &[i32]) -> bool {
     // SAFETY: each node is cast to the type that its tag names.
     unsafe {
         pg_sys::check_stack_depth();
@@ -59,18 +60,21 @@ pub unsafe fn is_harmless(node: *mut Node) -> bool {
             let function = pg_sys::get_opcode(operator);
             pg_sys::get_func_leakproof(function)
                 && pg_sys::func_volatile(function) as u8 != pg_sys::PROVOLATILE_VOLATILE
-                && is_harmless(arguments.cast())
+                && is_harmless(arguments.cast(), loop_parameters)
         };
         match node.as_ref().map_or(NodeTag::T_List, |node| node.type_) {
             NodeTag::T_Var | NodeTag::T_Const => true,
-            NodeTag::T_Param => (*node.cast::<pg_sys::Param>()).paramkind == pg_sys::ParamKind::PARAM_EXTERN,
+            NodeTag::T_Param => {
+                let parameter = &*node.cast::<pg_sys::Param>();
+                parameter.paramkind == pg_sys::ParamKind::PARAM_EXTERN || loop_parameters.contains(&parameter.paramid)
+            }
             NodeTag::T_List => lists::pointers(node.cast())
                 .into_iter()
-                .all(|element| is_harmless(element)),
-            NodeTag::T_TargetEntry => is_harmless((*node.cast::<pg_sys::TargetEntry>()).expr.cast()),
-            NodeTag::T_RelabelType => is_harmless((*node.cast::<pg_sys::RelabelType>()).arg.cast()),
-            NodeTag::T_NullTest => is_harmless((*node.cast::<pg_sys::NullTest>()).arg.cast()),
-            NodeTag::T_BoolExpr => is_harmless((*node.cast::<pg_sys::BoolExpr>()).args.cast()),
+                .all(|element| is_harmless(element, loop_parameters)),
+            NodeTag::T_TargetEntry => is_harmless((*node.cast::<pg_sys::TargetEntry>()).expr.cast(), loop_parameters),
+            NodeTag::T_RelabelType => is_harmless((*node.cast::<pg_sys::RelabelType>()).arg.cast(), loop_parameters),
+            NodeTag::T_NullTest => is_harmless((*node.cast::<pg_sys::NullTest>()).arg.cast(), loop_parameters),
+            NodeTag::T_BoolExpr => is_harmless((*node.cast::<pg_sys::BoolExpr>()).args.cast(), loop_parameters),
             NodeTag::T_OpExpr => {
                 let call = &*node.cast::<pg_sys::OpExpr>();
                 is_harmless_call(call.opno, call.args)

@@ -51,7 +51,7 @@ pub const fn methods(
         MarkPosCustomScan: None,
         RestrPosCustomScan: None,
         EstimateDSMCustomScan: Some(shared_bytes),
-        InitializeDSMCustomScan: Some(share),
+        InitializeDSMCustomScan: Some(create_shared),
         ReInitializeDSMCustomScan: Some(share),
         InitializeWorkerCustomScan: Some(attach),
         ShutdownCustomScan: Some(shut_down),
@@ -113,8 +113,24 @@ pub fn allocate<T: Copy>(value: T) -> *mut T {
     }
 }
 
-extern "C-unwind" fn shared_bytes(_: *mut CustomScanState, _: *mut ParallelContext) -> usize {
+#[pg_guard]
+unsafe extern "C-unwind" fn shared_bytes(node: *mut CustomScanState, context: *mut ParallelContext) -> usize {
+    // SAFETY: only nodes from `create` have this callback, and the context is PostgreSQL's own.
+    unsafe { Node::<()>::of(node).pages.joins.estimate_shared(&mut *context) };
     size_of::<Shared>()
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn create_shared(
+    node: *mut CustomScanState,
+    context: *mut ParallelContext,
+    shared: *mut c_void,
+) {
+    // SAFETY: this is `InitializeDSMCustomScan` of a node from `create`.
+    unsafe {
+        Node::<()>::of(node).pages.joins.create_shared((*context).toc);
+        share(node, context, shared);
+    }
 }
 
 #[pg_guard]
@@ -122,13 +138,19 @@ unsafe extern "C-unwind" fn share(node: *mut CustomScanState, _context: *mut Par
     // SAFETY: the leader calls this before it launches workers, and shuts the node down before it unmaps the memory.
     unsafe {
         let node = Node::<()>::of(node);
+        node.pages.joins.reset_shared();
         node.pages.share(shared.cast(), node.serial_plan.is_none());
     }
 }
 
-unsafe extern "C-unwind" fn attach(node: *mut CustomScanState, _: *mut pg_sys::shm_toc, shared: *mut c_void) {
+#[pg_guard]
+unsafe extern "C-unwind" fn attach(node: *mut CustomScanState, contents: *mut pg_sys::shm_toc, shared: *mut c_void) {
     // SAFETY: `share` has initialized the memory, which a worker maps until it exits.
-    unsafe { Node::<()>::of(node).pages.attach(shared.cast()) }
+    unsafe {
+        let pages = &mut Node::<()>::of(node).pages;
+        pages.joins.attach_shared(contents);
+        pages.attach(shared.cast());
+    }
 }
 
 /// PostgreSQL also calls this after each partial fetch from a portal, so the scan must be able to continue.

@@ -22,6 +22,7 @@ use pg_scan::program::Program;
 use pg_scan::rows::Rows;
 use pgrx::pg_sys::{self, PlanState, Relation};
 
+use crate::query::bloom::JoinFilters;
 use crate::query::{counters, eligibility};
 use crate::server::errors;
 use heap::Heap;
@@ -89,6 +90,8 @@ pub struct PageScan {
     shared: Option<NonNull<Shared>>,
     heap: Option<Heap>,
     evaluation: Option<Box<Evaluation>>,
+    /// The hash joins above the scan, which supply the `join_keys` of its program, and their filters in this pass.
+    pub joins: JoinFilters,
     filters: Vec<Option<BloomFilter>>,
     progress: Progress,
     unpublished: ScanCounts,
@@ -110,6 +113,7 @@ impl PageScan {
         if self.progress.own_pass.is_none() {
             self.start_pass();
         }
+        self.add_bloom_filters();
         while !self.progress.is_finished {
             pgrx::check_for_interrupts!();
             if self.evaluation.is_none() && !self.progress.backoff.is_paused(self.progress.scanned_pages) {
@@ -145,20 +149,6 @@ impl PageScan {
         self.heap().scan_block(block)
     }
 
-    /// Sets or withdraws the filter for one of the program's joins. Rows that an earlier filter has removed return only at a rescan.
-    pub fn set_bloom_filter(&mut self, index: usize, filter: Option<BloomFilter>) {
-        self.filters.resize(self.filters.len().max(index + 1), None);
-        if self.filters[index].is_some() {
-            self.progress.runs.close_storage();
-        } else if let Some(filter) = &filter {
-            self.progress.runs.add_bloom_filter(index, filter);
-        }
-        if let Some(evaluation) = &mut self.evaluation {
-            evaluation.evaluator.set_bloom_filter(index, filter.clone());
-        }
-        self.filters[index] = filter;
-    }
-
     /// Starts again at the first block. The program is kept unless a parameter has changed.
     pub fn rescan(&mut self, parameters_changed: bool) {
         if self.progress.own_pass.is_some() {
@@ -168,9 +158,13 @@ impl PageScan {
             }
         }
         match &mut self.evaluation {
-            Some(evaluation) if !parameters_changed => drop(evaluation.evaluator.take_groups()),
+            Some(evaluation) if !parameters_changed => {
+                evaluation.evaluator.take_groups();
+                (0..self.filters.len()).for_each(|index| evaluation.evaluator.set_bloom_filter(index, None));
+            }
             _ => self.evaluation = None,
         }
+        self.filters.clear();
     }
 
     /// Closes the scan.
@@ -246,9 +240,32 @@ impl PageScan {
         self.unpublished.scans += u64::from(pass.is_none_or(Pass::note_start));
     }
 
+    /// Takes the filters of the joins that have built their tables since the previous step.
+    fn add_bloom_filters(&mut self) {
+        self.filters.resize(self.joins.count(), None);
+        for (index, awaited) in self
+            .filters
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, filter)| filter.is_none())
+        {
+            let Some(filter) = self.joins.filter(index) else {
+                continue;
+            };
+            self.progress.runs.add_bloom_filter(index, &filter);
+            if let Some(evaluation) = &mut self.evaluation {
+                evaluation.evaluator.set_bloom_filter(index, Some(filter.clone()));
+            }
+            *awaited = Some(filter);
+        }
+    }
+
     fn prepare(&mut self, translate: &mut dyn FnMut() -> Option<Program>) {
         if self.heap().has_page_mode()
-            && let Some(program) = translate()
+            && let Some(program) = translate().map(|program| Program {
+                join_keys: self.joins.keys(),
+                ..program
+            })
             && let Ok(mut evaluator) = Evaluator::new(&program)
         {
             for (index, filter) in self.filters.iter().enumerate() {

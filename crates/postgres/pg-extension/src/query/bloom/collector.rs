@@ -92,7 +92,10 @@ impl Collector {
                 let cell = (*(*hash).hashkeys).elements.add(key.position);
                 let original = (*cell).ptr_value.cast::<ExprState>();
                 let wrapper = KeyWrapper {
-                    base: ExprState { evalfunc: Some(evaluate_key), ..*original },
+                    base: ExprState {
+                        evalfunc: Some(evaluate_key),
+                        ..*original
+                    },
                     original,
                     key,
                     is_first: index == 0,
@@ -143,7 +146,8 @@ impl Collector {
         }
         // SAFETY: `estimate_shared` has reserved the chunk and its key, and chunks are aligned for atomics.
         unsafe {
-            let words = pg_sys::shm_toc_allocate(contents, self.words_count * size_of::<AtomicU64>()).cast::<AtomicU64>();
+            let words =
+                pg_sys::shm_toc_allocate(contents, self.words_count * size_of::<AtomicU64>()).cast::<AtomicU64>();
             words.write_bytes(0, self.words_count);
             pg_sys::shm_toc_insert(contents, self.shared_key, words.cast());
             self.shared_words.set(NonNull::new(words));
@@ -153,7 +157,9 @@ impl Collector {
 
     /// Empties the shared filter before a Gather node starts its workers again.
     pub fn reset_shared(&self) {
-        if let Some(builder) = self.builder().filter(|_| self.is_table_shared()) {
+        if self.is_table_shared()
+            && let Some(builder) = self.builder()
+        {
             builder.clear();
             self.progress.replace(Progress::Collecting);
         }
@@ -183,7 +189,9 @@ impl Collector {
         let words = self.shared_words.get()?;
         // SAFETY: the words are in the same segment as the join's own shared state, so they are mapped whenever the join runs. Every
         // process derives their number from the same estimate.
-        Some(Builder::new(unsafe { std::slice::from_raw_parts(words.as_ptr(), self.words_count) }))
+        Some(Builder::new(unsafe {
+            std::slice::from_raw_parts(words.as_ptr(), self.words_count)
+        }))
     }
 
     /// A key after a finished filter starts a rebuild. If no scan has asked since the previous build, its keys stay, which is harmless.
@@ -200,15 +208,33 @@ impl Collector {
 }
 
 /// This frame has no guard and no destructor, so that an error of the expression keeps all its fields (see `process_utility`).
-unsafe extern "C-unwind" fn evaluate_key(state: *mut ExprState, context: *mut pg_sys::ExprContext, is_null: *mut bool) -> Datum {
+unsafe extern "C-unwind" fn evaluate_key(
+    state: *mut ExprState,
+    context: *mut pg_sys::ExprContext,
+    is_null: *mut bool,
+) -> Datum {
     // SAFETY: only a `KeyWrapper` has this function, and `ExecInitExpr` gives every expression one. The datum has the type of the
     // key's inner operand, and the caller has switched to the memory context of one row.
     unsafe {
-        let KeyWrapper { original, key, is_first, is_last, ref collector, .. } = *state.cast::<KeyWrapper>();
+        let KeyWrapper {
+            original,
+            key,
+            is_first,
+            is_last,
+            ref collector,
+            ..
+        } = *state.cast::<KeyWrapper>();
         let mut datum = (*original).evalfunc.unwrap_unchecked()(original, context, is_null);
         if let Some(builder) = collector.builder() {
-            let earlier = if is_first { Some(KeyHash::EMPTY) } else { collector.row.get() };
-            match earlier.filter(|_| !*is_null).map(|hash| key.hash_inner(hash, &mut datum)) {
+            let earlier = if is_first {
+                Some(KeyHash::EMPTY)
+            } else {
+                collector.row.get()
+            };
+            match earlier
+                .filter(|_| !*is_null)
+                .map(|hash| key.hash_inner(hash, &mut datum))
+            {
                 Some(hash) if is_last => collector.insert(builder, hash),
                 hash => collector.row.set(hash),
             }

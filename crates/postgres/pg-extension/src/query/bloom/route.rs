@@ -7,9 +7,10 @@
 
 use pg_scan::program::Expression;
 use pgrx::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_RIGHT, JOIN_SEMI};
-use pgrx::pg_sys::{self, List, Node, NodeTag, Oid, Plan, PlanState, Var};
+use pgrx::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 
 use super::keys::Key;
+use crate::query::conditions;
 use crate::server::lists;
 
 /// A custom scan that supplies at least one key of a join.
@@ -22,7 +23,10 @@ pub struct Route {
 impl Route {
     /// The column that supplies this key.
     pub fn column(&self, key: Key) -> Option<Expression> {
-        self.columns.iter().find(|(own, _)| *own == key).map(|(_, column)| column.clone())
+        self.columns
+            .iter()
+            .find(|(own, _)| *own == key)
+            .map(|(_, column)| column.clone())
     }
 }
 
@@ -35,10 +39,11 @@ pub unsafe fn from_join(join: *mut pg_sys::HashJoinState) -> Vec<Route> {
     // SAFETY: a hash join's clauses are operators, and `hashkeys` has their outer operands (`create_hashjoin_plan`).
     unsafe {
         let plan = &*(*join).js.ps.plan.cast::<pg_sys::HashJoin>();
-        if matches!(plan.join.jointype, JOIN_INNER | JOIN_SEMI | JOIN_RIGHT) && are_skippable(plan.hashkeys) {
+        if matches!(plan.join.jointype, JOIN_INNER | JOIN_SEMI | JOIN_RIGHT) && are_harmless(plan.hashkeys) {
             let clauses = lists::pointers::<pg_sys::OpExpr>(plan.hashclauses).into_iter();
             let keys = clauses.zip(lists::pointers(plan.hashkeys)).enumerate();
-            let keys = keys.filter_map(|(position, (clause, outer))| Key::of(position, &*clause).zip(as_variable(outer)));
+            let keys =
+                keys.filter_map(|(position, (clause, outer))| Key::of(position, &*clause).zip(as_variable(outer)));
             descend((*join).js.ps.lefttree, &Vec::from_iter(keys), &mut routes);
         }
     }
@@ -56,13 +61,20 @@ unsafe fn descend(node: *mut PlanState, keys: &[(Key, Var)], routes: &mut Vec<Ro
             let output = *outputs.get(usize::try_from(variable.varattno - 1).ok()?)?;
             Some((key, as_variable((*output).expr.cast())?))
         };
-        let keys = Vec::from_iter(keys.iter().filter(|(_, variable)| variable.varno == pg_sys::OUTER_VAR).filter_map(source));
-        if keys.is_empty() || !are_skippable((*plan).targetlist) {
+        let keys = Vec::from_iter(
+            keys.iter()
+                .filter(|(_, variable)| variable.varno == pg_sys::OUTER_VAR)
+                .filter_map(source),
+        );
+        if keys.is_empty() || !are_harmless((*plan).targetlist) {
             return;
         }
         match (*plan).type_ {
             NodeTag::T_CustomScan => {
-                let columns = Vec::from_iter(keys.iter().filter_map(|(key, column)| Some((*key, key.expression(column)?))));
+                let columns = Vec::from_iter(
+                    keys.iter()
+                        .filter_map(|(key, column)| Some((*key, key.expression(column)?))),
+                );
                 if !columns.is_empty() {
                     routes.push(Route { scan: node, columns });
                 }
@@ -85,77 +97,52 @@ unsafe fn passes_outer_rows(plan: *mut Plan) -> bool {
     unsafe {
         let is_plain_join = || {
             let join = &*plan.cast::<pg_sys::Join>();
-            matches!(join.jointype, JOIN_INNER | JOIN_LEFT | JOIN_SEMI | JOIN_ANTI) && are_skippable(join.joinqual)
+            matches!(join.jointype, JOIN_INNER | JOIN_LEFT | JOIN_SEMI | JOIN_ANTI) && are_harmless(join.joinqual)
         };
         let passes = match (*plan).type_ {
             NodeTag::T_Result => !(*plan).lefttree.is_null(),
-            NodeTag::T_HashJoin => is_plain_join() && are_skippable((*plan.cast::<pg_sys::HashJoin>()).hashclauses),
-            NodeTag::T_NestLoop => is_plain_join() && is_skippable_lookup((*plan).righttree),
+            NodeTag::T_HashJoin => is_plain_join() && are_harmless((*plan.cast::<pg_sys::HashJoin>()).hashclauses),
+            NodeTag::T_NestLoop => {
+                let parameters =
+                    lists::pointers::<pg_sys::NestLoopParam>((*plan.cast::<pg_sys::NestLoop>()).nestParams);
+                let parameters = Vec::from_iter(parameters.into_iter().map(|parameter| (*parameter).paramno));
+                is_plain_join() && is_harmless_lookup((*plan).righttree, &parameters)
+            }
             _ => false,
         };
-        passes && are_skippable((*plan).qual)
+        passes && are_harmless((*plan).qual)
     }
 }
 
 /// Whether the inner side of a nested loop, which runs for each outer row, only reads a table.
-unsafe fn is_skippable_lookup(plan: *mut Plan) -> bool {
+unsafe fn is_harmless_lookup(plan: *mut Plan, parameters: &[i32]) -> bool {
     // SAFETY: the plan is cast to the type of its tag, and Materialize and Memoize have a child.
     unsafe {
+        let are_harmless = |expressions: *mut List| conditions::is_harmless(expressions.cast(), parameters);
         let only_reads = match (*plan).type_ {
             NodeTag::T_SeqScan => true,
             NodeTag::T_IndexScan => {
                 let scan = &*plan.cast::<pg_sys::IndexScan>();
-                scan.indexorderby.is_null() && are_skippable(scan.indexqualorig)
+                scan.indexorderby.is_null() && are_harmless(scan.indexqualorig)
             }
             NodeTag::T_IndexOnlyScan => {
                 let scan = &*plan.cast::<pg_sys::IndexOnlyScan>();
-                scan.indexorderby.is_null() && are_skippable(scan.indexqual)
+                scan.indexorderby.is_null() && are_harmless(scan.indexqual)
             }
-            NodeTag::T_Material => is_skippable_lookup((*plan).lefttree),
+            NodeTag::T_Material => is_harmless_lookup((*plan).lefttree, parameters),
             NodeTag::T_Memoize => {
-                are_skippable((*plan.cast::<pg_sys::Memoize>()).param_exprs) && is_skippable_lookup((*plan).lefttree)
+                are_harmless((*plan.cast::<pg_sys::Memoize>()).param_exprs)
+                    && is_harmless_lookup((*plan).lefttree, parameters)
             }
             _ => false,
         };
-        only_reads && (*plan).initPlan.is_null() && are_skippable((*plan).qual) && are_skippable((*plan).targetlist)
+        only_reads && are_harmless((*plan).qual) && are_harmless((*plan).targetlist)
     }
 }
 
-/// Whether these expressions have no effect and raise no error that depends on the row.
-unsafe fn are_skippable(expressions: *mut List) -> bool {
-    // SAFETY: the list has expressions or target entries.
-    unsafe { lists::pointers(expressions).into_iter().all(|node| is_skippable(node)) }
-}
-
-unsafe fn is_skippable(node: *mut Node) -> bool {
-    // SAFETY: the node is cast to the type of its tag, and `set_plan_references` has filled in the operators' functions.
-    unsafe {
-        pg_sys::check_stack_depth();
-        let is_skippable_call = |function: Oid, arguments: *mut List| {
-            let is_immutable = pg_sys::func_volatile(function) as u8 == pg_sys::PROVOLATILE_IMMUTABLE;
-            is_immutable && pg_sys::get_func_leakproof(function) && are_skippable(arguments)
-        };
-        match (*node).type_ {
-            NodeTag::T_Var | NodeTag::T_Const | NodeTag::T_Param => true,
-            NodeTag::T_TargetEntry => is_skippable((*node.cast::<pg_sys::TargetEntry>()).expr.cast()),
-            NodeTag::T_RelabelType => is_skippable((*node.cast::<pg_sys::RelabelType>()).arg.cast()),
-            NodeTag::T_NullTest => is_skippable((*node.cast::<pg_sys::NullTest>()).arg.cast()),
-            NodeTag::T_BoolExpr => are_skippable((*node.cast::<pg_sys::BoolExpr>()).args),
-            NodeTag::T_FuncExpr => {
-                let call = &*node.cast::<pg_sys::FuncExpr>();
-                is_skippable_call(call.funcid, call.args)
-            }
-            NodeTag::T_OpExpr => {
-                let call = &*node.cast::<pg_sys::OpExpr>();
-                is_skippable_call(call.opfuncid, call.args)
-            }
-            NodeTag::T_ScalarArrayOpExpr => {
-                let call = &*node.cast::<pg_sys::ScalarArrayOpExpr>();
-                is_skippable_call(call.opfuncid, call.args)
-            }
-            _ => false,
-        }
-    }
+unsafe fn are_harmless(expressions: *mut List) -> bool {
+    // SAFETY: the list has a plan's expressions or target entries.
+    unsafe { conditions::is_harmless(expressions.cast(), &[]) }
 }
 
 /// The variable that an expression returns unchanged.

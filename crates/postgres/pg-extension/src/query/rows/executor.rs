@@ -7,19 +7,17 @@ use std::ffi::{CStr, c_int};
 use std::ops::Range;
 use std::ptr::null_mut;
 
-use pg_scan::bloom::BloomFilter;
-use pg_scan::program::{ColumnIndex, Expression, Output, Program};
+use pg_scan::program::{ColumnIndex, Output, Program};
 use pgrx::pg_guard;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use pgrx::pg_sys::{
-    self, CustomScan, CustomScanState, List, NodeTag, PlanState, ScanDirection, TableScanDesc, TupleTableSlot,
-};
+use pgrx::pg_sys::{self, CustomScan, CustomScanState, List, NodeTag, ScanDirection, TableScanDesc, TupleTableSlot};
 
+use crate::query::bloom::JoinFilters;
 use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::expressions;
 use crate::query::rows::slot::{self, Filler};
-use crate::query::{conditions, eligibility, translate};
+use crate::query::{eligibility, translate};
 use crate::server::lists;
 
 pub const NAME: &CStr = c"Parallel Query";
@@ -34,10 +32,8 @@ unsafe extern "C-unwind" {
 
 #[derive(Default)]
 struct RowScan {
-    /// The conditions of the evaluator, and the others.
+    /// The conditions of the evaluator.
     evaluated: Vec<*mut pg_sys::Node>,
-    remaining: *mut List,
-    join_keys: Vec<Vec<Expression>>,
     projection: Vec<ColumnIndex>,
     /// Fills the scan slot, or the result slot if nothing is left to compute.
     filler: Filler,
@@ -57,47 +53,6 @@ enum Source {
         rows: Range<usize>,
     },
     HandedBack(TableScanDesc),
-}
-
-/// Whether this node is a scan of rows.
-///
-/// # Safety
-/// `node` must be an initialized executor node.
-pub unsafe fn is_node(node: *mut PlanState) -> bool {
-    // SAFETY: the tag is checked before the cast.
-    unsafe {
-        (*node).type_ == NodeTag::T_CustomScanState
-            && std::ptr::eq((*node.cast::<CustomScanState>()).methods, &METHODS.0)
-    }
-}
-
-/// Registers the keys of a join above the node, and returns the index for their Bloom filter. Returns `None` for another kind of
-/// node, or if removing rows early could hide an error or an effect.
-///
-/// # Safety
-/// `node` must be an initialized executor node that has not run yet.
-pub unsafe fn add_join_keys(node: *mut PlanState, keys: Vec<Expression>) -> Option<usize> {
-    // SAFETY: the kind of node is checked before the cast, and both lists belong to its plan.
-    unsafe {
-        let scan = is_node(node).then(|| &mut Node::<RowScan>::of(node.cast()).state)?;
-        let is_harmless = conditions::is_harmless(scan.remaining.cast())
-            && conditions::is_harmless((*(*node).plan).targetlist.cast());
-        is_harmless.then(|| {
-            scan.join_keys.push(keys);
-            scan.join_keys.len() - 1
-        })
-    }
-}
-
-/// Sets a join's filter, which survives rescans. If one is replaced or withdrawn, the node must be rescanned before its next row.
-///
-/// # Safety
-/// [`add_join_keys`] must have returned `index` for this node.
-pub unsafe fn set_bloom_filter(node: *mut PlanState, index: usize, filter: Option<BloomFilter>) {
-    // SAFETY: `add_join_keys` has checked the kind of node.
-    unsafe { Node::<RowScan>::of(node.cast()) }
-        .pages
-        .set_bloom_filter(index, filter);
 }
 
 /// `CreateCustomScanState`.
@@ -144,9 +99,11 @@ unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sy
             filler = Filler::new((*node).ss.ps.ps_ResultTupleSlot, descriptor, &projection, columns);
         }
 
+        if remaining.is_null() {
+            Node::<RowScan>::of(node).pages.joins = JoinFilters::new(node);
+        }
         Node::of(node).state = RowScan {
             evaluated: positions.iter().map(|&position| all[position]).collect(),
-            remaining,
             projection,
             filler,
             tuple_slot: pg_sys::table_slot_create(table, &raw mut (*estate).es_tupleTable),
@@ -229,7 +186,7 @@ unsafe fn next_page(node: *mut CustomScanState) -> bool {
             Some(Program {
                 conditions: conditions.collect::<Option<_>>()?,
                 columns: translate::columns((*table).rd_att),
-                join_keys: scan.join_keys.clone(),
+                join_keys: Vec::new(),
                 output: Output::Rows(scan.projection.clone()),
             })
         });
