@@ -1,5 +1,6 @@
 //! Parallel query: the answers of PostgreSQL's own executor, wherever the pages are evaluated.
 
+mod aggregates;
 mod answers;
 mod differential;
 mod faults;

@@ -109,6 +109,7 @@ fn install_hooks() {
     hooks::emit_log::install();
     hooks::planner::install();
     hooks::set_rel_pathlist::install();
+    hooks::create_upper_paths::install();
     hooks::executor_start::install();
     hooks::process_utility::install();
     hooks::object_access::install();

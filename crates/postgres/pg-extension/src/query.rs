@@ -1,5 +1,6 @@
 //! Parallel query: sequential scans whose pages are evaluated a page at a time, in the backend or in the storage nodes.
 
+pub mod aggregate;
 pub mod bloom;
 pub mod conditions;
 pub mod cost;
