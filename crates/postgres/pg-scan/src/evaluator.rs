@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - A step that can fail runs for every row for which PostgreSQL would run it, so no error is lost.
-//! - Groups and counts change only after everything that can fail has succeeded.
+//! - A page that is handed back leaves the groups and the counts as they were.
 
 mod aggregate;
 mod arithmetic;

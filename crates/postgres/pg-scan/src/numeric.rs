@@ -11,12 +11,12 @@ use crate::value::Decimal;
 
 const BASE: u64 = 10_000;
 const FORMAT_MASK: u16 = 0xC000;
-const LONG_NEGATIVE: u16 = 0x4000;
-const SHORT: u16 = 0x8000;
+pub(crate) const NEGATIVE: u16 = 0x4000;
+pub(crate) const SHORT: u16 = 0x8000;
 const SPECIAL: u16 = 0xC000;
-const SHORT_NEGATIVE: u16 = 0x2000;
+pub(crate) const SHORT_NEGATIVE: u16 = 0x2000;
 const SHORT_SCALE_MASK: u16 = 0x1F80;
-const SHORT_SCALE_SHIFT: u32 = 7;
+pub(crate) const SHORT_SCALE_SHIFT: u32 = 7;
 
 static POWERS_OF_TEN: [i128; SCALE_MAX as usize + 1] = {
     let mut powers = [1; _];
@@ -51,7 +51,7 @@ pub fn decode(content: &[u8]) -> Option<Decimal> {
             short_weight(header),
         ),
         sign => (
-            sign == LONG_NEGATIVE,
+            sign == NEGATIVE,
             header & !FORMAT_MASK,
             i32::from(words.next()?.cast_signed()),
         ),

@@ -4,14 +4,11 @@
 
 use bytes::BufMut;
 
+use crate::numeric::{NEGATIVE, SHORT, SHORT_NEGATIVE, SHORT_SCALE_SHIFT};
 use crate::value::Decimal;
 
 const BASE: u128 = 10_000;
 const BASE_DIGITS: u8 = 4;
-const NEGATIVE: u16 = 0x4000;
-const SHORT: u16 = 0x8000;
-const SHORT_NEGATIVE: u16 = 0x2000;
-const SHORT_SCALE_SHIFT: u32 = 7;
 const SHORT_SCALE_MAX: u8 = 0x3F;
 const SHORT_WEIGHT_MASK: u16 = 0x7F;
 

@@ -118,10 +118,17 @@ impl Rows {
         self.offsets.clear();
     }
 
-    #[inline]
-    pub(crate) fn push(&mut self, item: u16, offsets: impl Iterator<Item = u16>) {
-        self.items.push(item);
-        self.offsets.extend(offsets);
+    /// Replaces the rows with these positions of `items` and of each projected column's offsets.
+    pub(crate) fn select<'a>(&mut self, selection: &[u16], items: &[u16], columns: impl Iterator<Item = &'a [u16]>) {
+        let width = self.layouts.len();
+        self.clear();
+        self.items.extend(selection.iter().map(|&row| items[usize::from(row)]));
+        self.offsets.resize(selection.len() * width, NULL);
+        for (position, column) in columns.enumerate() {
+            for (fields, &row) in self.offsets.chunks_exact_mut(width).zip(selection) {
+                fields[position] = column[usize::from(row)];
+            }
+        }
     }
 
     #[inline]

@@ -30,15 +30,15 @@ impl Accumulator {
         Ok(Accumulator { function, argument })
     }
 
-    /// The state after these positions of the argument's vector.
+    /// Adds these positions of the argument's vector.
     #[inline]
     pub fn advance(
         self,
-        state: &State,
+        state: &mut State,
         input: &Vector,
         positions: &[u16],
         texts: Texts<'_>,
-    ) -> Result<State, HandBack> {
+    ) -> Result<(), HandBack> {
         let scalars = positions
             .iter()
             .map(|&position| input.get(usize::from(position)))
@@ -48,38 +48,41 @@ impl Accumulator {
         } else {
             positions.len()
         };
-        let value = match (self.function, self.argument.data_type) {
-            (Function::Count, _) => Value::Null,
-            _ if count == 0 => state.value.clone(),
+        state.count += count as u64;
+        let value = &mut state.value;
+        match (self.function, self.argument.data_type) {
+            _ if count == 0 => {}
+            (Function::Count, _) => {}
             (Function::Sum, Type::Float4) => {
-                float_sum(&state.value, scalars, FLOAT4_ADDEND_MAX, |sum| f64::from(sum as f32))?
+                *value = float_sum(value, scalars, FLOAT4_ADDEND_MAX, |sum| f64::from(sum as f32))?
             }
-            (Function::Sum, Type::Float8) => float_sum(&state.value, scalars, FLOAT8_ADDEND_MAX, |sum| sum)?,
-            (Function::Sum, _) => Value::Numeric(exact_sum(&state.value, input, positions).ok_or(HandBack::Numeric)?),
-            (Function::Min, _) => extreme(&state.value, scalars, Ordering::Less, self.argument.kind(), texts),
-            (Function::Max, _) => extreme(&state.value, scalars, Ordering::Greater, self.argument.kind(), texts),
-        };
-        Ok(State {
-            count: state.count + count as u64,
-            value,
-        })
+            (Function::Sum, Type::Float8) => *value = float_sum(value, scalars, FLOAT8_ADDEND_MAX, |sum| sum)?,
+            (Function::Sum, _) => {
+                let addend = exact_sum(input, positions).ok_or(HandBack::Numeric)?;
+                match value {
+                    Value::Numeric(sum) => *sum = sum.plus(addend).ok_or(HandBack::Numeric)?,
+                    _ => *value = Value::Numeric(addend),
+                }
+            }
+            (Function::Min, _) => keep_extreme(value, scalars, Ordering::Less, self.argument.kind(), texts),
+            (Function::Max, _) => keep_extreme(value, scalars, Ordering::Greater, self.argument.kind(), texts),
+        }
+        Ok(())
     }
 }
 
 #[inline]
-fn exact_sum(earlier: &Value, input: &Vector, positions: &[u16]) -> Option<Decimal> {
-    let earlier = match earlier {
-        Value::Numeric(sum) => *sum,
-        _ => Decimal { unscaled: 0, scale: 0 },
-    };
+fn exact_sum(input: &Vector, positions: &[u16]) -> Option<Decimal> {
     let mut positions = positions.iter().map(|&position| usize::from(position));
     let Some(scale) = input.shared_scale() else {
-        return positions.try_fold(earlier, |sum, position| sum.plus(input.get(position).decimal()));
+        return positions.try_fold(Scalar::new(0).decimal(), |sum, position| {
+            sum.plus(input.get(position).decimal())
+        });
     };
     // The 64-bit values of one page cannot overflow 128 bits.
     let values = input.values();
     let unscaled = positions.fold(0_i128, |sum, position| sum.wrapping_add(i128::from(values[position])));
-    earlier.plus(Decimal { unscaled, scale })
+    Some(Decimal { unscaled, scale })
 }
 
 /// Adds in the order of the rows, so it rounds as PostgreSQL does.
@@ -106,13 +109,13 @@ fn float_sum(
 
 /// Of equal values, such as 1.0 and 1.00, the later one wins (`numeric_smaller`, `float8larger`).
 #[inline(never)]
-fn extreme(
-    earlier: &Value,
+fn keep_extreme(
+    earlier: &mut Value,
     scalars: impl Iterator<Item = Scalar>,
     wanted: Ordering,
     kind: Kind,
     texts: Texts<'_>,
-) -> Value {
+) {
     let pick = |best, next, ordering: Ordering| if ordering == wanted { best } else { next };
     let best = match kind {
         Kind::Integer => scalars.reduce(|best, next| pick(best, next, best.bits.cmp(&next.bits))),
@@ -120,13 +123,14 @@ fn extreme(
         Kind::Numeric => scalars.reduce(|best, next| pick(best, next, best.decimal().compare(next.decimal()))),
         Kind::Bytes => scalars.reduce(|best, next| pick(best, next, texts.get(best.bits).cmp(texts.get(next.bits)))),
     };
-    let replaces_earlier = |best: &Scalar| match earlier {
+    let replaces_earlier = |best: &Scalar| match &*earlier {
         Value::Null => true,
         Value::Integer(value) => value.cmp(&best.bits) != wanted,
         Value::Float(value) => float_rank(from_float(*value)).cmp(&float_rank(best.bits)) != wanted,
         Value::Numeric(value) => value.compare(best.decimal()) != wanted,
         Value::Bytes(value) => value.as_slice().cmp(texts.get(best.bits)) != wanted,
     };
-    best.filter(replaces_earlier)
-        .map_or_else(|| earlier.clone(), |best| best.value(kind, texts))
+    if let Some(best) = best.filter(replaces_earlier) {
+        *earlier = best.value(kind, texts);
+    }
 }

@@ -24,8 +24,11 @@ pub enum Visible<'a> {
     Items(&'a [u16]),
 }
 
-/// One number for each row of a batch.
-pub(super) type PerRow = [u16; ITEMS_MAX];
+/// Vectorised loops take this many rows at a time. A few surplus rows cost less than a loop for the remainder.
+const CHUNK_ROWS: usize = 32;
+
+/// One number for each row of a batch, in whole chunks.
+pub(super) type PerRow = [u16; ITEMS_MAX.next_multiple_of(CHUNK_ROWS)];
 
 /// The numbers of all rows.
 pub(super) static ALL_ROWS: PerRow = {
@@ -140,17 +143,13 @@ impl Batch {
         self.tuples.all_store(usize::from(column.0))
     }
 
-    /// Appends these columns of the selected rows.
+    /// Fills `rows` with these columns of the selected rows.
     pub fn project(&mut self, page: &Page, projection: &[ColumnIndex], rows: &mut Rows) -> Result<(), HandBack> {
         if let Some(&last) = projection.last() {
             self.locate(page, last)?;
         }
-        for row in self.selection.iter().map(|&row| usize::from(row)) {
-            rows.push(
-                self.tuples.items[row],
-                projection.iter().map(|&column| self.offsets(column)[row]),
-            );
-        }
+        let columns = projection.iter().map(|&column| self.offsets(column).as_slice());
+        rows.select(&self.selection, &self.tuples.items, columns);
         Ok(())
     }
 }
@@ -178,6 +177,7 @@ impl Tuples {
             row += 1;
         }
         self.count = row;
+        self.ends[row..row.next_multiple_of(CHUNK_ROWS)].fill(u16::MAX);
         self.columns_count_min = self.columns_counts[..row].iter().copied().fold(u16::MAX, u16::min);
         check(used_bytes <= PAGE_BYTES)
     }
@@ -188,7 +188,10 @@ impl Tuples {
 
     /// Advances all rows, selected or not, which takes a few vector instructions.
     fn pass_fixed(&mut self, layout: Layout, bytes: u16, offsets: &mut PerRow) {
-        for (cursor, offset) in self.cursors[..self.count].iter_mut().zip(offsets) {
+        for (cursor, offset) in self.cursors[..self.count.next_multiple_of(CHUNK_ROWS)]
+            .iter_mut()
+            .zip(offsets)
+        {
             *offset = layout.align(*cursor);
             *cursor = offset.saturating_add(bytes);
         }
@@ -225,7 +228,9 @@ impl Tuples {
 
     /// A cursor that has left its tuple never returns, so one check covers all columns so far.
     fn are_cursors_within(&self) -> bool {
-        let pairs = self.cursors[..self.count].iter().zip(&self.ends);
+        let pairs = self.cursors[..self.count.next_multiple_of(CHUNK_ROWS)]
+            .iter()
+            .zip(&self.ends);
         pairs.fold(0, |excess, (cursor, &end)| excess | cursor.saturating_sub(end)) == 0
     }
 }

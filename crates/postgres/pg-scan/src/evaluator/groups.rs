@@ -1,6 +1,6 @@
 //! Partial aggregation. A page's rows are sorted by group, so that each aggregate adds up a group in CPU registers.
 //!
-//! Invariant: new states are staged, and replace the old ones only when the whole page has succeeded.
+//! Invariant: the states that a page changes are saved first, and restored if the page is handed back.
 
 use super::aggregate::Accumulator;
 use super::batch::{ALL_ROWS, Batch, PerRow};
@@ -14,7 +14,7 @@ use crate::page::{ITEMS_MAX, Page};
 use crate::program::{Aggregate, Expression, Function};
 use crate::value::Value;
 
-static EMPTY_STATE: State = State {
+const EMPTY_STATE: State = State {
     count: 0,
     value: Value::Null,
 };
@@ -29,8 +29,8 @@ pub(super) struct Groups {
     text_bytes: usize,
     /// The states of the first group, then those of the second, and so on.
     states: Vec<State>,
-    /// The same for the groups of `partition`.
-    staged: Vec<State>,
+    /// The same for the groups of `partition`, as they were before the page.
+    saved: Vec<State>,
     partition: Partition,
 }
 
@@ -73,7 +73,7 @@ impl Groups {
             count: 0,
             text_bytes: 0,
             states: Vec::new(),
-            staged: Vec::new(),
+            saved: Vec::new(),
             partition: Partition {
                 groups: Vec::new(),
                 positions: ALL_ROWS,
@@ -90,12 +90,12 @@ impl Groups {
     /// Adds the selected rows, of which there is at least one.
     pub fn add(&mut self, page: &Page, batch: &mut Batch) -> Result<(), HandBack> {
         self.formula.run(page, batch)?;
-        let text_bytes = self
-            .stage(page, batch.len())
-            .inspect_err(|_| self.keys.truncate(self.count))?;
-        self.text_bytes += text_bytes;
-        self.commit();
-        Ok(())
+        self.saved.clear();
+        let rows_count = batch.len();
+        let outcome = self
+            .assign(page, rows_count)
+            .and_then(|key_bytes| self.accumulate(page, key_bytes));
+        outcome.inspect_err(|_| self.restore())
     }
 
     pub fn take(&mut self) -> Vec<Group> {
@@ -115,53 +115,57 @@ impl Groups {
         groups
     }
 
-    /// Returns the size of the text in the new keys and the staged states.
-    fn stage(&mut self, page: &Page, rows_count: usize) -> Result<usize, HandBack> {
-        let mut text_bytes = 0;
+    /// Partitions the rows, and returns the size of the text in the new keys.
+    fn assign(&mut self, page: &Page, rows_count: usize) -> Result<usize, HandBack> {
         self.partition.groups.clear();
         if self.keys.columns_count() == 0 {
             self.partition.groups.push((0, rows_count));
-        } else {
-            let row_groups = &mut [0; ITEMS_MAX][..rows_count];
-            text_bytes = self.keys.assign(&self.formula, page, row_groups)?;
-            self.partition.sort(row_groups, self.count + rows_count);
+            return Ok(0);
         }
-        self.staged.clear();
-        let texts = self.formula.texts(page);
+        let row_groups = &mut [0; ITEMS_MAX][..rows_count];
+        let key_bytes = self.keys.assign(&self.formula, page, row_groups)?;
+        self.partition.sort(row_groups, self.count + rows_count);
+        Ok(key_bytes)
+    }
+
+    fn accumulate(&mut self, page: &Page, key_bytes: usize) -> Result<(), HandBack> {
+        let (width, texts) = (self.accumulators.len(), self.formula.texts(page));
+        let (mut count, mut text_bytes) = (self.count, self.text_bytes + key_bytes);
         let mut rest = self.partition.positions.as_slice();
         for &(group, rows_count) in &self.partition.groups {
             let positions;
             (positions, rest) = rest.split_at(rows_count);
-            for (index, accumulator) in self.accumulators.iter().enumerate() {
-                let state = self
-                    .states
-                    .get(group * self.accumulators.len() + index)
-                    .unwrap_or(&EMPTY_STATE);
-                let state = accumulator.advance(state, self.formula.vector(accumulator.argument), positions, texts)?;
-                text_bytes += state.value.text_bytes();
-                self.staged.push(state);
+            if group == count {
+                count += 1;
+                self.states.resize(count * width, EMPTY_STATE);
             }
-            if PAGE_GROUPS_BYTES_MAX < text_bytes {
+            let states = &mut self.states[group * width..][..width];
+            self.saved.extend_from_slice(states);
+            for (state, accumulator) in states.iter_mut().zip(&self.accumulators) {
+                text_bytes -= state.value.text_bytes();
+                accumulator.advance(state, self.formula.vector(accumulator.argument), positions, texts)?;
+                text_bytes += state.value.text_bytes();
+            }
+            if self.text_bytes + PAGE_GROUPS_BYTES_MAX < text_bytes {
                 return Err(HandBack::Memory);
             }
         }
-        Ok(text_bytes)
+        (self.count, self.text_bytes) = (count, text_bytes);
+        Ok(())
     }
 
-    fn commit(&mut self) {
+    fn restore(&mut self) {
         let width = self.accumulators.len();
-        let mut staged = self.staged.drain(..);
-        for &(group, _) in &self.partition.groups {
-            if group == self.count {
-                self.states.extend(staged.by_ref().take(width));
-                self.count += 1;
-                continue;
-            }
-            for (state, new) in self.states[group * width..][..width].iter_mut().zip(&mut staged) {
-                self.text_bytes -= state.value.text_bytes();
-                *state = new;
-            }
+        let indexes = self
+            .partition
+            .groups
+            .iter()
+            .flat_map(|&(group, _)| group * width..(group + 1) * width);
+        for (index, state) in indexes.zip(self.saved.drain(..)) {
+            self.states[index] = state;
         }
+        self.states.truncate(self.count * width);
+        self.keys.truncate(self.count);
     }
 }
 
