@@ -451,6 +451,7 @@ async fn a_caller_that_does_not_read_its_answers_is_cut_off() {
 mod connections;
 mod copying;
 mod engines;
+mod heap_scans;
 mod remote;
 mod repair;
 mod restart;

@@ -8,6 +8,7 @@ use wire_format::message::{
     HeldFlush, Hello, HelloAnswer, HelloProof, NodeStatus, Promised, Refusal, Request, Response, ScrubStatus,
     SegmentStatus, Standing, VersionCursor, Versions,
 };
+use wire_format::scan::ScanContext;
 use wire_format::stream::{Command, Update, Window};
 use wire_format::versions::{BlockName, Extent, Run};
 use wire_format::{CatalogEntry, CatalogKey, frame};
@@ -83,6 +84,19 @@ fn requests() -> Vec<Request> {
             needed: at(1, 3000),
             first: FORK.page(0),
             count: 4,
+        },
+        Request::ScanPages {
+            segment,
+            epoch,
+            read_point: lsn(4000),
+            needed: at(1, 3000),
+            first: FORK.page(0),
+            count: 4,
+            context: ScanContext {
+                id: 1,
+                known_count: 2,
+                parts: vec![Bytes::from_static(b"part")],
+            },
         },
         Request::ScanCatalog {
             segment,
@@ -161,6 +175,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::Stopped { what: what() },
         Refusal::Redo { what: what() },
         Refusal::Malformed { what: what() },
+        Refusal::ScanUnsupported { what: what() },
     ]
 }
 
@@ -255,6 +270,10 @@ fn responses() -> Vec<Response> {
         },
         Response::Batches(vec![batch()]),
         Response::Pages(vec![Page::zeroed().into()]),
+        Response::Scanned {
+            count: 4,
+            answer: Bytes::from_static(b"answer"),
+        },
         Response::Catalog(vec![entry]),
         Response::FlushHeader {
             end: at(3, 5000),
