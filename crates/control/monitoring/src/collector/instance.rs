@@ -29,7 +29,8 @@ impl Reading {
         self.add_parallel_query(sample, scrape, at);
         let mut increase = |name| self.increase(name, at, scrape.value(name));
         let pages = increase("instance_pages_read_total");
-        sample.set(Metric::VolumeReadIOPs, amount(pages));
+        let scanned = amount(increase("instance_scan_pages_total")).unwrap_or(0.0);
+        sample.set(Metric::VolumeReadIOPs, amount(pages).map(|pages| pages + scanned));
         sample.set(Metric::ReadIOPS, rate(pages));
         sample.set(Metric::ReadThroughput, rate(pages).map(|pages| pages * page_bytes));
         sample.set(
