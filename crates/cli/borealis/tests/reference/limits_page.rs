@@ -305,7 +305,7 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
         ("the proxy", table(&proxy(), PROXY)),
         ("the library", library()),
         ("what is fixed", fixed::table(&fixed::rows(&storage()))),
-("parallel query", fixed::table(&parallel_query::rows(&storage()))),
+        ("parallel query", fixed::table(&parallel_query::rows(&storage()))),
     ];
     let settings = [("owned settings", owned())];
     for (name, parts) in [("limits.md", &limits[..]), ("settings.md", &settings[..])] {
@@ -324,4 +324,3 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
         }
     }
 }
-

@@ -13,12 +13,26 @@ pub type Row = (&'static str, String, &'static str);
 
 pub fn table(rows: &[Row]) -> String {
     let mut table = "| Resource | Limit | At the limit |\n|---|---|---|\n".to_owned();
-    table.extend(rows.iter().map(|(what, limit, beyond)| format!("| {what} | {limit} | {beyond} |\n")));
+    table.extend(
+        rows.iter()
+            .map(|(what, limit, beyond)| format!("| {what} | {limit} | {beyond} |\n")),
+    );
     table
 }
 
 pub fn rows(node: &StorageConfig) -> Vec<Row> {
-[volumes(), storage_nodes(node), clusters(), hosts(), regions(), credentials(), keys_and_audit(), requests(), daemons()].concat()
+    [
+        volumes(),
+        storage_nodes(node),
+        clusters(),
+        hosts(),
+        regions(),
+        credentials(),
+        keys_and_audit(),
+        requests(),
+        daemons(),
+    ]
+    .concat()
 }
 
 fn volumes() -> Vec<Row> {
