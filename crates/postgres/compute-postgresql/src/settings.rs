@@ -3,6 +3,8 @@
 //! What Borealis owns stands on the command line, which wins over `postgresql.conf` and `ALTER SYSTEM`. Libraries to preload are
 //! both's: ours goes first, those that users name in either follow.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::{self, Path};
 use std::process::Command;
 
@@ -95,6 +97,10 @@ fn list_entry(folder: &str) -> String {
 /// first, because PostgreSQL would reject `aurora_parallel_query` in a file before it came to `shared_preload_libraries`.
 pub(crate) fn server(postgresql_bin: &Path, directory: &Path) -> Command {
     let program = postgresql_bin.join("postgres");
+    // The interpreter of a wrapper script could not load the library.
+    if !is_elf(&program) || !is_elf(&directory.join(LIBRARY_PATH)) {
+        return server_user::command(program);
+    }
     let program = path::absolute(&program).unwrap_or(program);
     let libraries = match std::env::var("LD_PRELOAD") {
         Ok(others) => format!("{others}:{LIBRARY_PATH}"),
@@ -104,6 +110,12 @@ pub(crate) fn server(postgresql_bin: &Path, directory: &Path) -> Command {
     // The library's path is relative, because the loader would split an absolute one at a space.
     command.current_dir(directory);
     command
+}
+
+/// A file that cannot be read is reported when PostgreSQL starts.
+fn is_elf(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    File::open(path).is_ok_and(|file| file.read_exact_at(&mut magic, 0).is_ok()) && magic == *b"\x7fELF"
 }
 
 /// The command that starts PostgreSQL. Must be spawned from the main thread: the parent-death signal follows it.

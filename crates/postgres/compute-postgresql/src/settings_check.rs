@@ -22,8 +22,6 @@ use crate::user_settings;
 const KNOWN_LATE: &str = "shared_memory_size";
 /// What a start needs beside its settings to come that far.
 const CONTROL_FILE: &str = "global/pg_control";
-/// The exit codes of `env` and of the dynamic loader when they cannot start PostgreSQL.
-const NOT_STARTED: [i32; 2] = [126, 127];
 /// Said with every start, and no complaint.
 const NO_COMPLAINTS: [&str; 5] = [
     "starting PostgreSQL",
@@ -110,9 +108,6 @@ fn ask(
             .env("LC_ALL", "C")
             .stdin(Stdio::null())
             .output()?;
-        if output.status.code().is_some_and(|code| NOT_STARTED.contains(&code)) {
-            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()).into());
-        }
         answer(&output).map_err(|said| SettingsError::Refused(complaints(&said, directory, scratch, files)))
     };
     let libraries = ask(PRELOAD, None)?;
