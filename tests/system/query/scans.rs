@@ -205,7 +205,7 @@ fn check_statements_that_store_rows(session: &Session) -> Result<()> {
         format!("TRUNCATE copied; COPY ({FILTERED}) TO PROGRAM 'cat > copied.txt'; COPY copied FROM 'copied.txt'"),
         format!(
             "TRUNCATE copied;
-             DO $$ DECLARE r record; BEGIN FOR r IN {FILTERED} LOOP INSERT INTO copied VALUES (r.*); END LOOP; END $$"
+             DO $$ DECLARE r record; BEGIN FOR r IN {FILTERED} LOOP INSERT INTO copied VALUES (r.id, r.note); END LOOP; END $$"
         ),
     ] {
         let before = scans_count()?;
