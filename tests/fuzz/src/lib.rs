@@ -68,6 +68,7 @@ pub const TARGETS: &[Target] = &[
     target_of("key-envelope", |data| _ = envelope::open(data)),
     target_of("store-journal", store::journal),
     target_of("store-layer", store::layer),
+    target_of("store-lz4", |data| _ = store::lz4_gives_page(data)),
     target_of("store-pieces", store::pieces),
     target_of("store-manifest", store::manifest),
     target_of("store-encrypted", |data| _ = store::encrypted::gives_page(data)),

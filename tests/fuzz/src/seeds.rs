@@ -47,6 +47,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "volume-record" => vec![values::volume_descriptor()],
         "store-journal" => vec![journal::journal()],
         "store-layer" => vec![store::layer_with_image(), store::layer_with_index()],
+        "store-lz4" => store::lz4_seeds(),
         "store-pieces" => vec![store::piece_list(1), store::piece_list(u32::MAX)],
         "store-manifest" => store::manifest_seeds(),
         "store-encrypted" => store::encrypted::seeds(&journal::empty_batch()),
@@ -83,6 +84,7 @@ mod tests {
         assert!(batches.is_some_and(|count| 1 < count), "{batches:?}");
         assert!(store::layer_gives_page(&seeds("store-layer")[0]));
         assert!(store::layer_gives_page(&seeds("store-layer")[1]));
+        assert!(seeds("store-lz4").iter().all(|seed| store::lz4_gives_page(seed)));
         for mut seed in seeds("store-encrypted") {
             assert!(store::encrypted::gives_page(&seed), "part {}", seed[0]);
             seed.truncate(seed.len() - 1);

@@ -12,6 +12,7 @@ use page_store::{Horizon, Opened, PageStore, StoreConfig};
 use pg_redo::PostgreSql;
 use timeline::{Branch, Path};
 use units::{Epoch, Lsn, PageKey, Position, RelationKey, SegmentId, fork};
+use wire_format::SentPage;
 
 use crate::input::Input;
 use crate::wire::sealed;
@@ -219,14 +220,60 @@ pub(crate) fn layer_gives_page(data: &[u8]) -> bool {
         };
         index = index_of(&file, (0, newest));
     }
-    append_section(&mut file, &index, b"BORLAYR2");
+    page_of(file, &index).is_some_and(|page| !page.is_zeroed())
+}
+
+/// Any LZ4 sequences give the same page as `lz4_flex` decodes from them, or none with either. Returns whether they gave one.
+pub(crate) fn lz4_gives_page(sequences: &[u8]) -> bool {
+    let page_in = |block: Vec<u8>| {
+        let index = index_of(&block, (100, 100));
+        page_of(block, &index)
+    };
+    // The store refuses a length that so few bytes cannot have.
+    let length = (2 * IMAGE.len()).min(255 * sequences.len());
+    let page = page_in([&(length as u32).to_le_bytes(), sequences].concat());
+    let expected = lz4_flex::decompress(sequences, length).ok();
+    assert_eq!(page, expected.and_then(|versions| page_in(as_literals(&versions))));
+    page.is_some()
+}
+
+/// A block without any match, so that decoding it is a plain copy.
+fn as_literals(bytes: &[u8]) -> Vec<u8> {
+    let mut block = (bytes.len() as u32).to_le_bytes().to_vec();
+    block.push((bytes.len().min(15) as u8) << 4);
+    if let Some(more) = bytes.len().checked_sub(15) {
+        block.extend(std::iter::repeat_n(255, more / 255).chain([(more % 255) as u8]));
+    }
+    [&block, bytes].concat()
+}
+
+/// What [`lz4_gives_page`] is fed: images with rows of several widths, for matches of many lengths and distances.
+pub(crate) fn lz4_seeds() -> Vec<Vec<u8>> {
+    let with_rows_of = |row_bytes: usize| {
+        let mut version = image_version();
+        for (at, byte) in version.iter_mut().rev().take(IMAGE.len()).enumerate() {
+            let (row, column) = (at / row_bytes, at % row_bytes);
+            *byte = if column.is_power_of_two() && 8 <= column {
+                row * (column + 1)
+            } else {
+                column % 5 * (1 + column / 20)
+            } as u8;
+        }
+        lz4_flex::compress(&version)
+    };
+    [12, 40, 150, 600].map(with_rows_of).into()
+}
+
+/// The page in a layer of these blocks and this index.
+fn page_of(mut file: Vec<u8>, index: &[u8]) -> Option<SentPage> {
+    append_section(&mut file, index, b"BORLAYR2");
     let disk = disk_with(&manifest_bytes(true));
     put(&disk, LAYER, &file);
-    let Some(opened) = open(&disk) else {
-        return false;
-    };
-    let pages = opened.store.read_pages(SEGMENT, &path(), Lsn::MAX, KEY, 1);
-    pages.is_ok_and(|pages| pages.iter().any(|page| page.bytes().iter().any(|byte| *byte != 0)))
+    open(&disk)?
+        .store
+        .read_pages(SEGMENT, &path(), Lsn::MAX, KEY, 1)
+        .ok()?
+        .pop()
 }
 
 /// The index of a layer with one block, whose versions lie between these LSNs of the one reign.
