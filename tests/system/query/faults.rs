@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::hosts::{self, PORT};
-use harness::{Cluster, SOON, Session, endpoint};
+use harness::{Cluster, SOON, Session, endpoint, signal};
 use serde_json::Value;
 
 use super::answers::{Order, force, same_rows};
@@ -19,39 +19,41 @@ fn a_scan_survives_failing_nodes_and_can_be_cancelled() -> Result<()> {
     let cluster = Cluster::up("query-faults", &[])?;
     let session = connect(cluster.url())?;
     create_table(&session)?;
-    let (nodes, metrics) = (full_nodes(&cluster)?, text(&cluster.writer()?["metrics"])?);
-    let metric = |name| scrape(&metrics).map(|metrics| metrics.total(name));
+    let (nodes, writer) = (full_nodes(&cluster)?, cluster.writer()?);
+    let metric = |daemon: &Value, name| anyhow::Ok(scrape(&text(&daemon["metrics"])?)?.total(name));
+    let send = |name, nodes: &[Value]| nodes.iter().try_for_each(|node| signal(name, &node["pid"].to_string()));
     check(&session)?;
-    for (name, metrics) in &nodes {
-        ensure!(
-            0.0 < scrape(metrics)?.total("storage_scan_pages_total"),
-            "{name} took no part"
-        );
-    }
     check(&connect(&reader_url(&cluster)?)?)?;
-
-    let order = |verb, at: usize| cluster.borealis(&[verb, &nodes[at].0]).map(drop);
-    let during = || order("pause", 0).and_then(|()| order("pause", 1));
-    let hedged = metric("instance_scan_requests_hedged_total")?;
-    interrupt_scan(&cluster, cluster.url(), during, || {
-        cluster.wait_for("an unanswered request", SOON, |_| {
-            Ok(hedged < metric("instance_scan_requests_hedged_total")?)
-        })?;
-        order("kill", 1)
-    })?;
-    check(&session)?;
+    for node in &nodes {
+        ensure!(0.0 < metric(node, "storage_scan_pages_total")?, "{node} took no part");
+    }
 
     // The pages are cached, so the query waits only while its requests are at the storage.
-    order("stop", 1)?;
-    order("pause", 2)?;
-    session.sql("SET statement_timeout = 300")?;
-    let refusal = session.refusal(GROUPS)?;
+    send("-STOP", &nodes)?;
+    let refusal = session.refusal(&format!("SET LOCAL statement_timeout = 300; {GROUPS}"))?;
     ensure!(refusal.contains("statement timeout"), "{refusal}");
-    cluster.wait_for("the scan to close", SOON, |_| Ok(metric("instance_scans")? == 0.0))?;
-    order("resume", 0)?;
-    order("resume", 2)?;
-    session.sql("RESET statement_timeout")?;
-    same_rows(&session, GROUPS, Order::Any).map(drop)
+    cluster.wait_for("the scan to close", SOON, |_| {
+        Ok(metric(&writer, "instance_scans")? == 0.0)
+    })?;
+    send("-CONT", &nodes)?;
+    cluster.wait_for("the nodes to scan again", SOON, |_| {
+        Ok(Pages::of(&session, GROUPS)?.local == 0)
+    })?;
+
+    let hedged = || metric(&writer, "instance_scan_requests_hedged_total");
+    let hedged_before = hedged()?;
+    let kill_with_requests = || {
+        cluster.wait_for("an unanswered request", SOON, |_| Ok(hedged_before < hedged()?))?;
+        send("-KILL", &nodes[1..2])
+    };
+    interrupt_scan(
+        &cluster,
+        cluster.url(),
+        || send("-STOP", &nodes[..2]),
+        kill_with_requests,
+    )?;
+    check(&session)?;
+    send("-CONT", &nodes[..1])
 }
 
 #[test]
@@ -228,14 +230,11 @@ fn reader_url(cluster: &Cluster) -> Result<String> {
     cluster.endpoint(&format!("instances/{name}"))
 }
 
-/// The names and the metrics addresses of the nodes that have pages.
-fn full_nodes(cluster: &Cluster) -> Result<Vec<(String, String)>> {
-    let status = cluster.status_with("three full segments", |status| {
-        (full_segments(status).count() == 3).then(|| status.clone())
-    })?;
-    full_segments(&status)
-        .map(|node| Ok((text(&node["name"])?, text(&node["metrics"])?)))
-        .collect()
+/// The status of the nodes that have pages.
+fn full_nodes(cluster: &Cluster) -> Result<[Value; 3]> {
+    cluster.status_with("three full segments", |status| {
+        Vec::from_iter(full_segments(status).cloned()).try_into().ok()
+    })
 }
 
 fn full_segments(status: &Value) -> impl Iterator<Item = &Value> {
