@@ -267,7 +267,7 @@ fn check_left_alone(session: &Session) -> Result<()> {
     for without_gain in [
         "SELECT name FROM item WHERE id = 7",
         "SELECT name FROM item LIMIT 1",
-        "TABLE item",
+        "SELECT item FROM item",
         "TABLE part_2",
     ] {
         ensure!(is_stock(without_gain)?, "{without_gain}");
