@@ -184,7 +184,7 @@ fn check_conditions(session: &Session) -> Result<()> {
     for condition in DELICATE_CONDITIONS.iter().chain([&doubling.as_str()]) {
         same_answer(session, &query(condition), Order::Any)?;
     }
-    same_rows(session, "SELECT sum(id + (SELECT id FROM t)) FROM empty", Order::Any).map(drop)
+    same_answer(session, "SELECT sum(id + (SELECT id FROM t)) FROM empty", Order::Any).map(drop)
 }
 
 fn check_queries(session: &Session) -> Result<()> {

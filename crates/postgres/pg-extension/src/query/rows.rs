@@ -3,6 +3,6 @@
 mod executor;
 mod expressions;
 mod path;
-mod slot;
+pub mod slot;
 
 pub use path::{is_path, register, replace_sequential_paths};

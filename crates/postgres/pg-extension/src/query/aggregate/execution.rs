@@ -11,6 +11,7 @@ use super::outputs::Outputs;
 use crate::query::handed_back;
 use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
+use crate::query::rows::slot;
 use crate::query::translate::Stage;
 use crate::server::lists;
 
@@ -128,7 +129,7 @@ unsafe fn store(node: &PlanState, datums: impl Iterator<Item = Option<Datum>>) -
     // SAFETY: see above. The slot is virtual.
     unsafe {
         let (slot, memory) = (node.ps_ResultTupleSlot, (*node.ps_ExprContext).ecxt_per_tuple_memory);
-        (*(*slot).tts_ops).clear.expect("every slot can be cleared")(slot);
+        slot::clear(slot);
         pg_sys::MemoryContextReset(memory);
         let previous = pg_sys::MemoryContextSwitchTo(memory);
         for (at, datum) in datums.enumerate() {
@@ -136,7 +137,8 @@ unsafe fn store(node: &PlanState, datums: impl Iterator<Item = Option<Datum>>) -
             *(*slot).tts_isnull.add(at) = datum.is_none();
         }
         pg_sys::MemoryContextSwitchTo(previous);
-        pg_sys::ExecStoreVirtualTuple(slot)
+        slot::mark_stored(slot);
+        slot
     }
 }
 
@@ -167,7 +169,8 @@ unsafe extern "C-unwind" fn rescan(scan: *mut CustomScanState) {
         node.state.groups = Default::default();
         node.state.handed_back.clear();
         node.state.last_pass_pages_count = 0;
-        node.pages.rescan(!node.base.ss.ps.chgParam.is_null());
+        // Parameters and the settings that stable functions read may have changed. Translating costs little beside a whole scan.
+        node.pages.rescan(true);
     }
 }
 

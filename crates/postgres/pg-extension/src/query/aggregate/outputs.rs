@@ -10,10 +10,6 @@ use super::datums::{self, StateForm};
 use crate::query::translate::{self, Stage, boolean, null, when};
 use crate::server::lists;
 
-/// `avg(double precision)` also sums squares, and fails if that overflows. A multiplication by this factor overflows for any
-/// input that is large enough for that, so PostgreSQL gets the page.
-const SQUARE_OVERFLOW_PROBE: f64 = 1e180;
-
 /// The columns of a partial aggregation: first the keys, then the aggregates.
 #[derive(Default)]
 pub struct Outputs {
@@ -181,11 +177,6 @@ fn converted_input(input: Expression, of: Type, form: StateForm) -> (Expression,
     match (form, of) {
         (StateForm::Padded(_), _) => (Expression::TrimPadding(input.into()), of),
         (StateForm::FloatAverage, Type::Float4) => (Expression::Cast(input.into(), Type::Float8), Type::Float8),
-        (StateForm::FloatAverage, _) => {
-            let factor = Expression::Constant(Value::Float(SQUARE_OVERFLOW_PROBE), of);
-            let probe = Expression::Arithmetic(Operator::Multiply, input.clone().into(), factor.into());
-            (when(Expression::IsNull(probe.into()), null(of), input), of)
-        }
         _ => (input, of),
     }
 }
