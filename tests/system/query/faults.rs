@@ -127,6 +127,29 @@ fn own_changes_are_seen_by_workers_and_without_a_write_quorum() -> Result<()> {
     Ok(())
 }
 
+/// Rows are inserted and deleted over more transactions than the first tiles cover, and than the buffers of `pg_xact` hold.
+#[test]
+#[ignore = "takes minutes"]
+fn nodes_get_the_verdicts_on_old_transactions() -> Result<()> {
+    let cluster = Cluster::up_without_reader("query-tiles", &["shared_buffers=16MB"])?;
+    let session = connect(cluster.url())?;
+    create_table(&session)?;
+    session.sql("CREATE TEMPORARY TABLE spent ()")?;
+    for round in 0..36 {
+        session.sql(&format!(
+            "DO $$ BEGIN FOR n IN 1..32768 LOOP BEGIN INSERT INTO spent SELECT; EXCEPTION WHEN OTHERS THEN END; END LOOP; END $$;
+             DELETE FROM t WHERE id % 200 = {round}; {}",
+            ["COMMIT", "ROLLBACK"][round % 2]
+        ))?;
+    }
+    check(&session)?;
+    cluster
+        .wait_for("a scan without declined pages", SOON, |_| {
+            Ok(Pages::of(&session, GROUPS)?.local == 0)
+        })
+        .map(drop)
+}
+
 #[test]
 #[ignore = "takes minutes"]
 fn scans_reach_other_hosts_and_survive_the_loss_of_one() -> Result<()> {
