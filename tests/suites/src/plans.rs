@@ -9,6 +9,8 @@ const EXPLAIN_WRAPPERS: [&str; 6] = [
     "explain_parallel_",
     "explain_sq_limit",
 ];
+/// The BRIN tests search the output of `EXPLAIN`, and warn like this.
+const PLAN_WARNING: &[u8] = b"WARNING:  did not get seqscan plan for ";
 /// A statement with one of these words orders its result, or runs another that might.
 const ORDERING_WORDS: [&str; 3] = ["order", "fetch", "execute"];
 
@@ -16,7 +18,12 @@ const ORDERING_WORDS: [&str; 3] = ["order", "fetch", "execute"];
 pub(crate) fn without_plans(output: &[u8]) -> Vec<u8> {
     let (mut normalized, mut lines) = (Vec::new(), Vec::new());
     for line in output.split_inclusive(|byte| *byte == b'\n') {
-        lines.push(line);
+        // With `\t`, a plan has neither a header nor a footer.
+        if let Some(table) = line.strip_prefix(b" Custom Scan (Parallel Query) on ") {
+            lines.extend([b" Seq Scan on ", table]);
+        } else if !line.starts_with(PLAN_WARNING) {
+            lines.push(line);
+        }
         if let Some(rows_count) = footer(line) {
             normalize_result(&mut lines, rows_count);
             normalized.extend(lines.drain(..).flatten());
@@ -82,6 +89,8 @@ mod tests {
     #[test]
     fn only_plans_are_ignored() {
         let results: [&[&str]; 2] = [&["Seq Scan"], &["Custom Scan", "Filter"]];
+        let bare = b"WARNING:  did not get seqscan plan for x\n Custom Scan (Parallel Query) on t\n";
+        assert_eq!(without_plans(bare), b" Seq Scan on t\n");
         assert!(are_same("EXPLAIN TABLE t;", "QUERY PLAN", results));
         assert!(are_same("SELECT explain_memoize('\nTABLE t;', false);", "a", results));
         assert!(!are_same(
