@@ -268,6 +268,7 @@ fn check_left_alone(session: &Session) -> Result<()> {
         "SELECT name FROM item WHERE id = 7",
         "SELECT name FROM item LIMIT 1",
         "SELECT item FROM item",
+        "SELECT note FROM item WHERE name ~ '^a'",
         "TABLE part_2",
     ] {
         ensure!(is_stock(without_gain)?, "{without_gain}");

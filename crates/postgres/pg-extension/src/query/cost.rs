@@ -13,7 +13,11 @@ use crate::server::lists;
 /// The share that is saved of the CPU cost of the evaluated conditions, and of the rows that they remove.
 const SAVED_SHARE: f64 = 0.5;
 /// The fields that a scan may pass on for each row of the table. A sequential scan extracts fields lazily, and wins beyond this.
-const FIELDS_PER_ROW_MAX: f64 = 8.0;
+const FIELDS_PER_ROW_MAX: f64 = 3.0;
+/// The same if a join's Bloom filter may remove rows first.
+const JOINED_FIELDS_PER_ROW_MAX: f64 = 8.0;
+/// The further fields that each row pays for which the evaluator removes.
+const FIELDS_PER_REMOVED_ROW: f64 = 8.0;
 /// The pages that a scan under a `LIMIT` must be expected to read, to pay for its start.
 const LIMITED_PAGES_MIN: f64 = 32.0;
 
@@ -56,10 +60,15 @@ pub unsafe fn saving(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> Option<Cos
         let columns_count = rel.max_attr as usize;
         // A sequential scan passes whole rows on as they are stored. Here they are taken apart, and often put together again.
         let fields_count = match used.contains(&0) || columns_count <= used.len() {
-            true => 2 * columns_count,
+            true => 2 * (columns_count + 1),
             false => used.len(),
         };
-        if FIELDS_PER_ROW_MAX < passing * fields_count as f64 {
+        let fields_max = match remaining.is_null() {
+            true if rel.has_eclass_joins => JOINED_FIELDS_PER_ROW_MAX,
+            false if evaluated.is_empty() => return None,
+            _ => FIELDS_PER_ROW_MAX,
+        };
+        if fields_max + (1.0 - passing) * FIELDS_PER_REMOVED_ROW < passing * fields_count as f64 {
             return None;
         }
         let conditions_cost: Cost = evaluated.iter().map(|condition| condition.eval_cost.per_tuple).sum();

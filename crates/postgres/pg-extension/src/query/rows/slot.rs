@@ -118,7 +118,10 @@ impl Filler {
     unsafe fn store(&self, field: impl Fn(&Assignment) -> (Datum, bool)) {
         // SAFETY: the slot is virtual, and has each target position.
         unsafe {
-            clear(self.slot);
+            // The slot has something to free only if a node above has materialized the previous row.
+            if u32::from((*self.slot).tts_flags) & pg_sys::TTS_FLAG_SHOULDFREE != 0 {
+                clear(self.slot);
+            }
             let (values, nulls) = ((*self.slot).tts_values, (*self.slot).tts_isnull);
             for assignment in &self.assignments {
                 (*values.add(assignment.target), *nulls.add(assignment.target)) = field(assignment);
