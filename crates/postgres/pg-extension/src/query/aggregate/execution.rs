@@ -17,9 +17,12 @@ use crate::server::lists;
 
 pub const NAME: &CStr = c"Parallel Query Aggregate";
 
-/// The handed-back pages of one pass. The first pass takes one page and each further one twice as many, so that errors are raised,
-/// and the subqueries that the evaluator waits for are run, without delay.
-const PASS_PAGES_MAX: usize = 4096;
+/// The handed-back pages of one pass.
+const PASS_PAGES_MAX: usize = 16_384;
+
+/// The first pass takes one page, so that a subquery that the evaluator waits for runs without delay. Later passes grow by this
+/// factor, because each one returns its groups again.
+const PASS_GROWTH: usize = 128;
 
 static METHODS: Methods<pg_sys::CustomExecMethods> = node::methods(NAME, begin, next_row, end, rescan);
 
@@ -92,7 +95,7 @@ unsafe fn next_group(node: &mut Node<Aggregation>) -> *mut TupleTableSlot {
     // SAFETY: the plan has the layout that `plan` describes.
     unsafe {
         let rows = (*state.fallback).lefttree;
-        while state.handed_back.len() < (2 * state.last_pass_pages_count).clamp(1, PASS_PAGES_MAX) {
+        while state.handed_back.len() < (PASS_GROWTH * state.last_pass_pages_count).clamp(1, PASS_PAGES_MAX) {
             if let Some(group) = state.groups.next() {
                 return store(&scan.ps, state.outputs.datums(&group));
             }

@@ -124,7 +124,9 @@ impl Runs {
             let returned =
                 outcomes.filter(|outcome| matches!(outcome, PageOutcome::HandedBack(_) | PageOutcome::Declined));
             // A page's worth of rows in the answer costs as much as a page that has to be fetched.
-            let wasted_pages = returned.count() + bytes as usize / PAGE_BYTES;
+            let wasted_pages = returned.count()
+                + bytes as usize / PAGE_BYTES
+                + placement::merge_cost_pages(answer.groups.len(), blocks.len());
             self.backoff
                 .note_attempt(demand.scanned_pages, blocks.len() as u32, wasted_pages as u32);
         }
