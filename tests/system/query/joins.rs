@@ -58,7 +58,15 @@ fn check_all(location: &str) -> Result<()> {
     session.sql(SERIAL)?;
     let pages = Pages::of(&session, "SELECT f.id FROM facts f JOIN few USING (n)")?;
     ensure!((0 < pages.in_storage) == (location == "storage"), "{pages:?}");
-    for check in [keys, routes, obstacles, errors_and_effects, rescans, parallel_hash] {
+    for check in [
+        keys,
+        routes,
+        obstacles,
+        errors_and_effects,
+        rescans,
+        costs,
+        parallel_hash,
+    ] {
         check(&session)?;
     }
     Ok(())
@@ -197,6 +205,23 @@ fn rescans(session: &Session) -> Result<()> {
     session.sql("RESET work_mem").map(drop)
 }
 
+/// Without force, the planner's estimates decide on a filter, and on JIT compilation.
+fn costs(session: &Session) -> Result<()> {
+    const SELECTIVE: &str = "SELECT f.id FROM facts f JOIN few USING (n) WHERE f.kind < 7";
+    session.sql("BEGIN; SET LOCAL borealis.parallel_query_min_table_size = 1")?;
+    filtered(session, "Hash Join", SELECTIVE)?;
+    let equal_sides = "SELECT f.id FROM facts f JOIN facts d ON f.id = d.n WHERE f.kind < 7 AND d.kind < 7";
+    unfiltered(session, "Hash Join", equal_sides)?;
+    session.sql("SET LOCAL jit = on; SET LOCAL jit_above_cost = 400")?;
+    for (condition, is_compiled) in [("true", false), ("ln(f.id) < 9", true)] {
+        let plan = session.sql(&format!("EXPLAIN {SELECTIVE} AND {condition}"))?;
+        ensure!(plan.contains("JIT") == is_compiled, "{plan}");
+    }
+    session.sql("SET LOCAL jit_above_cost = 0")?;
+    filtered(session, "Hash Join", SELECTIVE)?;
+    session.sql("ROLLBACK").map(drop)
+}
+
 fn parallel_hash(session: &Session) -> Result<()> {
     const JOIN: &str = "SELECT count(*), sum(f.id) FROM facts f JOIN some_facts USING (n)";
     session.sql(PARALLEL)?;
@@ -217,6 +242,14 @@ fn parallel_hash(session: &Session) -> Result<()> {
         filtered(session, node, &rescanned).context(setting)?;
         session.sql(&format!("RESET {setting}"))?;
     }
+    // A SQL function fetches one row, so its parallel plan runs without shared memory.
+    session.sql(&format!(
+        "CREATE FUNCTION joined(OUT int8, OUT int8) LANGUAGE sql AS '{JOIN}'"
+    ))?;
+    let removed = || session.sql("SELECT borealis_counters()::json->>'parallel_query_bloom_filtered_rows'");
+    let before = removed()?;
+    same_rows(session, "SELECT joined()", Order::Exact)?;
+    ensure!(removed()? != before, "the function's join has no filter");
     // A slow inner side gives every worker the time to start and to insert some of the keys.
     let slow = format!("{JOIN} WHERE some_facts.id % 200 <> 0 OR pg_sleep(0.002) IS NOT NULL");
     filtered(session, "Parallel Hash Join", &slow)

@@ -2,9 +2,10 @@
 
 use std::ffi::{c_char, c_int};
 
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 
-use crate::query::eligibility;
+use crate::query::{eligibility, rows};
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
 
@@ -36,5 +37,12 @@ unsafe extern "C-unwind" fn dispatch(
 ) -> *mut PlannedStmt {
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
-    eligibility::while_planning(query, options.cast_unsigned(), plan)
+    let statement = eligibility::while_planning(query, options.cast_unsigned(), plan);
+    // SAFETY: the planner has just returned the statement, which nothing else refers to yet.
+    unsafe {
+        if (*statement).jitFlags != 0 {
+            guarded(|| rows::jit::reconsider(&mut *statement));
+        }
+    }
+    statement
 }

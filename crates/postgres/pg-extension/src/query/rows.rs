@@ -2,6 +2,7 @@
 
 mod executor;
 mod expressions;
+pub mod jit;
 mod path;
 pub mod slot;
 

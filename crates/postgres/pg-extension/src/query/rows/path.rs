@@ -44,6 +44,20 @@ pub unsafe fn is_path(path: *mut Path) -> bool {
     }
 }
 
+/// Whether this plan is a scan of rows whose evaluator takes every condition.
+///
+/// # Safety
+/// `plan` must be a plan.
+pub unsafe fn evaluates_all_conditions(plan: *mut pg_sys::Plan) -> bool {
+    // SAFETY: the tag is checked before the cast.
+    unsafe {
+        let scan = plan.cast::<CustomScan>();
+        (*plan).type_ == NodeTag::T_CustomScan
+            && std::ptr::eq((*scan).methods, &PLAN_METHODS.0)
+            && lists::cells((*scan).custom_private).len() == lists::cells((*plan).qual).len()
+    }
+}
+
 /// Replaces the relation's serial and parallel sequential scans, if that is allowed and pays.
 ///
 /// # Safety
