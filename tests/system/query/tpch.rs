@@ -16,6 +16,8 @@ fn all_answers_are_those_of_postgresql_cached_and_uncached() -> Result<()> {
     let cluster = Cluster::up_without_reader("query-tpch", &["autovacuum=off"])?;
     let dataset = Dataset::generate(SCALE)?;
     dataset.load(|command| cluster.client("psql", &["-X", "-c", command]))?;
+    // Eviction leaves the overlay alone, which still has pages of the load.
+    cluster.kill_writer()?;
     let (by_cost, forced) = (Session::open(cluster.url())?, Session::open(cluster.url())?);
     force(&forced, "auto")?;
     for session in [by_cost, forced] {

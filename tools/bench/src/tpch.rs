@@ -5,9 +5,9 @@ mod duckdb;
 mod transactions;
 
 use std::fmt::Write;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use harness::tpch::{Dataset, QUERIES_COUNT};
 
@@ -23,6 +23,8 @@ const TIMED_UNCACHED: [u8; 3] = [1, 6, 14];
 const SCAN_BESIDE_COMMITS: usize = 6;
 /// Stock gets the values that Borealis has chosen for these. Its counterpart of the page cache is the kernel's.
 const MEMORY_SETTINGS: [&str; 3] = ["shared_buffers", "effective_cache_size", "work_mem"];
+/// How long the idle cluster is observed.
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// How large, how often and which queries.
 #[derive(Args)]
@@ -68,6 +70,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         report += &section;
     };
     add(cached(&stock, &ours, &references, &limits, sizes)?);
+    add(idle(&ours));
     drop(stock);
     add(uncached(&ours, &references, sizes)?);
     add(transactions::measure(&ours, &scan, sizes.rounds.into(), sizes.seconds)?);
@@ -130,12 +133,25 @@ fn cached(stock: &System, ours: &System, references: &[Reference], limits: &[Cos
     Ok(report)
 }
 
+fn idle(ours: &System) -> String {
+    let before = cpu::used(ours.directory());
+    std::thread::sleep(IDLE_TIME);
+    let seconds: f64 = cpu::difference(&before, &cpu::used(ours.directory())).values().sum();
+    let percent = 100.0 * seconds / IDLE_TIME.as_secs_f64();
+    format!(
+        "\nThe CPU times of Borealis include what its processes use when idle, which is {percent:.1}% of one core.\n"
+    )
+}
+
 fn uncached(ours: &System, references: &[Reference], sizes: &Sizes) -> Result<String> {
     let mut report = "\n## Uncached\n\nBorealis with `aurora_parallel_query` off and on. Before each run, the tables are evicted from shared \
         buffers and the page cache. The storage nodes' files stay in the kernel's cache. Times are in milliseconds.\n\n\
         | Query | Off, wall | On, wall | Speedup, wall | Off, CPU | On, CPU | Speedup, CPU | Off, MB from storage | On, MB from storage | Share of the bytes |\n\
         |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n"
         .to_owned();
+    // Eviction leaves the overlay alone, which still has pages of the load. A new writer starts without them.
+    ours.cluster().context("Borealis has a cluster")?.kill_writer()?;
+    cpu::wait_for_rest(ours.directory());
     let (off, on) = (Analyst::borealis(ours, "off")?, Analyst::borealis(ours, "on")?);
     for reference in references {
         let number = reference.query.number;
@@ -147,6 +163,10 @@ fn uncached(ours: &System, references: &[Reference], sizes: &Sizes) -> Result<St
             analyst.run_uncached(reference)
         })?;
         let [off, on] = Cost::summarize(&rounds, median);
+        ensure!(
+            0.0 < off.storage_mb.min(on.storage_mb),
+            "Q{number} has read nothing from storage"
+        );
         let share = 100.0 * on.storage_mb / off.storage_mb;
         writeln!(
             report,
