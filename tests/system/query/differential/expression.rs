@@ -4,7 +4,7 @@ use chaos::random::Random;
 
 use super::grammar::{COMPARISONS, GENERIC, PATTERN_PARTS, rules};
 use super::table::{Column, Table};
-use super::types::{COLLATIONS, NONDETERMINISTIC, Type, pick};
+use super::types::{BYTEWISE_COLLATIONS, COLLATIONS, NONDETERMINISTIC, Type, pick};
 
 /// Writes the expressions of one statement.
 pub struct Expressions<'a> {
@@ -14,7 +14,9 @@ pub struct Expressions<'a> {
     pub may_fail: bool,
     /// The types of the parameters so far, if the statement is prepared.
     pub parameters: Option<Vec<&'static Type>>,
-    /// All text in one expression has this collation, because PostgreSQL refuses to mix them.
+    /// Whether to keep to what the evaluator supports. One other expression would leave a whole aggregation to PostgreSQL.
+is_supported: bool,
+/// All text in one expression has this collation, because PostgreSQL refuses to mix them.
     collation: &'static str,
 }
 
@@ -28,8 +30,7 @@ pub struct Key {
 
 impl<'a> Expressions<'a> {
     pub fn new(random: &'a mut Random, table: &'a Table) -> Expressions<'a> {
-        Expressions {
-            random,
+        Expressions { is_supported: random.percent(65), random,
             table,
             may_fail: false,
             parameters: None,
@@ -85,7 +86,8 @@ impl<'a> Expressions<'a> {
 
     fn choose_collation(&mut self) {
         self.collation = match self.column_where(Type::is_text) {
-            Some(column) if self.random.percent(70) => column.collation,
+            _ if self.is_supported => pick(self.random, &BYTEWISE_COLLATIONS),
+Some(column) if self.random.percent(70) => column.collation,
             _ => pick(self.random, &COLLATIONS),
         };
     }
@@ -109,16 +111,18 @@ impl<'a> Expressions<'a> {
 
     /// Applies one rule, with operands of this depth.
     fn operation(&mut self, base: &'static str, depth: u32) -> String {
-        let allowed = rules(base)
-            .iter()
-            .filter(|rule| self.may_fail || !rule.starts_with('!'));
-        let (rule, generic) = match self.random.pick(&allowed.copied().collect::<Vec<_>>()) {
+        let allowed = |rules: &[&'static str]| -> Vec<_> {
+let fits = |rule: &&str| (self.may_fail || !rule.starts_with('!')) && !(self.is_supported && rule.ends_with('?'));
+rules.iter().copied().filter(fits).collect()
+};
+let (specific, general) = (allowed(rules(base)), allowed(GENERIC));
+        let (rule, generic) = match self.random.pick(&specific) {
             Some(&rule) if base == "bool" && self.random.percent(95) => (rule, self.comparable_column().of.base),
             Some(&rule) if base != "bool" && self.random.percent(75) => (rule, base),
-            _ => (pick(self.random, GENERIC), base),
+            _ => (pick(self.random, &general), base),
         };
         let mut sql = String::new();
-        for (index, part) in rule.trim_start_matches('!').split(['{', '}']).enumerate() {
+        for (index, part) in rule.trim_matches(['!', '?']).split(['{', '}']).enumerate() {
             sql += &match part {
                 _ if index % 2 == 0 => part.to_owned(),
                 _ if part.contains('|') => pick(self.random, &part.split('|').collect::<Vec<_>>()).to_owned(),

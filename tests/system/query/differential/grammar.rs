@@ -1,7 +1,8 @@
-//! The rules of random expressions. They include some that the evaluator must leave to PostgreSQL.
+//! The rules of random expressions.
 //!
 //! `{int4}` is an expression of that type, and `{=int4}` a constant or a parameter. `T` is the type of the result or, in a
-//! condition, of some column. `{a|b}` is one of these texts. A rule that can raise an error starts with `!`.
+//! condition, of some column. `{a|b}` is one of these texts. A rule that can raise an error starts with `!`,
+//! and one that the evaluator may have to leave to PostgreSQL ends with `?`.
 
 pub const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
 pub const PATTERN_PARTS: [&str; 16] = [
@@ -14,7 +15,7 @@ pub const GENERIC: &[&str] = &[
     "CASE WHEN {bool} THEN {T} WHEN {bool} THEN {=T} END",
     "CASE {int4} WHEN {=int4} THEN {T} WHEN {int2} THEN {=T} ELSE {T} END",
     "coalesce({T}, {T}, {=T})",
-    "{nullif|nullif|greatest|least}({T}, {=T})",
+    "nullif({T}, {=T})", "{greatest|least}({T}, {=T})?",
 ];
 
 const CONDITIONS: &[&str] = &[
@@ -25,9 +26,9 @@ const CONDITIONS: &[&str] = &[
     "{T} {|NOT} BETWEEN {|SYMMETRIC} {=T} AND {=T}",
     "{T} {|NOT} IN ({=T}, {=T}, {=T})",
     "{T} {|NOT} IN ({=T}, {=T}, {=T}, {=T}, {=T}, {=T}, {=T}, {=T}, {=T}, {=T})",
-    "{T} {compare} {ANY|ALL} (ARRAY[{=T}, {=T}])",
+    "{T} {compare} {ANY|ALL} (ARRAY[{=T}, {=T}])?",
     "{int4} {= ANY|<> ALL} ({ARRAY[]|NULL|ARRAY[[1, 2], [4294967297, NULL]]}::int8[])",
-    "{T} IS {|NOT} DISTINCT FROM {T}",
+    "{T} IS {|NOT} DISTINCT FROM {T}?",
     "{T} IS {|NOT} NULL",
     "{column} IS {|NOT} NULL",
     "{bool} IS {|NOT} {TRUE|FALSE|UNKNOWN}",
@@ -48,7 +49,7 @@ const CONDITIONS: &[&str] = &[
     "{bpchar} {compare} {text}",
     "!{text} {|NOT} LIKE {pattern}",
     "!{bpchar} {|NOT} LIKE {pattern}",
-    "!{text} {LIKE|LIKE|ILIKE} {pattern} {||ESCAPE 'b'|ESCAPE ''}",
+    "!{text} {LIKE|LIKE|ILIKE} {pattern} {||ESCAPE 'b'|ESCAPE ''}?",
     "!{text} LIKE {=text}",
 ];
 
@@ -66,12 +67,12 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "!{T} {+|-|*|/|%} {T}",
             "!{T} {+|-|*|/|%} {=T}",
             "!{int2} {+|-|*|/} {T}",
-            "!{-|+|@} {T}",
+            "!- {T}", "!{+|@} {T}?",
             "!{date} - {date}",
             "!{int8}::int4",
             "{T} % {7|-1}",
             "{bool}::int4",
-            "length({text})",
+            "length({text})?",
         ],
         "int8" => &[
             "!{T} {+|-|*|/|%} {T}",
@@ -85,7 +86,7 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "!{T} {+|-|*|/} {=T}",
             "- {T}",
             "{int8}::float4",
-            "!{float8}::float4",
+            "!{float8}::float4?",
         ],
         "float8" => &[
             "!{T} {+|-|*|/} {T}",
@@ -101,18 +102,18 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "{int4} {+|-|*} {T}",
             "- {T}",
             "{int8}::numeric",
-            "!{T} {/ 3|% 2|::numeric(12, 1)}",
+            "!{T} {/ 3|% 2|::numeric(12, 1)}?",
         ],
         "date" => &[
             "!{T} {+|-} {int4}",
-            "!{=int4} + {T}",
+            "!{=int4} + {T}?",
             "{timestamp}::date",
-            "!{timestamptz}::date",
+            "!{timestamptz}::date?",
         ],
-        "timestamp" => &["!{date}::timestamp", "!{=T} + interval '1 month'", "!{T}::timestamp(0)"],
-        "timestamptz" => &["!{=T} - interval '1 day'", "!{timestamp}::timestamptz"],
-        "text" => &["{bpchar}::text", "{T}::{varchar|varchar(2)}::text"],
-        "bpchar" => &["{text}::{bpchar|char(3)}"],
+        "timestamp" => &["!{date}::timestamp", "!{=T} + interval '1 month'", "!{T}::timestamp(0)?"],
+        "timestamptz" => &["!{=T} - interval '1 day'", "!{timestamp}::timestamptz?"],
+        "text" => &["{bpchar}::text", "{T}::{varchar|varchar(2)}::text?"],
+        "bpchar" => &["{text}::bpchar", "{text}::char(3)?"],
         _ => GENERIC,
     }
 }

@@ -18,7 +18,7 @@ pub enum Profile {
     Extreme,
     /// Its partitions number their columns differently. Edge values are rare.
     Partitioned,
-    /// It has few rows on each page, and more pages than one request to a storage node. Edge values are rare.
+    /// It has few rows on each page, so that a scan takes many requests to storage nodes. Edge values are rare.
     Sparse,
 }
 
@@ -134,7 +134,7 @@ impl Table {
         let options = match profile {
             Profile::Ordinary | Profile::Extreme => "WITH (fillfactor = 90)",
             Profile::Partitioned => "PARTITION BY RANGE (id)",
-            Profile::Sparse => "WITH (fillfactor = 12)",
+            Profile::Sparse => "WITH (fillfactor = 15)",
         };
         self.statements.push(format!(
             "CREATE TABLE {} (\n  {}\n) {options}",

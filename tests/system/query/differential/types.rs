@@ -4,6 +4,7 @@ use chaos::random::Random;
 
 /// The collation under which different strings are equal.
 pub const NONDETERMINISTIC: &str = "caseless";
+pub const BYTEWISE_COLLATIONS: [&str; 2] = ["\"default\"", "\"C\""];
 pub const COLLATIONS: [&str; 6] = [
     "\"default\"",
     "\"default\"",
