@@ -15,8 +15,8 @@ pub struct Expressions<'a> {
     /// The types of the parameters so far, if the statement is prepared.
     pub parameters: Option<Vec<&'static Type>>,
     /// Whether to keep to what the evaluator supports. One other expression would leave a whole aggregation to PostgreSQL.
-is_supported: bool,
-/// All text in one expression has this collation, because PostgreSQL refuses to mix them.
+    is_supported: bool,
+    /// All text in one expression has this collation, because PostgreSQL refuses to mix them.
     collation: &'static str,
 }
 
@@ -30,7 +30,9 @@ pub struct Key {
 
 impl<'a> Expressions<'a> {
     pub fn new(random: &'a mut Random, table: &'a Table) -> Expressions<'a> {
-        Expressions { is_supported: random.percent(65), random,
+        Expressions {
+            is_supported: random.percent(65),
+            random,
             table,
             may_fail: false,
             parameters: None,
@@ -87,7 +89,7 @@ impl<'a> Expressions<'a> {
     fn choose_collation(&mut self) {
         self.collation = match self.column_where(Type::is_text) {
             _ if self.is_supported => pick(self.random, &BYTEWISE_COLLATIONS),
-Some(column) if self.random.percent(70) => column.collation,
+            Some(column) if self.random.percent(70) => column.collation,
             _ => pick(self.random, &COLLATIONS),
         };
     }
@@ -112,10 +114,11 @@ Some(column) if self.random.percent(70) => column.collation,
     /// Applies one rule, with operands of this depth.
     fn operation(&mut self, base: &'static str, depth: u32) -> String {
         let allowed = |rules: &[&'static str]| -> Vec<_> {
-let fits = |rule: &&str| (self.may_fail || !rule.starts_with('!')) && !(self.is_supported && rule.ends_with('?'));
-rules.iter().copied().filter(fits).collect()
-};
-let (specific, general) = (allowed(rules(base)), allowed(GENERIC));
+            let fits =
+                |rule: &&str| (self.may_fail || !rule.starts_with('!')) && !(self.is_supported && rule.ends_with('?'));
+            rules.iter().copied().filter(fits).collect()
+        };
+        let (specific, general) = (allowed(rules(base)), allowed(GENERIC));
         let (rule, generic) = match self.random.pick(&specific) {
             Some(&rule) if base == "bool" && self.random.percent(95) => (rule, self.comparable_column().of.base),
             Some(&rule) if base != "bool" && self.random.percent(75) => (rule, base),

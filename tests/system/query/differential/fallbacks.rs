@@ -1,14 +1,15 @@
-//! Fixed queries for what only PostgreSQL can do: finish a handed-back page, raise an error, and detect write skew.
+//! Fixed queries for what only PostgreSQL can do: finish a handed-back page, collate, raise an error, and detect write skew.
 
 use anyhow::{Result, ensure};
 use harness::Session;
 use tokio_postgres::error::{DbError, SqlState};
 
 use super::servers::Servers;
+use super::types::COLLATIONS;
 use crate::query::answers::{Answer, Order, force, same_answer, same_rows, server_error};
 use crate::query::pages::Pages;
 
-const TABLE: &str = "CREATE TABLE edges AS SELECT id,
+const TABLE: &str = "CREATE TABLE edges AS SELECT id, word(id),
       CASE id WHEN 100 THEN repeat('ab', 2000) ELSE 'a' END AS compressed,
       CASE id WHEN 300 THEN incompressible() ELSE 'a' END AS external,
       CASE id WHEN 500 THEN 'NaN' ELSE id * 0.5 END AS amount
@@ -54,6 +55,10 @@ pub fn check(servers: &Servers) -> Result<()> {
             same_rows(session, query, Order::Any)?;
             let pages = Pages::of(session, query)?;
             ensure!(pages.reasons.contains_key(reason), "{location}: {query}: {pages:?}");
+        }
+        for collation in COLLATIONS {
+            let query = format!("SELECT sum(id) FROM edges WHERE word COLLATE {collation} < 'b'");
+            same_rows(session, &query, Order::Exact)?;
         }
         for (expected, query) in FAILING {
             let answer = same_answer(session, query, Order::Exact)?;

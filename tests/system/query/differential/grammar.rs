@@ -15,7 +15,8 @@ pub const GENERIC: &[&str] = &[
     "CASE WHEN {bool} THEN {T} WHEN {bool} THEN {=T} END",
     "CASE {int4} WHEN {=int4} THEN {T} WHEN {int2} THEN {=T} ELSE {T} END",
     "coalesce({T}, {T}, {=T})",
-    "nullif({T}, {=T})", "{greatest|least}({T}, {=T})?",
+    "nullif({T}, {=T})",
+    "{greatest|least}({T}, {=T})?",
 ];
 
 const CONDITIONS: &[&str] = &[
@@ -67,7 +68,8 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "!{T} {+|-|*|/|%} {T}",
             "!{T} {+|-|*|/|%} {=T}",
             "!{int2} {+|-|*|/} {T}",
-            "!- {T}", "!{+|@} {T}?",
+            "!- {T}",
+            "!{+|@} {T}?",
             "!{date} - {date}",
             "!{int8}::int4",
             "{T} % {7|-1}",
@@ -110,7 +112,11 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "{timestamp}::date",
             "!{timestamptz}::date?",
         ],
-        "timestamp" => &["!{date}::timestamp", "!{=T} + interval '1 month'", "!{T}::timestamp(0)?"],
+        "timestamp" => &[
+            "!{date}::timestamp",
+            "!{=T} + interval '1 month'",
+            "!{T}::timestamp(0)?",
+        ],
         "timestamptz" => &["!{=T} - interval '1 day'", "!{timestamp}::timestamptz?"],
         "text" => &["{bpchar}::text", "{T}::{varchar|varchar(2)}::text?"],
         "bpchar" => &["{text}::bpchar", "{text}::char(3)?"],

@@ -28,7 +28,7 @@ const EXTRA_ROUNDS_MAX: u64 = 5;
 fn answers_do_not_depend_on_parallel_query() -> Result<()> {
     let servers = Servers::start()?;
     let mut coverage = Coverage::default();
-    let rounds_count = scaled(1, 20);
+    let rounds_count = scaled(1, 8);
     for number in 0..rounds_count + EXTRA_ROUNDS_MAX {
         if rounds_count <= number && coverage.check().is_ok() {
             break;

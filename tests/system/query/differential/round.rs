@@ -154,7 +154,12 @@ impl<'a> Round<'a> {
             let workers = pick(random, &[0, 0, 0, 0, 0, 0, 1, 2]);
             let query = Query::new(random, &self.tables, 0 < workers);
             // Floats are summed only where workers are allowed, so it is their cost that makes a plan serial.
-let setup = format!("SET LOCAL max_parallel_workers_per_gather = {}; SET LOCAL parallel_setup_cost = {}; {}", workers.max(1), if workers == 0 { 1e9 } else { 0.0 }, query.preparation);
+            let setup = format!(
+                "SET LOCAL max_parallel_workers_per_gather = {}; SET LOCAL parallel_setup_cost = {}; {}",
+                workers.max(1),
+                if workers == 0 { 1e9 } else { 0.0 },
+                query.preparation
+            );
             let compared = session
                 .sql(&setup)
                 .and_then(|_| coverage.compare(session, observer, &query));

@@ -1,9 +1,10 @@
 //! A cluster that is about to run out of transaction IDs, and the test's sessions with it.
 
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
-use harness::{Cluster, SOON, Session, programs_before_transaction_wraparound, run_tool};
+use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, Session, programs_before_transaction_wraparound};
 
 use super::types::DEFINITIONS;
 
@@ -50,12 +51,7 @@ impl Servers {
             .context("a directory of the test")?
             .to_owned();
         let programs = programs_before_transaction_wraparound(&folder)?;
-        // The host may have no locale whose order differs from that of the bytes.
-        run_tool(
-            Command::new("localedef")
-                .args(["-i", "en_US", "-f", "UTF-8"])
-                .arg(folder.join("en_US.UTF-8")),
-        )?;
+        compile_locale(&folder)?;
         cluster.set_variable("LOCPATH", &folder.to_string_lossy());
         cluster.set_variable("BOREALIS_POSTGRESQL_BIN", &programs.to_string_lossy());
         cluster.set_variable("BOREALIS_TEST_INJECTED_BUGS", "1");
@@ -93,4 +89,17 @@ impl Servers {
     pub fn wraparounds_count(&self) -> Result<u64> {
         Ok(self.admin.sql("SELECT txid_current() >> 32")?.parse()?)
     }
+}
+
+/// Creates the locale `swapped`, which sorts `b` before `a`. The host may have only C locales, and a real one is slow to compile.
+fn compile_locale(folder: &Path) -> Result<()> {
+    let (source, locale) = (folder.join("swapped.def"), folder.join("swapped"));
+    std::fs::write(
+        &source,
+        "LC_COLLATE\norder_start forward\n<U0062>\n<U0061>\nUNDEFINED\norder_end\nEND LC_COLLATE\n",
+    )?;
+    let output = Command::new("localedef").arg("-i").args([source, locale]).output()?;
+    // Status 1 means warnings, here about the missing categories.
+    ensure!(matches!(output.status.code(), Some(0 | 1)), "localedef: {output:?}");
+    Ok(())
 }

@@ -9,14 +9,14 @@ pub const COLLATIONS: [&str; 6] = [
     "\"default\"",
     "\"default\"",
     "\"C\"",
-    "libc_english",
+    "libc_swapped",
     "icu_english",
     NONDETERMINISTIC,
 ];
 
 /// Creates the collations and functions that types and values refer to.
 pub const DEFINITIONS: &str = r"
-    CREATE COLLATION libc_english (provider = libc, locale = 'en_US.UTF-8');
+    CREATE COLLATION libc_swapped (provider = libc, lc_collate = 'swapped', lc_ctype = 'C.UTF-8');
     CREATE COLLATION icu_english (provider = icu, locale = 'en');
     CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
     CREATE DOMAIN quantity AS int4;
