@@ -374,6 +374,7 @@ impl PageScan {
         };
         self.progress.scanned_pages += 1;
         self.unpublished.storage_pages += 1;
+        self.heap().count_read();
         step
     }
 

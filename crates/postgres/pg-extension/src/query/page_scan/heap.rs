@@ -104,6 +104,13 @@ impl Heap {
         }
     }
 
+    /// Adds a page that has bypassed the buffers to the table's `heap_blks_read`.
+    pub fn count_read(&mut self) {
+        if let Some(counts) = self.statistics() {
+            counts.t_blocks_fetched += 1;
+        }
+    }
+
     /// Copies a version of the page that has all changes from before this call.
     fn copy_unchecked(&mut self, block: u32, copy: &mut Page) {
         let (table, ring) = (self.descriptor().rs_base.rs_rd, self.descriptor().rs_strategy);
@@ -115,9 +122,7 @@ impl Heap {
         {
             // SAFETY: a plain counter of this process.
             unsafe { pg_sys::pgBufferUsage.shared_blks_read += 1 };
-            if let Some(counts) = self.statistics() {
-                counts.t_blocks_fetched += 1;
-            }
+            self.count_read();
             return;
         }
         let mode = pg_sys::ReadBufferMode::RBM_NORMAL;
