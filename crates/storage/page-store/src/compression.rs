@@ -1,7 +1,10 @@
 //! Decompresses the blocks of layers: a length of four bytes, followed by one LZ4 block.
 //!
-//! Table rows compress to hundreds of short sequences for each page, and decoding them is the largest cost of an uncached scan. This
-//! decoder is faster than the safe one of `lz4_flex`, because its inner loop leaves the compiler few bounds to check.
+//! Table rows compress to hundreds of short sequences for each page, and decoding them is a third of a scan's cost in a node. For TPC-H's
+//! pages, this decoder needs 40% less time than the safe one of `lz4_flex`. That library's unsafe decoder is almost as fast, but the choice is a
+//! feature of the whole build: it would also decode the WAL images of untrusted servers, in the process that holds the data keys.
+//!
+//! The fuzz target `store-lz4` compares this decoder with the library's.
 
 /// A block holds at least one version, and a record can be long.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
