@@ -15,7 +15,7 @@ const TABLE: &str = "CREATE TABLE edges AS SELECT id, word(id),
       CASE id WHEN 500 THEN 'NaN' ELSE id * 0.5 END AS amount
     FROM generate_series(1, 1000) id";
 
-/// A query for each reason that valid pages can have.
+/// A query for each reason that depends on a page's values.
 const HANDED_BACK: [(&str, &str); 6] = [
     ("toast", "SELECT id FROM edges WHERE compressed LIKE '%b'"),
     ("toast", "SELECT count(*) FROM edges WHERE external LIKE '%b%'"),

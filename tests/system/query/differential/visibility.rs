@@ -127,7 +127,13 @@ pub fn check(servers: &Servers) -> Result<()> {
             catch(servers, &history.stages, bug).with_context(|| format!("{} with the bug {bug}", history.name))?;
         }
     }
-    Ok(())
+    until("storage hands back a page with an own write", || {
+        let is_handed_back = |session: &Session| {
+            force(session, "storage")?;
+            Ok(Pages::of(session, GROUPS)?.reasons.contains_key("visibility"))
+        };
+        Ok(run(servers, &[Stage::Own(change(0))], READ_COMMITTED, is_handed_back)?.contains(&true))
+    })
 }
 
 /// Takes the transaction IDs past 2^32, with snapshots, rows and one transaction's subtransactions on both sides.

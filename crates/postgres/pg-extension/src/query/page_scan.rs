@@ -366,7 +366,7 @@ impl PageScan {
                 evaluation.is_unpacked = true;
                 (!evaluation.unpacked.is_empty()).then_some(Step::Rows(block))
             }
-            PageOutcome::Declined | PageOutcome::HandedBack(HandBack::Visibility) => {
+            PageOutcome::Declined => {
                 self.unpublished.declined_pages += 1;
                 return self.evaluate(block);
             }
