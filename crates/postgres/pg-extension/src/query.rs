@@ -8,6 +8,7 @@ pub mod counters;
 pub mod eligibility;
 pub mod explain;
 pub mod handed_back;
+pub mod jit;
 pub mod node;
 pub mod page_scan;
 pub mod rows;

@@ -5,7 +5,7 @@ use std::ffi::{c_char, c_int};
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 
-use crate::query::{eligibility, rows};
+use crate::query::{eligibility, jit};
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
 
@@ -41,7 +41,7 @@ unsafe extern "C-unwind" fn dispatch(
     // SAFETY: the planner has just returned the statement, which nothing else refers to yet.
     unsafe {
         if (*statement).jitFlags != 0 {
-            guarded(|| rows::jit::reconsider(&mut *statement));
+            guarded(|| jit::reconsider(&mut *statement));
         }
     }
     statement

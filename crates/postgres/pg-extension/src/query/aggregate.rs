@@ -24,4 +24,4 @@ mod tables;
 mod target;
 
 pub use paths::add_paths;
-pub use plan::register;
+pub use plan::{is_plan, register};

@@ -2,8 +2,7 @@
 
 mod executor;
 mod expressions;
-pub mod jit;
 mod path;
 pub mod slot;
 
-pub use path::{is_path, register, replace_sequential_paths};
+pub use path::{evaluates_all_conditions, is_path, register, replace_sequential_paths};

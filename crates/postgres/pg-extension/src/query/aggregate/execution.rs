@@ -54,11 +54,7 @@ unsafe extern "C-unwind" fn begin(scan: *mut CustomScanState, execution: *mut ES
         // The fallback rarely runs, so it is not worth compiling.
         let jit_flags = std::mem::take(&mut (*execution).es_jit_flags);
         let fallback = pg_sys::ExecInitNode(lists::pointers(plan.custom_plans)[0], execution, flags);
-        // JIT cannot speed up the evaluator either, so it stays off unless the rest of the statement is expensive enough.
-        let evaluated_cost = f64::from((*lists::pointers::<pg_sys::Integer>(plan.custom_private)[0]).ival);
-        if pg_sys::jit_above_cost < (*(*(*execution).es_plannedstmt).planTree).total_cost - evaluated_cost {
-            (*execution).es_jit_flags = jit_flags;
-        }
+        (*execution).es_jit_flags = jit_flags;
         (*scan).custom_ps = lists::from_pointers([fallback]);
         Node::<Aggregation>::of(scan).state.fallback = fallback;
     }

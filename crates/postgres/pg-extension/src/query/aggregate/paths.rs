@@ -214,7 +214,6 @@ impl Grouping {
             .collect();
         // SAFETY: the paths are new, and all that are appended or gathered here return the partial target.
         unsafe {
-            plan::record_total_cost(&scans);
             let mut path = match scans[..] {
                 [only] if (*only).parent == self.input => only,
                 _ => self.append(self.input, &scans, self.partial, workers_count),

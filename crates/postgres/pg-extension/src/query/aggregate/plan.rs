@@ -1,7 +1,6 @@
 //! The custom path and its plan node.
 //!
-//! The node's `custom_scan_tlist` has the keys and aggregates, and the `Seq Scan` below it has the conditions. `custom_private` has
-//! one integer, the cost of all such nodes of the aggregation.
+//! The node's `custom_scan_tlist` has the keys and aggregates, and the `Seq Scan` below it has the conditions.
 
 use pgrx::pg_sys::{self, CustomPath, CustomScan, List, NodeTag, Path, Plan};
 
@@ -44,15 +43,14 @@ pub unsafe fn custom_path(path: Path, fallback: *mut Path) -> *mut Path {
     allocate(path).cast()
 }
 
+/// Whether a plan is this node.
+///
 /// # Safety
-/// The paths must come from [`custom_path`].
-pub unsafe fn record_total_cost(paths: &[*mut Path]) {
-    // SAFETY: see above.
+/// `plan` must be a plan.
+pub unsafe fn is_plan(plan: *mut Plan) -> bool {
+    // SAFETY: the tag is checked before the cast.
     unsafe {
-        let total: f64 = paths.iter().map(|&path| (*path).total_cost).sum();
-        for path in paths {
-            (*path.cast::<CustomPath>()).custom_private = lists::from_pointers([pg_sys::makeInteger(total as i32)]);
-        }
+        (*plan).type_ == NodeTag::T_CustomScan && std::ptr::eq((*plan.cast::<CustomScan>()).methods, &SCAN_METHODS.0)
     }
 }
 
@@ -60,7 +58,7 @@ pub unsafe fn record_total_cost(paths: &[*mut Path]) {
 unsafe extern "C-unwind" fn create_plan(
     _root: *mut pg_sys::PlannerInfo,
     table: *mut pg_sys::RelOptInfo,
-    path: *mut CustomPath,
+    _path: *mut CustomPath,
     columns: *mut List,
     _conditions: *mut List,
     children: *mut List,
@@ -86,7 +84,6 @@ unsafe extern "C-unwind" fn create_plan(
                 scanrelid: (*table).relid,
             },
             custom_plans: children,
-            custom_private: (*path).custom_private,
             custom_scan_tlist: pg_sys::copyObjectImpl(columns.cast()).cast(),
             methods: &SCAN_METHODS.0,
             ..CustomScan::default()

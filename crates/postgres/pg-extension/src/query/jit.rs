@@ -1,12 +1,11 @@
-//! Keeps a scan of rows from triggering JIT compilation, which takes time in every worker and cannot speed up the evaluator.
+//! Keeps evaluated scans from triggering JIT compilation, which takes time in every worker and cannot speed up the evaluator.
 
 use pgrx::pg_sys::{self, Cost, NodeTag, Plan, PlannedStmt};
 
-use crate::query::conditions;
-use crate::query::rows::path;
+use crate::query::{aggregate, conditions, rows};
 use crate::server::lists;
 
-/// The share of such a scan's cost that does not count. With the rest, a very large scan is still compiled for its handed-back pages.
+/// The share of the cost of a scan of rows that does not count. The nodes above a very large scan are thus still compiled.
 const IGNORED_SHARE: f64 = 0.75;
 
 /// Applies the thresholds of `standard_planner` again, to the cost that remains.
@@ -16,7 +15,7 @@ const IGNORED_SHARE: f64 = 0.75;
 pub unsafe fn reconsider(statement: &mut PlannedStmt) {
     // SAFETY: the statement has a plan, and the settings are plain variables of this process.
     unsafe {
-        let ignored = IGNORED_SHARE * evaluated_cost(statement.planTree);
+        let ignored = ignored_cost(statement.planTree, &lists::pointers(statement.subplans));
         let remaining = (*statement.planTree).total_cost - ignored;
         for (threshold, flags) in [
             (pg_sys::jit_above_cost, u32::MAX),
@@ -31,21 +30,26 @@ pub unsafe fn reconsider(statement: &mut PlannedStmt) {
 }
 
 /// The part of a plan's cost that belongs to scans which leave no expression to PostgreSQL.
-unsafe fn evaluated_cost(plan: *mut Plan) -> Cost {
+unsafe fn ignored_cost(plan: *mut Plan, subplans: &[*mut Plan]) -> Cost {
     // SAFETY: the plan is cast to the type of its tag, and only children that exist are visited.
     unsafe {
         pg_sys::check_stack_depth();
-        if path::evaluates_all_conditions(plan) && conditions::is_harmless((*plan).targetlist.cast(), &[]) {
+        if aggregate::is_plan(plan) {
             return (*plan).total_cost;
+        }
+        if rows::evaluates_all_conditions(plan) && conditions::is_harmless((*plan).targetlist.cast(), &[]) {
+            return IGNORED_SHARE * (*plan).total_cost;
         }
         let mut children = match (*plan).type_ {
             NodeTag::T_Append => lists::pointers((*plan.cast::<pg_sys::Append>()).appendplans),
             NodeTag::T_SubqueryScan => vec![(*plan.cast::<pg_sys::SubqueryScan>()).subplan],
             _ => vec![(*plan).lefttree, (*plan).righttree],
         };
+        let init_plans = lists::pointers::<pg_sys::SubPlan>((*plan).initPlan).into_iter();
+        children.extend(init_plans.map(|init_plan| subplans[(*init_plan).plan_id as usize - 1]));
         children.retain(|child| !child.is_null());
         let total: Cost = children.iter().map(|&child| (*child).total_cost).sum();
-        let evaluated: Cost = children.iter().map(|&child| evaluated_cost(child)).sum();
+        let evaluated: Cost = children.iter().map(|&child| ignored_cost(child, subplans)).sum();
         // A Limit node pays for only a part of its child.
         match (*plan).total_cost < total {
             true => evaluated * (*plan).total_cost / total,
