@@ -17,8 +17,10 @@ const RUN_PAGES_MIN: u32 = 16;
 const REMAINDER_PARTS: u32 = 8;
 /// The pages that one process may claim beyond the run that it works on.
 const LOOKAHEAD_PAGES_MAX: u32 = 4096;
-/// Fewer consecutive uncached pages than this are not worth a request.
-const PUSHED_PAGES_MIN: u32 = 8;
+/// Blocks are placed in windows of this many.
+const WINDOW_PAGES: u32 = 16;
+/// Fetching this many scattered pages of a window costs more than evaluating all of it in storage.
+const UNCACHED_PAGES_MIN: usize = 4;
 /// The pages over which a [`Backoff`] measures failures.
 const SAMPLE_PAGES: u32 = 16;
 /// How often its pause may double.
@@ -45,18 +47,23 @@ pub fn may_look_ahead(queued_pages: u32, scanned_pages: u32) -> bool {
     queued_pages < scanned_pages.min(LOOKAHEAD_PAGES_MAX)
 }
 
-/// The first range of uncached blocks that is worth a request. Most blocks of a cached table are never looked up.
-pub fn first_uncached(blocks: Range<u32>, mut is_cached: impl FnMut(u32) -> bool) -> Option<Range<u32>> {
-    let mut start = blocks.start;
-    while PUSHED_PAGES_MIN <= blocks.end - start {
-        let shortest_end = start + PUSHED_PAGES_MIN;
-        let Some(cached) = (start..shortest_end).rfind(|&block| is_cached(block)) else {
-            let end = (shortest_end..blocks.end).find(|&block| is_cached(block));
-            return Some(start..end.unwrap_or(blocks.end));
-        };
-        start = cached + 1;
-    }
-    None
+/// The first range of blocks that is worth a request. Most blocks of a cached table are never looked up.
+///
+/// The range may include cached pages. Splitting it at each would leave short gaps, whose reads would start the readahead.
+pub fn first_uncached(blocks: Range<u32>, is_cached: impl Fn(u32) -> bool) -> Option<Range<u32>> {
+    let is_pushed = |window: &Range<u32>| {
+        let seems_cached = is_cached(window.start) && is_cached(window.end - 1);
+        !seems_cached
+            && window
+                .clone()
+                .filter(|&block| !is_cached(block))
+                .nth(UNCACHED_PAGES_MIN - 1)
+                .is_some()
+    };
+    let starts = blocks.clone().step_by(WINDOW_PAGES as usize);
+    let mut windows = starts.map(|start| start..start.saturating_add(WINDOW_PAGES).min(blocks.end));
+    let first = windows.find(is_pushed)?;
+    Some(first.start..windows.take_while(is_pushed).last().map_or(first.end, |last| last.end))
 }
 
 /// The cost of merging the groups of a storage node's answer, in fetched pages.

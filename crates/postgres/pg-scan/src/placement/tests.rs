@@ -26,12 +26,29 @@ fn a_scan_starts_and_ends_with_short_runs() {
 }
 
 #[test]
-fn exactly_the_long_uncached_ranges_are_pushed() {
-    for cached in 0..1_u32 << 18 {
-        let gap = |start: u32| start..start + ((cached | 1 << 18) >> start).trailing_zeros();
-        let expected = (0..18).map(gap).find(|gap| PUSHED_PAGES_MIN as usize <= gap.len());
-        assert_eq!(first_uncached(0..18, |block| cached >> block & 1 == 1), expected);
-    }
+fn scattered_pages_neither_split_a_request_nor_cause_one() {
+    assert_eq!(first_uncached(256..512, |block| block % 7 == 0), Some(256..512));
+    assert_eq!(first_uncached(256..512, |block| block % 7 != 0), None);
+}
+
+#[test]
+fn a_request_covers_the_windows_with_enough_uncached_pages() {
+    let pushed = |uncached: Range<u32>| first_uncached(0..100, |block| !uncached.contains(&block));
+    assert_eq!(pushed(0..0), None);
+    assert_eq!(pushed(0..100), Some(0..100));
+    assert_eq!(pushed(28..68), Some(16..80));
+    assert_eq!(pushed(29..67), Some(32..64));
+    assert_eq!(
+        first_uncached(u32::MAX - 5..u32::MAX, |_| false),
+        Some(u32::MAX - 5..u32::MAX)
+    );
+}
+
+#[test]
+fn many_groups_count_against_the_storage() {
+    assert_eq!(merge_cost_pages(4, 256), 0);
+    assert!(256 < merge_cost_pages(8000, 256));
+    assert!(merge_cost_pages(1000, 16) < 8);
 }
 
 #[test]

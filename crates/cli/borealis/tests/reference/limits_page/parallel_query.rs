@@ -19,7 +19,11 @@ pub fn rows(node: &StorageConfig) -> Vec<Row> {
 
 fn evaluator() -> Vec<Row> {
     vec![
-        ("Nesting of an expression", scan::DEPTH_MAX.to_string(), NOT_EVALUATED),
+        (
+            "Nesting of an expression, in which one level of SQL counts as three",
+            scan::DEPTH_MAX.to_string(),
+            NOT_EVALUATED,
+        ),
         (
             "Operators, columns and constants in a scan's expressions",
             scan::STEPS_MAX.to_string(),
