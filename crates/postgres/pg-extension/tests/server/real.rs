@@ -275,7 +275,7 @@ fn a_truncation_needs_no_room_in_the_size_table() {
     cluster.sql("delete from pg_description");
     // A transaction that stays open, with more tables than there is room for; each that has none fails by itself.
     let fill = "begin;
-         do $$ begin for i in 1..1200 loop
+         do $$ begin for i in 1..3000 loop
              begin execute format('create table many_%s as select 1 a', i); exception when out_of_memory then null; end;
          end loop; end $$;
          select pg_sleep(1000)";
