@@ -104,7 +104,7 @@ pub fn interface_script(device: &str, number: u8) -> String {
         format!("address add {}/64 dev {device} nodad", ipv6(number)),
     ];
     for other in (1..=HOSTS_COUNT_MAX).chain([CLIENTS]).filter(|other| *other != number) {
-        let entry = |address| format!("neighbour add {address} lladdr {} dev {device}", hardware(other));
+        let entry = |address| format!("neighbour replace {address} lladdr {} dev {device}", hardware(other));
         lines.extend([ipv4(other), ipv6(other)].map(entry));
     }
     format!("echo '{}' | ip -batch -", lines.join("\n"))
