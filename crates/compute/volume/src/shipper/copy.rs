@@ -6,6 +6,8 @@ use std::time::Duration;
 use units::{Lsn, Position};
 use wire_format::Member;
 
+use super::lag::Lag;
+
 /// What is on its way to the copies of one node, in bytes: a node that is paused, or slower than the others, holds as much
 /// as the limit says, however many groups it has copies of.
 pub(super) type Flights = Vec<u64>;
@@ -23,6 +25,8 @@ pub(super) struct ShippedCopy {
     /// Whether it had a vote when it last said where it stands.
     pub(super) vouches: bool,
     pub(super) complete: Lsn,
+    /// It is measured only for full segments.
+    pub(super) lag: Lag,
     pub(super) stalled_until: Option<Duration>,
     /// End of the last flush sent on this connection.
     pub(super) sent_through: Lsn,
@@ -40,6 +44,7 @@ impl ShippedCopy {
             told: None,
             vouches: false,
             complete: Lsn::ZERO,
+            lag: Lag::default(),
             stalled_until: None,
             sent_through: Lsn::ZERO,
             in_flight: VecDeque::new(),

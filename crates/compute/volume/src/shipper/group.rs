@@ -8,7 +8,6 @@ use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
 use wire_format::{EncodedBatch, Member};
 
 use super::copy::ShippedCopy;
-use super::lag::Lag;
 
 /// A batch that is kept for copies which lack it.
 #[derive(Debug)]
@@ -40,7 +39,6 @@ pub(super) struct ShippedGroup {
     pub(super) listed: Listed,
     /// The first batch that the tails get only with a later tick.
     pub(super) withheld_from: Option<Lsn>,
-    pub(super) full_lag: Lag,
 }
 
 /// How a group stands in the shipper's sets.
@@ -68,7 +66,6 @@ impl ShippedGroup {
             quorum: Lsn::ZERO,
             listed: Listed::default(),
             withheld_from: None,
-            full_lag: Lag::default(),
         }
     }
 
@@ -81,9 +78,14 @@ impl ShippedGroup {
     }
 
     pub(super) fn measure_lag(&mut self, now: Duration) {
-        let complete = || self.copies_of_kind(SegmentKind::Full).map(|copy| copy.complete);
-        if let Some((slowest, fastest)) = complete().min().zip(complete().max()) {
-            self.full_lag.measure(now, slowest, fastest);
+        let complete = self.copies_of_kind(SegmentKind::Full).map(|copy| copy.complete);
+        let fastest = complete.max().unwrap_or(Lsn::ZERO);
+        for copy in self
+            .copies
+            .values_mut()
+            .filter(|copy| copy.member.kind == SegmentKind::Full)
+        {
+            copy.lag.measure(now, copy.complete, fastest);
         }
     }
 

@@ -1,4 +1,4 @@
-//! How long the slowest full copy of a group takes to have what the fastest one has.
+//! How long a full segment takes to have what the fastest one of its group has.
 
 use std::time::Duration;
 
@@ -15,20 +15,25 @@ pub(super) struct Lag {
     lead: Option<(Lsn, Duration)>,
     /// How long the measurement has lasted so far.
     so_far: Duration,
+    /// What the fastest segment had when the last measurement began or ended.
+    measured_through: Lsn,
 }
 
 impl Lag {
-    /// The copies are complete up to somewhere between `slowest` and `fastest` now.
-    pub(super) fn measure(&mut self, now: Duration, slowest: Lsn, fastest: Lsn) {
+    /// This segment is complete up to `own` now, and the fastest one up to `fastest`.
+    pub(super) fn measure(&mut self, now: Duration, own: Lsn, fastest: Lsn) {
         if let Some((lead, since)) = self.lead {
             self.so_far = now.saturating_sub(since);
-            if slowest < lead {
+            if own < lead {
                 return;
             }
             self.mean = self.mean_with(self.so_far);
+        } else if self.measured_through < own {
+            self.mean = self.mean_with(Duration::ZERO);
         }
+        self.measured_through = fastest;
         self.so_far = Duration::ZERO;
-        self.lead = (slowest < fastest).then_some((fastest, now));
+        self.lead = (own < fastest).then_some((fastest, now));
     }
 
     /// The measurement under way counts as soon as it is longer than the others: a copy that stands still never ends it.
@@ -36,7 +41,7 @@ impl Lag {
         self.mean.max(self.mean_with(self.so_far))
     }
 
-    /// How long the slowest copy has been behind.
+    /// How long the segment has been behind.
     pub(super) fn so_far(&self) -> Duration {
         self.so_far
     }

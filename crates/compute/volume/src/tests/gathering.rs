@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::recovery::id;
 use super::shipper::{Writer, limits};
 use super::tails::kind;
-use crate::{SMALL_FLUSH_BYTES, ShipperLimits};
+use crate::ShipperLimits;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -74,7 +74,7 @@ fn tails_get_everything_once_commits_pause_and_the_next_batch_at_once() {
 #[test]
 fn a_large_batch_goes_at_once_behind_what_was_withheld() {
     let mut writer = Writer::busy();
-    writer.submit_bytes(103, SMALL_FLUSH_BYTES);
+    writer.submit_bytes(103, 128 << 10);
     assert_eq!(writer.sent_to_a_tail(), [102, 103]);
 }
 
@@ -106,4 +106,38 @@ fn nothing_is_withheld_for_as_long_as_a_full_copy_is_slow() {
     assert_eq!(writer.sent_to_a_tail().last(), Some(&120));
     (121..=150).for_each(|end| writer.commit(end, Duration::ZERO));
     assert!(writer.sent_to_a_tail().last() < Some(&140));
+}
+
+#[test]
+fn full_segments_that_are_late_in_turn_keep_the_tails_batched_until_one_freezes() {
+    let mut writer = Writer::busy();
+    let mut order = [1, 3, 5];
+    for end in 103..200 {
+        writer.submit(end, end);
+        for (segment, lag_ms) in order.into_iter().zip([0, 0, 4]) {
+            writer.now += lag_ms * MILLISECOND;
+            writer.appended(segment..=segment, end);
+        }
+        order.rotate_left(1);
+    }
+    assert!(writer.sent_to_a_tail().is_empty());
+    writer.next_tick();
+    writer.submit(200, 200);
+    writer.appended(1..=1, 200);
+    assert_eq!(writer.sent_to_a_tail().last(), Some(&199));
+    writer.next_tick();
+    assert_eq!(writer.sent_to_a_tail(), [200]);
+}
+
+#[test]
+fn a_volume_stays_busy_while_a_flush_outlasts_a_tick() {
+    let mut writer = Writer::busy();
+    writer.submit(103, 103);
+    writer.next_tick();
+    for segment in [1, 3, 5] {
+        writer.appended(segment..=segment, 103);
+    }
+    writer.next_tick();
+    writer.submit(104, 104);
+    assert!(writer.sent_to_a_tail().is_empty());
 }
