@@ -18,14 +18,14 @@ const PROCESSOR_WINDOW: Duration = Duration::from_millis(250);
 /// A process that waits for a processor so many thousandths of its time is on a crowded host. At half of the most transactions a
 /// writer waits some 200, at the most 450.
 const CROWDED_PERMILLE: u32 = 350;
-/// The same for a reader that only stands by for a failover.
-const CROWDED_UNUSED_PERMILLE: u32 = 200;
+/// A writer's process that runs or waits for a CPU for so many thousandths of its time is under steady load.
+const LOADED_PERMILLE: u32 = 40;
 /// On a crowded host, log that becomes durable within this time of a send goes with the next one: each send wakes three processes
 /// of a reader, which take the processor from the writer.
 const GATHERING: Duration = Duration::from_millis(8);
 /// The same with several readers that are used.
 const GATHERING_MAX: Duration = Duration::from_millis(15);
-/// The same for a reader that only stands by. On any other host that one has [`GATHERING`].
+/// The same for a reader that only stands by, while the writer is under steady load. Otherwise it has [`GATHERING`].
 const GATHERING_UNUSED: Duration = Duration::from_millis(60);
 /// An orderly failover is over so long after each of its steps began, or does not come.
 const FAILOVER_WITHIN: Duration = Duration::from_secs(5);
@@ -88,8 +88,8 @@ impl Topology {
 
     /// For how long the writer gathers log for the reader of this session, after a send.
     pub(crate) fn gathering(&self, session: u32) -> Option<Duration> {
-        let [_, waiting] = self.processor_use();
-        gathering(&self.participants.borrow(), session, waiting).filter(|_| self.failover_by.get() < Instant::now())
+        let permille = self.processor_use();
+        gathering(&self.participants.borrow(), session, permille).filter(|_| self.failover_by.get() < Instant::now())
     }
 
     fn processor_use(&self) -> [u32; 2] {
@@ -178,11 +178,11 @@ impl Topology {
 }
 
 /// What [`Topology::gathering`] is while no failover is under way.
-fn gathering(participants: &[Participant], session: u32, waiting_permille: u32) -> Option<Duration> {
+fn gathering(participants: &[Participant], session: u32, [running, waiting]: [u32; 2]) -> Option<Duration> {
     let used = participants.iter().skip(1).filter(|one| !one.standing.is_unused);
     match used.clone().any(|one| one.session == session) {
-        true => (CROWDED_PERMILLE <= waiting_permille).then(|| GATHERING_MAX.min(GATHERING * used.count() as u32)),
-        false if CROWDED_UNUSED_PERMILLE <= waiting_permille => Some(GATHERING_UNUSED),
+        true => (CROWDED_PERMILLE <= waiting).then(|| GATHERING_MAX.min(GATHERING * used.count() as u32)),
+        false if LOADED_PERMILLE <= running + waiting => Some(GATHERING_UNUSED),
         false => Some(GATHERING),
     }
 }
@@ -209,10 +209,10 @@ mod tests {
                 .zip([false].into_iter().chain(are_unused))
                 .map(participant)
                 .collect();
-            [1, 2, 3].map(|session| gathering(&all, session, waiting).unwrap_or_default().as_millis())
+            [1, 2, 3].map(|session| gathering(&all, session, [20, waiting]).unwrap_or_default().as_millis())
         };
         assert_eq!(milliseconds([true, false, true], 0), [8, 0, 8]);
-        assert_eq!(milliseconds([true, false, true], 250), [60, 0, 60]);
+        assert_eq!(milliseconds([true, false, true], 25), [60, 0, 60]);
         assert_eq!(milliseconds([true, false, true], 450), [60, 8, 60]);
         assert_eq!(milliseconds([false, false, false], 450), [15, 15, 15]);
     }
