@@ -138,7 +138,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
     // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
-    let served = local.block_on(&runtime, async {
+    let serving = async {
         let mut stop = stop_signal()?;
         let metrics = metrics_address(&cluster, name)?;
         match kind {
@@ -202,7 +202,9 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
             }
         }
         Ok(ExitCode::SUCCESS)
-    });
+    };
+    let mut served = Ok(ExitCode::SUCCESS);
+    compute::task::run_until(&runtime, &local, std::pin::pin!(async { served = serving.await }));
     runtime.shutdown_background();
     audit_log::flush();
     served
