@@ -17,7 +17,7 @@ const BLOCK_BYTES: usize = 4096;
 /// Log that is written at once. More goes in several writes: through the page cache, the log of a load would push out what reads need.
 const WRITE_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 1 << 20 };
 /// Bytes that are read at once.
-const READ_BYTES_MAX: usize = 128 << 10;
+const READ_BYTES_MAX: usize = if cfg!(test) { 128 << 10 } else { 1 << 20 };
 
 /// Zeros written at once.
 const ZEROS_BYTES: usize = 1 << 20;
@@ -133,7 +133,7 @@ pub(crate) fn read_at(path: &Path, at: u64, buffer: &mut [u8]) -> io::Result<boo
         Err(error) if is_unable(&error) => return Ok(false),
         opened => opened?,
     };
-    let mut blocks = AlignedBuffer::new(READ_BYTES_MAX);
+    let mut blocks = AlignedBuffer::new(READ_BYTES_MAX.min(buffer.len() + 2 * BLOCK_BYTES));
     let mut read = 0;
     while read < buffer.len() {
         let here = at + read as u64;
