@@ -6,6 +6,7 @@ pub(crate) mod control;
 mod event;
 mod faults;
 mod forking;
+mod group_commit;
 mod healing;
 mod holding;
 mod network;

@@ -233,6 +233,10 @@ pub struct Limits {
     pub window_bytes_max: u64,
     /// Flushes of less than 32 KiB sent but not durable yet. What is committed meanwhile goes with the next one.
     pub small_flushes_max: usize,
+    /// The longest delay between two flushes by which a CPU-bound writer groups commits, in milliseconds. 0 disables it.
+    /// The default is not stored, because earlier versions refuse the field after a rollback.
+    #[serde(skip_serializing_if = "is_default_commit_delay")]
+    pub commit_delay_ms_max: u64,
     /// By how many milliseconds the slowest full copy may follow the fastest on average, while tails get small flushes only every
     /// 50 ms. 0: tails get every flush at once.
     pub full_lag_ms_max: u64,
@@ -262,6 +266,10 @@ pub struct Limits {
     pub promotion_ms_max: u64,
 }
 
+fn is_default_commit_delay(ms: &u64) -> bool {
+    *ms == Limits::default().commit_delay_ms_max
+}
+
 impl Limits {
     pub(crate) fn hedge(&self) -> Hedge {
         Hedge {
@@ -289,6 +297,7 @@ impl Default for Limits {
         Limits {
             window_bytes_max: 64 << 20,
             small_flushes_max: 1,
+            commit_delay_ms_max: 8,
             full_lag_ms_max: 2,
             flush_bytes_max: 1 << 20,
             retained_bytes_max: 128 << 20,

@@ -92,6 +92,8 @@ pub trait Database {
     const NAME: &str;
     /// Whether a drained server is stopped in order for a switchover. Otherwise it is killed, as in a planned failover to a reader.
     const STOPS_FOR_SWITCHOVER: bool;
+    /// Whether the server sends further commits while earlier ones wait. Only then can a delay add commits to a flush.
+    const PIPELINES_COMMITS: bool;
     /// What a server can start on.
     type Restored;
     /// One run of it.

@@ -16,6 +16,7 @@
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
 //! | `recovery`, `shipping`, `holding` | the state machines of `volume`, carried out |
+//! | `group_commit`, `cpu_idle` | when the next flush is cut |
 //! | `copies`, [`fleet`], `metadata` | connections to the copies, to all storage nodes, to the metadata store |
 //! | [`catalog`], [`route`] | sizes of forks, and which groups get a log record |
 //! | [`state`], [`log`] | catalog, pages and log, read without a server |
@@ -38,6 +39,7 @@ pub mod capacity;
 pub mod catalog;
 pub mod config;
 mod copies;
+mod cpu_idle;
 mod creation;
 pub mod database;
 pub mod discarded;
@@ -53,6 +55,7 @@ mod following;
 pub mod fork;
 mod gc_horizon;
 mod global;
+mod group_commit;
 mod groups;
 mod holding;
 mod idle;

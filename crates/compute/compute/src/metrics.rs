@@ -67,6 +67,8 @@ telemetry::metrics! {
     pub(crate) FLUSH_BYTES: Histogram<9> = Histogram::bytes("volume_flush_bytes");
     /// Flushes that are not durable yet.
     pub(crate) FLUSHES_IN_FLIGHT: Gauge = Gauge::new("volume_flushes_in_flight");
+    /// Delays between flushes, by which a CPU-bound writer groups more commits. Flushes without a delay are not counted.
+    pub(crate) COMMIT_DELAY_SECONDS: Histogram<16> = Histogram::seconds("volume_commit_delay_seconds");
     /// Time from the creation of a flush until a write quorum has acknowledged it. This is the storage part of commit
     /// latency.
     pub(crate) COMMIT_SECONDS: Histogram<16> = Histogram::seconds("volume_commit_seconds");

@@ -17,6 +17,7 @@ use crate::database::{Database, Received, Server, VolumeEnd};
 use crate::ended::Ended;
 use crate::epoch;
 use crate::global::switchover::Draining;
+use crate::group_commit::GroupCommit;
 use crate::holding::Growth;
 use crate::idle::{IDLE_TICK, Idleness};
 use crate::pauses::Stage;
@@ -156,6 +157,7 @@ impl<D: Database> WriterEpoch<'_, D> {
         let mut ticks = tokio::time::interval(TICK);
         let (mut deadline, mut draining) = (None, Draining::default());
         let process = self.process;
+        let mut group_commit = GroupCommit::new(Duration::from_millis(process.instance.limits.commit_delay_ms_max));
         let mut until_idle = pin!(pausing::until_idle(
             process.instance,
             &process.pausing,
@@ -164,8 +166,13 @@ impl<D: Database> WriterEpoch<'_, D> {
         loop {
             let has_room = self.held.shipping.shipper.can_submit();
             tokio::select! {
-                Some(event) = self.held.shipping.copies.events.recv() => self.held.shipping.events_from(event)?,
-                received = server.receive(), if has_room => {
+                Some(event) = self.held.shipping.copies.events.recv() => {
+                    self.held.shipping.events_from(event)?;
+                    if D::PIPELINES_COMMITS && !has_room && self.held.shipping.shipper.can_submit() {
+                        group_commit.after_flush(server, self.held.shipping.shipper.durable())?;
+                    }
+                }
+                received = group_commit.receive(server), if has_room => {
                     self.note_work(&mut ticks)?;
                     match received? {
                         Received::StreamStarted => self.note_start(server)?,

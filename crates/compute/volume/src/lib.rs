@@ -11,6 +11,7 @@
 
 pub mod abandoned;
 pub mod clock;
+pub mod commit_delay;
 pub mod creation;
 pub mod descriptor;
 pub mod fleet;

@@ -1,6 +1,7 @@
 //! Each state machine against answers written by hand. Whole histories run in `sim`.
 
 mod abandoned;
+mod commit_delay;
 mod gathering;
 mod groups;
 mod holder;

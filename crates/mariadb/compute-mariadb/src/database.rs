@@ -169,6 +169,7 @@ impl Database for MariaDb {
     const ENGINE: EngineId = EngineId::MARIADB_10_11;
     const NAME: &str = "MariaDB";
     const STOPS_FOR_SWITCHOVER: bool = true;
+    const PIPELINES_COMMITS: bool = false;
     type Restored = Restored;
     type Server = Running;
     type Standby = NoStandby<Running>;

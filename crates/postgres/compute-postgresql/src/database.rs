@@ -71,6 +71,7 @@ impl Database for PostgreSql {
     const ENGINE: EngineId = EngineId::POSTGRESQL_15;
     const NAME: &str = "PostgreSQL";
     const STOPS_FOR_SWITCHOVER: bool = false;
+    const PIPELINES_COMMITS: bool = true;
     type Restored = Restored;
     type Server = Running;
     type Standby = HotStandby;

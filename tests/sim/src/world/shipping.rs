@@ -29,8 +29,9 @@ impl World {
         let Stage::Writing(shipper) = &self.writers[at].stage else {
             return Ok(());
         };
+        let (now, has_room) = (self.now(), shipper.can_submit());
         // A window that ends inside a record yields to its pieces: the durable LSN cannot move without them.
-        if !shipper.can_submit() && self.writers[at].long.is_none() {
+        if !self.writers[at].group_commit.admit(now, has_room) && self.writers[at].long.is_none() {
             return Ok(());
         }
         if self.writers[at].long.is_none() && self.random.chance(50) {

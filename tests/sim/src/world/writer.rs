@@ -19,6 +19,7 @@ use crate::tally::Fault;
 use crate::toy::FLUSH_BYTES;
 use crate::world::client::Client;
 use crate::world::event::Event;
+use crate::world::group_commit::GroupCommit;
 use crate::world::holding::Holding;
 use crate::world::window::Keeper;
 use crate::world::{World, shipping};
@@ -96,6 +97,7 @@ pub(crate) struct Writer {
     pub(crate) boundary: Lsn,
     /// What is still to come of the long record being shipped.
     pub(crate) long: Option<Long>,
+    pub(crate) group_commit: GroupCommit,
     pub(crate) client: Client,
     /// The catalog, once it is read.
     pub(crate) layout: Option<Layout>,
@@ -122,6 +124,7 @@ impl Writer {
             last: Position::ZERO,
             boundary: Lsn::ZERO,
             long: None,
+            group_commit: GroupCommit::new(),
             client: Client::default(),
             layout: None,
             keeper: None,
@@ -170,7 +173,11 @@ impl World {
                             .for_each(|segment| shipper.disconnected(*segment));
                     }
                     News::Response { segment, response } => {
+                        let had_room = shipper.can_submit();
                         shipper.response(now, segment, &response, &mut effects);
+                        if !had_room && shipper.can_submit() {
+                            writer.group_commit.after_flush(now, shipper.durable());
+                        }
                         if self.broken == Some(Broken::ThreeAcknowledge)
                             && let Some((fourth, forged)) = broken::forged_acknowledgement(shipper)
                         {

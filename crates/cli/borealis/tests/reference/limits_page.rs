@@ -79,6 +79,14 @@ const CONTROL: &[Setting] = &[
     ),
 ];
 
+/// Includes the default that a settings file omits.
+fn instance_defaults() -> Value {
+    let limits = compute::config::Limits::default();
+    let mut defaults = json!({ "limits": limits });
+    defaults["limits"]["commit_delay_ms_max"] = limits.commit_delay_ms_max.into();
+    defaults
+}
+
 const INSTANCE: &[Setting] = &[
     (
         "limits.window_bytes_max",
@@ -89,6 +97,11 @@ const INSTANCE: &[Setting] = &[
         "limits.small_flushes_max",
         "Flushes below 32 KiB in flight. Between hosts, the default follows the round trip.",
         "Commits are grouped into the next flush.",
+    ),
+    (
+        "limits.commit_delay_ms_max",
+        "Delay by which a CPU-bound PostgreSQL writer groups concurrent commits. 0 disables it.",
+        "The flush is sent.",
     ),
     (
         "limits.full_lag_ms_max",
@@ -300,7 +313,7 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
         ),
         (
             "instances",
-            table(&json!({ "limits": compute::config::Limits::default() }), INSTANCE),
+            table(&instance_defaults(), INSTANCE),
         ),
         ("the proxy", table(&proxy(), PROXY)),
         ("the library", library()),
