@@ -3,7 +3,10 @@
 //! A walreceiver asks from the beginning of a WAL file, but writes each piece where the piece says (`XLogWalRcvWrite`). So the stream
 //! goes on where its files end, whatever it asks for, and needs no log from before the starting point.
 //!
-//! Invariant: log stays here until the walreceiver has reported that it is in its files.
+//! Invariants:
+//! - Log stays here until the walreceiver has reported that it is in its files.
+//! - A piece ends with a record or with a WAL page. Once replay has the header of a record that continues on the next page, it takes the
+//!   rest of the page as written (`XLogDecodeNextRecord`), and restarts the walreceiver if it is not.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -74,7 +77,7 @@ impl StandbyFeed {
     pub(crate) async fn give(&self, mut log: Bytes) {
         let mut given = self.positions.borrow().given;
         while !log.is_empty() {
-            let piece = log.split_to(log.len().min(PIECE_BYTES));
+            let piece = log.split_to(log.len().min(PIECE_BYTES - given.raw() as usize % PIECE_BYTES));
             let start = given;
             given = start.advanced_by(piece.len() as u64);
             self.unflushed.borrow_mut().push_back((start, piece));
@@ -198,5 +201,23 @@ impl StandbyFeed {
         unflushed
             .get(unflushed.partition_point(|(start, _)| *start < from))
             .cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn long_log_is_cut_only_between_pages() {
+        let facts = LogFacts {
+            system_identifier: 1,
+            timeline: 1,
+            wal_file_bytes: 16 << 20,
+        };
+        let feed = StandbyFeed::new(facts, Lsn::from_raw(1000));
+        feed.give(vec![0; 2 * PIECE_BYTES].into()).await;
+        let starts = Vec::from_iter(feed.unflushed.borrow().iter().map(|(start, _)| start.raw() as usize));
+        assert_eq!(starts, [1000, PIECE_BYTES, 2 * PIECE_BYTES]);
     }
 }
