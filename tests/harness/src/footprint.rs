@@ -42,13 +42,13 @@ fn read(pid: u64, file: &str) -> Result<String> {
 }
 
 /// `VmRSS` and `VmHWM`.
-fn resident(pid: u64) -> Result<(u64, u64)> {
+pub fn resident(pid: u64) -> Result<(u64, u64)> {
     let status = read(pid, "status")?;
     Ok((kibibytes(&status, "VmRSS:")?, kibibytes(&status, "VmHWM:")?))
 }
 
 /// What a postmaster and its children hold together.
-fn resident_with_children(postmaster: u64) -> Result<u64> {
+pub fn resident_with_children(postmaster: u64) -> Result<u64> {
     let share = |pid| kibibytes(&read(pid, "smaps_rollup")?, "Pss:");
     let children = read(postmaster, &format!("task/{postmaster}/children"))?;
     let children = children.split_whitespace().filter_map(|pid| pid.parse().ok());

@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-pub use footprint::Footprint;
+pub use footprint::{Footprint, resident, resident_with_children};
 pub use ledger::{Ledger, Troubles};
 pub use load::Load;
 pub use ports::Ports;

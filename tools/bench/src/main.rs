@@ -14,6 +14,7 @@ mod disk;
 mod failovers;
 mod global;
 mod hosts;
+mod large;
 mod latency;
 mod machine;
 mod mariadb;
@@ -82,6 +83,8 @@ enum Command {
     Segments(segments::Sizes),
     /// A long load on one cluster: do memory and disk of the storage nodes stay within their bounds?
     Soak(soak::Sizes),
+    /// A volume of 30 GB under load and failures: does every daemon stay within its memory limit?
+    Large(large::Sizes),
     /// A volume of many groups, opened again and again after `kill -9` of everything.
     Opening(opening::Size),
     /// A storage node with an empty disk becomes whole: how fast, and what commits feel of it.
@@ -116,6 +119,7 @@ fn main() -> Result<()> {
     match &arguments.command {
         Some(Command::Segments(sizes)) => return segments::run(sizes),
         Some(Command::Soak(sizes)) => return soak::run(sizes),
+        Some(Command::Large(sizes)) => return large::run(sizes),
         Some(Command::Opening(size)) => return opening::run(size),
         Some(Command::Repair(sizes)) => return repair::run(sizes),
         Some(Command::Readers(sizes)) => return readers::run(sizes),
