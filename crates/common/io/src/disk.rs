@@ -30,6 +30,12 @@ pub trait Disk: Send + Sync {
         self.write_at(file, at, &parts.concat())
     }
 
+    /// As [`Disk::write_at`], for a long file that is written front to back. It may sync the file, so after an error nothing may be
+    /// assumed of earlier writes either.
+    fn write_bulk_at(&self, file: &str, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(file, at, bytes)
+    }
+
     /// Writes zeros from `from` up to `through`, so that later writes there need no room.
     fn write_zeros(&self, file: &str, from: u64, through: u64) -> io::Result<()> {
         zeros(from, through).try_for_each(|(at, zeros)| self.write_at(file, at, zeros))

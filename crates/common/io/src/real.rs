@@ -1,6 +1,6 @@
 //! A folder of the operating system's file system.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::direct::{self, DirectLog};
 use crate::disk::zeros;
+use crate::pacing::{completes_step, paced};
 use crate::syncing::sync_each;
 use crate::{Disk, at_once};
 
@@ -20,6 +21,8 @@ const OPEN_FILES_MAX: usize = 512;
 /// A folder, and the files of it that are open.
 pub struct RealDisk {
     root: PathBuf,
+    /// The folders whose own names are known to be durable.
+    durable_folders: Mutex<BTreeSet<String>>,
     naming: Mutex<()>,
     open: Mutex<OpenFiles>,
     /// The file that log is written to, and how; `None`: through the page cache.
@@ -91,6 +94,7 @@ impl RealDisk {
     pub fn new(root: impl Into<PathBuf>) -> RealDisk {
         RealDisk {
             root: root.into(),
+            durable_folders: Mutex::default(),
             naming: Mutex::default(),
             open: Mutex::default(),
             log: Mutex::default(),
@@ -230,10 +234,18 @@ impl Disk for RealDisk {
         Ok(())
     }
 
+    fn write_bulk_at(&self, file: &str, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_at(file, at, bytes)?;
+        if completes_step(at..at + bytes.len() as u64) {
+            paced(|| self.sync(file))?;
+        }
+        Ok(())
+    }
+
     fn write_zeros(&self, file: &str, from: u64, through: u64) -> io::Result<()> {
         let open = self.file(file, true)?;
         open.change(|opened| {
-            let at = direct::write_zeros(&self.path(file), from, through)?;
+            let at = paced(|| direct::write_zeros(&self.path(file), from, through))?;
             zeros(at, through).try_for_each(|(at, zeros)| opened.write_all_at(zeros, at))
         })
     }
@@ -254,11 +266,14 @@ impl Disk for RealDisk {
     fn sync_names(&self, folder: &str) -> io::Result<()> {
         std::fs::create_dir_all(self.path(folder))?;
         File::open(self.path(folder))?.sync_all()?;
-        if folder.is_empty() {
+        let durable = || self.durable_folders.lock().unwrap_or_else(PoisonError::into_inner);
+        if folder.is_empty() || durable().contains(folder) {
             return Ok(());
         }
         // The folder's own name, too: it may have been made just now.
-        File::open(folder_of(&self.path(folder)))?.sync_all()
+        File::open(folder_of(&self.path(folder)))?.sync_all()?;
+        durable().insert(folder.to_owned());
+        Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! The limits and the keys of a store.
 
 use encryption::Keyring;
+use units::PAGE_BYTES;
 
 /// How much memory and disk a store uses. Every limit holds for the whole node, not for each segment.
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ pub struct StoreConfig {
     pub fragment_bytes_max: u64,
     /// Deltas of one page that a read applies before they are materialized into an image.
     pub chain_deltas_max: usize,
-    /// Bytes of deltas of one page before they are materialized into an image.
+    /// Bytes of deltas of one page of 8 KiB before they are materialized into an image.
     pub chain_bytes_max: usize,
     /// Bytes of versions in a block of a layer before it is closed.
     pub block_bytes: usize,
@@ -36,6 +37,11 @@ impl StoreConfig {
     /// The disk space that re-encryption leaves free for commits.
     pub fn reencryption_reserve_bytes(&self) -> u64 {
         4 * self.journal_file_bytes
+    }
+
+    /// [`StoreConfig::chain_bytes_max`] for pages of this size. A larger image is worth a longer chain.
+    pub(crate) fn chain_bytes_max_for(&self, page_bytes: usize) -> usize {
+        self.chain_bytes_max.saturating_mul(page_bytes.div_ceil(PAGE_BYTES))
     }
 }
 

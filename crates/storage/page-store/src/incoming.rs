@@ -42,10 +42,7 @@ impl PageStore {
         from: &VersionCursor,
         versions: &Versions,
     ) -> Result<bool, ReadError> {
-        let push = |writer: &mut LayerWriter, run, content| {
-            writer.push_run(run, content)?;
-            writer.sync_if_due()
-        };
+        let push = LayerWriter::push_run;
         self.take_part(segment, part, (from, &versions.next), checked_runs(versions), push)
     }
 

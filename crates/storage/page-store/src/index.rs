@@ -14,6 +14,9 @@ use crate::horizon::Horizon;
 use crate::key::{Key, Value, Version};
 use crate::log_index::{Place, Range, encode_all};
 
+/// A batch with fewer bytes of records shares its receive buffer with other segments' batches, which its versions would keep in memory.
+const OWN_BUFFER_BYTES_MIN: usize = 64 << 10;
+
 /// Long records of which not every piece has come yet. What their pieces take is bounded: a record for which there is no
 /// room is followed to its end, and then counts as one that cannot be read.
 #[derive(Debug)]
@@ -154,12 +157,15 @@ pub(crate) fn versions(
     mut insert: impl FnMut(Key, Version),
 ) {
     let mut touches = Vec::new();
-    let mut places = Vec::new();
+    let mut places = Vec::with_capacity(batch.items.len());
+    let mut copied = copy_of_few_records(batch);
     for item in &batch.items {
         match item {
             Item::Record { end, bytes } => {
                 let position = Position::new(batch.epoch, *end);
                 let elsewhere = elsewhere(batch, position);
+                let copy = copied.as_mut().map(|copied| copied.split_to(bytes.len()));
+                let bytes = copy.as_ref().unwrap_or(bytes);
                 let place = record(engine, position, bytes, elsewhere, &mut touches, &mut insert);
                 places.push((*end, place));
             }
@@ -203,7 +209,7 @@ pub(crate) fn versions(
             Key::Catalog(entry.key.clone()),
             Version {
                 position: Position::new(batch.epoch, entry.lsn),
-                value: Value::Entry(entry.value.clone()),
+                value: Value::Entry(entry.value.as_deref().map(Bytes::copy_from_slice)),
             },
         );
     }
@@ -212,6 +218,20 @@ pub(crate) fn versions(
         let (position, value) = (batch.position(), Value::Header(kept.clone()));
         insert(key, Version { position, value });
     }
+}
+
+/// The whole records of a small batch, one after the other.
+fn copy_of_few_records(batch: &Batch) -> Option<Bytes> {
+    let records = batch.items.iter().filter_map(|item| match item {
+        Item::Record { bytes, .. } => Some(bytes),
+        Item::Fragment { .. } | Item::Image { .. } => None,
+    });
+    let bytes: usize = records.clone().map(Bytes::len).sum();
+    (bytes < OWN_BUFFER_BYTES_MIN).then(|| {
+        let mut copy = Vec::with_capacity(bytes);
+        records.for_each(|record| copy.extend_from_slice(record));
+        copy.into()
+    })
 }
 
 fn unreadable(position: Position, error: &EngineError) -> Version {

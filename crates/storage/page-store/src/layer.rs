@@ -395,9 +395,15 @@ fn buffer(length: usize) -> Vec<u8> {
     zeros
 }
 
-/// The block that these bytes make in a layer.
-pub(crate) fn pack(block: &[u8]) -> Bytes {
-    lz4_flex::compress_prepend_size(block).into()
+/// The block that these bytes make in a layer. It lies in `buffer`, which can be used for the next one.
+pub(crate) fn pack<'a>(block: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    let length = (block.len() as u32).to_le_bytes();
+    let bytes_max = length.len() + lz4_flex::block::get_maximum_output_size(block.len());
+    buffer.resize(bytes_max.max(buffer.len()), 0);
+    let (prefix, sequences) = buffer.split_at_mut(length.len());
+    prefix.copy_from_slice(&length);
+    let bytes = lz4_flex::block::compress_into(block, sequences).expect("there is room for the longest output");
+    &buffer[..length.len() + bytes]
 }
 
 fn read_at(disk: &dyn Disk, name: &str, at: u64, buffer: &mut [u8]) -> Result<(), ReadError> {

@@ -27,6 +27,7 @@ mod damage;
 mod engines;
 mod error;
 mod fetching;
+mod flushing;
 mod header;
 mod horizon;
 mod incoming;

@@ -128,7 +128,7 @@ impl<'a> Materializer<'a> {
         let (after, through) = (self.horizon.materialization_point(), self.horizon.gapless_point());
         let (deltas_max, bytes_max) = (
             DELTAS_BETWEEN_IMAGES * self.config.chain_deltas_max,
-            BYTES_BETWEEN_IMAGES * self.config.chain_bytes_max,
+            BYTES_BETWEEN_IMAGES * self.config.chain_bytes_max_for(self.segment.page_bytes),
         );
         let (mut due, mut deltas, mut bytes) = (Vec::new(), 0, 0);
         let is_final = |version: &&Version| version.position.lsn <= through && path.sees(version.position);
@@ -164,7 +164,7 @@ impl<'a> Materializer<'a> {
     }
 
     fn is_long_chain(&self, deltas_count: usize, bytes: usize) -> bool {
-        self.config.chain_deltas_max < deltas_count || self.config.chain_bytes_max < bytes
+        self.config.chain_deltas_max < deltas_count || self.config.chain_bytes_max_for(self.segment.page_bytes) < bytes
     }
 
     /// Makes one image of a long chain of deltas.

@@ -17,12 +17,14 @@ pub(crate) struct Memtable {
 }
 
 impl Memtable {
-    pub(crate) fn extend(&mut self, versions: Vec<(Key, Version)>) {
-        let mut versions = versions.into_iter().peekable();
+    pub(crate) fn extend(&mut self, versions: impl Iterator<Item = (Key, Version)>) {
+        let mut versions = versions.peekable();
         while let Some((key, _)) = versions.peek() {
             let key = key.clone();
             // Records that follow each other often change the same page: one search serves them all.
-            let of_key = self.versions.entry(key.clone()).or_default();
+            let of_key = self.versions.entry(key.clone());
+            // Under random updates most pages have a single version, and a list would otherwise begin with room for four.
+            let of_key = of_key.or_insert_with(|| Vec::with_capacity(1));
             while let Some((_, version)) = versions.next_if(|(next, _)| *next == key) {
                 self.bytes += VERSION_BYTES + version.bytes();
                 of_key.push(version);

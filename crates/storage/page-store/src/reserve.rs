@@ -8,7 +8,7 @@
 //! - Files that are filled, renamed or removed here never hold up an append for longer than a rename and a sync of names.
 
 use std::io as std_io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
 
 use io::Disk;
@@ -19,7 +19,7 @@ use crate::lock::locked;
 /// Files that the journal no longer needs, kept for their next life, at most: one is made the next file when the file that is
 /// written is half full, the other covers what comes in while upkeep is busy.
 pub(crate) const SPARES_MAX: usize = 2;
-/// A file is filled in so many steps, each synced, so that no sync has much to write at once.
+/// A file is filled in so many steps, so that a commit waits for one of them at most.
 const FILLING_STEPS: u64 = 16;
 
 /// The next file of the journal, before it is begun.
@@ -52,6 +52,8 @@ pub(crate) struct Reserve {
     /// Each named after the start of an earlier life, or of the life it was made for. Held over renames and syncs of names,
     /// never while a file is filled.
     spares: Mutex<Vec<u64>>,
+    /// [`SPARES_MAX`], or more during a burst of log.
+    spares_max: AtomicUsize,
     /// Held while a file is filled.
     filling: Mutex<()>,
     /// Files that start below this offset may hold outdated data, and do not become spares.
@@ -86,6 +88,7 @@ impl Reserve {
             file_bytes,
             next: Mutex::default(),
             spares: Mutex::new(kept),
+            spares_max: AtomicUsize::new(SPARES_MAX),
             filling: Mutex::default(),
             reused_from: AtomicU64::new(0),
         })
@@ -101,12 +104,20 @@ impl Reserve {
 
     /// The file that begins here, as far as there is one: the caller allocates what is missing, and makes the name durable.
     pub(crate) fn take(&self, start: u64) -> std_io::Result<NextFile> {
-        let mut spares = locked(&self.spares);
-        if std::mem::take(&mut *locked(&self.next)) == Next::Ready(start) {
-            return Ok(NextFile {
+        let take_ready = || {
+            let is_ready = std::mem::take(&mut *locked(&self.next)) == Next::Ready(start);
+            is_ready.then_some(NextFile {
                 allocated: self.file_bytes,
                 named: true,
-            });
+            })
+        };
+        // A file that is ready does not wait for the syncs of those that are being given back.
+        if let Some(ready) = take_ready() {
+            return Ok(ready);
+        }
+        let mut spares = locked(&self.spares);
+        if let Some(ready) = take_ready() {
+            return Ok(ready);
         }
         let Some(spare) = spares.last().copied() else {
             return Ok(NextFile {
@@ -156,10 +167,10 @@ impl Reserve {
         let mut allocated = 0;
         while allocated < self.file_bytes {
             let through = self.step_end(allocated + 1).min(self.file_bytes);
-            let filled = self
-                .disk
-                .write_zeros(&name, allocated, through)
-                .and_then(|()| self.disk.sync(&name));
+            let mut filled = self.disk.write_zeros(&name, allocated, through);
+            if through == self.file_bytes {
+                filled = filled.and_then(|()| self.disk.sync(&name));
+            }
             if let Err(error) = filled {
                 // On a full disk every byte may be needed elsewhere.
                 let _ = self.disk.remove(&name);
@@ -179,7 +190,7 @@ impl Reserve {
         let whole = self.disk.length(&name).is_ok_and(|length| length == self.file_bytes);
         if whole
             && self.reused_from.load(Ordering::Relaxed) <= start
-            && spares.len() < SPARES_MAX
+            && spares.len() < self.spares_max.load(Ordering::Relaxed)
             && !spares.contains(&start)
         {
             self.disk.rename(&name, &spare_name(start))?;
@@ -194,7 +205,18 @@ impl Reserve {
     pub(crate) fn discard_below(&self, offset: u64) -> std_io::Result<()> {
         let mut spares = locked(&self.spares);
         self.reused_from.store(offset, Ordering::Relaxed);
-        while let Some(spare) = spares.last() {
+        self.delete_spares(&mut spares, 0)
+    }
+
+    /// Keeps up to this many bytes of spares if that is more than [`SPARES_MAX`] files, and deletes the others.
+    pub(crate) fn limit_spares(&self, bytes: u64) -> std_io::Result<()> {
+        let count = SPARES_MAX.max((bytes / self.file_bytes) as usize);
+        self.spares_max.store(count, Ordering::Relaxed);
+        self.delete_spares(&mut locked(&self.spares), count)
+    }
+
+    fn delete_spares(&self, spares: &mut Vec<u64>, kept_count: usize) -> std_io::Result<()> {
+        while let Some(spare) = spares.last().filter(|_| kept_count < spares.len()) {
             self.disk.remove(&spare_name(*spare))?;
             spares.pop();
         }

@@ -24,6 +24,9 @@ use crate::marks::{Marks, MarksMemory};
 use crate::memtable::{Memtable, VERSION_BYTES};
 use crate::search::{Depth, Search, View};
 
+/// Indexing adds versions to the memtable once it has collected this many.
+const VERSIONS_AT_ONCE: usize = if cfg!(test) { 16 } else { 1024 };
+
 /// What indexing has come to.
 pub(crate) struct Indexed {
     fragments: Fragments,
@@ -74,8 +77,8 @@ pub(crate) struct SegmentStore {
     pub(crate) incoming: Ranked<Incoming>,
     /// Synced, but not indexed. Apart from `indexed`, so that handing over never waits for indexing.
     pub(crate) arrivals: Mutex<Vec<(u64, Arc<Batch>)>>,
-    /// About how much memory the arrivals take.
-    pub(crate) arrived_bytes: AtomicUsize,
+    /// About how much memory the arrivals and both memtables take. An append reads it, and must not wait for the memtables' lock.
+    held_bytes: AtomicUsize,
     /// Held while arrivals are indexed: the thread that holds it next finds all of them in the memtable. After a panic meanwhile nobody
     /// does: see [`SegmentStore::indexed`].
     indexed: Ranked<Indexed>,
@@ -119,7 +122,7 @@ impl SegmentStore {
             removed: AtomicBool::new(false),
             incoming: Ranked::new(Rank::Incoming, Incoming::default()),
             arrivals: Mutex::default(),
-            arrived_bytes: AtomicUsize::new(0),
+            held_bytes: AtomicUsize::new(0),
             indexed: Ranked::new(Rank::Indexed, indexed),
             memtables: RwLock::default(),
             layers: RwLock::new(Arc::new(layers)),
@@ -175,7 +178,7 @@ impl SegmentStore {
             return;
         }
         let mut arrivals = locked(&self.arrivals);
-        self.arrived_bytes.fetch_add(batch_bytes(&batch), Ordering::Relaxed);
+        self.held_bytes.fetch_add(batch_bytes(&batch), Ordering::Relaxed);
         arrivals.push((offset, batch));
     }
 
@@ -199,7 +202,7 @@ impl SegmentStore {
             }
         };
         let bytes = taken.iter().map(|(_, batch)| batch_bytes(batch)).sum();
-        self.arrived_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
         (taken, arrivals.is_empty())
     }
 
@@ -238,13 +241,21 @@ impl SegmentStore {
                 }
                 versions.push((key, version));
             });
+            if VERSIONS_AT_ONCE <= versions.len() {
+                self.add_versions(indexed, &mut versions);
+            }
         }
+        self.add_versions(indexed, &mut versions);
         if let Some(horizon) = covered {
             indexed.fragments.drop_finished(&horizon);
         }
         let through = indexed.fragments.oldest_offset().unwrap_or(end).min(end);
         indexed.through_offset = indexed.through_offset.max(through);
         indexed.looked_through = indexed.looked_through.max(end);
+    }
+
+    /// Moves the versions into the active memtable.
+    fn add_versions(&self, indexed: &mut Indexed, versions: &mut Vec<(Key, Version)>) {
         if versions.is_empty() {
             return;
         }
@@ -253,7 +264,10 @@ impl SegmentStore {
         let late = versions.iter().any(|(_, version)| version.position <= indexed.newest);
         indexed.newest = indexed.newest.max(newest.unwrap_or_default());
         let mut memtables = self.memtables.write().unwrap_or_else(PoisonError::into_inner);
-        memtables.active.extend(versions);
+        let bytes_before = memtables.active.bytes;
+        memtables.active.extend(versions.drain(..));
+        self.held_bytes
+            .fetch_add(memtables.active.bytes - bytes_before, Ordering::Relaxed);
         // After they are there, and before anyone can see them.
         if marks {
             self.marks.note_more();
@@ -322,9 +336,7 @@ impl SegmentStore {
     }
 
     pub(crate) fn memtable_bytes(&self) -> usize {
-        let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
-        let indexed = memtables.active.bytes + memtables.frozen.as_ref().map_or(0, |frozen| frozen.bytes);
-        indexed + self.arrived_bytes.load(Ordering::Relaxed)
+        self.held_bytes.load(Ordering::Relaxed)
     }
 
     /// Every batch below this journal offset is in a memtable or a layer.
@@ -358,7 +370,8 @@ impl SegmentStore {
             .frozen
             .take();
         // Without the lock: to free a memtable takes longer than a read or a commit may wait.
-        drop(frozen);
+        let freed_bytes = frozen.map_or(0, |frozen| frozen.bytes);
+        self.held_bytes.fetch_sub(freed_bytes, Ordering::Relaxed);
     }
 
     /// Every version of `key` above `after` that the path sees at or below `read_point`, oldest first, each position once.

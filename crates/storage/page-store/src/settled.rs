@@ -8,13 +8,9 @@ use crate::key::{Key, Value, Version};
 pub(crate) struct SettledBlocks(Vec<u64>);
 
 impl SettledBlocks {
-    /// The blocks `count` of which `is_settled` says it, by their numbers.
-    pub(crate) fn of(count: usize, is_settled: impl Fn(usize) -> bool) -> SettledBlocks {
-        let mut words = vec![0; count.div_ceil(64)];
-        for at in (0..count).filter(|at| is_settled(*at)) {
-            words[at / 64] |= 1 << (at % 64);
-        }
-        SettledBlocks(words)
+    pub(crate) fn insert(&mut self, at: usize) {
+        self.0.resize(self.0.len().max(at / 64 + 1), 0);
+        self.0[at / 64] |= 1 << (at % 64);
     }
 
     pub(crate) fn has(&self, at: usize) -> bool {
@@ -36,10 +32,10 @@ pub(crate) struct Settling {
 }
 
 impl Settling {
-    pub(crate) fn new(config: &StoreConfig) -> Settling {
+    pub(crate) fn new(config: &StoreConfig, page_bytes: usize) -> Settling {
         Settling {
             deltas_max: config.chain_deltas_max,
-            bytes_max: config.chain_bytes_max,
+            bytes_max: config.chain_bytes_max_for(page_bytes),
             deltas: 0,
             bytes: 0,
             is_settled: true,

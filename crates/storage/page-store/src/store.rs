@@ -38,7 +38,7 @@ use crate::segment_store::SegmentStore;
 
 /// Memtables may outgrow their limit so many times before appending waits until one is written out.
 pub(crate) const MEMTABLES_OVERRUN: usize = 3;
-/// Appending measures the memtables so many times while as much log comes in as their limit is. It takes a lock of every segment.
+/// Appending measures the memtables so many times while as much log comes in as their limit is. It looks at every segment.
 const MEASUREMENTS_PER_MEMTABLE: usize = 256;
 
 /// The header of a flush, as recovery needs it.
@@ -124,7 +124,14 @@ impl PageStore {
     /// For a new layer.
     pub(crate) fn layer_writer(&self, segment: &SegmentStore) -> Result<LayerWriter, ReadError> {
         let (disk, indexes, cipher) = (self.disk.clone(), self.indexes.clone(), self.writing_cipher(segment)?);
-        Ok(LayerWriter::new(disk, indexes, cipher, self.next_layer(), &self.config))
+        Ok(LayerWriter::new(
+            disk,
+            indexes,
+            cipher,
+            self.next_layer(),
+            &self.config,
+            segment.page_bytes,
+        ))
     }
 
     pub(crate) fn all_segments(&self) -> Vec<Arc<SegmentStore>> {
@@ -229,7 +236,8 @@ impl PageStore {
         }
         let memtable_bytes_limit = MEMTABLES_OVERRUN * self.config.memtable_bytes_max;
         while memtable_bytes_limit <= self.memtable_bytes(&self.all_segments()) {
-            if !self.write_due_memtable(&|| ())? {
+            // It writes nothing if a flush that is already running frees enough.
+            if !self.write_due_memtables(memtable_bytes_limit, &|| ())? {
                 break;
             }
         }

@@ -20,6 +20,7 @@ mod runs;
 mod scrub;
 mod sharing;
 mod sparse;
+mod sustained;
 mod tails;
 mod toy;
 mod windows;

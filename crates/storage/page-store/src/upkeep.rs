@@ -17,8 +17,6 @@ use crate::error::ReadError;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
 use crate::layer;
-use crate::layer::writer::sync_layers;
-use crate::layer_change::LayerChange;
 use crate::manifest::Manifest;
 use crate::materialize::Materializer;
 use crate::read::Reading;
@@ -32,6 +30,10 @@ pub(crate) const STEPS_PER_CHECK: u32 = if cfg!(test) { 50 } else { 1024 };
 pub(crate) const WAYS_GIVEN_MAX: usize = 8;
 /// Compactions no longer give way once a segment has so many times the layers that one of them waits for.
 pub(crate) const COMPACTIONS_BEHIND_MAX: usize = 6;
+/// The most layers that one compaction reads. Each takes about 200 KiB of memory meanwhile.
+const COMPACTED_LAYERS_MAX: usize = 64;
+/// With this many layers in a segment, a compaction leaves full memtables to the appending thread, which slows the log down.
+const STALLING_LAYERS: usize = 2 * COMPACTED_LAYERS_MAX;
 
 /// What one step of background work did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +63,7 @@ pub enum Amid {
 }
 
 impl PageStore {
-    /// One step of background work: at most one memtable or one compaction. `pace` is called often while it lasts, and may sleep.
+    /// One step of background work: the memtables that are due, or one compaction. `pace` is called often while it lasts, and may sleep.
     pub fn maintain(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
         self.maintain_amid(None, pace, &|| false)
     }
@@ -86,8 +88,25 @@ impl PageStore {
         // What fails must not keep the rest from being done: on a disk without room for a layer a journal file that goes makes
         // some, and one segment's damaged layer is no other's.
         let mut failed = None;
-        match self.write_due_memtable(pace) {
-            Ok(true) => return Ok(Progress::MemtableWritten),
+        // A burst releases several journal files at once, and soon needs as many again.
+        let spare_bytes = match amid {
+            Some(Amid::Burst) => self.config.journal_retained_bytes_max,
+            _ => 0,
+        };
+        if let Err(error) = self.reserve.limit_spares(spare_bytes) {
+            failed = Some(ReadError::io(journal_files::FOLDER, &error));
+        }
+        // Under a sustained load a memtable is always due, and the other work must not wait for the end of that.
+        let mut progress = Progress::Idle;
+        match self.write_due_memtables(self.config.memtable_bytes_max, pace) {
+            Ok(true) => {
+                progress = Progress::MemtableWritten;
+                self.recycle_all()?;
+                self.prepare_journal(pace);
+                if !self.is_behind() {
+                    return failed.map_or(Ok(progress), Err);
+                }
+            }
             Ok(false) => {}
             Err(error) => failed = Some(error),
         }
@@ -128,7 +147,14 @@ impl PageStore {
                 Err(error) => failed = Some(error),
             }
         }
-        failed.map_or(Ok(Progress::Idle), Err)
+        failed.map_or(Ok(progress), Err)
+    }
+
+    /// Whether background work can no longer yield: a segment has too many layers, or its repair waits for the end of a compaction.
+    pub fn is_behind(&self) -> bool {
+        let layers_max = COMPACTIONS_BEHIND_MAX * self.config.compaction_layers;
+        let is_behind = |segment: &Arc<SegmentStore>| segment.is_damaged() || layers_max <= segment.layers().len();
+        self.all_segments().iter().any(is_behind)
     }
 
     pub(crate) fn prepare_journal(&self, pace: &dyn Fn()) {
@@ -136,80 +162,6 @@ impl PageStore {
             // The step after this one says so, too.
             tracing::debug!(%error, "journal.prepare");
         }
-    }
-
-    pub(crate) fn memtable_bytes(&self, segments: &[Arc<SegmentStore>]) -> usize {
-        segments.iter().map(|segment| segment.memtable_bytes()).sum()
-    }
-
-    /// Writes out the memtable that is due, if one is: the largest when memtables take too much memory, or one that keeps a journal
-    /// that is too long.
-    pub(crate) fn write_due_memtable(&self, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let _alone = self.writing.lock();
-        self.index_arrivals();
-        let segments = self.all_segments();
-        let due = match self.segment_that_pins_the_journal(&segments) {
-            Some(pinning) => segments.iter().find(|segment| segment.id == pinning),
-            None if self.config.memtable_bytes_max <= self.memtable_bytes(&segments) => {
-                segments.iter().max_by_key(|segment| segment.memtable_bytes())
-            }
-            None => None,
-        };
-        due.map_or(Ok(false), |segment| self.write_memtable(segment, pace))
-    }
-
-    /// If the journal is too long: a segment that has to write its memtable out before the oldest file can go. Not one that holds
-    /// the file for a long record that is still coming in: its memtable would be written in vain, and again with every flush.
-    fn segment_that_pins_the_journal(&self, segments: &[Arc<SegmentStore>]) -> Option<SegmentId> {
-        let needed: BTreeMap<SegmentId, u64> = {
-            let files = self.journal_files.lock();
-            let is_long = self.config.journal_retained_bytes_max <= files.bytes();
-            let oldest = files.oldest().filter(|_| is_long)?;
-            let pinning = oldest.1.held.iter().filter(|(id, held)| {
-                let segment = segments.iter().find(|segment| segment.id == **id);
-                let horizon = segment.and_then(|segment| segment.horizon());
-                !horizon.is_some_and(|horizon| horizon.needs_no_journal(held))
-            });
-            pinning.map(|(id, held)| (*id, held.last_offset)).collect()
-        };
-        for tail in segments.iter().filter(|one| one.is_tail()) {
-            // It indexes what has to be written out, and no more.
-            if let Some(last) = needed.get(&tail.id)
-                && let Err(error) = self.index_tail(tail, last + 1, self.config.memtable_bytes_max)
-            {
-                tracing::warn!(segment = %tail.id, %error, "store.maintain: a tail's log stays in the journal");
-            }
-        }
-        // Before the locks are taken: who indexes holds this one for longer than an append may wait.
-        let indexed: BTreeMap<SegmentId, u64> = segments
-            .iter()
-            .map(|segment| (segment.id, segment.indexed_through()))
-            .collect();
-        let manifest = self.manifest.lock();
-        let files = self.journal_files.lock();
-        let (_, oldest) = files.oldest()?;
-        if files.bytes() < self.config.journal_retained_bytes_max {
-            return None;
-        }
-        let pins = |(segment, held): &(&SegmentId, &Held)| {
-            let indexed = indexed.get(segment).is_some_and(|through| held.last_offset < *through);
-            needed.contains_key(segment) && indexed && !manifest.holds(**segment, held.last_offset)
-        };
-        oldest.held.iter().find(pins).map(|(segment, _)| *segment)
-    }
-
-    /// Writes every memtable out, so that the journal is not needed at the next start.
-    pub fn write_memtables(&self) -> Result<(), ReadError> {
-        let segments = self.all_segments();
-        for tail in segments.iter().filter(|segment| segment.is_tail()) {
-            self.index_whole_tail(tail)?;
-        }
-        let _alone = self.writing.lock();
-        self.index_arrivals();
-        for segment in &segments {
-            self.write_memtable(segment, &|| ())?;
-        }
-        Ok(())
     }
 
     /// Takes segments that were removed out of the manifest, and removes their layers.
@@ -244,7 +196,7 @@ impl PageStore {
         manifest.last_layer
     }
 
-    fn materializer<'a>(&'a self, segment: &'a SegmentStore, horizon: &'a Horizon) -> Materializer<'a> {
+    pub(crate) fn materializer<'a>(&'a self, segment: &'a SegmentStore, horizon: &'a Horizon) -> Materializer<'a> {
         let reading = Reading {
             is_readers: false,
             ..self.reading(&horizon.path)
@@ -253,64 +205,10 @@ impl PageStore {
     }
 
     /// The horizon, once every record that it covers is indexed: materialization must not miss one that is still to be.
-    fn indexed_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
+    pub(crate) fn indexed_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
         let horizon = segment.horizon();
         segment.index_arrivals(self.handed_over.load(Ordering::Acquire));
         horizon
-    }
-
-    pub(crate) fn write_memtable(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        self.write_memtables_of(&[segment], pace)
-    }
-
-    /// A layer for each memtable, and one change of the manifest for all. `false`: none had anything to write.
-    pub(crate) fn write_memtables_of(&self, segments: &[&SegmentStore], pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let mut changes: Vec<LayerChange<'_>> = Vec::new();
-        for segment in segments {
-            match self.memtable_as_layer(segment, pace) {
-                Ok(change) => changes.extend(change),
-                Err(error) => {
-                    let written = changes.iter().flat_map(|change| &change.new);
-                    written.for_each(|layer| layer.make_obsolete());
-                    return Err(error);
-                }
-            }
-        }
-        let written = changes.iter().flat_map(|change| &change.new).map(Arc::as_ref);
-        sync_layers(&*self.disk, &Vec::from_iter(written))?;
-        self.commit_layers(&mut self.manifest.lock(), &changes)?;
-        for change in &changes {
-            self.counters.memtable_written(change.new.first().map(|layer| &**layer));
-            change.segment.thaw();
-        }
-        Ok(!changes.is_empty())
-    }
-
-    fn memtable_as_layer<'a>(
-        &self,
-        segment: &'a SegmentStore,
-        pace: &dyn Fn(),
-    ) -> Result<Option<LayerChange<'a>>, ReadError> {
-        if !self.try_unlock(segment)? {
-            return Ok(None);
-        }
-        let horizon = self.indexed_horizon(segment);
-        let layered_through = self.manifest.lock().through_offset(segment.id);
-        let Some(memtable) = segment.freeze(layered_through) else {
-            return Ok(None);
-        };
-        let materializes = horizon.as_ref().filter(|_| !segment.is_damaged());
-        let mut materializer = materializes.map(|horizon| self.materializer(segment, horizon));
-        let writer = self.layer_writer(segment)?;
-        let mut layer = compaction::write_memtable(&memtable, materializer.as_mut(), writer, pace)?;
-        layer
-            .iter_mut()
-            .zip(materializes)
-            .for_each(|(layer, horizon)| horizon.mark_history(layer));
-        Ok(Some(LayerChange {
-            through_offset: memtable.through_offset,
-            ..LayerChange::of(segment, &[], layer.map(Arc::new))
-        }))
     }
 
     fn compaction_layers(
@@ -331,9 +229,11 @@ impl PageStore {
             .or_else(|| segment.with_horizon(|horizon| compaction::expired(&layers, shared, horizon?)))
             .or_else(|| compaction::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
         drop(layers);
-        let Some((chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?))) else {
+        let Some((mut chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?)))
+        else {
             return Ok(false);
         };
+        chosen.truncate(COMPACTED_LAYERS_MAX);
         let writer = self.layer_writer(segment)?;
         let keys = Cell::new(0u32);
         let pace = || {
@@ -357,18 +257,19 @@ impl PageStore {
 
     /// A long compaction must keep neither memtables from being written out nor journal files that nobody needs, also while it gives way.
     pub(crate) fn interrupt_compaction(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
-        // The repair of a journal waits for the compaction's end.
-        let can_wait = |segment: &Arc<SegmentStore>| {
-            !segment.is_damaged() && segment.layers().len() < COMPACTIONS_BEHIND_MAX * self.config.compaction_layers
+        let segments = self.all_segments();
+        let memtable_bytes_max = match segments.iter().any(|segment| STALLING_LAYERS <= segment.layers().len()) {
+            true => usize::MAX,
+            false => self.config.memtable_bytes_max,
         };
         for _ in 0..WAYS_GIVEN_MAX {
-            if let Err(error) = self.write_due_memtable(pace) {
+            if let Err(error) = self.write_due_memtables(memtable_bytes_max, pace) {
                 tracing::warn!(%error, "store.compact: a memtable flush failed");
             }
             if let Err(error) = self.recycle_all() {
                 tracing::warn!(%error, "store.compact: a journal file cannot be recycled");
             }
-            if !(self.all_segments().iter().all(can_wait) && give_way()) {
+            if self.is_behind() || !give_way() {
                 return;
             }
             self.prepare_journal(&|| ());

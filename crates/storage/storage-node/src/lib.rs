@@ -24,7 +24,7 @@
 //! | `copies` | the threads that give and take the versions of whole segments |
 //! | `archives` | the way to archives, and the reads that wait for them |
 //! | `fetching` | the threads that fetch what a restore has left in an archive |
-//! | `upkeep` | the background thread |
+//! | `upkeep`, `bursts` | the background thread, and how it recognizes a load |
 //! | [`reencryption`] | that thread's steps of re-encryption, and their progress |
 //! | `scrub` | the thread that reads everything at rest again |
 //! | `repair` | the thread that takes what was lost at rest from peers |
@@ -32,6 +32,7 @@
 
 mod answers;
 mod archives;
+mod bursts;
 pub mod config;
 mod contained;
 mod copies;

@@ -1,6 +1,6 @@
 //! The background thread: memtables become layers, layers are compacted, the journal is recycled.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use page_store::{Amid, Progress, Throttle};
 use tokio::sync::watch;
 
+use crate::bursts::Bursts;
 use crate::disk_space::DiskSpace;
 use crate::load::LOAD;
 use crate::metrics::UPKEEP_FAILED;
@@ -15,6 +16,8 @@ use crate::node::Node;
 use crate::reencryption::Reencryption;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// A burst can fill a journal file within [`IDLE_PAUSE`].
+const BURST_PAUSE: Duration = Duration::from_millis(25);
 /// While nothing is journaled, work comes only of reads and of horizons, and can wait so long. A look goes through all segments.
 const QUIET_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after work that failed: a full disk does not get emptier by trying.
@@ -29,11 +32,6 @@ const NICE: i32 = 10;
 const WAY: Duration = Duration::from_millis(25);
 /// How often a resting thread looks whether log still comes in.
 pub(crate) const BUSY_LOOK: Duration = Duration::from_millis(50);
-
-/// Log that comes faster is a burst: a load or an index build.
-const BURST_BYTES_PER_SECOND: f64 = 8e6;
-/// The shortest time over which the thread measures that.
-const BURST_LOOK: Duration = Duration::from_millis(200);
 
 /// Makes the calling thread yield to others.
 pub(crate) fn yield_to_others() {
@@ -56,16 +54,23 @@ fn give_way() -> bool {
 /// Runs until the node stops.
 pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
     yield_to_others();
+    let bursts = RefCell::new(Bursts::new(node.now(), node.store.journal_offset()));
+    let observe = || {
+        let mut bursts = bursts.borrow_mut();
+        if bursts.measure(node.now(), node.store.journal_offset()) {
+            // A load and a fork wait for this thread's writes.
+            io::yield_disk(node.is_busy() && !bursts.is_running() && !node.is_forking() && !node.store.is_behind());
+        }
+    };
     let keys = Cell::new(0u32);
     let pace = || {
         keys.set(keys.get().wrapping_add(1));
         // A node that is asked to end waits for a memtable that is being written out.
         if keys.get().is_multiple_of(KEYS_PER_REST) && !*stop.borrow() {
             std::thread::sleep(REST);
+            observe();
         }
     };
-    let (mut looked_at, mut offset) = (Instant::now(), node.store.journal_offset());
-    let mut is_burst = false;
     let give_way = || !*stop.borrow() && give_way();
     let pages_read = Cell::new(0);
     let has_clients = || {
@@ -88,11 +93,8 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
             weighed_at = Some(Instant::now());
         }
         let journal_offset = node.store.journal_offset();
-        if BURST_LOOK <= looked_at.elapsed() {
-            let bytes = journal_offset.saturating_sub(offset);
-            is_burst = BURST_BYTES_PER_SECOND * looked_at.elapsed().as_secs_f64() < bytes as f64;
-            (looked_at, offset) = (Instant::now(), journal_offset);
-        }
+        observe();
+        let is_burst = bursts.borrow().is_running_or_paused();
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
         let step = node.store.maintain_amid(amid, &pace, &give_way);
         // The two alternate, so that a busy node completes its re-encryption too.
@@ -100,6 +102,7 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         node.note_damage();
         match step {
             Ok(Progress::Idle) if has_reencrypted => {}
+            Ok(Progress::Idle) if bursts.borrow().is_running() => std::thread::sleep(BURST_PAUSE),
             Ok(Progress::Idle) => wait_for_work(node, journal_offset, stop),
             Ok(progress) => tracing::debug!(?progress, "store.maintain"),
             Err(error) => {

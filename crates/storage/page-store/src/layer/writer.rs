@@ -21,9 +21,6 @@ use crate::layer::{
 };
 use crate::settled::{SettledBlocks, Settling};
 
-/// Bytes written to a layer before they are made durable: the thread that syncs the journal meanwhile does not wait for more.
-const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
-
 /// Bytes that go to the file at once.
 const GATHERED_BYTES_MAX: usize = 256 << 10;
 
@@ -37,6 +34,8 @@ pub(crate) struct LayerWriter {
     /// Bytes of versions in a block before it is closed: twice as many if one key has them.
     block_bytes: usize,
     block: Writer,
+    /// The buffer for compression.
+    packed: Vec<u8>,
     block_first_key: Option<Key>,
     last_key: Option<Key>,
     /// That of the last version in the block.
@@ -44,10 +43,13 @@ pub(crate) struct LayerWriter {
     /// Blocks that were not looked into may have keys up to here.
     last_key_max: Option<Key>,
     extent: Extent,
+    /// The encoded entries of the blocks, which take a third of the memory of decoded ones.
+    index: Writer,
+    indexed_count: usize,
+    /// The blocks of runs, which enter the index once they are sorted.
     blocks: Vec<BlockEntry>,
     settling: Settling,
-    /// Where the settled ones begin in the file.
-    settled: Vec<u64>,
+    settled: SettledBlocks,
     /// First and last key of each run.
     ranges: Vec<(Key, Key)>,
     /// What is left out of the file.
@@ -55,7 +57,6 @@ pub(crate) struct LayerWriter {
     /// The last of what was written so far: on its way to the file.
     gathered: Vec<u8>,
     written: u64,
-    synced: u64,
     finished: bool,
 }
 
@@ -82,6 +83,7 @@ impl LayerWriter {
         cipher: Cipher,
         number: u64,
         config: &StoreConfig,
+        page_bytes: usize,
     ) -> LayerWriter {
         LayerWriter {
             disk,
@@ -90,19 +92,21 @@ impl LayerWriter {
             number,
             block_bytes: config.block_bytes,
             block: Writer::with_capacity(2 * config.block_bytes),
+            packed: Vec::new(),
             block_first_key: None,
             last_key: None,
             encoded_key: Writer::default(),
             last_key_max: None,
             extent: Extent::default(),
+            index: Writer::default(),
+            indexed_count: 0,
             blocks: Vec::new(),
-            settling: Settling::new(config),
-            settled: Vec::new(),
+            settling: Settling::new(config, page_bytes),
+            settled: SettledBlocks::default(),
             ranges: Vec::new(),
             pieces: Vec::new(),
             gathered: Vec::new(),
             written: 0,
-            synced: 0,
             finished: false,
         }
     }
@@ -136,11 +140,14 @@ impl LayerWriter {
             return Ok(());
         };
         if self.settling.end_block(goes_on) {
-            self.settled.push(self.written);
+            self.settled.insert(self.indexed_count);
         }
-        let packed = pack(self.block.written());
-        self.block = Writer::with_capacity(2 * self.block_bytes);
-        self.write_block(first_key, &packed)
+        let mut buffer = std::mem::take(&mut self.packed);
+        let packed = pack(self.block.written(), &mut buffer);
+        self.block.clear();
+        let written = self.write_block(first_key, packed);
+        self.packed = buffer;
+        written
     }
 
     /// Whether so many bytes of versions may be a block of their own.
@@ -158,7 +165,7 @@ impl LayerWriter {
             }
         }
         if self.settling.end_block(false) {
-            self.settled.push(self.written);
+            self.settled.insert(self.indexed_count);
         }
         self.pass_on(block)?;
         self.last_key = versions.last().map(|(key, _)| key.clone());
@@ -168,7 +175,7 @@ impl LayerWriter {
     /// A settled block of another layer, which was not looked into: its keys are below `behind`, or that, and its positions in `extent`.
     pub(crate) fn push_settled(&mut self, block: &ScannedBlock, behind: &Key, extent: &Extent) -> std_io::Result<()> {
         self.close_block(false)?;
-        self.settled.push(self.written);
+        self.settled.insert(self.indexed_count);
         self.pass_on(block)?;
         self.last_key = Some(block.entry.first_key.clone());
         self.last_key_max = self.last_key_max.take().max(Some(behind.clone()));
@@ -192,10 +199,11 @@ impl LayerWriter {
     ) -> Result<Layer, ReadError> {
         let mut scan = source.scan(None)?;
         while let Some(block) = scan.next_block()? {
-            self.settled.extend(block.is_settled.then_some(self.written));
+            if block.is_settled {
+                self.settled.insert(self.indexed_count);
+            }
             let written = self.write_block(block.entry.first_key.clone(), &block.packed);
             written.map_err(|error| ReadError::io(&file_name(self.number), &error))?;
-            self.sync_if_due()?;
             pace(self.written)?;
         }
         (self.last_key, self.extent) = (Some(source.last_key.clone()), source.extent.clone());
@@ -217,7 +225,7 @@ impl LayerWriter {
     fn write_gathered(&mut self) -> std_io::Result<()> {
         if !self.gathered.is_empty() {
             let at = self.written - self.gathered.len() as u64;
-            self.disk.write_at(&file_name(self.number), at, &self.gathered)?;
+            self.disk.write_bulk_at(&file_name(self.number), at, &self.gathered)?;
             self.gathered.clear();
         }
         Ok(())
@@ -231,7 +239,7 @@ impl LayerWriter {
         let begin = self.written;
         let written = self
             .write_gathered()
-            .and_then(|()| self.disk.write_at(&name, begin, &content));
+            .and_then(|()| self.disk.write_bulk_at(&name, begin, &content));
         written.map_err(|error| ReadError::io(&name, &error))?;
         self.name_run(run);
         Ok(())
@@ -239,7 +247,6 @@ impl LayerWriter {
 
     /// As [`LayerWriter::push_run`], but the places of the blocks stay empty. The runs of such a layer come in order.
     pub(crate) fn push_outlined_run(&mut self, run: CheckedRun, origin: Origin) {
-        assert!(self.gathered.is_empty(), "a layer is made of versions or of runs");
         let stretch_of = |block: &BlockEntry| block.offset / sparse::PIECE_BYTES;
         let mut first_block = self.blocks.len() as u32;
         for blocks in run.blocks.chunk_by(|one, next| stretch_of(one) == stretch_of(next)) {
@@ -259,6 +266,7 @@ impl LayerWriter {
 
     /// The index gets the blocks of a run that lies at the file's end.
     fn name_run(&mut self, run: CheckedRun) {
+        assert_eq!(self.indexed_count, 0, "a layer is made of versions or of runs");
         let (begin, Some(first), Some(last)) = (self.written, run.blocks.first(), run.blocks.last()) else {
             return;
         };
@@ -284,6 +292,9 @@ impl LayerWriter {
         }
         // Stable: the versions of one key stay in their order.
         self.blocks.sort_by(|one, other| one.first_key.cmp(&other.first_key));
+        for block in std::mem::take(&mut self.blocks) {
+            self.add_to_index(&block);
+        }
         Ok(())
     }
 
@@ -292,21 +303,9 @@ impl LayerWriter {
         self.written
     }
 
-    /// Makes what is written so far durable once it is so much, so that the end does not have to make everything durable at
-    /// once.
-    pub(crate) fn sync_if_due(&mut self) -> Result<(), ReadError> {
-        if self.synced + UNSYNCED_BYTES_MAX <= self.written {
-            let name = file_name(self.number);
-            let synced = self.write_gathered().and_then(|()| self.disk.sync(&name));
-            synced.map_err(|error| ReadError::io(&name, &error))?;
-            self.synced = self.written;
-        }
-        Ok(())
-    }
-
     fn write_block(&mut self, first_key: Key, packed: &[u8]) -> std_io::Result<()> {
         let stored = self.cipher.encrypt_block(&first_key, packed);
-        self.blocks.push(BlockEntry {
+        self.add_to_index(&BlockEntry {
             first_key,
             offset: self.written,
             bytes: stored.len() as u32,
@@ -315,9 +314,20 @@ impl LayerWriter {
         self.write(&stored)
     }
 
+    fn add_to_index(&mut self, block: &BlockEntry) {
+        block.first_key.write(&mut self.index);
+        self.index.varint(block.offset);
+        self.index.varint(u64::from(block.bytes));
+        self.index.varint(u64::from(block.checksum));
+        self.indexed_count += 1;
+    }
+
     fn write_section(&mut self, content: &[u8], magic: &[u8; 8]) -> std_io::Result<()> {
         let footer = Section::footer(self.written, content, magic);
-        self.write(content).and_then(|()| self.write(&footer))
+        content
+            .chunks(GATHERED_BYTES_MAX)
+            .try_for_each(|chunk| self.write(chunk))?;
+        self.write(&footer)
     }
 
     /// Writes the index, makes the file durable and opens it; `None`: nothing was pushed.
@@ -336,15 +346,10 @@ impl LayerWriter {
         let Some(last_key) = self.last_key.as_ref().max(self.last_key_max.as_ref()) else {
             return Ok(None);
         };
-        let mut index = Writer::with_capacity(64 * self.blocks.len());
+        let mut index = Writer::default();
         index.varint(self.number);
-        index.count(self.blocks.len());
-        for block in &self.blocks {
-            block.first_key.write(&mut index);
-            index.varint(block.offset);
-            index.varint(u64::from(block.bytes));
-            index.varint(u64::from(block.checksum));
-        }
+        index.count(self.indexed_count);
+        index.raw(std::mem::take(&mut self.index).written());
         last_key.write(&mut index);
         self.extent.write(&mut index);
         let magic = authentication::finish_index(&mut index, &self.cipher, !self.pieces.is_empty());
@@ -362,8 +367,7 @@ impl LayerWriter {
             self.number,
         )?;
         layer.authenticated = self.cipher.active().is_some().into();
-        let is_settled = |at: usize| self.settled.binary_search(&self.blocks[at].offset).is_ok();
-        layer.settled = SettledBlocks::of(self.blocks.len(), is_settled);
+        layer.settled = std::mem::take(&mut self.settled);
         self.finished = true;
         Ok(Some(layer))
     }

@@ -152,8 +152,8 @@ impl<'a> RunWriter<'a> {
 
     fn close_block(&mut self) {
         if let Some(first_key) = self.block_first_key.take() {
-            let packed = pack(std::mem::take(&mut self.block).written());
-            self.push_packed(&first_key, &packed);
+            let block = std::mem::take(&mut self.block);
+            self.push_packed(&first_key, pack(block.written(), &mut Vec::new()));
         }
     }
 
