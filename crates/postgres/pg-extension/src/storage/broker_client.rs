@@ -4,7 +4,7 @@
 //! always belongs to the question before it.
 
 use std::cell::{Cell, RefCell};
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::ops::ControlFlow;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -31,6 +31,8 @@ const ATTEMPTS_MAX: u32 = 3;
 const UNSENT_BYTES_MAX: usize = 16 << 10;
 /// How long a signal that arrives just before a wait may go unnoticed.
 const SIGNAL_CHECK_MS: i32 = 100;
+/// One system call takes a page with its header, or several pages of a scan.
+const RECEIVE_BYTES: usize = 64 << 10;
 
 thread_local! {
     static CONNECTION: RefCell<Option<Connection>> = const { RefCell::new(None) };
@@ -39,7 +41,7 @@ thread_local! {
 }
 
 struct Connection {
-    stream: UnixStream,
+    stream: BufReader<UnixStream>,
     last_number: u32,
     /// Announcements that go before the next question.
     unsent: Vec<u8>,
@@ -70,6 +72,7 @@ impl Connection {
         greeting[..4].copy_from_slice(&BROKER_VERSION.to_le_bytes());
         greeting[4..].copy_from_slice(&std::process::id().to_le_bytes());
         write_all(&mut stream, &greeting)?;
+        let mut stream = BufReader::with_capacity(RECEIVE_BYTES, stream);
         let mut answer = [0; 8];
         read_exact(&mut stream, &mut answer)?;
         if answer[..4] != greeting[..4] {
@@ -93,8 +96,10 @@ impl Connection {
         };
         self.add_announced();
         self.unsent.extend_from_slice(&request.encode());
-        write_all(&mut self.stream, &self.unsent)?;
+        write_all(self.stream.get_mut(), &self.unsent)?;
         self.unsent.clear();
+        // The answer is seldom there yet, so a read would be in vain.
+        wait(self.stream.get_ref(), libc::POLLIN)?;
         let mut header = [0; ANSWER_HEADER_BYTES];
         read_exact(&mut self.stream, &mut header)?;
         let header = AnswerHeader::decode(&header).map_err(|error| invalid(error.to_string()))?;
@@ -131,8 +136,8 @@ impl Connection {
         let head = head.ok_or_else(|| invalid("the response contains other pages than were requested".to_owned()))?;
         read_exact(&mut self.stream, page)?;
         let mut in_a_row = 1;
-        let mut other: PageBytes = [0; PAGE_BYTES];
         for block in &head.blocks[1..] {
+            let mut other: PageBytes = [0; PAGE_BYTES];
             read_exact(&mut self.stream, &mut other)?;
             early(key.fork.page(*block), &mut other, head.complete);
             if key.block.checked_add(in_a_row) == Some(*block) {
@@ -158,7 +163,7 @@ impl Connection {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         self.add_announced();
-        match self.stream.write(&self.unsent) {
+        match self.stream.get_mut().write(&self.unsent) {
             Ok(written) => drop(self.unsent.drain(..written)),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
             Err(error) => return Err(error),
@@ -182,24 +187,28 @@ fn write_all(stream: &mut UnixStream, mut bytes: &[u8]) -> Result<(), AskError> 
     Ok(())
 }
 
-fn read_exact(stream: &mut UnixStream, mut bytes: &mut [u8]) -> Result<(), AskError> {
+fn read_exact(stream: &mut BufReader<UnixStream>, mut bytes: &mut [u8]) -> Result<(), AskError> {
     while !bytes.is_empty() {
         match stream.read(bytes) {
             Ok(0) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             Ok(read) => bytes = &mut bytes[read..],
-            Err(error) => wait_after(stream, error, libc::POLLIN)?,
+            Err(error) => wait_after(stream.get_ref(), error, libc::POLLIN)?,
         }
     }
     Ok(())
 }
 
-/// Waits until the stream may go on, if that is what `error` says. A signal ends the wait of `poll`, so a cancel is seen.
+/// Waits until the stream may go on, if that is what `error` says.
 fn wait_after(stream: &UnixStream, error: io::Error, events: i16) -> Result<(), AskError> {
     match error.kind() {
-        io::ErrorKind::Interrupted => return Ok(()),
-        io::ErrorKind::WouldBlock => {}
-        _ => return Err(error.into()),
+        io::ErrorKind::Interrupted => Ok(()),
+        io::ErrorKind::WouldBlock => wait(stream, events),
+        _ => Err(error.into()),
     }
+}
+
+/// A signal ends the wait of `poll`, so a cancel is seen.
+fn wait(stream: &UnixStream, events: i16) -> Result<(), AskError> {
     if is_interrupted() {
         return Err(AskError::Interrupted);
     }
@@ -213,7 +222,7 @@ fn wait_after(stream: &UnixStream, error: io::Error, events: i16) -> Result<(), 
     Ok(())
 }
 
-/// The same for a connection that stays usable: an interrupt is processed here, and may raise an error.
+/// As [`wait_after`], for a connection that stays usable: an interrupt is processed here, and may raise an error.
 pub fn wait_or_interrupt(stream: &UnixStream, error: io::Error, events: i16) -> io::Result<()> {
     match wait_after(stream, error, events) {
         Ok(()) => {}
