@@ -68,6 +68,9 @@ pub extern "C-unwind" fn _PG_init() {
         errors::die("borealis.start_lsn is not an LSN such as 16/B374D848".to_owned(), "");
     }
     parent_death::end_with_instance_process();
+    if let Err(error) = server::postmaster::install() {
+        pgrx::log!("borealis: backends poll the postmaster's pipe, for lack of a robust futex: {error}");
+    }
     let table = self_check::find_storage_manager();
     spill_file::create();
     huge_pages::install();

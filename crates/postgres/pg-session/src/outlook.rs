@@ -122,6 +122,7 @@ impl Outlook {
     }
 
     /// Whether another backend can go on with the client.
+    #[inline]
     pub fn can_move(self) -> bool {
         matches!(self, Outlook::Idle | Outlook::Waiting { .. })
     }

@@ -2,11 +2,11 @@
 
 use std::ffi::c_int;
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, QueryDesc};
 
 use crate::load::accounting;
 use crate::query::bloom;
+use crate::server::guard::guarded;
 use crate::session::{drain, pooling, read_lease};
 
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;

@@ -2,9 +2,9 @@
 
 use std::ffi::{c_int, c_void};
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, ObjectAccessType, Oid};
 
+use crate::server::guard::guarded;
 use crate::session::pooling::{self, connected};
 use crate::storage::{databases, tablespaces};
 
@@ -19,7 +19,7 @@ pub fn install() {
     }
 }
 
-#[pg_guard]
+/// This frame has no destructor, so an error of the previous hook passes over it as it was raised.
 unsafe extern "C-unwind" fn dispatch(
     access: ObjectAccessType::Type,
     class: Oid,
@@ -27,15 +27,19 @@ unsafe extern "C-unwind" fn dispatch(
     sub_object: c_int,
     argument: *mut c_void,
 ) {
-    if access == ObjectAccessType::OAT_FUNCTION_EXECUTE {
-        pooling::note_function_use(object);
-    }
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     unsafe {
-        if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(access, class, object, sub_object, argument));
+        if access == ObjectAccessType::OAT_FUNCTION_EXECUTE {
+            guarded(|| pooling::note_function_use(object));
         }
+        if let Some(previous) = PREVIOUS {
+            previous(access, class, object, sub_object, argument);
+        }
+        guarded(|| note_access(access, class, object, sub_object));
     }
+}
+
+fn note_access(access: ObjectAccessType::Type, class: Oid, object: Oid, sub_object: c_int) {
     if class == pg_sys::DatabaseRelationId {
         connected::check_access(access, object);
     }

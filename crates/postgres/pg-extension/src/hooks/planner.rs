@@ -2,10 +2,10 @@
 
 use std::ffi::{c_char, c_int};
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 
 use crate::query::{eligibility, jit};
+use crate::server::guard::guarded;
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
 

@@ -2,10 +2,10 @@
 
 use std::ffi::c_char;
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, PlannedStmt};
 
 use crate::load::accounting;
+use crate::server::guard::guarded;
 use crate::session::pooling;
 use crate::sql::{iam_role, utility_statements};
 

@@ -4,10 +4,10 @@
 
 use std::ffi::c_void;
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, XactEvent};
 
 use crate::load::accounting;
+use crate::server::guard::guarded;
 use crate::session::{audit, commit_guard, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, logged_later};
@@ -18,9 +18,13 @@ pub fn install() {
     unsafe { pg_sys::RegisterXactCallback(Some(dispatch), std::ptr::null_mut()) };
 }
 
-/// An error in a handler before the commit aborts the transaction, and the later handlers see only the abort.
-#[pg_guard]
 unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_void) {
+    // SAFETY: PostgreSQL calls this frame, which has no destructor.
+    unsafe { guarded(|| handle(event)) }
+}
+
+/// An error in a handler before the commit aborts the transaction, and the later handlers see only the abort.
+fn handle(event: XactEvent::Type) {
     subscriptions::on_transaction_event(event);
     pooling::on_transaction_event(event);
     logged_later::on_transaction_event(event);

@@ -5,19 +5,14 @@
 
 use std::cell::RefCell;
 use std::ffi::c_char;
-use std::mem::ManuallyDrop;
 
 use load_sample::{Dialect, QueryCounts, STATEMENT_BYTES_MAX, Statement};
 use pgrx::pg_sys::{self, BackendType, TimestampTz, XactEvent};
 
 use crate::configuration::settings;
 use crate::memory::shared_memory;
-use crate::server::{c_string, process};
-
-// Declared without the binding's error guard.
-unsafe extern "C" {
-    fn GetCurrentStatementStartTimestamp() -> TimestampTz;
-}
+use crate::server::process_local::ProcessLocal;
+use crate::server::{c_string, process, unguarded};
 
 struct Account {
     statement: Statement,
@@ -28,17 +23,12 @@ struct Account {
     wal_bytes: u64,
 }
 
-thread_local! {
-    // It has no destructor, because a transaction may end while the process exits.
-    static ACCOUNT: RefCell<ManuallyDrop<Account>> = const {
-        RefCell::new(ManuallyDrop::new(Account {
-            statement: Statement::none(Dialect::Postgresql),
-            message_at: 0,
-            is_call_counted: false,
-            wal_bytes: 0,
-        }))
-    };
-}
+static ACCOUNT: ProcessLocal<RefCell<Account>> = ProcessLocal(RefCell::new(Account {
+    statement: Statement::none(Dialect::Postgresql),
+    message_at: 0,
+    is_call_counted: false,
+    wal_bytes: 0,
+}));
 
 /// Publishes the names of this backend's user and database, because the sampler reads no catalogs.
 ///
@@ -66,7 +56,10 @@ pub unsafe fn note_execution(source: *const c_char) {
     }
     with_account(|account| {
         // SAFETY: see above.
-        if !account.is_call_counted && unsafe { c_string::prefix(source, STATEMENT_BYTES_MAX) } == client_statement() {
+        let is_clients = || unsafe {
+            source == pg_sys::debug_query_string || c_string::prefix(source, STATEMENT_BYTES_MAX) == client_statement()
+        };
+        if !account.is_call_counted && is_clients() {
             account.is_call_counted = true;
             account.charge(QueryCounts {
                 calls: 1,
@@ -111,8 +104,7 @@ fn with_account(work: impl FnOnce(&mut Account)) {
     if !settings::insights() || process::is_walsender() {
         return;
     }
-    // SAFETY: the function returns a variable of this process.
-    let message_at = unsafe { GetCurrentStatementStartTimestamp() };
+    let message_at = unguarded::GetCurrentStatementStartTimestamp();
     ACCOUNT.with_borrow_mut(|account| {
         if account.message_at != message_at
             && let text @ [_, ..] = client_statement()

@@ -39,6 +39,7 @@ struct Shared {
     counters: *mut Counters,
     last_written: *mut [AtomicU64],
     unnoted_truncation: *mut AtomicU64,
+    sizes_version: *const AtomicU64,
     replayed: *mut AtomicU64,
     cache_adopted_at: *mut AtomicU64,
     cache_limit: *mut AtomicU32,
@@ -137,18 +138,20 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         counters: arena.take(1),
         last_written: arena.zeros(LAST_WRITTEN_SLOTS),
         unnoted_truncation: arena.take(1),
+        // The words that every statement reads are adjacent, so that they need one TLB entry.
+        sizes_version: arena.take(1),
         replayed: arena.take(1),
         cache_adopted_at: arena.take(1),
         cache_limit: arena.take(1),
-        // SAFETY: a plain variable that is fixed when the server starts.
-        withdrawn_buffers: arena.zeros(unsafe { pg_sys::NBuffers } as usize),
+        pause_state: arena.take(1),
         held_since: arena.take(1),
         direct_clients: arena.take(1),
         queries: arena.take(1),
         pushed_tables: arena.take(1),
         // SAFETY: a plain variable that is fixed when the server starts.
         logins: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
-        pause_state: arena.take(1),
+        // SAFETY: as above.
+        withdrawn_buffers: arena.zeros(unsafe { pg_sys::NBuffers } as usize),
         // SAFETY: as above.
         client_states: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
         sizes: (0..SIZES_PARTITIONS)
@@ -276,6 +279,12 @@ pub fn last_written() -> &'static [AtomicU64] {
 pub fn unnoted_truncation() -> &'static AtomicU64 {
     // SAFETY: as in `counters`.
     unsafe { &*shared().unnoted_truncation }
+}
+
+/// Rises whenever an entry of the size table changes or leaves it.
+pub fn sizes_version() -> &'static AtomicU64 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().sizes_version }
 }
 
 /// The end of the last record that was redone or skipped; zero in a server that never was a reader.

@@ -4,9 +4,9 @@ use std::cell::Cell;
 
 use pgrx::pg_sys;
 
-thread_local! {
-    static IS_UNDER_WAY: Cell<bool> = const { Cell::new(false) };
-}
+use crate::server::process_local::ProcessLocal;
+
+static IS_UNDER_WAY: ProcessLocal<Cell<bool>> = ProcessLocal(Cell::new(false));
 
 /// No request to cancel is meant for this one.
 pub fn run<R>(body: impl FnOnce() -> R) -> R {

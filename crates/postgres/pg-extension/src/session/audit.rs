@@ -20,6 +20,7 @@ use pgrx::pg_sys::{self, ErrorData, XactEvent};
 use rustix::net::SocketAddrAny;
 
 use crate::configuration::settings;
+use crate::server::process_local::ProcessLocal;
 use crate::server::{c_string, errors};
 use crate::session::client_socket::Port;
 
@@ -38,10 +39,8 @@ unsafe extern "C" {
 /// The instance's socket, and the count of lost reports that all processes of the server share.
 static CHANNEL: OnceLock<(PathBuf, &AtomicU64)> = OnceLock::new();
 
-thread_local! {
-    static STAGE: Cell<Stage> = const { Cell::new(Stage::Begun) };
-    static METHOD: Cell<&'static str> = const { Cell::new("") };
-}
+static STAGE: ProcessLocal<Cell<Stage>> = ProcessLocal(Cell::new(Stage::Begun));
+static METHOD: ProcessLocal<Cell<&'static str>> = ProcessLocal(Cell::new(""));
 
 /// Runs in the postmaster. The count has its own mapping, because a process can be refused before it may use PostgreSQL's shared memory.
 pub fn install() {

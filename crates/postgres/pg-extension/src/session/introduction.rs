@@ -24,6 +24,7 @@ thread_local! {
 }
 
 /// PostgreSQL is about to get these bytes, which OpenSSL has decrypted on this `connection`.
+#[inline(never)]
 pub fn overhear(connection: Opaque, bytes: &[u8]) {
     let whole = FIRST.with_borrow_mut(|first| {
         first.as_mut()?.extend_from_slice(bytes);

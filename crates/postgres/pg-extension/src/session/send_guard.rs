@@ -2,17 +2,17 @@
 //!
 //! A commit that waits for its quorum gives up when the postmaster dies (`SyncRepWaitForLSN` in syncrep.c), and is then visible to
 //! other sessions until the kernel has killed them all, although the volume may lose it. So whatever a session has found out, it
-//! asks before it sends it whether the postmaster lives: the pipe that signals a postmaster's death is closed before any wait
-//! for a quorum ends by it, and what was found out after that is never sent.
+//! checks before it sends it that the postmaster is alive. That check fails before any wait for a quorum ends by the postmaster's death,
+//! so what was found out afterwards is never sent.
 //!
-//! Invariant: between the last look at the pipe and any byte on the way to a client, nothing was added to what is sent.
+//! Invariant: between the last check and any byte on the way to a client, nothing was added to what is sent.
 //!
-//! Source: libpq.h (`PQcommMethods`), pqcomm.c (`socket_putmessage`, `internal_putbytes`, `internal_flush`), pmsignal.c
-//! (`PostmasterIsAliveInternal`) of PostgreSQL 15.
+//! Source: libpq.h (`PQcommMethods`), pqcomm.c (`socket_putmessage`, `internal_putbytes`, `internal_flush`) of PostgreSQL 15.
 
 use std::ffi::{c_char, c_int};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::server::postmaster;
 use crate::session::drain;
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.
@@ -35,9 +35,6 @@ pub struct Methods {
 unsafe extern "C" {
     #[link_name = "PqCommMethods"]
     pub static mut METHODS: *const Methods;
-    /// The first one is what children read (`POSTMASTER_FD_WATCH`).
-    #[link_name = "postmaster_alive_fds"]
-    static POSTMASTER_ALIVE: [c_int; 2];
 }
 
 /// PostgreSQL's own way to its client.
@@ -71,17 +68,9 @@ fn stock() -> &'static Methods {
 /// Precedes every send. Ends this process if the postmaster is dead. Nobody is left who would miss what an orderly end cleans up.
 pub fn look() {
     drain::hold_answer();
-    // SAFETY: a read of one byte from a pipe that is open, does not block and never holds any; `errno` is put back. Then a plain
-    // end.
-    unsafe {
-        let errno = libc::__errno_location();
-        let saved = *errno;
-        let mut byte = 0_u8;
-        let read = libc::read(POSTMASTER_ALIVE[0], (&raw mut byte).cast(), 1);
-        if read != -1 || !matches!(*errno, libc::EAGAIN | libc::EINTR) {
-            libc::_exit(1);
-        }
-        *errno = saved;
+    if !postmaster::is_alive() {
+        // SAFETY: ends the process without running any more of its code.
+        unsafe { libc::_exit(1) };
     }
     UNSENT.store(0, Ordering::Relaxed);
 }

@@ -11,10 +11,10 @@ use std::io::{self, Seek, Write};
 use std::os::fd::{AsRawFd, IntoRawFd};
 
 use pgrx::Spi;
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::server::guard::guarded;
 use crate::sql::protected_roles::is_master_user;
 
 /// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. None requires another

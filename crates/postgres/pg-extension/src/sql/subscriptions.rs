@@ -46,6 +46,7 @@ pub fn install() {
 /// Disables the subscriptions in the first commit of a process, if the instance process has asked for it.
 pub fn on_transaction_event(event: XactEvent::Type) {
     if event == XactEvent::XACT_EVENT_PRE_COMMIT
+        && IS_REQUESTED.load(Ordering::Relaxed)
         && IS_REQUESTED.swap(false, Ordering::Relaxed)
         && let Err(error) = serve_request()
     {
@@ -53,6 +54,8 @@ pub fn on_transaction_event(event: XactEvent::Type) {
     }
 }
 
+#[cold]
+#[inline(never)]
 fn serve_request() -> io::Result<()> {
     let request = match File::open(DISABLE_SUBSCRIPTIONS_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -24,6 +24,7 @@ use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, RelationKey};
 
 use crate::memory::shared_memory;
+use crate::server::unguarded;
 use crate::server::{errors, self_check};
 use crate::storage::{broker_client, storage_manager};
 
@@ -122,10 +123,13 @@ fn advance_counter(from: u32, to: u32) {
 
 /// Reserves the file numbers of dropped relations before the commit.
 pub fn on_transaction_event(event: XactEvent::Type) {
+    // A transaction without an ID cannot drop a file (`RecordTransactionCommit`, xact.c).
+    let has_written = unguarded::GetTopFullTransactionIdIfAny().value != 0;
     if matches!(
         event,
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
-    ) {
+    ) && has_written
+    {
         let mut dropped: *mut RelFileNode = ptr::null_mut();
         // SAFETY: gives an array of as many as it says, in memory of the transaction; none leaves the pointer null.
         let dropped = unsafe {
@@ -139,6 +143,7 @@ pub fn on_transaction_event(event: XactEvent::Type) {
 }
 
 /// Makes the relation's empty file, if there is none.
+#[inline(never)]
 fn make_file(node: &RelFileNode) {
     // SAFETY: gives a text that ends with zero, in memory of the transaction.
     let path = unsafe {

@@ -23,6 +23,7 @@ use std::ffi::c_int;
 use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, PageKey, RelationKey, fork};
 
+use crate::server::process_local::ProcessLocal;
 use crate::server::{log_position, process};
 use crate::storage::overlay_partition::Keep;
 use crate::storage::overlay_retention::until;
@@ -32,10 +33,8 @@ use crate::storage::{last_written, overlay_space};
 /// `SizeOfPageHeaderData`.
 const HEADER_BYTES: usize = 24;
 
-thread_local! {
-    /// What this process's VACUUM looks at: the relation, its indexes, a few catalogs.
-    static VACUUMED: RefCell<BTreeSet<RelationKey>> = const { RefCell::new(BTreeSet::new()) };
-}
+/// What this process's VACUUM looks at: the relation, its indexes, a few catalogs.
+static VACUUMED: ProcessLocal<RefCell<BTreeSet<RelationKey>>> = ProcessLocal(RefCell::new(BTreeSet::new()));
 
 /// Until when a page of a free space map has to stay that says nothing yet; `None` if it is none. It needs no record: what it begins
 /// as is what PostgreSQL makes of zeros, too (`fsm_readbuf`), and the volume gives zeros once it may be read.
@@ -120,13 +119,10 @@ pub fn asked(fork: ForkKey) {
 /// Logs the free space maps of vacuumed relations before the commit.
 pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
-        XactEvent::XACT_EVENT_PRE_COMMIT => {
-            let relations = VACUUMED.take();
-            if !relations.is_empty() {
-                relations.into_iter().for_each(write_out);
-                // Its commit alone would wait for the next round of the log writer.
-                log_position::flush(log_position::inserted());
-            }
+        XactEvent::XACT_EVENT_PRE_COMMIT if !VACUUMED.with_borrow(BTreeSet::is_empty) => {
+            VACUUMED.take().into_iter().for_each(write_out);
+            // Its commit alone would wait for the next round of the log writer.
+            log_position::flush(log_position::inserted());
         }
         XactEvent::XACT_EVENT_ABORT => VACUUMED.with_borrow_mut(BTreeSet::clear),
         _ => {}
@@ -134,6 +130,7 @@ pub fn on_transaction_event(event: XactEvent::Type) {
 }
 
 /// Writes the pages of the relation's free space map that changed since they were written last, and thereby logs them.
+#[inline(never)]
 fn write_out(relation: RelationKey) {
     let (node, map) = (node(relation), ForkNumber::FSM_FORKNUM);
     // SAFETY: the transaction still holds its locks, so the relation stays. A buffer is pinned if `ReadRecentBuffer` says so, and

@@ -15,6 +15,7 @@ use pgrx::pg_sys::XactEvent;
 use units::{ForkKey, PageKey};
 
 use crate::server::log_position;
+use crate::server::process_local::ProcessLocal;
 use crate::storage::overlay_partition::Keep;
 use crate::storage::{last_written, overlay, page};
 
@@ -29,10 +30,8 @@ struct Run {
     end: u32,
 }
 
-thread_local! {
-    /// What this process's transaction wrote.
-    static RUNS: RefCell<Vec<Run>> = const { RefCell::new(Vec::new()) };
-}
+/// What this process's transaction wrote.
+static RUNS: ProcessLocal<RefCell<Vec<Run>>> = ProcessLocal(RefCell::new(Vec::new()));
 
 /// Whether a page is kept because nobody logged it yet.
 pub fn is_unlogged(keep: &Keep) -> bool {
@@ -69,6 +68,7 @@ pub fn on_transaction_event(event: XactEvent::Type) {
 }
 
 /// From now on the volume gives the pages.
+#[inline(never)]
 fn forget(run: &Run) {
     last_written::note_fork(run.fork, log_position::inserted());
     overlay::remove_blocks_if(run.fork, run.first, run.end, is_unlogged);

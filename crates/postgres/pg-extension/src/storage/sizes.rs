@@ -11,6 +11,7 @@
 //! - A truncation (critical section) needs no room: if nothing is known of the fork, the volume is only asked again once it
 //!   knows of the truncation.
 
+use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 use page_cache::Hashed;
@@ -19,6 +20,7 @@ use units::{ForkKey, Lsn, fork};
 
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
+use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, log_position};
 use crate::storage::broker_client;
 use crate::storage::size_entry::{SizeEntry, SizesTable};
@@ -27,6 +29,41 @@ use crate::storage::size_entry::{SizeEntry, SizesTable};
 const ROOM_WANTED: usize = 64;
 /// The most questions a reader asks for that. One that has nowhere to note a change asks about its whole partition.
 const READERS_QUESTIONS_MAX: usize = 8;
+
+/// Sizes that a process remembers.
+const RECENT_SIZES: usize = 32;
+
+/// The size of a fork of the volume in one version of the table.
+#[derive(Clone, Copy)]
+struct Recent {
+    version: u64,
+    fork: ForkKey,
+    blocks: u32,
+}
+
+static RECENT: ProcessLocal<[Cell<Option<Recent>>; RECENT_SIZES]> =
+    ProcessLocal([const { Cell::new(None) }; RECENT_SIZES]);
+
+/// The size of a fork that is known to be in the volume. The planner needs it for each table and index of each statement, so it takes
+/// no lock while the table is unchanged.
+pub fn blocks_in_volume(fork: ForkKey) -> Option<u32> {
+    let version = shared_memory::sizes_version().load(Ordering::SeqCst);
+    let slot = &RECENT[fork.relation.relation as usize % RECENT_SIZES];
+    if let Some(recent) = slot
+        .get()
+        .filter(|recent| (recent.version, recent.fork) == (version, fork))
+    {
+        return Some(recent.blocks);
+    }
+    let blocks = get(fork).filter(|entry| !entry.local)?.blocks?;
+    slot.set(Some(Recent { version, fork, blocks }));
+    Some(blocks)
+}
+
+/// Makes every process look its sizes up again. The caller holds the lock under which it changes or removes an entry.
+fn invalidate_recent() {
+    shared_memory::sizes_version().fetch_add(1, Ordering::SeqCst);
+}
 
 /// What is known about the fork.
 pub fn get(fork: ForkKey) -> Option<SizeEntry> {
@@ -98,14 +135,14 @@ pub fn set_local(fork: ForkKey) {
 
 /// Forgets the fork.
 pub fn forget(fork: ForkKey) {
-    shared_memory::with_sizes(fork.hashed(), |table| table.remove(&fork));
+    shared_memory::with_sizes(fork.hashed(), |table| remove(table, fork));
 }
 
 /// Forgets all forks of a database.
 pub fn forget_database(database: u32) {
     shared_memory::for_all_sizes(|table| {
         while let Some(fork) = table.sweep(|fork, _| fork.relation.database == database) {
-            table.remove(&fork);
+            remove(table, fork);
         }
     });
 }
@@ -164,6 +201,7 @@ fn change(fork: ForkKey, change_entry: impl Fn(&mut SizeEntry)) -> bool {
             (entry.changed, entry.changed_at) = (true, changed_at);
         };
         if let Some(entry) = table.get(&fork) {
+            invalidate_recent();
             changed(entry);
             return true;
         }
@@ -201,6 +239,11 @@ fn make_room(fork: ForkKey, questions_max: usize, at: Lsn) {
     }
 }
 
+fn remove(table: &mut SizesTable<'_>, fork: ForkKey) {
+    invalidate_recent();
+    table.remove(&fork);
+}
+
 fn insert(table: &mut SizesTable<'_>, fork: ForkKey, entry: SizeEntry) -> bool {
     if table.insert(fork, entry).is_some() {
         return true;
@@ -209,6 +252,6 @@ fn insert(table: &mut SizesTable<'_>, fork: ForkKey, entry: SizeEntry) -> bool {
     let Some(unchanged) = table.sweep(|_, entry| !entry.changed) else {
         return false;
     };
-    table.remove(&unchanged);
+    remove(table, unchanged);
     table.insert(fork, entry).is_some()
 }

@@ -25,6 +25,7 @@ use units::{ForkKey, PAGE_BYTES, RelationKey, fork};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
+use crate::server::guard::guarded;
 use crate::server::{errors, log_position};
 use crate::storage::function_table::{self, Table};
 use crate::storage::page::{self, PageBytes};
@@ -426,36 +427,28 @@ unsafe extern "C-unwind" fn writeback(
     }
 }
 
-#[pg_guard]
 unsafe extern "C-unwind" fn blocks(relation: SMgrRelation, number: ForkNumber::Type) -> BlockNumber {
-    let fork = fork_of(relation, number);
-    if let Some(fork) = fork {
+    let in_volume = |fork| {
         databases::asked(fork);
         free_space::asked(fork);
-    }
-    match fork.map(|fork| (fork, known(relation, fork))) {
-        Some((
-            _,
-            SizeEntry {
-                local: false,
-                blocks: Some(blocks),
-                ..
-            },
-        )) => blocks,
-        Some((
-            fork,
-            SizeEntry {
-                local: false,
-                blocks: None,
-                ..
-            },
-        )) => errors::raise(
+        sizes::blocks_in_volume(fork).or_else(|| look_up_blocks(relation, fork))
+    };
+    let in_file = || md!(blocks(relation, number));
+    // SAFETY: PostgreSQL calls this frame, which has no destructor.
+    unsafe { guarded(|| fork_of(relation, number).and_then(in_volume).unwrap_or_else(in_file)) }
+}
+
+/// The size of a fork, or `None` if it is in a file of the cluster.
+#[inline(never)]
+fn look_up_blocks(relation: SMgrRelation, fork: ForkKey) -> Option<BlockNumber> {
+    let entry = Some(known(relation, fork)).filter(|entry| !entry.local)?;
+    entry.blocks.or_else(|| {
+        errors::raise(
             PgSqlErrorCode::ERRCODE_UNDEFINED_FILE,
             format!("{fork} does not exist in the volume"),
             "",
-        ),
-        _ => md!(blocks(relation, number)),
-    }
+        )
+    })
 }
 
 #[pg_guard]

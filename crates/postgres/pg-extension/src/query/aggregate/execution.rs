@@ -4,7 +4,6 @@ use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
 
 use pg_scan::outcome::Group;
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, CustomScan, CustomScanState, Datum, EState, PlanState, TargetEntry, TupleTableSlot};
 
 use super::outputs::Outputs;
@@ -13,6 +12,7 @@ use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::slot;
 use crate::query::translate::Stage;
+use crate::server::guard::guarded;
 use crate::server::lists;
 
 pub const NAME: &CStr = c"Parallel Query Aggregate";

@@ -9,7 +9,6 @@ use std::ptr::null_mut;
 
 use pg_scan::program::{ColumnIndex, Output, Program};
 use pgrx::pg_guard;
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, CustomScan, CustomScanState, List, NodeTag, ScanDirection, TableScanDesc, TupleTableSlot};
 
 use crate::query::bloom::JoinFilters;
@@ -18,6 +17,7 @@ use crate::query::page_scan::Step;
 use crate::query::rows::expressions;
 use crate::query::rows::slot::{self, Filler};
 use crate::query::{eligibility, translate};
+use crate::server::guard::guarded;
 use crate::server::lists;
 
 pub const NAME: &CStr = c"Parallel Query";

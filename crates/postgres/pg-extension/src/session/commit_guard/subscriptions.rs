@@ -15,9 +15,9 @@
 
 use std::ffi::{c_char, c_int};
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, GucContext, GucSource, WalReceiverConn};
 
+use crate::server::guard::guarded;
 use crate::session::commit_guard;
 
 /// First byte of a message that brings log; the others are about the connection.

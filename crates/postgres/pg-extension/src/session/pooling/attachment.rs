@@ -15,6 +15,7 @@ use super::channel::SharedChannel;
 use super::sequences::Known;
 use crate::configuration::settings;
 use crate::server::errors;
+use crate::server::process_local::ProcessLocal;
 
 /// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
 const STATUS_LINE: usize = 8;
@@ -53,12 +54,7 @@ pub(super) struct Prologue {
 /// Bodies of `ParameterStatus`, by name.
 pub(super) type Parameters = BTreeMap<Vec<u8>, Vec<u8>>;
 
-struct OfProcess(RefCell<Option<Attachment>>);
-
-// SAFETY: PostgreSQL calls the library on one thread only. Each message passes here, and a thread's own variable costs a call.
-unsafe impl Sync for OfProcess {}
-
-static ATTACHMENT: OfProcess = OfProcess(RefCell::new(None));
+static ATTACHMENT: ProcessLocal<RefCell<Option<Attachment>>> = ProcessLocal(RefCell::new(None));
 
 /// Whether the backend's role was one when it was let in.
 pub(super) static IS_SUPERUSER: OnceLock<bool> = OnceLock::new();
@@ -66,7 +62,7 @@ pub(super) static IS_SUPERUSER: OnceLock<bool> = OnceLock::new();
 pub(super) static IS_WATCHED: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn begin(shared_state: SharedState<SharedChannel>, is_returning: bool) {
-    ATTACHMENT.0.replace(Some(Attachment {
+    ATTACHMENT.replace(Some(Attachment {
         shared_state,
         prologue: is_returning.then(Prologue::default),
         is_doomed: false,
@@ -83,7 +79,7 @@ pub(super) fn begin(shared_state: SharedState<SharedChannel>, is_returning: bool
 /// `None` if this process has no such client any more, or never had one; also in a signal handler that has interrupted a step.
 #[inline]
 pub(super) fn with<R>(step: impl FnOnce(&mut Attachment) -> R) -> Option<R> {
-    Some(step(ATTACHMENT.0.try_borrow_mut().ok()?.as_mut()?))
+    Some(step(ATTACHMENT.try_borrow_mut().ok()?.as_mut()?))
 }
 
 /// The same while the backend works for its client.
@@ -121,7 +117,7 @@ pub(super) fn leave() {
 
 /// The same, in a backend that goes on with the shared state.
 pub(super) fn take() -> Option<Attachment> {
-    ATTACHMENT.0.try_borrow_mut().ok()?.take()
+    ATTACHMENT.try_borrow_mut().ok()?.take()
 }
 
 /// Whether this process has a client that an endpoint keeps, and its server was told to stop. Safe in a signal handler.

@@ -21,6 +21,7 @@ use wire_format::handover::{Call, Server};
 use super::attachment;
 use crate::configuration::settings;
 use crate::server::c_string::text;
+use crate::server::process_local::ProcessLocal;
 use crate::server::{catalog, errors, own_transaction, process};
 use crate::session::endpoint;
 
@@ -45,9 +46,7 @@ struct Group {
     count: u32,
 }
 
-thread_local! {
-    static USE: Cell<Option<ExclusiveUse>> = const { Cell::new(None) };
-}
+static USE: ProcessLocal<Cell<Option<ExclusiveUse>>> = ProcessLocal(Cell::new(None));
 
 /// Before every utility statement.
 pub fn expect(exclusive_use: Option<ExclusiveUse>) {
@@ -55,6 +54,7 @@ pub fn expect(exclusive_use: Option<ExclusiveUse>) {
 }
 
 /// In the object access hook for a database: raises an error if sessions are in the statement's way.
+#[inline(never)]
 pub fn check_access(access: ObjectAccessType::Type, database: Oid) {
     match (USE.get(), access) {
         (Some(ExclusiveUse::Template(source)), ObjectAccessType::OAT_POST_CREATE) => {
@@ -83,6 +83,7 @@ pub fn note_dropped(database: u32) {
 }
 
 /// At the end of a login: ends the process if the role or the database has as many sessions as its limit allows.
+#[inline(never)]
 pub(super) fn enforce_limits() {
     // SAFETY: in a transaction, after the login has set both; each cache has such rows.
     let rows = own_transaction::run(|| unsafe {

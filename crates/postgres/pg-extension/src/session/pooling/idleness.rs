@@ -28,6 +28,14 @@ pub(super) fn before_read() {
     }
     IS_WAITING.store(false, Ordering::Relaxed);
     pause::publish(State::Busy);
+    if pause::is_held() {
+        obey_hold();
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn obey_hold() {
     while pause::is_held() && state() == State::Idle {
         // Unlike a failover, a pause keeps the values of `currval` and `lastval`.
         pause::publish(sharing::settle().map_or(State::Pinned(PinReason::Size), |_| State::Held));

@@ -6,7 +6,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, CString, OsStr};
-use std::mem::ManuallyDrop;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr::null_mut;
@@ -19,7 +18,8 @@ use super::attachment;
 use super::library_names::{is_poolable, name_of};
 use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
-use crate::server::errors;
+use crate::server::process_local::ProcessLocal;
+use crate::server::{errors, unguarded};
 
 /// Every server has preloaded this library, from its own cluster's directory.
 const OWN_NAME: &str = "borealis";
@@ -32,7 +32,7 @@ struct Library {
 }
 
 /// What follows from the loaded libraries. Each transaction reads it.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Summary {
     /// The size of PostgreSQL's list and the time of the last reload. The rest is valid while they stay the same.
     made_for: (usize, pg_sys::TimestampTz),
@@ -43,11 +43,16 @@ struct Summary {
     fdw_disconnect: PGFunction,
 }
 
-thread_local! {
-    /// In the order of PostgreSQL's list, which only grows.
-    static LOADED: RefCell<ManuallyDrop<Vec<Library>>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
-    static SUMMARY: Cell<Summary> = Cell::default();
-}
+/// In the order of PostgreSQL's list, which only grows.
+static LOADED: ProcessLocal<RefCell<Vec<Library>>> = ProcessLocal(RefCell::new(Vec::new()));
+static SUMMARY: ProcessLocal<Cell<Summary>> = ProcessLocal(Cell::new(Summary {
+    made_for: (0, 0),
+    has_unknown: false,
+    uses_unknown: false,
+    has_plpgsql: false,
+    isn_is_weak: None,
+    fdw_disconnect: None,
+}));
 
 /// The paths of all loaded libraries, each with its zero, and a final zero.
 pub(super) fn serialized() -> Vec<u8> {
@@ -101,14 +106,16 @@ pub(super) fn note_preloaded() {
 }
 
 fn summary() -> Summary {
-    // SAFETY: adds up the lengths of a few names; a plain variable of this process.
-    let made_for = unsafe { (pg_sys::EstimateLibraryStateSpace(), pg_sys::PgReloadTime) };
+    // SAFETY: a plain variable of this process.
+    let made_for = (unguarded::EstimateLibraryStateSpace(), unsafe { pg_sys::PgReloadTime });
     if SUMMARY.get().made_for != made_for {
         summarize(made_for);
     }
     SUMMARY.get()
 }
 
+#[cold]
+#[inline(never)]
 fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
     let (all, allowed) = (names_and_paths(&serialized()), settings::poolable_libraries());
     let (has_unknown, pinning) = LOADED.with_borrow_mut(|loaded| {
@@ -155,10 +162,10 @@ fn function(path: &CStr, name: &CStr) -> Function {
     }
 }
 
-/// Calls a function of the [`Summary`]. It is `false` if the library is not loaded.
-fn call(function: PGFunction) -> bool {
+/// Calls a function of the [`Summary`].
+fn call(function: Function) -> bool {
     // SAFETY: both functions return a boolean, and use neither their arguments nor a transaction.
-    function.is_some_and(|function| unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function(null_mut())) }.value() != 0)
+    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function(null_mut())) }.value() != 0
 }
 
 /// Whether a call of a function could be the session's first use of an unknown preloaded library.
@@ -181,7 +188,7 @@ pub(super) fn note_use(path: &str) {
 /// Pins or releases the session, before a commit and before `ReadyForQuery`.
 pub(super) fn update_pins() {
     let summary = summary();
-    let has_state = summary.uses_unknown || call(summary.isn_is_weak);
+    let has_state = summary.uses_unknown || summary.isn_is_weak.is_some_and(call);
     attachment::with(|attachment| {
         attachment.shared_state.set_pin(PinReason::Library, has_state);
         attachment.shared_state.set_preload_pin(summary.has_unknown);
@@ -194,5 +201,5 @@ pub(super) fn has_plpgsql() -> bool {
 
 /// Closes the connections of `postgres_fdw`, whose remote sessions have state of their own. Returns whether there were any.
 pub(super) fn close_foreign_connections() -> bool {
-    call(SUMMARY.get().fdw_disconnect)
+    SUMMARY.get().fdw_disconnect.is_some_and(call)
 }

@@ -24,6 +24,7 @@ use wire_format::handover::CancelKey;
 use super::settings::{self, APPLICATION};
 use super::{attachment, pins, session};
 use crate::server::catalog::row;
+use crate::server::process_local::ProcessLocal;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::server::{own_transaction, process};
 use crate::session::audit;
@@ -71,10 +72,8 @@ enum Stage {
 /// Our dispatcher of the authentication hook.
 static OWN_HOOK: OnceLock<AuthenticationHook> = OnceLock::new();
 
-thread_local! {
-    static FIRST: RefCell<Option<First>> = const { RefCell::new(None) };
-    static STAGE: Cell<Stage> = const { Cell::new(Stage::Over) };
-}
+static FIRST: ProcessLocal<RefCell<Option<First>>> = ProcessLocal(RefCell::new(None));
+static STAGE: ProcessLocal<Cell<Stage>> = ProcessLocal(Cell::new(Stage::Over));
 
 /// Remembers the hook that has just been installed, so that a backend can tell whether another library has installed one since.
 pub fn note_own_authentication_hook() {
@@ -98,7 +97,7 @@ pub fn was_admitted_by_location() -> bool {
 pub fn keep_rules() {
     // SAFETY: this process's own `Port`. PostgreSQL deletes the postmaster's memory, with the lines in it, unless it has lost its address.
     unsafe {
-        FIRST.set(Some(First {
+        FIRST.replace(Some(First {
             address: (*port()).raddr,
             reloaded_at: pg_sys::PgReloadTime,
             libraries_bytes: 0,

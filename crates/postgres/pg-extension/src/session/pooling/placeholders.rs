@@ -10,19 +10,13 @@ use std::ffi::{CStr, c_int};
 
 use pgrx::pg_sys::{self, GucSource, config_generic};
 
-use crate::configuration::settings::places;
+use crate::server::process_local::ProcessLocal;
+use crate::server::unguarded::GetNumConfigOptions;
 
 /// `endbr64`, with which a function may begin.
 const LANDING: [u8; 4] = [0xF3, 0x0F, 0x1E, 0xFA];
 
-unsafe extern "C" {
-    /// Without the binding's wrapper, whose address is another.
-    fn GetNumConfigOptions() -> c_int;
-}
-
-thread_local! {
-    static KNOWN_COUNT: Cell<usize> = const { Cell::new(0) };
-}
+static KNOWN_COUNT: ProcessLocal<Cell<c_int>> = ProcessLocal(Cell::new(0));
 
 /// It stays, empty, after `SET LOCAL` and `RESET`.
 pub(super) fn is_one(setting: &config_generic) -> bool {
@@ -36,7 +30,7 @@ pub(super) fn is_of_session(setting: &config_generic) -> bool {
 
 /// Whether settings have come or gone since the last call. A function's own `SET` clause names one without any statement.
 pub(super) fn have_changed() -> bool {
-    let count = places().len();
+    let count = GetNumConfigOptions();
     KNOWN_COUNT.replace(count) != count
 }
 

@@ -38,6 +38,7 @@ pub(super) fn note(name: &[u8]) {
 }
 
 /// Before `ParseComplete`. Returns whether that answers a message of the client, and not one that the shared state has injected.
+#[inline(never)]
 pub(super) fn note_parsed() -> bool {
     if let Some(name) =
         attachment::with(|attachment| attachment.shared_state.name_parsed().map(<[u8]>::to_vec)).flatten()

@@ -10,12 +10,13 @@ use std::ffi::{CStr, c_int, c_void};
 use std::sync::OnceLock;
 
 use pg_session::{Change, Topic};
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, pg_prng_state};
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::attachment;
 use crate::configuration::settings;
+use crate::server::guard::guarded;
+use crate::server::process_local::ProcessLocal;
 use crate::server::{builtin_functions, errors};
 
 // Without the guard of the binding: these raise no errors, and `random()` is called for each row.
@@ -35,14 +36,12 @@ struct Generator {
 static STOCK: OnceLock<[PGFunction; 2]> = OnceLock::new();
 static STOCK_ASSIGN: OnceLock<pg_sys::GucRealAssignHook> = OnceLock::new();
 
-thread_local! {
-    /// `None` until the session uses it on this backend.
-    static GENERATOR: Cell<Option<Generator>> = const { Cell::new(None) };
-    /// The journal lacks the current state of a seeded generator.
-    static IS_UNSAVED: Cell<bool> = const { Cell::new(false) };
-    /// PostgreSQL's general generator as the session found it.
-    static GLOBAL_AT_START: Cell<[u8; 16]> = const { Cell::new([0; 16]) };
-}
+/// `None` until the session uses it on this backend.
+static GENERATOR: ProcessLocal<Cell<Option<Generator>>> = ProcessLocal(Cell::new(None));
+/// The journal lacks the current state of a seeded generator.
+static IS_UNSAVED: ProcessLocal<Cell<bool>> = ProcessLocal(Cell::new(false));
+/// PostgreSQL's general generator as the session found it.
+static GLOBAL_AT_START: ProcessLocal<Cell<[u8; 16]>> = ProcessLocal(Cell::new([0; 16]));
 
 /// Runs in the postmaster.
 pub(super) fn install() {

@@ -22,6 +22,7 @@ use crate::server::{errors, log_position, own_transaction};
 const REPLAY_LIMIT: Duration = Duration::from_secs(30);
 
 /// Takes the place of the client for a message of the prologue.
+#[inline(never)]
 pub(super) fn overhear(kind: u8, body: &[u8]) {
     match kind {
         message::PARAMETER => drop(attachment::with(|attachment| {
@@ -38,6 +39,7 @@ pub(super) fn overhear(kind: u8, body: &[u8]) {
 }
 
 /// The client gets the error that ends the prologue, behind what was released to it.
+#[inline(never)]
 pub(super) fn give_up() {
     attachment::with(|attachment| {
         if attachment

@@ -58,10 +58,15 @@ unsafe extern "C-unwind" fn read_time<const AT: usize>(call: FunctionCallInfo) -
 }
 
 /// Notes that the session calls or looks up this function. Only a hook may call this, because it needs a transaction.
+#[inline]
 pub fn note_function_use(function: Oid) {
-    if function.to_u32() < pg_sys::FirstNormalObjectId || attachment::with(|_| ()).is_none() {
-        return;
+    if pg_sys::FirstNormalObjectId <= function.to_u32() && attachment::with(|_| ()).is_some() {
+        note_user_function(function);
     }
+}
+
+#[inline(never)]
+fn note_user_function(function: Oid) {
     // SAFETY: both hooks are called in a transaction. The cache has such rows.
     let Some(row) = (unsafe { catalog::row::<FormData_pg_proc>(PROCOID, function.into()) }) else {
         return;

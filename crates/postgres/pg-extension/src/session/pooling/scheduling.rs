@@ -18,6 +18,7 @@ thread_local! {
 }
 
 /// Reads between two transactions of a member that can move. `None`: its time slice has ended, and the next one has begun.
+#[inline(never)]
 pub(super) fn read(into: &mut [u8]) -> Option<io::Result<usize>> {
     if is_over() {
         next(attachment::outlook() != Some(Outlook::Idle));

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 use pgrx::{PgSqlErrorCode, PgTryBuilder};
 
 use super::attachment;
+use crate::server::guard::guarded;
 use crate::server::{builtin_functions, contexts, own_transaction};
 
 /// PostgreSQL's `SeqTableData`.

@@ -13,7 +13,7 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
 use super::{attachment, connected, libraries, pins, placeholders, random, sequences, settings};
-use crate::server::{builtin_functions, log_position, own_transaction, process};
+use crate::server::{builtin_functions, log_position, own_transaction, process, unguarded};
 
 /// The name under which a session has the lineage of its global database.
 pub(super) const LINEAGE: &[u8] = b"lineage";
@@ -67,8 +67,7 @@ pub(super) fn note_lineage() {
 
 /// Before `ReadyForQuery`; `is_idle`: it says that there is no transaction.
 pub(super) fn note_ready(is_idle: bool) {
-    // SAFETY: adds up the lengths of a few names.
-    let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+    let libraries_bytes = unguarded::EstimateLibraryStateSpace();
     let has_named = is_idle && placeholders::have_changed();
     let seen = log_position::durable().raw();
     // SAFETY: plain variables of this process.
@@ -90,12 +89,16 @@ pub(super) fn note_ready(is_idle: bool) {
         attachment.is_doomed &= !is_idle;
         let has_loaded = std::mem::replace(&mut attachment.libraries_bytes, libraries_bytes) != libraries_bytes;
         let may_have_changed = is_idle && std::mem::take(&mut attachment.may_have_changed);
-        (*attachment.shared_state.conversation(), has_loaded, may_have_changed)
+        (
+            attachment.shared_state.conversation().has_begun(),
+            has_loaded,
+            may_have_changed,
+        )
     });
-    let Some((conversation, has_loaded, may_have_changed)) = noted else {
+    let Some((has_begun, has_loaded, may_have_changed)) = noted else {
         return;
     };
-    if !conversation.has_begun() {
+    if !has_begun {
         connected::enforce_limits();
         note_identity(&settings::default_of(APPLICATION));
     }
@@ -127,6 +130,8 @@ fn note_nontransactional_state() {
     });
 }
 
+#[cold]
+#[inline(never)]
 fn settle() {
     let may_listen = attachment::with(|attachment| attachment.shared_state.conversation().is_pinned(PinReason::Listen))
         == Some(true);

@@ -8,14 +8,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char};
-use std::mem::ManuallyDrop;
 
 use pg_session::fields;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 
 use super::{placeholders, socket_options};
 use crate::configuration::settings::places;
-use crate::server::{errors, process};
+use crate::server::process_local::ProcessLocal;
+use crate::server::{errors, process, unguarded};
 
 /// The one setting of a login in which the clients of a backend may differ.
 pub(super) const APPLICATION: &CStr = c"application_name";
@@ -41,13 +41,10 @@ unsafe extern "C-unwind" {
     );
 }
 
-thread_local! {
-    /// Those that a session may set. Their libraries define them, and never take them back.
-    static OF_EXTENSIONS: RefCell<ManuallyDrop<Vec<&'static config_generic>>> =
-        const { RefCell::new(ManuallyDrop::new(Vec::new())) };
-    /// The size that PostgreSQL's list of libraries had when they were found. That list only grows.
-    static FOUND_FOR_BYTES: Cell<usize> = const { Cell::new(0) };
-}
+/// Those that a session may set. Their libraries define them, and never take them back.
+static OF_EXTENSIONS: ProcessLocal<RefCell<Vec<&'static config_generic>>> = ProcessLocal(RefCell::new(Vec::new()));
+/// The size that PostgreSQL's list of libraries had when they were found. That list only grows.
+static FOUND_FOR_BYTES: ProcessLocal<Cell<usize>> = ProcessLocal(Cell::new(0));
 
 /// Valid until a setting is defined or changed.
 fn all() -> impl Iterator<Item = &'static config_generic> {
@@ -76,8 +73,7 @@ pub(super) fn is_changing_any() -> bool {
 
 /// A function of an extension may set one without any statement.
 pub(super) fn is_changing_one_of_an_extension() -> bool {
-    // SAFETY: it only reads PostgreSQL's list.
-    let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+    let libraries_bytes = unguarded::EstimateLibraryStateSpace();
     // This very transaction, or the session's move to this backend, may have loaded the library.
     if FOUND_FOR_BYTES.replace(libraries_bytes) != libraries_bytes {
         find_those_of_extensions();
@@ -85,13 +81,15 @@ pub(super) fn is_changing_one_of_an_extension() -> bool {
     OF_EXTENSIONS.with_borrow(|settings| settings.iter().any(|setting| is_changing(*setting)))
 }
 
+#[cold]
+#[inline(never)]
 fn find_those_of_extensions() {
     let found = all().filter(|setting| {
         setting.group == pg_sys::config_group::CUSTOM_OPTIONS
             && GucContext::PGC_SUSET <= setting.context
             && !placeholders::is_one(setting)
     });
-    OF_EXTENSIONS.with_borrow_mut(|settings| **settings = found.collect());
+    OF_EXTENSIONS.with_borrow_mut(|settings| *settings = found.collect());
 }
 
 /// Names and values of those that the login has given: by its startup message, its role and its database. Before any is changed.

@@ -48,6 +48,7 @@ thread_local! {
 }
 
 /// At the end of the greeting, before any session is restored.
+#[inline(never)]
 pub(super) fn note_login() {
     LOGIN.get_or_init(login_hash);
     libraries::note_preloaded();
@@ -113,6 +114,7 @@ pub(super) fn is_time_slice_over(time_slice: TimeSlice) -> bool {
 }
 
 /// Gives the client back, waits for the next one, and restores its session. `false`: there is no endpoint, and the client stays.
+#[inline(never)]
 pub(super) fn change_client() -> bool {
     let Some(journal) = settle() else { return false };
     let previous = Session::read(&journal).expect("a session has written it");

@@ -11,7 +11,7 @@ use pgrx::pg_sys::{
 };
 
 use super::{attachment, prepared, session};
-use crate::server::{errors, own_transaction};
+use crate::server::{errors, own_transaction, unguarded};
 
 /// The client gets the shared state's own words for it.
 fn refuse_doomed() -> ! {
@@ -209,8 +209,7 @@ fn before_commit(event: XactEvent::Type) {
         refuse_doomed();
     }
     session::note_commit();
-    // SAFETY: looks at this process's own state.
-    let transaction = unsafe { pg_sys::GetTopFullTransactionIdIfAny() }.value;
+    let transaction = unguarded::GetTopFullTransactionIdIfAny().value;
     let has_written = transaction != 0;
     let writer_epoch = has_written
         .then(attachment::writer_epoch)

@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use pg_session::{Answer, Loss, Topic, message};
 use pgrx::pg_sys;
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 
 use super::{
     attachment, idleness, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch,
 };
+use crate::server::guard::guarded;
 use crate::server::self_check;
 use crate::session::client_socket::FeBeWaitSet;
 use crate::session::encryption::{Opaque, SSL_get_error, SSL_read};
@@ -150,7 +150,7 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
             let read = attachment::with(|attachment| attachment.shared_state.read(into)).unwrap_or(Ok(0));
             let would_block = read
                 .as_ref()
-                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+                .is_err_and(|error| error.raw_os_error() == Some(libc::EAGAIN));
             // While others wait, PostgreSQL must neither exit with a client that leaves, nor sleep: nothing repeats the recall.
             match recall {
                 Some(_) if attachment::has_left() => attachment::close(),
@@ -176,6 +176,8 @@ enum Client {
 }
 
 /// Tells the client what it waits for, and each parameter that is not what it was last told. A new one is authenticated first.
+#[cold]
+#[inline(never)]
 fn end_prologue() -> Client {
     let Some((resumption, mut parameters)) = resumption::end_prologue() else {
         return Client::Returning;
@@ -309,6 +311,8 @@ fn send() -> c_int {
     0
 }
 
+#[cold]
+#[inline(never)]
 fn wait_for_room() {
     // SAFETY: as `secure_write` waits. A postmaster that is dead ends the wait, and then this process.
     unsafe {
@@ -331,6 +335,8 @@ fn wait_for_room() {
 }
 
 /// The next check for interrupts ends the backend.
+#[cold]
+#[inline(never)]
 fn lose_client(error: &io::Error) {
     attachment::with(|attachment| attachment.shared_state.give_up());
     attachment::leave();

@@ -93,7 +93,8 @@ fn hear() -> Result<(u8, Vec<OwnedFd>), Errno> {
 
 /// After which time slice the endpoint wants the client back, if it does.
 pub(super) fn recall() -> Option<TimeSlice> {
-    match PoolRequest::decode(ORDER.load(Ordering::Relaxed))? {
+    let order = Some(ORDER.load(Ordering::Relaxed)).filter(|order| *order != 0)?;
+    match PoolRequest::decode(order)? {
         PoolRequest::Recall(time_slice) => Some(time_slice),
         PoolRequest::Next(time_slice) => time_slice,
         PoolRequest::Login | PoolRequest::Gather | PoolRequest::Join => None,
@@ -170,10 +171,15 @@ unsafe extern "C-unwind" fn hang_up(_code: c_int, _argument: pg_sys::Datum) {
 
 /// Before the backend reads from its client.
 pub(super) fn look() {
-    static TIMEOUT: OnceLock<c_int> = OnceLock::new();
-    if !IS_DUE.load(Ordering::Relaxed) {
-        return;
+    if IS_DUE.load(Ordering::Relaxed) {
+        attend();
     }
+}
+
+/// Takes the endpoint's messages, and calls the next endpoint if this one has ended.
+#[inline(never)]
+fn attend() {
+    static TIMEOUT: OnceLock<c_int> = OnceLock::new();
     IS_DUE.store(false, Ordering::SeqCst);
     let mut heard = hear();
     while let Ok((word, files)) = &mut heard
