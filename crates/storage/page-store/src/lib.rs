@@ -95,3 +95,4 @@ pub use upkeep::{Amid, Progress};
 
 #[cfg(test)]
 mod tests;
+pub use layer::try_flag;

@@ -152,14 +152,31 @@ impl Blocks {
 
     /// How many begin before `key`.
     pub(crate) fn before(&self, key: &Key) -> Result<usize, ReadError> {
-        let part = self.part_of(key);
-        let within = self.part(part)?.partition_point(|block| block.first_key < *key);
-        Ok(part * PART_BLOCKS + within)
+        Ok(self.locate(key)?.0)
     }
 
     /// The first block that can hold `key`: its versions may begin in the block before the first one that starts with it.
     pub(crate) fn first_of(&self, key: &Key) -> Result<usize, ReadError> {
-        Ok(self.before(key)?.saturating_sub(1))
+        Ok(self.walk_from(key)?.at)
+    }
+
+    /// The entries from that block on.
+    pub(crate) fn walk_from(&self, key: &Key) -> Result<Walk, ReadError> {
+        let (before, part) = self.locate(key)?;
+        Ok(Walk {
+            at: before.saturating_sub(1),
+            part: Some(part),
+        })
+    }
+
+    /// How many blocks begin before `key`, and the part with the last of them, or else the first part.
+    fn locate(&self, key: &Key) -> Result<(usize, Arc<[BlockEntry]>), ReadError> {
+        let number = self.part_of(key);
+        let part = self.part(number)?;
+        Ok((
+            number * PART_BLOCKS + part.partition_point(|block| block.first_key < *key),
+            part,
+        ))
     }
 
     /// The entries of these blocks, all at once.
