@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A flush ends between two changes, so the volume never has half of a mini-transaction.
-//! - Its marks and catalog entries are as of its end.
+//! - Its marks and catalog entries are as of its end. Pages are consistent only there, because its redo is merged by page.
 //! - No byte leaves of a mini-transaction that a storage node could not read.
 
 use std::cell::RefCell;
@@ -16,7 +16,7 @@ use compute::route::{Route, Shares, route};
 use engine::Touch;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{FileChange, Malformed, MiniTransaction, PageId};
-use innodb_redo::{Cutter, FileId, VolumeRecord, can_make_tablespace};
+use innodb_redo::{Cutter, FileId, Merger, VolumeRecord, can_make_tablespace};
 use mariadb_messages::Change;
 use units::Lsn;
 use volume::FlushParts;
@@ -61,6 +61,8 @@ pub(crate) fn blocks_of(length: u64) -> Result<u32, FlushError> {
 /// The records of the next flush.
 struct Records {
     catalog: Rc<RefCell<Catalog>>,
+    /// Redo that is not in `bytes` yet.
+    redo: Merger,
     bytes: Vec<u8>,
     /// Where each is in those, and where it goes.
     places: Vec<(Range<usize>, Route)>,
@@ -69,6 +71,28 @@ struct Records {
 
 impl Records {
     fn add(&mut self, record: VolumeRecord<'_>) {
+        match record {
+            VolumeRecord::Redo { lsn, id, records } => self.redo.push(lsn, id, records),
+            VolumeRecord::Cut(..) => {
+                // Earlier redo must not bring back the pages that are removed.
+                self.append_redo();
+                self.append(record);
+            }
+            VolumeRecord::Write { .. } | VolumeRecord::Nothing => self.append(record),
+        }
+    }
+
+    fn append_redo(&mut self) {
+        let mut redo = std::mem::take(&mut self.redo);
+        redo.drain(|record| self.append(record));
+        self.redo = redo;
+    }
+
+    fn bytes_count(&self) -> usize {
+        self.bytes.len() + self.redo.bytes_count()
+    }
+
+    fn append(&mut self, record: VolumeRecord<'_>) {
         let (start, catalog) = (self.bytes.len(), self.catalog.borrow());
         record.encode(&mut self.bytes);
         let route = match catalog.stripes.is_one_group() {
@@ -133,6 +157,7 @@ impl FlushBuilder {
             cutter: Cutter::default(),
             records: Records {
                 catalog,
+                redo: Merger::default(),
                 bytes: Vec::new(),
                 places: Vec::new(),
                 entries: Vec::new(),
@@ -164,7 +189,7 @@ impl FlushBuilder {
 
     /// How long the next flush is so far.
     pub(crate) fn bytes_count(&self) -> usize {
-        self.records.bytes.len()
+        self.records.bytes_count()
     }
 
     /// Takes the next change. After an error no flush may be taken.
@@ -297,7 +322,7 @@ impl FlushBuilder {
                 catalog.set_blob(name, value, Lsn::ZERO, &mut records.entries);
             }
         }
-        if records.places.is_empty() && records.entries.is_empty() {
+        if records.bytes_count() == 0 && records.entries.is_empty() {
             return None;
         }
         Some(self.take_even_if_empty(written_at_us))
@@ -306,6 +331,7 @@ impl FlushBuilder {
     /// The same, and always a flush. The volume's LSN counts the bytes of records.
     pub(crate) fn take_even_if_empty(&mut self, written_at_us: u64) -> FlushParts {
         let records = &mut self.records;
+        records.append_redo();
         if records.places.is_empty() {
             records.add(VolumeRecord::Nothing);
         }

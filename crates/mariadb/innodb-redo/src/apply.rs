@@ -1,4 +1,4 @@
-//! What the records of one mini-transaction do to one page.
+//! What InnoDB's records do to one page.
 
 use innodb_log::page::{self, Page};
 use innodb_log::{Body, Malformed, PageId, Records};

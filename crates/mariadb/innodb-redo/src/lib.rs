@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `record` | the volume's records, each for one page |
 //! | `cut` | from a mini-transaction to such records |
+//! | `merge` | one record for each page of a flush |
 //! | `change` | what InnoDB's records say, by name |
 //! | `apply`, `bytes` | what they do to any page |
 //! | `rows`, `index_page`, `slots` | what they do to a page of an index |
@@ -20,6 +21,7 @@ mod change;
 mod cut;
 pub mod dictionary;
 mod index_page;
+mod merge;
 mod record;
 mod rows;
 mod slots;
@@ -30,6 +32,7 @@ use units::{EngineId, Lsn, PageKey};
 
 pub use change::{KINDS, kinds};
 pub use cut::Cutter;
+pub use merge::Merger;
 pub use record::{FileId, VolumeRecord};
 
 /// The engine of MariaDB's volumes.

@@ -49,9 +49,9 @@ impl FileId {
 pub enum VolumeRecord<'a> {
     /// It only takes an LSN: for a change of the catalog, or the start of a writer epoch.
     Nothing,
-    /// What one mini-transaction does to one page.
+    /// What one or more mini-transactions do to one page.
     Redo {
-        /// The mini-transaction's end, in InnoDB's count.
+        /// The end of the last one, in InnoDB's count.
         lsn: u64,
         /// The page.
         id: PageId,
@@ -126,13 +126,10 @@ impl<'a> VolumeRecord<'a> {
     pub fn touch(&self) -> Option<Touch> {
         match *self {
             VolumeRecord::Nothing => None,
-            VolumeRecord::Redo { id, records, .. } => {
-                let first = Records::of(records).next()?.ok()?.body;
-                Some(Touch::Page {
-                    key: FileId::page_of(id),
-                    from_nothing: matches!(first, Body::Page { operation, .. } if operation == Operation::Initialise),
-                })
-            }
+            VolumeRecord::Redo { id, records, .. } => Some(Touch::Page {
+                key: FileId::page_of(id),
+                from_nothing: initialises(records),
+            }),
             VolumeRecord::Write { page, bytes, .. } => Some(Touch::Page {
                 key: page,
                 from_nothing: bytes.len() == innodb_log::page::PAGE_BYTES,
@@ -143,6 +140,16 @@ impl<'a> VolumeRecord<'a> {
             }),
         }
     }
+}
+
+/// Whether the first of InnoDB's records initializes its page.
+#[inline]
+pub(crate) fn initialises(records: &[u8]) -> bool {
+    let first = Records::of(records)
+        .next()
+        .and_then(Result::ok)
+        .map(|record| record.body);
+    matches!(first, Some(Body::Page { operation, .. }) if operation == Operation::Initialise)
 }
 
 #[cfg(test)]

@@ -59,15 +59,21 @@ impl Volume {
     }
 }
 
+/// Draws numbers below a limit, from a fixed seed.
+fn random() -> impl FnMut(usize) -> usize {
+    let mut state = 1_u64;
+    move |limit| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 33) as usize % limit
+    }
+}
+
 #[test]
 fn a_plain_file_reads_as_on_a_disk_after_any_writes_and_cuts() {
     let (mut volume, mut model, handle) = (Volume::new(), Vec::new(), 9);
     volume.ship(&[Change::Opened { handle, path: b"t.MYD" }]).unwrap();
-    let mut state = 1_u64;
-    let mut below = |limit: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 33) as usize % limit / 1024 * 1024
-    };
+    let mut random = random();
+    let mut below = |limit| random(limit) / 1024 * 1024;
     for round in 1..=250 {
         let (at, bytes) = (below(4 * PAGE_BYTES), &vec![round; below(2 * PAGE_BYTES)]);
         let (offset, length) = (at as u64, at as u64);
@@ -104,6 +110,43 @@ fn a_tablespace_takes_pages_from_its_first_record_to_the_one_that_deletes_it() {
     volume.log(b"\x9b\x07\x00./a/t.ibd").unwrap();
     volume.log(&[0x12, 7, 1]).unwrap();
     assert_eq!((volume.read(path), volume.pages.len()), (None, 0));
+}
+
+#[test]
+fn merged_redo_makes_the_same_pages_as_a_flush_for_each_mini_transaction() {
+    let (mut merged, mut separate, handle, path) = (Volume::new(), Volume::new(), 9, &b"a/t.ibd"[..]);
+    for volume in [&mut merged, &mut separate] {
+        volume.log(b"\x8b\x07\x00./a/t.ibd\x12\x07\x00").unwrap();
+        volume.ship(&[Change::Opened { handle, path }]).unwrap();
+    }
+    let (mut random, mut blocks) = (random(), 4);
+    let mut below = |limit: u8| random(limit.into()) as u8;
+    for step in 0..20_000 {
+        let (start, mut log) = (merged.flushes.innodb_lsn, Vec::new());
+        for _ in 0..=below(3) {
+            let (block, at, byte) = (below(blocks), 40 + below(40), below(255));
+            // These are FREE_PAGE, INIT_PAGE, MEMMOVE, and a WRITE with a second one at a relative offset.
+            match below(30) {
+                0 => log.extend([0x02, 7, block]),
+                1 => log.extend([0x12, 7, block]),
+                2..10 => log.extend([0x55, 7, block, at, 4, below(20)]),
+                _ => log.extend([0x34, 7, block, at, byte, 0xb2, below(9), !byte]),
+            }
+        }
+        MiniTransaction::seal(&mut log, 0, 1);
+        let mut change = Change::Log { start, log: &log };
+        if below(50) == 0 {
+            blocks = 4 + below(5);
+            let length = u64::from(blocks) * PAGE;
+            change = Change::Resized { handle, length };
+        }
+        separate.ship(&[change]).unwrap();
+        merged.flushes.push(change).unwrap();
+        if below(40) == 0 {
+            merged.ship(&[]).unwrap();
+            assert!(merged.pages == separate.pages, "step {step}");
+        }
+    }
 }
 
 #[test]
