@@ -196,14 +196,20 @@ pub struct MiniTransaction<'a> {
 impl<'a> MiniTransaction<'a> {
     /// The one that `bytes` begin with, if they begin with a whole one whose checksum is right.
     pub fn first_of(bytes: &'a [u8]) -> Option<MiniTransaction<'a>> {
+        let bytes = bytes.get(..MiniTransaction::length_of_first(bytes)?)?;
+        let (records, trailer) = bytes.split_at(bytes.len() - TRAILER_BYTES);
+        (trailer[1..] == crc32c::crc32c(records).to_be_bytes()).then_some(MiniTransaction { bytes })
+    }
+
+    /// The length of the one that `bytes` begin with, for log that is already verified. The checksum is not read.
+    #[inline]
+    pub fn length_of_first(bytes: &[u8]) -> Option<usize> {
         let mut end = 0;
         // No record begins with 0 or 1.
         while 1 < *bytes.get(end)? {
             end += split_record(&bytes[end..])?.0.len();
         }
-        let bytes = bytes.get(..end + TRAILER_BYTES)?;
-        (end != 0 && bytes[end + 1..] == crc32c::crc32c(&bytes[..end]).to_be_bytes())
-            .then_some(MiniTransaction { bytes })
+        (end != 0).then_some(end + TRAILER_BYTES)
     }
 
     /// Appends the trailer to the records from `start` on.
