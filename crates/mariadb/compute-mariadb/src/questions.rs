@@ -9,7 +9,7 @@ use compute::pages::PageSource;
 use compute::socket::{QuietStream, accept};
 use innodb_log::PageId;
 use innodb_redo::FileId;
-use mariadb_messages::{Answer, Question, split_frame};
+use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Question, split_frame};
 use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
@@ -56,7 +56,6 @@ impl Answerer {
             let Some((frame, _)) = split_frame(&heard).map_err(unreadable)? else {
                 continue;
             };
-            answer.clear();
             if let Err(error) = self
                 .answer(Question::decode(frame).map_err(unreadable)?, &mut answer)
                 .await
@@ -66,6 +65,8 @@ impl Answerer {
             }
             stream.write_all(&answer).await?;
             heard.clear();
+            answer.clear();
+            answer.shrink_to(ANSWER_ROOM_BYTES);
         }
         Ok(())
     }

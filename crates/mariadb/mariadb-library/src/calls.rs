@@ -46,6 +46,7 @@ next! {
     fn fdatasync(handle: c_int) -> c_int;
     fn ftruncate64(handle: c_int, length: i64) -> c_int;
     fn fallocate64(handle: c_int, mode: c_int, offset: i64, length: i64) -> c_int;
+    fn posix_fadvise64(handle: c_int, offset: i64, length: i64, advice: c_int) -> c_int;
     fn mmap64(at: *mut c_void, length: usize, rights: c_int, flags: c_int, handle: c_int, offset: i64) -> *mut c_void;
     fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize;
     fn listen(socket: c_int, backlog: c_int) -> c_int;

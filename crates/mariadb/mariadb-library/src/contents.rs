@@ -87,7 +87,8 @@ unsafe extern "C" fn pread64(handle: c_int, into: *mut c_void, count: usize, off
         Some((instance, Handle::Tablespace(space))) if count != 0 => {
             // SAFETY: the caller lends so many bytes.
             let into = unsafe { std::slice::from_raw_parts_mut(into.cast(), count) };
-            let read = unsigned(offset).and_then(|offset| pages::read(instance, space, offset, into));
+            let read =
+                unsigned(offset).and_then(|offset| pages::read(instance, (borrowed(handle), space), offset, into));
             told(read.map(|()| count.cast_signed()), -1)
         }
         // SAFETY: the arguments are the caller's.
@@ -182,10 +183,27 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
     0
 }
 
+/// An index build evicts each block of its sort files from the kernel's cache, which writes the block to the local disk. Without
+/// that advice, most of these files are deleted before the kernel writes them.
+///
+/// Source: row0merge.cc (`row_merge_write`) of MariaDB 10.11.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn posix_fadvise64(handle: c_int, offset: i64, length: i64, advice: c_int) -> c_int {
+    if advice == libc::POSIX_FADV_DONTNEED && instance().is_some() {
+        return 0;
+    }
+    // SAFETY: the arguments are the caller's.
+    unsafe { calls::posix_fadvise64(handle, offset, length, advice) }
+}
+
 #[unsafe(no_mangle)]
 unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
     match known(handle) {
-        Some((instance, Handle::Tablespace(_) | Handle::Written)) => told(resize(instance, handle, |_| length), -1),
+        Some((instance, Handle::Tablespace(space))) => {
+            pages::note_truncation(space);
+            told(resize(instance, handle, |_| length), -1)
+        }
+        Some((instance, Handle::Written)) => told(resize(instance, handle, |_| length), -1),
         // SAFETY: the arguments are the caller's.
         _ => unsafe { calls::ftruncate64(handle, length) },
     }

@@ -10,14 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use mariadb_messages::{Answer, Change, DATA, Need, Question, Setup, VERSION, socket, split_frame};
+use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Change, DATA, Need, Question, Setup, VERSION, socket, split_frame};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, Result};
 
 use crate::calls::{end, errno_of};
 
-/// An answer of one page comes with one call.
-const ANSWER_ROOM_BYTES: usize = 17 << 10;
 const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
 static INSTANCE: OnceLock<Instance> = OnceLock::new();
@@ -43,6 +41,8 @@ struct Durable {
     count: u64,
     /// One of the threads that wait reads for all.
     is_heard: bool,
+    /// Other threads wait for that one. Notifying them is a system call even if there are none.
+    has_followers: bool,
 }
 
 /// The right to change the data directory.
@@ -86,6 +86,9 @@ pub(crate) fn connect(setup: Setup) -> io::Result<()> {
         heard: Condvar::new(),
         idle: Mutex::default(),
     };
+    if let Some(bytes) = std::env::var("BOREALIS_TRY_SNDBUF").ok().and_then(|v| v.parse().ok()) {
+        rustix::net::sockopt::set_socket_send_buffer_size(&instance.changes, bytes)?;
+    }
     let instance = INSTANCE.get_or_init(|| instance);
     instance.order().tell(Change::Hello { version: VERSION });
     Ok(())
@@ -128,14 +131,17 @@ impl Instance {
         let (wanted, mut durable) = (self.sent.load(Ordering::SeqCst), locked(&self.durable));
         while durable.count < wanted {
             if std::mem::replace(&mut durable.is_heard, true) {
+                durable.has_followers = true;
                 durable = self.heard.wait(durable).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
             drop(durable);
             let count = self.hear_durable().unwrap_or_else(|error| lost(error));
             durable = locked(&self.durable);
-            *durable = Durable { count, is_heard: false };
-            self.heard.notify_all();
+            (durable.count, durable.is_heard) = (count, false);
+            if std::mem::take(&mut durable.has_followers) {
+                self.heard.notify_all();
+            }
         }
     }
 
@@ -170,6 +176,8 @@ impl Instance {
             Answer::Failed(errno) => Err(Errno::from_raw_os_error(errno)),
             answer => Ok(take(answer).unwrap_or_else(|| end("the instance has answered another question"))),
         };
+        memory.truncate(ANSWER_ROOM_BYTES);
+        memory.shrink_to_fit();
         locked(&self.idle).push((stream, memory));
         taken
     }

@@ -3,18 +3,25 @@
 //! InnoDB writes a page only when its log is durable, and reads it only after it has written it. So the volume's durable version is
 //! always the one that it expects.
 
+use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
-use innodb_log::page::{self, PAGE_BYTES};
-use mariadb_messages::{Answer, PAGES_MAX, Question};
+use innodb_log::page::{self, PAGE_BYTES, Page};
+use mariadb_messages::read_ahead::ReadAhead;
+use mariadb_messages::{Answer, Question};
 use rustix::io::{Errno, Result};
 
 use crate::accounting::StorageRead;
-use crate::instance::Instance;
+use crate::instance::{Instance, locked};
 use crate::{calls, log};
 
 /// Whether InnoDB's reads come through the library.
 pub(crate) static WAS_READ: AtomicBool = AtomicBool::new(false);
+static READ_AHEAD: LazyLock<Mutex<ReadAhead<RunBuffer>>> = LazyLock::new(Mutex::default);
+
+/// The pages of a run. Other threads wait while the first one fetches them.
+type RunBuffer = Arc<OnceLock<Result<Vec<u8>>>>;
 
 fn block_at(offset: u64) -> Result<u32> {
     let block = u32::try_from(offset / PAGE_BYTES as u64).ok();
@@ -24,23 +31,52 @@ fn block_at(offset: u64) -> Result<u32> {
 }
 
 /// Reads whole pages.
-pub(crate) fn read(instance: &Instance, space: u32, offset: u64, into: &mut [u8]) -> Result<()> {
+pub(crate) fn read(
+    instance: &Instance,
+    (file, space): (BorrowedFd<'_>, u32),
+    offset: u64,
+    into: &mut [u8],
+) -> Result<()> {
     WAS_READ.store(true, Ordering::Relaxed);
     let (pages, []) = into.as_chunks_mut::<PAGE_BYTES>() else {
         return Err(Errno::INVAL);
     };
-    let mut block = block_at(offset)?;
     let _waiting = StorageRead::begin(pages.len() as u64);
-    for run in pages.chunks_mut(PAGES_MAX as usize) {
-        let (count, into) = (run.len() as u32, run.as_flattened_mut());
-        instance.ask(Question::Read { space, block, count }, |answer| match answer {
-            Answer::Pages(pages) => (pages.len() == into.len()).then(|| into.copy_from_slice(pages)),
-            _ => None,
-        })?;
-        run.iter_mut().for_each(page::seal);
-        block += count;
+    for (page, block) in pages.iter_mut().zip(block_at(offset)?..=u32::MAX) {
+        if copy_from_run(instance, (file, space), block, page).is_none() {
+            fetch(instance, space, block, 1, |bytes| page.copy_from_slice(bytes))?;
+        }
+        page::seal(page);
     }
     Ok(())
+}
+
+/// The result is `None` if the page is in no run, or if its run cannot be read, which may be the fault of another page.
+fn copy_from_run(instance: &Instance, (file, space): (BorrowedFd<'_>, u32), block: u32, into: &mut Page) -> Option<()> {
+    if std::env::var_os("BOREALIS_TRY_NO_AHEAD").is_some() {
+        return None;
+    }
+    let (run, buffer) = locked(&READ_AHEAD).read(space, block)?;
+    let fetched = buffer.get_or_init(|| {
+        let file_end = block_at(rustix::fs::fstat(file)?.st_size.cast_unsigned())?;
+        let count = run.end.min(file_end).saturating_sub(run.start).max(1);
+        fetch(instance, space, run.start, count, <[u8]>::to_vec)
+    });
+    let (pages, _) = fetched.as_ref().ok()?.as_chunks();
+    *into = *pages.get((block - run.start) as usize)?;
+    Some(())
+}
+
+fn fetch<T>(instance: &Instance, space: u32, block: u32, count: u32, take: impl FnOnce(&[u8]) -> T) -> Result<T> {
+    instance.ask(Question::Read { space, block, count }, |answer| match answer {
+        Answer::Pages(pages) if pages.len() == count as usize * PAGE_BYTES => Some(take(pages)),
+        _ => None,
+    })
+}
+
+/// Drops the pages that were read ahead from a tablespace that InnoDB has truncated.
+pub(crate) fn note_truncation(space: u32) {
+    locked(&READ_AHEAD).note_truncation(space);
 }
 
 /// Takes a write. A page that is newer than the log shows that log has come around the library.
@@ -50,6 +86,9 @@ pub(crate) fn discard(instance: &Instance, space: u32, offset: u64, page: &[u8])
         calls::end(format_args!(
             "page {block} of tablespace {space} is as of LSN {lsn}, but the log that the library saw ends at {end}"
         ));
+    }
+    for written in (block..=u32::MAX).take(page.len().div_ceil(PAGE_BYTES)) {
+        locked(&READ_AHEAD).note_write(space, written);
     }
     match instance.setup.compares {
         true => instance.ask(Question::Compare { space, block, page }, |_| Some(())),

@@ -9,6 +9,7 @@ pub mod accounts;
 mod frame;
 pub mod maintenance;
 pub mod memory;
+pub mod read_ahead;
 mod setup;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};
@@ -20,6 +21,8 @@ use frame::{Fields, put};
 pub const VERSION: u32 = 1;
 /// Pages of one [`Question::Read`].
 pub const PAGES_MAX: u32 = 64;
+/// What each side of a connection keeps for answers between questions. An answer of one page fits.
+pub const ANSWER_ROOM_BYTES: usize = 17 << 10;
 
 /// The sockets in an instance's folder.
 pub mod socket {
