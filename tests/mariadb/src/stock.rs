@@ -29,6 +29,12 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
 impl Stock {
     /// A new one with these settings (`name=value`), which `root` enters without a password.
     pub fn up(name: &str, settings: &[&str]) -> Result<Stock> {
+        let mut stock = Stock::install(name, settings)?;
+        stock.start().map(|()| stock)
+    }
+
+    /// The same, not started yet.
+    pub fn install(name: &str, settings: &[&str]) -> Result<Stock> {
         let folder = new_directory(name);
         let mut arguments = vec![
             "--no-defaults".to_owned(),
@@ -38,13 +44,12 @@ impl Stock {
         let account = ["--skip-test-db", "--auth-root-authentication-method=normal"];
         run(Command::new("mariadb-install-db").args(&arguments).args(account))?;
         arguments.extend(settings.iter().map(|setting| format!("--{setting}")));
-        let mut stock = Stock {
+        Ok(Stock {
             folder,
             ports: Ports::take(),
             arguments,
             server: None,
-        };
-        stock.start().map(|()| stock)
+        })
     }
 
     /// Where it has its data directory, its socket and its log.

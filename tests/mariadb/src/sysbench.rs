@@ -24,6 +24,18 @@ pub struct Measured {
     pub latency_ms: f64,
 }
 
+/// sysbench with the options that connect it to a server.
+pub fn connected_to(address: &Address) -> Command {
+    let Address { port, user, password } = address;
+    let mut command = Command::new("sysbench");
+    command.args(["--db-driver=mysql", "--mysql-host=127.0.0.1"]).args([
+        format!("--mysql-port={port}"),
+        format!("--mysql-user={user}"),
+        format!("--mysql-password={password}"),
+    ]);
+    command
+}
+
 impl Sysbench {
     /// Makes and fills four tables of so many rows each.
     pub fn load(address: &Address, rows_count: u32) -> Result<Sysbench> {
@@ -42,25 +54,11 @@ impl Sysbench {
     }
 
     fn command(&self, script: &str, clients_count: u32) -> Command {
-        let Address { port, user, password } = &self.address;
-        let mut command = Command::new("sysbench");
-        command
-            .args([
-                script,
-                TABLES,
-                "--db-driver=mysql",
-                "--mysql-host=127.0.0.1",
-                "--rand-type=uniform",
-            ])
-            .args([
-                format!("--mysql-port={port}"),
-                format!("--mysql-user={user}"),
-                format!("--mysql-password={password}"),
-            ])
-            .args([
-                format!("--table-size={}", self.rows_count),
-                format!("--threads={clients_count}"),
-            ]);
+        let mut command = connected_to(&self.address);
+        command.args([script, TABLES, "--rand-type=uniform"]).args([
+            format!("--table-size={}", self.rows_count),
+            format!("--threads={clients_count}"),
+        ]);
         command
     }
 

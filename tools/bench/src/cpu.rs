@@ -1,4 +1,4 @@
-//! CPU time and memory by kind of process, from `/proc`.
+//! CPU time, context switches and memory by kind of process, from `/proc`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -48,7 +48,53 @@ pub fn memory(directory: &Path) -> BTreeMap<String, f64> {
 
 /// `measure` gets a process and its clock ticks.
 fn sum_by_kind(directory: &Path, measure: impl Fn(u32, u64) -> f64) -> BTreeMap<String, f64> {
-    let needle = directory.to_string_lossy().into_owned();
+    let mut sums = BTreeMap::new();
+    for process in processes(&[directory]) {
+        *sums.entry(process.kind).or_default() += measure(process.pid, process.ticks);
+    }
+    sums
+}
+
+/// A process of a system under measurement.
+pub struct Process {
+    pub pid: u32,
+    pub kind: String,
+    ticks: u64,
+}
+
+impl Process {
+    /// Its CPU time, with that of its threads and children that have exited.
+    pub fn seconds(&self) -> f64 {
+        self.ticks as f64 / TICKS_PER_SECOND
+    }
+
+    /// The ID of each thread, with its voluntary and involuntary context switches. A thread that exits meanwhile is left out.
+    pub fn context_switches(&self) -> Vec<(u32, [f64; 2])> {
+        let read = |thread: std::fs::DirEntry| {
+            let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+            let count = |label| {
+                status
+                    .lines()
+                    .rev()
+                    .find_map(|line| line.strip_prefix(label))?
+                    .trim()
+                    .parse()
+                    .ok()
+            };
+            let counts = [
+                count("voluntary_ctxt_switches:")?,
+                count("nonvoluntary_ctxt_switches:")?,
+            ];
+            Some((thread.file_name().to_str()?.parse().ok()?, counts))
+        };
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid));
+        threads.into_iter().flatten().flatten().filter_map(read).collect()
+    }
+}
+
+/// The processes whose command lines name one of the directories, and their descendants.
+pub fn processes(directories: &[&Path]) -> Vec<Process> {
+    let needles = Vec::from_iter(directories.iter().map(|directory| directory.to_string_lossy()));
     let mut roots = BTreeMap::new();
     let mut parents = BTreeMap::new();
     let mut ticks = BTreeMap::new();
@@ -62,7 +108,11 @@ fn sum_by_kind(directory: &Path, measure: impl Fn(u32, u64) -> f64) -> BTreeMap<
         let Some((_, rest)) = stat.rsplit_once(") ") else {
             continue;
         };
-        let fields: Vec<u64> = rest.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
+        let fields: Vec<u64> = rest
+            .split(' ')
+            .take(15)
+            .map(|field| field.parse().unwrap_or(0))
+            .collect();
         if fields.len() < 15 {
             continue;
         }
@@ -70,17 +120,15 @@ fn sum_by_kind(directory: &Path, measure: impl Fn(u32, u64) -> f64) -> BTreeMap<
         // utime, stime, cutime, cstime: fields 14 to 17 of the file, counted from one.
         ticks.insert(pid, fields[11..15].iter().sum::<u64>());
         let line = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
-        let words: Vec<String> = line
-            .split(|byte| *byte == 0)
-            .map(|w| String::from_utf8_lossy(w).into_owned())
-            .collect();
-        if words.iter().any(|word| word.contains(&needle)) {
-            roots.insert(pid, kind(&words));
+        let line = String::from_utf8_lossy(&line);
+        let line = line.trim_end_matches('\0');
+        if needles.iter().any(|needle| line.contains(&**needle)) {
+            roots.insert(pid, kind(&Vec::from_iter(line.split('\0').map(str::to_owned))));
         }
     }
-    let mut sums = BTreeMap::new();
-    for (pid, ticks) in &ticks {
-        let mut at = *pid;
+    let mut found = Vec::new();
+    for (pid, ticks) in ticks {
+        let mut at = pid;
         let kind = loop {
             match (roots.get(&at), parents.get(&at)) {
                 (Some(kind), _) => break Some(kind),
@@ -88,11 +136,9 @@ fn sum_by_kind(directory: &Path, measure: impl Fn(u32, u64) -> f64) -> BTreeMap<
                 (None, None) => break None,
             }
         };
-        if let Some(kind) = kind {
-            *sums.entry(kind.clone()).or_default() += measure(*pid, *ticks);
-        }
+        found.extend(kind.cloned().map(|kind| Process { pid, kind, ticks }));
     }
-    sums
+    found
 }
 
 fn kind(words: &[String]) -> String {
@@ -107,6 +153,7 @@ fn kind(words: &[String]) -> String {
         ("borealis", [_, word, role, ..]) if word == "role" => role.to_owned(),
         ("borealis", [_, role, ..]) => role.to_owned(),
         ("postgres", _) if words.iter().any(|word| word.contains("/copy")) => "standby".to_owned(),
+        ("mariadbd", _) if words.iter().any(|word| word.contains("bench-replica")) => "standby".to_owned(),
         (program, _) => program.to_owned(),
     }
 }
@@ -119,11 +166,21 @@ pub fn difference(before: &Seconds, after: &Seconds) -> Seconds {
 
 /// Waits until the processes of `directory` have done their background work, and answers how long that took.
 pub fn wait_for_rest(directory: &Path) -> Duration {
+    wait_for_rest_of_all(&[directory])
+}
+
+/// The CPU time that the processes of these directories have used together.
+pub fn total(directories: &[&Path]) -> f64 {
+    processes(directories).iter().map(Process::seconds).sum()
+}
+
+/// Waits until the processes of these directories are at rest together.
+pub fn wait_for_rest_of_all(directories: &[&Path]) -> Duration {
     let started = Instant::now();
     while started.elapsed() < REST_LIMIT {
-        let before = used(directory);
+        let before = total(directories);
         std::thread::sleep(REST_INTERVAL);
-        if difference(&before, &used(directory)).values().sum::<f64>() < REST_SHARE * REST_INTERVAL.as_secs_f64() {
+        if (total(directories) - before).abs() < REST_SHARE * REST_INTERVAL.as_secs_f64() {
             break;
         }
     }

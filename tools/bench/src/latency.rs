@@ -104,7 +104,7 @@ fn logs(directory: &std::path::Path) -> Result<String> {
 }
 
 /// The latencies of one script in pgbench's log: client, transaction, microseconds, script, and the time of day.
-fn of(log: &str, script: usize) -> Result<Latency> {
+pub fn of(log: &str, script: usize) -> Result<Latency> {
     let script = script.to_string();
     let mut milliseconds = Vec::new();
     for line in log.lines() {

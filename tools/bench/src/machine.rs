@@ -118,6 +118,12 @@ impl Machine {
 impl Machine {
     /// Prints the report of a subcommand, and keeps it in `tools/bench/results` unless options have changed its sizes.
     pub fn publish(&self, title: &str, body: &str) -> Result<()> {
+        println!("{}", self.save(title, body)?);
+        Ok(())
+    }
+
+    /// Keeps the report in the same way, and returns it.
+    pub fn save(&self, title: &str, body: &str) -> Result<String> {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         let Machine {
             date,
@@ -130,11 +136,10 @@ impl Machine {
         let page = format!(
             "# {title}\n\n`cargo xtask bench {command}`: {date}, commit {commit}. {hardware}. Load average before the start {load_before}.\n\n{body}"
         );
-        println!("{page}");
         if let [name] = &arguments[..] {
             std::fs::create_dir_all("tools/bench/results")?;
-            std::fs::write(format!("tools/bench/results/{name}.md"), page)?;
+            std::fs::write(format!("tools/bench/results/{name}.md"), &page)?;
         }
-        Ok(())
+        Ok(page)
     }
 }

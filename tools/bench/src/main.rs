@@ -20,6 +20,7 @@ mod machine;
 mod mariadb;
 mod memory;
 mod opening;
+mod peers;
 mod plan;
 mod readers;
 mod repair;
@@ -44,6 +45,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 
 use crate::machine::Machine;
+use crate::peers::deployment::Engine;
 use crate::plan::{Part, Plan};
 use crate::results::Results;
 use crate::rounds::Run;
@@ -79,6 +81,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Borealis with its defaults beside tuned PostgreSQL, alone and with two quorum standbys. It needs root.
+    Fair(peers::fair::Sizes),
+    /// The same beside tuned MariaDB, alone and with two semi-synchronous replicas. It needs root.
+    FairMariadb(peers::fair::Sizes),
+    /// Random writes across checkpoints on both engines, with every disk limited as cloud disks are. It needs root.
+    Disks(peers::disks::Sizes),
+    /// Serves one limited disk for `disks`.
+    #[command(hide = true)]
+    ServeDisk { file: PathBuf },
     /// Six full segments a group against three full ones and three tails.
     Segments(segments::Sizes),
     /// A long load on one cluster: do memory and disk of the storage nodes stay within their bounds?
@@ -117,6 +128,10 @@ const TMPFS: &str = "/dev/shm";
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     match &arguments.command {
+        Some(Command::Fair(sizes)) => return peers::fair::run(Engine::Postgresql, sizes),
+        Some(Command::FairMariadb(sizes)) => return peers::fair::run(Engine::Mariadb, sizes),
+        Some(Command::Disks(sizes)) => return peers::disks::run(sizes),
+        Some(Command::ServeDisk { file }) => return peers::disk_server::run(file),
         Some(Command::Segments(sizes)) => return segments::run(sizes),
         Some(Command::Soak(sizes)) => return soak::run(sizes),
         Some(Command::Large(sizes)) => return large::run(sizes),

@@ -1,12 +1,13 @@
 //! MariaDB on a cluster beside stock MariaDB: (a) alone, (b) with one semi-synchronous replica, (c) with six.
 
 mod redo;
+pub mod replication;
 mod starts;
 
 use std::fmt::Write;
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use harness::Cluster;
 use mariadb_tests::sysbench::Sysbench;
@@ -24,16 +25,6 @@ const READING: &str = "oltp_point_select";
 /// Of each table: so many fit into the stock server's buffer pool, too.
 const BUFFERED_ROWS_COUNT: u32 = 50_000;
 const CLIENTS_COUNTS: [u32; 3] = [1, 8, 32];
-/// A commit that returns is in the binlog, as Borealis's default has it where there is one.
-const PRIMARY: [&str; 4] = [
-    "log_bin=binlog",
-    "sync_binlog=1",
-    "server_id=100",
-    "rpl_semi_sync_master_enabled=ON",
-];
-const REPLICA: &str = "rpl_semi_sync_slave_enabled=ON";
-/// What Debian's own settings file has, and a cluster, too.
-const DEBIAN: &str = "character_set_server=utf8mb4";
 
 /// How much.
 #[derive(Args)]
@@ -65,34 +56,9 @@ enum Part {
     Redo,
 }
 
-/// A stock server, then its replicas.
-fn peer(replicas_count: usize) -> Result<Vec<Stock>> {
-    let primary: &[&str] = if replicas_count == 0 { &[] } else { &PRIMARY };
-    let mut servers = vec![Stock::up("bench", &[primary, &[DEBIAN]].concat())?];
-    let port = servers[0].address().port;
-    for number in 1..=replicas_count {
-        let replica = Stock::up("bench-replica", &[REPLICA, DEBIAN, &format!("server_id={number}")])?;
-        let source = format!("master_host = '127.0.0.1', master_port = {port}, master_user = 'root'");
-        replica
-            .address()
-            .sql(&format!("CHANGE MASTER TO {source}; START SLAVE"))?;
-        servers.push(replica);
-    }
-    Ok(servers)
-}
-
 /// Waits until the replicas have applied everything: else they would take the processors from the next system.
 fn settle(peers: &[Vec<Stock>]) -> Result<()> {
-    for (primary, replicas) in peers.iter().filter_map(|servers| servers.split_first()) {
-        let position = primary.address().sql("SELECT @@gtid_binlog_pos")?;
-        for replica in replicas {
-            let waited = replica
-                .address()
-                .sql(&format!("SELECT MASTER_GTID_WAIT('{position}', 600)"))?;
-            ensure!(waited == "0", "a replica does not catch up");
-        }
-    }
-    Ok(())
+    peers.iter().try_for_each(|servers| replication::catch_up(servers))
 }
 
 /// A row of the report: the values of each system, then how many times as fast as each peer the cluster is.
@@ -148,7 +114,10 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 fn speed(sizes: &Sizes) -> Result<String> {
     let cluster = up("bench", &[], &[])?;
-    let peers: Vec<Vec<Stock>> = PEERS.iter().map(|(_, count)| peer(*count)).collect::<Result<_>>()?;
+    let peers: Vec<Vec<Stock>> = PEERS
+        .iter()
+        .map(|(_, count)| replication::start(*count, &[], &mut |_| Ok(())))
+        .collect::<Result<_>>()?;
     let mut addresses = vec![Address::of(cluster.url())?];
     addresses.extend(peers.iter().map(|servers| servers[0].address()));
     let folders = peers.iter().map(|servers| servers[0].folder());

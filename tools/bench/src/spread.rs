@@ -33,6 +33,17 @@ pub fn median(values: &[f64]) -> f64 {
     spread(values).map_or(f64::NAN, |spread| spread.median)
 }
 
+/// The indexes below `count` in the order of a round. It is reversed in every other one.
+pub fn alternating(count: usize, round: usize) -> impl Iterator<Item = usize> {
+    (0..count).map(move |step| {
+        if round.is_multiple_of(2) {
+            step
+        } else {
+            count - 1 - step
+        }
+    })
+}
+
 /// Measures each way once a round, every other round in the opposite order: none always has the machine as the same one left it.
 pub fn in_turns<T: Copy, Value: Copy + Default, const N: usize>(
     rounds_count: usize,
@@ -41,8 +52,7 @@ pub fn in_turns<T: Copy, Value: Copy + Default, const N: usize>(
 ) -> Result<Vec<[Value; N]>> {
     let round = |number: usize| {
         let mut values = [Value::default(); N];
-        for step in 0..N {
-            let at = if number.is_multiple_of(2) { step } else { N - 1 - step };
+        for at in alternating(N, number) {
             values[at] = measure(ways[at])?;
         }
         Ok(values)

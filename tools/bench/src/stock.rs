@@ -1,4 +1,4 @@
-//! Stock PostgreSQL and its six receivers or standbys, each a process of its own on this machine.
+//! Stock PostgreSQL and its receivers or standbys, each a process of its own on this machine.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -29,7 +29,12 @@ pub enum Copies {
     Receivers,
     /// Six synchronous hot standbys.
     Standbys,
+    /// Two hot standbys, of which a commit waits for either.
+    TwoStandbys,
 }
+
+/// Called with each server's data directory while that server is stopped, for example to move it to another disk.
+pub type Place<'a> = &'a mut dyn FnMut(&Path) -> Result<()>;
 
 /// A stock PostgreSQL with its copies.
 pub struct Stock {
@@ -89,6 +94,11 @@ fn postgresql(program: &str) -> PathBuf {
 impl Stock {
     /// Makes a cluster with PostgreSQL's own defaults and starts it and its copies.
     pub fn start(name: &str, kind: Copies) -> Result<Stock> {
+        Stock::start_tuned(name, kind, &[], &mut |_| Ok(()))
+    }
+
+    /// The same with these settings (`name=value`) on the primary and its standbys.
+    pub fn start_tuned(name: &str, kind: Copies, tuning: &[&str], place: Place) -> Result<Stock> {
         let directory = new_directory(name);
         if let Some(owner) = postgres_user()? {
             std::os::unix::fs::chown(&directory, Some(owner.0), Some(owner.1))?;
@@ -97,12 +107,18 @@ impl Stock {
         run(as_postgres(&postgresql("initdb"))
             .args(["-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust", "-D"])
             .arg(&data))?;
+        std::fs::write(data.join("postgresql.auto.conf"), tuning.join("\n") + "\n")?;
+        place(&data)?;
         let ports = Ports::take();
         let port = ports.endpoint();
-        let names: Vec<String> = copy_names().collect();
+        let (quorum, copies_count) = match kind {
+            Copies::TwoStandbys => (1, 2),
+            _ => (QUORUM, COPIES_COUNT),
+        };
+        let names: Vec<String> = copy_names().take(copies_count).collect();
         let mut settings = Vec::new();
         if kind != Copies::None {
-            settings.push(format!("synchronous_standby_names=ANY {QUORUM} ({})", names.join(", ")));
+            settings.push(format!("synchronous_standby_names=ANY {quorum} ({})", names.join(", ")));
         }
         let primary = spawn_server(&directory, &data, port, &settings)?;
         let mut stock = Stock {
@@ -118,7 +134,7 @@ impl Stock {
             match kind {
                 Copies::None => {}
                 Copies::Receivers => stock.start_receiver(name)?,
-                Copies::Standbys => stock.start_standby(name).map(drop)?,
+                Copies::Standbys | Copies::TwoStandbys => stock.start_placed_standby(name, place).map(drop)?,
             }
         }
         Ok(stock)
@@ -168,6 +184,10 @@ impl Stock {
 
     /// Copies the primary, and starts a streaming standby on the copy. Its port.
     pub fn start_standby(&mut self, name: &str) -> Result<u16> {
+        self.start_placed_standby(name, &mut |_| Ok(()))
+    }
+
+    fn start_placed_standby(&mut self, name: &str, place: Place) -> Result<u16> {
         let data = self.directory.join(name);
         let connection = format!(
             "host=127.0.0.1 port={} user=postgres application_name={name}",
@@ -186,6 +206,7 @@ impl Stock {
                 "-D",
             ])
             .arg(&data))?;
+        place(&data)?;
         let port = self.ports.further(self.copies.len());
         let child = spawn_server(&self.directory, &data, port, &[])?;
         self.copies.push((child, IMMEDIATE_SHUTDOWN));
@@ -232,6 +253,13 @@ impl Stock {
     /// The port of the primary.
     pub fn port(&self) -> u16 {
         self.ports.endpoint()
+    }
+
+    /// The ports of its copies, if those are standbys.
+    pub fn standby_ports(&self) -> Vec<u16> {
+        (0..self.copies.len())
+            .map(|number| self.ports.further(number))
+            .collect()
     }
 
     /// One that no copy of it takes.

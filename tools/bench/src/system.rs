@@ -30,7 +30,8 @@ const STOCK_BUFFERS: [&str; 2] = ["shared_buffers=128MB", "borealis.cache_size="
 /// Time for all tables to be let go of by who uses them, such as autovacuum.
 const EVICTION_LIMIT: Duration = Duration::from_secs(60);
 
-enum Kind {
+/// The servers of a system.
+pub enum Kind {
     /// Borealis, through its cluster endpoint.
     Ours(Cluster),
     Stock(Stock),
@@ -77,19 +78,23 @@ impl System {
     }
 
     fn borealis(name: &'static str, settings: &[&str]) -> Result<System> {
-        Ok(System {
+        Ok(System::new(
             name,
-            kind: Kind::Ours(Cluster::up_without_reader("bench", settings)?),
-            hosts: Vec::new(),
-        })
+            Kind::Ours(Cluster::up_without_reader("bench", settings)?),
+        ))
     }
 
     fn stock(name: &'static str, copies: Copies) -> Result<System> {
-        Ok(System {
+        Ok(System::new(name, Kind::Stock(Stock::start(name, copies)?)))
+    }
+
+    /// Takes over servers that are running.
+    pub fn new(name: &'static str, kind: Kind) -> System {
+        System {
             name,
-            kind: Kind::Stock(Stock::start(name, copies)?),
+            kind,
             hosts: Vec::new(),
-        })
+        }
     }
 
     /// Borealis, if this is it.
@@ -129,6 +134,11 @@ impl System {
 
     /// A program of PostgreSQL that connects to a database of this system. Its output.
     pub fn client(&self, database: &str, program: &str, arguments: &[&str]) -> Result<String> {
+        self.run(self.client_command(database, program).args(arguments))
+    }
+
+    /// The same program, not started yet.
+    pub fn client_command(&self, database: &str, program: &str) -> Command {
         let Address { port, password } = self.address();
         let mut command = Command::new(Path::new(POSTGRESQL_BIN).join(program));
         command
@@ -137,7 +147,7 @@ impl System {
             .env("PGUSER", "postgres")
             .env("PGPASSWORD", password)
             .env("PGDATABASE", database);
-        self.run(command.args(arguments))
+        command
     }
 
     /// A connection that stays open.
@@ -150,30 +160,22 @@ impl System {
 
     /// sysbench on a database of this system. Its output.
     pub fn sysbench(&self, database: &str, arguments: &[&str]) -> Result<String> {
+        self.run(self.sysbench_command(database).args(arguments))
+    }
+
+    /// sysbench, not started yet.
+    pub fn sysbench_command(&self, database: &str) -> Command {
         let Address { port, password } = self.address();
         let mut command = Command::new("sysbench");
         command.args(["--db-driver=pgsql", "--pgsql-host=127.0.0.1", "--pgsql-user=postgres"]);
         command.arg(format!("--pgsql-port={port}"));
         command.arg(format!("--pgsql-password={password}"));
         command.arg(format!("--pgsql-db={database}"));
-        self.run(command.args(arguments))
+        command
     }
 
     fn run(&self, command: &mut Command) -> Result<String> {
-        let program = command.get_program().to_owned();
-        let output = command
-            .output()
-            .with_context(|| format!("start {}", program.display()))?;
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        if !output.status.success() {
-            bail!(
-                "{}: {} failed:\n{text}{}",
-                self.name,
-                program.display(),
-                String::from_utf8_lossy(&output.stderr)
-            );
-        }
-        Ok(text)
+        output_of(command).context(self.name)
     }
 
     /// `pgbench`, which must not report a failed transaction. Its output.
@@ -290,6 +292,17 @@ impl System {
             .map(Some)
             .with_context(|| format!("{}: no count of bytes sent", self.name))
     }
+}
+
+/// The output of a client that must succeed.
+pub fn output_of(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("start {program}"))?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !output.status.success() {
+        bail!("{program} failed:\n{text}{}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(text)
 }
 
 /// Whether everything was let go of.

@@ -19,7 +19,8 @@ const CLIENTS_WRITING: [u32; 2] = [8, 32];
 /// No measurement of `pgbench` becomes longer than twice this because its clients are slow to connect.
 const SECONDS_MAX: u32 = 30;
 /// What `pgbench` reads.
-const PGBENCH_RELATIONS: &str = "'pgbench_accounts', 'pgbench_accounts_pkey', 'pgbench_branches', 'pgbench_tellers'";
+pub const PGBENCH_RELATIONS: &str =
+    "'pgbench_accounts', 'pgbench_accounts_pkey', 'pgbench_branches', 'pgbench_tellers'";
 /// What sysbench reads.
 const SYSBENCH_RELATIONS: &str = "'sbtest1', 'sbtest1_pkey', 'k_1'";
 /// Rows that one statement looks up one by one.
@@ -29,6 +30,8 @@ const SCANNED: &str = "a page of a full scan";
 /// The scans measure what reading a page costs, so they run without parallel query. Stock PostgreSQL lacks the setting.
 const STOCK_EXECUTOR: &str =
     "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'aurora_parallel_query'";
+/// Makes a join look its rows up one by one.
+pub const NESTED_LOOPS: &str = "SET enable_hashjoin = off; SET enable_mergejoin = off";
 /// Where a dump is restored to.
 const RESTORED: &str = "restored";
 
@@ -69,8 +72,35 @@ fn shown(program: &str, arguments: &[&str]) -> String {
 }
 
 /// Prewarming one of these by one.
-fn prewarm(relations: &str) -> String {
+pub fn prewarm(relations: &str) -> String {
     format!("SELECT sum(pg_prewarm(name::regclass)) FROM unnest(ARRAY[{relations}]) name")
+}
+
+/// A query for accounts with random keys.
+pub fn random_lookups(scale: u32) -> String {
+    let rows = scale * 100_000;
+    let keys = format!("SELECT 1 + floor(random() * {rows})::int AS aid FROM generate_series(1, {KEYS_COUNT})");
+    format!("SELECT sum(abalance) FROM ({keys}) keys JOIN pgbench_accounts USING (aid)")
+}
+
+/// Runs a query after another statement. Returns the output of `psql`, the CPU time, and the pages that were not in the buffers.
+pub fn cost_of_read(system: &System, database: &str, before: &str, query: &str) -> Result<(String, cpu::Seconds, f64)> {
+    let blocks = system.blocks_read(database)?;
+    let used = cpu::used(system.directory());
+    let arguments = [
+        "-X",
+        "-c",
+        STOCK_EXECUTOR,
+        "-c",
+        before,
+        "-c",
+        r"\timing on",
+        "-c",
+        query,
+    ];
+    let text = system.client(database, "psql", &arguments)?;
+    let used = cpu::difference(&used, &cpu::used(system.directory()));
+    Ok((text, used, system.blocks_read(database)? - blocks))
 }
 
 impl Turn<'_> {
@@ -192,8 +222,6 @@ impl Turn<'_> {
         let first = self.round as u32 % 10 * (rows / 10) + 1;
         let full = "SELECT sum(abalance) FROM pgbench_accounts";
         let range = format!("{full} WHERE aid BETWEEN {first} AND {}", first + rows / 10 - 1);
-        let keys = format!("SELECT 1 + floor(random() * {rows})::int AS aid FROM generate_series(1, {KEYS_COUNT})");
-        let looked_up = format!("SELECT sum(abalance) FROM ({keys}) keys JOIN pgbench_accounts USING (aid)");
         // From no cache, one process tells what a page costs.
         if self.extent.caches != Caches::Empty {
             self.read(SCANNED, "full scan, parallel", "", full)?;
@@ -206,33 +234,21 @@ impl Turn<'_> {
             "SET enable_seqscan = off",
             &range,
         )?;
-        let nested = "SET enable_hashjoin = off; SET enable_mergejoin = off";
         let name = format!("{KEYS_COUNT} rows by random keys");
-        self.read("a page at random", &name, nested, &looked_up)
+        self.read(
+            "a page at random",
+            &name,
+            NESTED_LOOPS,
+            &random_lookups(self.extent.scale),
+        )
     }
 
     /// Books the time of a statement that reads, as `psql` takes it, after another one; and what a page cost that came from no
     /// cache.
     fn read(&mut self, what: &str, name: &str, before: &str, statement: &str) -> Result<()> {
         self.forget()?;
-        let database = self.extent.database;
-        let blocks = self.system.blocks_read(database)?;
-        let used = cpu::used(self.system.directory());
-        let arguments = [
-            "-X",
-            "-c",
-            STOCK_EXECUTOR,
-            "-c",
-            before,
-            "-c",
-            r"\timing on",
-            "-c",
-            statement,
-        ];
-        let text = self.system.client(database, "psql", &arguments)?;
-        let used = cpu::difference(&used, &cpu::used(self.system.directory()));
+        let (text, used, blocks) = cost_of_read(self.system, self.extent.database, before, statement)?;
         if self.extent.caches == Caches::Empty {
-            let blocks = self.system.blocks_read(database)? - blocks;
             self.results.charge(self.extent, what, self.system, &used, blocks);
         }
         let command = [before, statement].join("; ");
@@ -395,7 +411,7 @@ impl Turn<'_> {
 }
 
 /// The transactions a second in what sysbench prints: `transactions: 1234 (616.98 per sec.)`.
-fn rate(text: &str) -> Result<f64> {
+pub fn rate(text: &str) -> Result<f64> {
     let line = text.lines().find(|line| line.trim_start().starts_with("transactions:"));
     let value = line.and_then(|line| line.split_once('(')?.1.split_once(' ')?.0.parse().ok());
     value.with_context(|| format!("sysbench tells no rate:\n{text}"))

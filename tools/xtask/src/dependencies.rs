@@ -306,6 +306,12 @@ pub fn install_for_mariadb_tests() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH])
 }
 
+/// What `bench fair` and `bench disks` need.
+pub fn install_for_peers_bench() -> Result<()> {
+    let (what, files, package) = ("perf, which counts system calls", &["/usr/bin/perf"], "linux-perf");
+    install_all(&[PROGRAM, MARIADB, BENCH, HOSTS, &[Need { what, files, package }]])
+}
+
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, PYTHON, CONSOLE])?;

@@ -36,6 +36,8 @@ usage: cargo xtask COMMAND
   bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
                  (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
                  in memory; --help tells the parts, and more)
+  bench fair     build, then measure beside tuned PostgreSQL with two standbys, as root (fair-mariadb: beside MariaDB with two
+                 replicas; disks: both engines on disks with limited IOPS and bandwidth)
   bench api      build, then measure the API's latency, memory and sampling cost with boto3 (--clusters N)
   bench-redo     how fast log is decoded and redone, on log that a stock server writes first
   bench-full     bench --full
@@ -140,6 +142,7 @@ fn test(tier: suite::Tier, options: &[&str]) -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
+        Some(&("fair" | "fair-mariadb" | "disks")) => dependencies::install_for_peers_bench()?,
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         Some(&"tpch") => dependencies::install_for_tpch()?,

@@ -1,0 +1,232 @@
+//! The figures of all rounds, and the report that is saved after each of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use super::deployment::Topology;
+use crate::machine::Machine;
+use crate::report::{cell, table};
+use crate::spread::{median, ratios};
+
+/// The columns of the report, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Figure {
+    Rate,
+    P99,
+    Checkpoints,
+    OthersCpu,
+    BusiestIops,
+    BusiestMegabytes,
+    BusiestShare,
+    WriterIops,
+    AllIops,
+    Backlog,
+    MachineBusy,
+    WriterCpu,
+    Cpu,
+    DeferredCpu,
+    WakeUps,
+    Preemptions,
+    SystemCalls,
+    DiskWrites,
+    DiskKilobytes,
+    NetworkKilobytes,
+    CpuOf(&'static str),
+    WakeUpsOf(&'static str),
+}
+
+const SPEED: &str = "Throughput and latency";
+const DISKS: &str = "Use of the disks";
+const COSTS: &str = "Costs of a transaction";
+
+impl Figure {
+    /// Its table and its column.
+    fn place(self) -> (&'static str, &'static str) {
+        match self {
+            Figure::Rate => (SPEED, "Rate, 1/s"),
+            Figure::P99 => (SPEED, "p99, ms"),
+            Figure::Checkpoints => (SPEED, "Checkpoints"),
+            Figure::OthersCpu => (SPEED, "Idle systems, % of a core"),
+            Figure::BusiestIops => (DISKS, "Busiest disk, IOPS"),
+            Figure::BusiestMegabytes => (DISKS, "Busiest disk, MB/s"),
+            Figure::BusiestShare => (DISKS, "Busiest disk, % of its limit"),
+            Figure::WriterIops => (DISKS, "Writer's disk, IOPS"),
+            Figure::AllIops => (DISKS, "All disks, IOPS"),
+            Figure::Backlog => (DISKS, "Most requests to a disk after the round"),
+            Figure::MachineBusy => (DISKS, "CPUs busy, %"),
+            Figure::WriterCpu => (COSTS, "CPU on the writer's host, µs"),
+            Figure::Cpu => (COSTS, "CPU in total, µs"),
+            Figure::DeferredCpu => (COSTS, "Of that deferred, µs"),
+            Figure::WakeUps => (COSTS, "Wake-ups"),
+            Figure::Preemptions => (COSTS, "Preemptions"),
+            Figure::SystemCalls => (COSTS, "System calls"),
+            Figure::DiskWrites => (COSTS, "Disk writes"),
+            Figure::DiskKilobytes => (COSTS, "Disk writes, kB"),
+            Figure::NetworkKilobytes => (COSTS, "Network, kB"),
+            Figure::CpuOf(kind) => ("CPU time of a transaction by kind of process, µs", kind),
+            Figure::WakeUpsOf(kind) => ("Wake-ups of a transaction by kind of process", kind),
+        }
+    }
+}
+
+/// What one round has measured of one system.
+#[derive(Default)]
+pub struct Figures(BTreeMap<Figure, f64>);
+
+impl Figures {
+    pub fn add(&mut self, figure: Figure, value: f64) {
+        *self.0.entry(figure).or_default() += value;
+    }
+
+    pub fn get(&self, figure: Figure) -> Option<f64> {
+        self.0.get(&figure).copied()
+    }
+}
+
+/// The rounds of a workload that have succeeded, by system and number.
+type Rounds = BTreeMap<Topology, BTreeMap<usize, Figures>>;
+
+pub struct Report {
+    title: String,
+    machine: Machine,
+    started: Instant,
+    workloads: Vec<(String, Rounds)>,
+    /// The paragraphs below the tables.
+    pub method: Vec<String>,
+    failures: Vec<String>,
+}
+
+impl Report {
+    pub fn new(title: String) -> Result<Report> {
+        Ok(Report {
+            title,
+            machine: Machine::observe()?,
+            started: Instant::now(),
+            workloads: Vec::new(),
+            method: Vec::new(),
+            failures: Vec::new(),
+        })
+    }
+
+    /// Adds a round or its failure, and saves the report.
+    pub fn record(
+        &mut self,
+        workload: &str,
+        topology: Topology,
+        round: usize,
+        measured: Result<Figures>,
+    ) -> Result<()> {
+        let what = format!("{workload}, {}", topology.name());
+        if let Some(figures) = self.tolerate(&what, measured) {
+            let rate = cell(figures.get(Figure::Rate).as_slice());
+            eprintln!("{:4} s  {what}: {rate} a second", self.started.elapsed().as_secs());
+            if self.workloads.last().is_none_or(|(name, _)| name != workload) {
+                self.workloads.push((workload.to_owned(), Rounds::new()));
+            }
+            let (_, rounds) = self.workloads.last_mut().expect("the workload has an entry");
+            rounds.entry(topology).or_default().insert(round, figures);
+        }
+        self.machine
+            .save(&self.title, &format!("**This run is incomplete.**\n\n{}", self.body()?))
+            .map(drop)
+    }
+
+    /// Notes a failure, so that the run can continue.
+    pub fn tolerate<T>(&mut self, what: &str, outcome: Result<T>) -> Option<T> {
+        if let Err(error) = &outcome {
+            eprintln!("{what} failed: {error:#}");
+            self.failures.push(format!("{what}: {error:#}"));
+        }
+        outcome.ok()
+    }
+
+    /// Prints and saves the report, and fails if any step has.
+    pub fn publish(&self) -> Result<()> {
+        self.machine.publish(&self.title, &self.body()?)?;
+        ensure!(self.failures.is_empty(), "{} steps failed", self.failures.len());
+        Ok(())
+    }
+
+    fn body(&self) -> Result<String> {
+        let seconds = self.started.elapsed().as_secs();
+        let mut text =
+            format!("The run took {seconds} s. Figures are medians of the rounds, with their range in parentheses.\n");
+        if !self.failures.is_empty() {
+            writeln!(text, "\n## Failures\n\n```text\n{}\n```", self.failures.join("\n"))?;
+        }
+        self.write_ratios(&mut text)?;
+        let all = self
+            .workloads
+            .iter()
+            .flat_map(|(_, rounds)| rounds.values().flat_map(BTreeMap::values));
+        let columns = Vec::from_iter(BTreeSet::from_iter(all.flat_map(|figures| figures.0.keys().copied())));
+        for columns in columns.chunk_by(|left, right| left.place().0 == right.place().0) {
+            self.write_table(&mut text, columns)?;
+        }
+        writeln!(text, "\n## Method\n\n{}", self.method.join("\n\n"))?;
+        Ok(text)
+    }
+
+    fn write_ratios(&self, text: &mut String) -> Result<()> {
+        let mut peers = vec![Topology::Replicated, Topology::Alone];
+        peers.retain(|peer| {
+            self.workloads
+                .iter()
+                .any(|(_, rounds)| !relative_rates(rounds, *peer).is_empty())
+        });
+        if peers.is_empty() {
+            return Ok(());
+        }
+        let mut rows = Vec::new();
+        for (workload, rounds) in &self.workloads {
+            let mut row = vec![workload.clone()];
+            for values in peers.iter().map(|peer| relative_rates(rounds, *peer)) {
+                row.push(if values.len() < 2 {
+                    cell(&values)
+                } else {
+                    ratios(&values)?
+                });
+            }
+            rows.push(row);
+        }
+        let mut head = vec!["Workload".to_owned()];
+        head.extend(peers.iter().map(|peer| format!("Against {}", peer.name())));
+        writeln!(text, "\n## Relative throughput of Borealis\n")?;
+        table(text, &head, &rows)
+    }
+
+    fn write_table(&self, text: &mut String, columns: &[Figure]) -> Result<()> {
+        let mut rows = Vec::new();
+        for (workload, systems) in &self.workloads {
+            for (topology, rounds) in systems {
+                let values =
+                    |column: &Figure| Vec::from_iter(rounds.values().filter_map(|figures| figures.get(*column)));
+                let mut row = vec![workload.clone(), topology.name().to_owned()];
+                row.extend(columns.iter().map(|column| match values(column) {
+                    all if all.is_empty() || column.place().0 == SPEED || *column == Figure::Cpu => cell(&all),
+                    all => cell(&[median(&all)]),
+                }));
+                if columns.iter().any(|column| !values(column).is_empty()) {
+                    rows.push(row);
+                }
+            }
+        }
+        let head = ["Workload", "System"]
+            .into_iter()
+            .chain(columns.iter().map(|column| column.place().1));
+        writeln!(text, "\n## {}\n", columns[0].place().0)?;
+        table(text, &Vec::from_iter(head.map(str::to_owned)), &rows)
+    }
+}
+
+/// Borealis's rate divided by the peer's, for each round that both have completed.
+fn relative_rates(rounds: &Rounds, peer: Topology) -> Vec<f64> {
+    let rate = |topology, round| rounds.get(&topology)?.get(round)?.get(Figure::Rate);
+    let numbers = rounds.get(&peer).into_iter().flat_map(BTreeMap::keys);
+    numbers
+        .filter_map(|round| Some(rate(Topology::Borealis, round)? / rate(peer, round)?))
+        .collect()
+}
