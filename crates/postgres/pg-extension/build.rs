@@ -19,7 +19,7 @@ const HOT: &str = "
     executor_start::dispatch executor_end::dispatch object_access::dispatch drain::hold_if_late read_lease::wait
     transaction::dispatch on_transaction_event commit_guard::hold_as_wrapped commit_guard::release
     load::accounting Statement::set QueryTable::charge normalize_into
-    process_utility::dispatch
+    process_utility::dispatch wal::commit_wait flush_notices::kill recycling::pwrite log_position::flushed
 ";
 
 fn main() -> std::io::Result<()> {

@@ -9,6 +9,7 @@ mod clients;
 mod encrypted;
 pub mod exposition;
 mod footprint;
+mod held_wal;
 pub mod hosts;
 mod ledger;
 mod load;
@@ -36,6 +37,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 pub use footprint::{Footprint, resident, resident_with_children};
+pub use held_wal::HeldWal;
 pub use ledger::{Ledger, Troubles};
 pub use load::Load;
 pub use ports::Ports;

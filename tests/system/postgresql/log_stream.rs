@@ -1,4 +1,4 @@
-//! PostgreSQL keeps its WAL files until the instance has all of them, and no commit waits for one that is gone.
+//! PostgreSQL keeps its WAL files until the instance has all of them. No commit waits for a file that is gone, or for the walsender.
 
 use anyhow::{Result, ensure};
 use harness::wire::{Wire, query};
@@ -26,11 +26,7 @@ fn a_writer_that_has_lost_a_wal_file_is_followed_by_another() -> Result<()> {
     let cluster = Cluster::up("lost-wal", &["shared_buffers=16MB"])?;
     cluster.sql("CREATE TABLE t (n int); INSERT INTO t VALUES (1)")?;
     let (epoch, mut wire) = (cluster.epoch()?, Wire::open(cluster.url())?);
-    let walsender = cluster.sql("SELECT pid FROM pg_stat_replication")?;
-    cluster.set_failure_timeout(None)?;
-    signal("-STOP", &walsender)?;
-    // The walsender has its present file open, and would not miss that one.
-    cluster.sql("SELECT pg_logical_emit_message(false, 'some', 'log'), pg_switch_wal()")?;
+    let held = cluster.hold_wal()?;
     wire.send(&query("INSERT INTO t VALUES (2)"))?;
     cluster.wait_for("the commit to wait", SOON, |cluster| {
         Ok(cluster
@@ -41,7 +37,7 @@ fn a_writer_that_has_lost_a_wal_file_is_followed_by_another() -> Result<()> {
         cluster
             .sql("SELECT current_setting('data_directory') || '/pg_wal/' || pg_walfile_name(pg_current_wal_lsn())")?,
     )?;
-    signal("-CONT", &walsender)?;
+    held.release()?;
 
     cluster.wait_for("the next writer", SOON, |cluster| Ok(epoch < cluster.epoch()?))?;
     assert_eq!(wire.answer()?, "E 40001, Z I");
@@ -52,5 +48,60 @@ fn a_writer_that_has_lost_a_wal_file_is_followed_by_another() -> Result<()> {
             .borealis(&["logs", "instance-1"])?
             .contains("has already been removed")
     );
+    Ok(())
+}
+
+/// The frozen walsender cannot make up for a lost notice or wake-up.
+#[test]
+fn commits_do_not_wait_for_the_walsender() -> Result<()> {
+    let cluster = Cluster::up("direct-commits", &[])?;
+    cluster.sql("CREATE TABLE t (n int)")?;
+    let walsender = cluster.sql("SELECT active_pid FROM pg_replication_slots")?;
+    let mut clients = Vec::new();
+    for level in ["on", "on", "on", "on", "on", "remote_apply"] {
+        let mut wire = Wire::open(cluster.url())?;
+        wire.sql(&format!("SET synchronous_commit = {level}"))?;
+        clients.push(wire);
+    }
+    cluster.set_failure_timeout(None)?;
+    signal("-STOP", &walsender)?;
+    for _ in 0..50 {
+        for wire in &mut clients {
+            wire.send(&query("INSERT INTO t VALUES (1)"))?;
+        }
+        for wire in &mut clients {
+            assert_eq!(wire.answer()?, "C INSERT 0 1, Z I");
+        }
+    }
+    cluster.kill_writer()?;
+    assert_eq!(cluster.sql("SELECT count(*) FROM t")?, "300");
+    Ok(())
+}
+
+#[test]
+fn wal_files_are_reused_before_a_checkpoint_unless_a_slot_keeps_them() -> Result<()> {
+    let cluster = Cluster::up("reused-wal", &[])?;
+    let switch = |count| {
+        (0..count).try_for_each(|_| {
+            cluster.sql(SWITCH)?;
+            cluster
+                .sql("SET synchronous_commit = remote_apply; INSERT INTO t VALUES (1)")
+                .map(drop)
+        })
+    };
+    cluster.sql("CREATE TABLE t (n int)")?;
+    let first = cluster.sql("SELECT pg_walfile_name(lsn) FROM pg_create_physical_replication_slot('kept', true)")?;
+    let count_first = format!("SELECT count(*) FROM pg_ls_waldir() WHERE name = '{first}'");
+    switch(3)?;
+    assert_eq!(cluster.sql(&count_first)?, "1");
+    cluster.sql("SELECT pg_drop_replication_slot('kept')")?;
+    switch(2)?;
+    assert_eq!(cluster.sql(&count_first)?, "0");
+
+    // The reader is promoted in the middle of a file that it has reused.
+    cluster.replace_writer(&["failover"])?;
+    assert_eq!(cluster.sql(&count_first)?, "0");
+    switch(1)?;
+    assert_eq!(cluster.sql("SELECT count(*) FROM t")?, "6");
     Ok(())
 }

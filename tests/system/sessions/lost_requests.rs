@@ -165,10 +165,9 @@ fn a_client_hears_whether_its_commit_came_through() -> Result<()> {
             ("", query("CREATE TABLE made AS SELECT 1"), "C SELECT 1, Z I"),
             (in_block, query("COMMIT; SELECT 1"), "E 40003, Z I"),
         ];
-        let walsender = cluster.sql("SELECT pid FROM pg_stat_replication")?;
         let mut wires = Vec::new();
         cluster.set_failure_timeout(None)?;
-        signal("-STOP", &walsender)?;
+        let held = cluster.hold_wal()?;
         for (before, request, _) in &cases {
             let mut wire = Wire::open(cluster.url())?;
             wire.sql(before)?;
@@ -180,7 +179,7 @@ fn a_client_hears_whether_its_commit_came_through() -> Result<()> {
             wires
                 .iter()
                 .try_for_each(|wire| signal("-STOP", &wire.first_pid().to_string()))?;
-            signal("-CONT", &walsender)?;
+            held.release()?;
             cluster.sql("INSERT INTO t VALUES (0)")?;
             cluster.kill_writer()?;
         } else {

@@ -113,6 +113,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "volume",
             "wire-format",
             "replication-protocol",
+            "commit-channel",
             "node-link",
             "supervision",
             "telemetry",
@@ -137,6 +138,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("pg-session", &[]),
+    ("commit-channel", &["units"]),
     ("file-passing", &[]),
     (
         "proxy",
@@ -167,6 +169,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire-format",
             "pg-settings",
             "page-cache",
+            "commit-channel",
             "encryption",
             "pg-scan",
             "pg-session",

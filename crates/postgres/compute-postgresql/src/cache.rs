@@ -10,7 +10,7 @@ use std::time::Duration;
 use compute::status::CacheStatus;
 use engine::Touch;
 use page_cache::History;
-use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
+use rustix::fs::{FallocateFlags, MemfdFlags, SealFlags, fallocate, fcntl_add_seals, memfd_create};
 use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
 
 /// A process that was killed just now may still have the memory.
@@ -208,6 +208,14 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
 /// Where PostgreSQL finds memory that this process has open.
 pub(crate) fn path_of(memory: &File) -> String {
     format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd())
+}
+
+/// Creates memory to share with a server. The seals keep the server from making a later read or write of this process fail.
+pub(crate) fn sealed_memory(name: &str, bytes: usize) -> io::Result<File> {
+    let file = File::from(memfd_create(name, MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?);
+    file.set_len(bytes as u64)?;
+    fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
+    Ok(file)
 }
 
 /// Locks memory that no other process has locked. Every writer's PostgreSQL locks it, too, until its last process is gone.

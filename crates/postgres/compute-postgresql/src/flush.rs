@@ -13,7 +13,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use compute::catalog::Catalog;
 use compute::route::{Route, Shares, route};
 use engine::Touch;
@@ -96,8 +95,8 @@ impl FlushBuilder {
     }
 
     /// Takes WAL. Call [`FlushBuilder::next`] until it has nothing more before the next push.
-    pub(crate) fn push(&mut self, start: Lsn, bytes: Bytes) -> Result<(), FlushError> {
-        Ok(self.decoder.push(start, &bytes)?)
+    pub(crate) fn push(&mut self, start: Lsn, bytes: &[u8]) -> Result<(), FlushError> {
+        Ok(self.decoder.push(start, bytes)?)
     }
 
     /// The next flush, as long as there is a whole record. `written_at_us`: the wall clock.
@@ -274,9 +273,7 @@ mod tests {
             writer.append(start, &record).expect("it follows the one before");
             (previous, first_end) = (start, if first_end == begin { writer.end() } else { first_end });
         }
-        flushes
-            .push(begin, writer.into_bytes().into())
-            .expect("it begins there");
+        flushes.push(begin, &writer.into_bytes()).expect("it begins there");
         (flushes, first_end)
     }
 

@@ -20,6 +20,7 @@ use server_user::acl::Permission;
 use units::{Lsn, VolumeId};
 
 use crate::cache::Cache;
+use crate::channel::Channel;
 use crate::config::InstanceConfig;
 use crate::global_files::GlobalFiles;
 use crate::postgresql::Postmaster;
@@ -59,6 +60,7 @@ pub(crate) struct Launched {
     pub(crate) postmaster: Postmaster,
     pub(crate) log: PostgresqlLog,
     pub(crate) walsender: Walsender,
+    pub(crate) channel: Rc<Channel>,
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) broker: Rc<Broker>,
     pub(crate) resizer: Resizer,
@@ -111,7 +113,12 @@ impl Launch<'_> {
         let resizer = Resizer::new(&config, walsender.clone(), self.cache_sharers_count);
         let resizer = resizer.map_err(|error| broken("request the sizes of the caches", &error))?;
         let sizing = InheritedFile::new(resizer.path());
+        let channel = Channel::new().map_err(|error| broken("create the commit channel", &error))?;
+        let channel_files = channel.share();
         let mut command = settings::command(&config, &facts);
+        if !*crate::replication::TRY_WALSENDER {
+            command.envs(channel_files.iter().map(|(variable, file)| (variable, file.path())));
+        }
         command.env(page_cache::sizing::VARIABLE, sizing.path());
         command.env(
             lease::VARIABLE,
@@ -131,6 +138,7 @@ impl Launch<'_> {
             postmaster,
             log: PostgresqlLog::forward(log),
             walsender,
+            channel: Rc::new(channel),
             cache,
             broker,
             resizer,

@@ -16,12 +16,13 @@
 //! | `cache`, `memory`, `resizer` | the page cache's memory, which outlives PostgreSQL; the sizes at a start, and while it runs |
 //! | `postgresql`, `postgresql_log`, `log_severity`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
-//! | `replication` | the connection to the walsender |
+//! | `replication`, `channel`, `wal_reader` | the connection to the walsender, the channel to the backends, and the WAL files |
 //! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
 
 mod cache;
 mod catalog;
 mod chain;
+mod channel;
 pub mod config;
 mod data_directory;
 mod database;
@@ -57,6 +58,7 @@ mod standby_feed;
 mod starting_point;
 pub mod state;
 pub mod user_settings;
+mod wal_reader;
 
 pub use server::log_needed_from;
 

@@ -1,16 +1,19 @@
-//! The connection to the walsender: the instance process is PostgreSQL's one synchronous standby.
+//! The instance process is PostgreSQL's one synchronous standby.
 //!
-//! Anybody may end it (`pg_terminate_backend`): then the next one goes on where it was, since the slot keeps the log. Commits wait
-//! meanwhile.
+//! It reads the WAL from the files, and exchanges positions with the backends through the commit channel. The walsender exchanges the
+//! same positions less often, and holds the slot. If a user terminates it, commits wait until the next one has started.
 //!
-//! Invariant: PostgreSQL is never told of more log than was received. The slot keeps only what comes after that.
+//! Invariants:
+//! - PostgreSQL is never told of more WAL than was read, and the slot never passes the walsender's own position.
+//! - WAL is read only while a walsender holds the slot.
 
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::time::Duration;
 
-use compute::database::ReplayProgress;
+use compute::database::{Received, ReplayProgress};
 use compute::socket::QuietStream;
 use compute::system::now_us;
 use replication_protocol::{Client, Event, ProtocolError, request};
@@ -19,12 +22,18 @@ use tokio::net::UnixStream;
 use tokio::time::Instant;
 use units::Lsn;
 
+use crate::channel::Channel;
+use crate::wal_reader::{WalFiles, WalReader};
+
+pub(crate) static TRY_WALSENDER: std::sync::LazyLock<bool> =
+    std::sync::LazyLock::new(|| std::env::var_os("BOREALIS_TRY_WALSENDER").is_some());
+
 /// Bytes read at once; a walsender sends up to 128 KiB in one message.
 const READ_BYTES: usize = 256 << 10;
 /// How much of a piece of memory must be left for another read.
 const READ_BYTES_MIN: usize = 32 << 10;
 const CONNECT_PAUSE: Duration = Duration::from_millis(4);
-/// PostgreSQL hears at least so often how far its log is durable: a walsender that has not caught up yet releases no commit.
+/// The walsender gets a report at least so often. It then releases any commit whose wake-up was lost, and answers with any new flush.
 const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How long PostgreSQL may refuse the stream before it is taken at its word: a role that was changed just now, or a walsender that is
 /// still ending, is in the way for a moment only.
@@ -83,13 +92,25 @@ pub(crate) struct Walsender {
 /// The log of one PostgreSQL, over as many connections as it takes.
 pub(crate) struct Replication {
     walsender: Walsender,
-    /// Up to where it was received.
-    received: Lsn,
+    channel: Rc<Channel>,
+    wal: WalReader,
+    pub(crate) tried: Vec<(Lsn, bytes::Bytes)>,
     link: Link,
-    /// What this stream was last told of the volume and of the readers, and when.
-    reported: Option<(Lsn, ReplayProgress, Instant)>,
+    /// The walsender's position, from which it still opens each file.
+    sent: Lsn,
+    /// The last report to this walsender, and its time.
+    reported: Option<(Urgent, Instant)>,
     /// PostgreSQL is being stopped: the end of the stream is the end.
     is_last: bool,
+}
+
+/// The part of a report whose change is sent at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Urgent {
+    /// The WAL files of the durable position and of the slot's. A report for the first makes the walsender catch up, and one for the
+    /// second lets PostgreSQL reuse a file.
+    files: [u64; 2],
+    feedback: Option<u64>,
 }
 
 type Connecting = Pin<Box<dyn Future<Output = Result<Connection, ReplicationError>>>>;
@@ -102,57 +123,98 @@ enum Link {
 
 impl Replication {
     /// Streams from `start` on, as soon as PostgreSQL listens.
-    pub(crate) fn new(walsender: Walsender, start: Lsn) -> Replication {
+    pub(crate) fn new(walsender: Walsender, channel: Rc<Channel>, files: WalFiles, start: Lsn) -> Replication {
         Replication {
             link: Link::Connecting(Box::pin(connect(walsender.clone(), start, Attempt::First))),
             walsender,
-            received: start,
+            wal: WalReader::new(files, channel.notices(), start),
+            tried: Vec::new(),
+            channel,
+            sent: start,
             reported: None,
             is_last: false,
         }
     }
 
-    /// The next event; cancel-safe. After [`Event::StreamEnded`] the next stream goes on where this one was. An error: PostgreSQL
+    /// The next event; cancel-safe. After [`Received::StreamEnded`] the next stream goes on where this one was. An error: PostgreSQL
     /// refuses it for good, or has lost its log. It waits for ever for a PostgreSQL that does not listen yet: the caller watches whether
     /// it lives.
-    pub(crate) async fn next(&mut self) -> Result<Event, ReplicationError> {
+    pub(crate) async fn next(&mut self) -> Result<Received, ReplicationError> {
         let event = match &mut self.link {
             Link::Connecting(connecting) => {
                 self.link = Link::Connected(connecting.await?);
-                return Ok(Event::StreamStarted);
+                return Ok(Received::StreamStarted);
             }
-            Link::Connected(connection) => connection.next().await,
+            Link::Connected(connection) => tokio::select! {
+                event = connection.next() => event,
+                waited = self.wal.wait() => return Ok(waited.map(|()| Received::Log)?),
+            },
             Link::Over => std::future::pending().await,
         };
-        Ok(self.took(event))
+        match event {
+            Ok(Event::Wal { start, bytes }) if *TRY_WALSENDER => {
+                let mut next = Ok(Some(Event::Wal { start, bytes }));
+                while let (Ok(Some(Event::Wal { start, bytes })), Link::Connected(connection)) = (next, &mut self.link)
+                {
+                    self.sent = start.advanced_by(bytes.len() as u64);
+                    self.wal.position = self.sent;
+                    self.tried.push((start, bytes));
+                    next = connection.client.next_event();
+                }
+            }
+            Ok(Event::Keepalive { end, reply_requested }) => {
+                self.note_sent(end);
+                self.reported.take_if(|_| reply_requested);
+            }
+            // The library of an earlier release lets the walsender send the WAL.
+            Ok(Event::Wal { start, bytes }) => self.note_sent(start.advanced_by(bytes.len() as u64)),
+            Ok(Event::Notice(notice)) => tracing::info!(%notice, "replication.notice"),
+            Ok(_) => {}
+            Err(why) => {
+                self.end_stream(why);
+                return Ok(Received::StreamEnded);
+            }
+        }
+        Ok(Received::Log)
     }
 
-    /// An event that needs no waiting.
-    pub(crate) fn ready(&mut self) -> Option<Event> {
-        let Link::Connected(connection) = &mut self.link else {
-            return None;
-        };
-        let event = connection.client.next_event().map_err(ReplicationError::from);
-        event.transpose().map(|event| self.took(event))
+    /// The next WAL and where it begins, if [`Replication::next`] has found any.
+    pub(crate) fn read(&mut self) -> std::io::Result<Option<(Lsn, &[u8])>> {
+        match self.link {
+            Link::Connected(_) => self.wal.read(),
+            Link::Connecting(_) | Link::Over => Ok(None),
+        }
     }
 
-    /// Reports how far everything is durable, if it is time to. If the stream has ended, its next event says so.
-    pub(crate) async fn report(&mut self, durable: Lsn, mut readers: ReplayProgress) {
-        // A switch of WAL files makes the file's end durable before its padding has come.
-        let durable = durable.min(self.received);
-        readers.replayed = readers.replayed.min(durable);
-        let is_known = self.reported.is_some_and(|(reported, told, at)| {
-            durable <= reported && told == readers && at.elapsed() < REPORT_PAUSE_MAX
-        });
+    /// Releases the durable commits, and reports to the walsender if it is time to. If the stream has ended, its next event says so.
+    pub(crate) async fn report(&mut self, durable: Lsn, readers: ReplayProgress) {
+        // A switch of WAL files makes the file's end durable before its padding has been read.
+        let durable = durable.min(self.wal.position());
+        if !*TRY_WALSENDER && let Err(error) = self.channel.acknowledge(durable, readers.replayed.min(durable)) {
+            // The walsender must not release a commit that the library does not know to be durable.
+            return tracing::warn!(%error, "replication.acknowledge");
+        }
         let Link::Connected(connection) = &mut self.link else {
             return;
         };
-        if is_known {
+        let confirmed = durable.min(self.sent);
+        let urgent = Urgent {
+            files: [durable, confirmed].map(|lsn| {
+                if *TRY_WALSENDER {
+                    lsn.raw()
+                } else {
+                    self.wal.files.number(lsn)
+                }
+            }),
+            feedback: readers.feedback,
+        };
+        let is_recent = |(told, at): (Urgent, Instant)| told == urgent && at.elapsed() < REPORT_PAUSE_MAX;
+        if self.reported.is_some_and(is_recent) {
             return;
         }
-        let mut messages = request::status_update(durable, readers.replayed, now_us());
-        let before = self.reported.replace((durable, readers, Instant::now()));
-        if before.is_none_or(|(_, told, _)| told.feedback != readers.feedback) {
+        let mut messages = request::status_update(confirmed, readers.replayed.min(confirmed), now_us());
+        let before = self.reported.replace((urgent, Instant::now()));
+        if before.is_none_or(|(told, _)| told.feedback != readers.feedback) {
             messages.extend(request::feedback(readers.feedback, now_us()));
         }
         if let Err(error) = connection.send(&messages).await {
@@ -168,39 +230,23 @@ impl Replication {
         }
     }
 
-    fn took(&mut self, event: Result<Event, ReplicationError>) -> Event {
-        match event {
-            Ok(Event::Wal { start, bytes }) => {
-                self.received = start.advanced_by(bytes.len() as u64);
-                Event::Wal { start, bytes }
-            }
-            Ok(event) if event != Event::StreamEnded => {
-                if matches!(
-                    event,
-                    Event::Keepalive {
-                        reply_requested: true,
-                        ..
-                    }
-                ) {
-                    self.reported = None;
-                }
-                event
-            }
-            ended => {
-                let why = ended.err().unwrap_or(ReplicationError::Ended);
-                tracing::info!(%why, received = %self.received, "replication.end");
-                self.reported = None;
-                self.link = if self.is_last {
-                    Link::Over
-                } else if why.is_lasting() {
-                    Link::Connecting(Box::pin(std::future::ready(Err(why))))
-                } else {
-                    let connecting = connect(self.walsender.clone(), self.received, Attempt::Again);
-                    Link::Connecting(Box::pin(connecting))
-                };
-                Event::StreamEnded
-            }
-        }
+    fn note_sent(&mut self, sent: Lsn) {
+        self.sent = sent;
+        self.wal.note_flushed(sent);
+    }
+
+    fn end_stream(&mut self, why: ReplicationError) {
+        let received = self.wal.position();
+        tracing::info!(%why, %received, "replication.end");
+        (self.sent, self.reported) = (received, None);
+        self.wal.close();
+        self.link = if self.is_last {
+            Link::Over
+        } else if why.is_lasting() {
+            Link::Connecting(Box::pin(std::future::ready(Err(why))))
+        } else {
+            Link::Connecting(Box::pin(connect(self.walsender.clone(), received, Attempt::Again)))
+        };
     }
 }
 

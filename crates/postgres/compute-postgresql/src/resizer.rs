@@ -12,7 +12,6 @@ use compute::status::{CacheStatus, InstanceState, InstanceStatus, MemoryStatus, 
 use compute::task::Task;
 use page_cache::scan_counters::{HAND_BACK_REASONS, ScanCounts};
 use page_cache::sizing::{CACHE_PARTS, LOGIN, Report, Request, Shared, Sizes};
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use units::PAGE_BYTES;
 
 use crate::cache::{self, Cache};
@@ -48,13 +47,7 @@ pub(crate) struct Resizer {
 impl Resizer {
     /// Publishes the request with which the server starts.
     pub(crate) fn new(config: &InstanceConfig, walsender: Walsender, sharers_count: usize) -> io::Result<Resizer> {
-        let file = File::from(memfd_create(
-            "borealis-sizing",
-            MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING,
-        )?);
-        file.set_len(size_of::<Shared>() as u64)?;
-        // The server cannot make a later read or write of this process fail.
-        fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
+        let file = cache::sealed_memory("borealis-sizing", size_of::<Shared>())?;
         let (now, starting_bytes) = (
             Instant::now(),
             memory::starting_class_bytes().unwrap_or_else(Room::spare_bytes),

@@ -9,7 +9,6 @@ use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use compute::catalog::Catalog;
 use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::metrics::LOG_RECEIVED_BYTES;
@@ -20,7 +19,6 @@ use compute::{Ended, broken};
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{ControlFile, tablespaces};
 use pg_wal::{Marks, PageWriter, WAL_PAGE_BYTES, encode_page_image, record_start};
-use replication_protocol::Event;
 use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
@@ -36,6 +34,7 @@ use crate::flush::FlushBuilder;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
 use crate::settings_that_worked::SettingsThatWorked;
+use crate::wal_reader::WalFiles;
 use crate::{inheritance, starting_point};
 
 /// A writer epoch that begins at `cut` needs the log above this: it makes the last page again.
@@ -110,12 +109,17 @@ impl Running {
             wal_file_bytes,
             launched.config.limits.flush_bytes_max,
         );
+        let files = WalFiles {
+            data_directory: launched.config.data_directory(),
+            timeline: launched.walsender.timeline,
+            file_bytes: wal_file_bytes,
+        };
         Running {
             flushes: flushes.noting_in(launched.cache.clone()),
             settings: None,
             raised_limits: Vec::new(),
             subscriptions: Subscriptions::Unchanged,
-            replication: Replication::new(launched.walsender.clone(), marks.end),
+            replication: Replication::new(launched.walsender.clone(), launched.channel.clone(), files, marks.end),
             bytes_received: 0,
             catalog,
             launched,
@@ -125,7 +129,7 @@ impl Running {
     fn note_start(&mut self) -> Result<(), Ended> {
         self.launched.global_files.refresh()?;
         // Only now the endpoint brings a promoted reader its clients: their backends would take the processor from the walsender, for
-        // which each commit waits.
+        // which the first commit waits.
         match impersonate(|| std::fs::remove_file(self.launched.config.data_directory().join(READER_FILE))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(broken(READER_FILE, &error)),
             _ => {}
@@ -162,7 +166,7 @@ impl Running {
             appended.map_err(|error| broken("the end of the log", &error))?;
             previous = at;
         }
-        let pushed = self.flushes.push(start, Bytes::from(writer.into_bytes()));
+        let pushed = self.flushes.push(start, &writer.into_bytes());
         pushed.map_err(|error| broken("the end of the log", &error))
     }
 }
@@ -173,27 +177,20 @@ impl Server for Running {
     }
 
     async fn receive(&mut self) -> Result<Received, Ended> {
-        let event = self.replication.next().await;
-        let mut next = Some(event.map_err(|error| broken("replication", &error))?);
-        // Log that came right before the stream's end is still shipped.
-        let received = match next {
-            Some(Event::StreamStarted) => Received::StreamStarted,
-            Some(Event::StreamEnded) => Received::StreamEnded,
-            _ => Received::Log,
-        };
-        while let Some(event) = next {
-            match event {
-                Event::StreamStarted => self.note_start()?,
-                Event::Wal { start, bytes } => {
-                    self.bytes_received += bytes.len() as u64;
-                    LOG_RECEIVED_BYTES.add(bytes.len() as u64);
-                    let pushed = self.flushes.push(start, bytes);
-                    pushed.map_err(|error| Ended::Unusable(error.to_string()))?;
-                }
-                Event::Notice(notice) => tracing::info!(%notice, "replication.notice"),
-                _ => {}
-            }
-            next = self.replication.ready();
+        let received = self.replication.next().await;
+        let received = received.map_err(|error| broken("replication", &error))?;
+        if received == Received::StreamStarted {
+            self.note_start()?;
+        }
+        for (start, bytes) in self.replication.tried.drain(..) {
+            self.flushes.push(start, &bytes).unwrap();
+        }
+        let wal = self.replication.read();
+        if let Some((start, bytes)) = wal.map_err(|error| broken("read the WAL", &error))? {
+            self.bytes_received += bytes.len() as u64;
+            LOG_RECEIVED_BYTES.add(bytes.len() as u64);
+            let pushed = self.flushes.push(start, bytes);
+            pushed.map_err(|error| Ended::Unusable(error.to_string()))?;
         }
         Ok(received)
     }

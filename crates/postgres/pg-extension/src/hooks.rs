@@ -7,6 +7,7 @@ pub mod before_authentication;
 pub mod client_authentication;
 pub mod create_upper_paths;
 pub mod emit_log;
+pub mod epoll_wait;
 pub mod executor_end;
 pub mod executor_start;
 pub mod fopen;

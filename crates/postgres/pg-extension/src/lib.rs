@@ -8,6 +8,7 @@
 //! | `hooks` | the entry points: one dispatcher for each of PostgreSQL's hooks |
 //! | `storage` | the storage manager, the page cache and the overlay |
 //! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
+//! | `wal` | flush notices for the instance process, the release of commits, and the reuse of WAL files |
 //! | `replica` | WAL replay on a reader, and promotion |
 //! | `query` | parallel query |
 //! | `sql` | SQL functions, and statements that are changed or refused |
@@ -30,6 +31,7 @@ mod server;
 mod session;
 mod sql;
 mod storage;
+mod wal;
 
 use pgrx::pg_sys;
 
@@ -76,6 +78,11 @@ pub extern "C-unwind" fn _PG_init() {
     huge_pages::install();
     memory::sizing::install();
     read_lease::install();
+    wal::channel::install();
+    if wal::channel::get().is_some() {
+        wal::flush_notices::install();
+        wal::recycling::install();
+    }
     session::audit::install();
     install_hooks();
     storage_manager::install(table);
@@ -110,6 +117,7 @@ fn install_hooks() {
     hooks::before_authentication::install();
     hooks::client_authentication::install();
     hooks::emit_log::install();
+    hooks::epoll_wait::install();
     hooks::planner::install();
     hooks::set_rel_pathlist::install();
     hooks::create_upper_paths::install();

@@ -10,6 +10,7 @@ use crate::memory::sizing;
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::session::{audit, authentication, builtin_hba, handover, pooling, send_guard, shipper_login};
 use crate::sql::physical_backups;
+use crate::wal::walsender;
 
 static mut PREVIOUS: AuthenticationHook = None;
 
@@ -49,6 +50,7 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
             }
         }
         send_guard::begin();
+        walsender::begin();
         if is_authenticated && handover::is_enabled() {
             handover::take_client(port.cast());
         }

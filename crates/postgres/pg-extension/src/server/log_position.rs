@@ -10,6 +10,7 @@ use pgrx::pg_sys;
 use units::Lsn;
 
 use crate::memory::shared_memory;
+use crate::wal::channel;
 
 const PAGE_BYTES: u64 = pg_sys::XLOG_BLCKSZ as u64;
 /// `SizeOfXLogShortPHD` and `SizeOfXLogLongPHD`: what stands on a log page before the first record.
@@ -107,6 +108,11 @@ pub fn durable() -> Lsn {
     if let Some(end) = replayed() {
         return end;
     }
+    // A promoted reader has replayed only durable WAL.
+    let promoted_at = Lsn::from_raw(shared_memory::replayed().load(Ordering::Acquire));
+    if let Some(channel) = channel::get() {
+        return channel.acknowledged.durable.load().max(promoted_at);
+    }
     // SAFETY: both are set before relations are used. The position is an aligned word that only grows, written under a
     // lock; reading it without that gives an older value at worst.
     unsafe {
@@ -115,10 +121,6 @@ pub fn durable() -> Lsn {
             return flushed();
         }
         let position = &raw const (*pg_sys::WalSndCtl).lsn[pg_sys::SYNC_REP_WAIT_FLUSH as usize];
-        Lsn::from_raw(
-            position
-                .read_volatile()
-                .max(shared_memory::replayed().load(Ordering::Acquire)),
-        )
+        Lsn::from_raw(position.read_volatile()).max(promoted_at)
     }
 }

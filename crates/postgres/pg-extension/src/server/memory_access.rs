@@ -1,7 +1,9 @@
 //! The process's addresses: the server's constant tables are writable for a moment, and shared memory is mapped.
 
 use std::ffi::{c_int, c_void};
+use std::fs::File;
 use std::ops::Range;
+use std::os::fd::AsRawFd;
 use std::{io, ptr};
 
 use crate::server::errors;
@@ -45,6 +47,21 @@ pub fn map_shared(bytes: usize, flags: c_int, file: c_int) -> io::Result<*mut u8
         ))?;
         let place = room.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
         Ok(checked(libc::mmap(place, bytes, access, flags | libc::MAP_FIXED, file, 0))?.cast())
+    }
+}
+
+/// Maps the start of a file that the instance process writes.
+///
+/// # Safety
+/// The file must never be shorter than a `T`, which must consist of atomics for which any bytes are valid.
+pub unsafe fn map_read_only<T>(file: &File) -> io::Result<&'static T> {
+    let (bytes, file) = (size_of::<T>(), file.as_raw_fd());
+    // SAFETY: the mapping is new, page-aligned and never removed.
+    unsafe {
+        match libc::mmap(ptr::null_mut(), bytes, libc::PROT_READ, libc::MAP_SHARED, file, 0) {
+            libc::MAP_FAILED => Err(io::Error::last_os_error()),
+            mapped => Ok(&*mapped.cast()),
+        }
     }
 }
 

@@ -55,7 +55,6 @@ pub fn end_with_instance_process() {
         );
     }
     self_check::replace_import("prctl", libc::prctl as _, stay_armed as _);
-    self_check::replace_import("epoll_wait", libc::epoll_wait as _, sleep as _);
     let parent = parent_pid();
     if parent != instance {
         errors::die(
@@ -88,8 +87,11 @@ unsafe extern "C" fn stay_armed(
     }
 }
 
-/// The server's `epoll_wait`: each wait of a child for a latch or a socket. The postmaster's death ends it, by a pipe in the `set`.
-unsafe extern "C" fn sleep(set: c_int, events: *mut libc::epoll_event, count: c_int, limit_ms: c_int) -> c_int {
+/// Calls `epoll_wait`. The postmaster's death ends the wait, by a pipe in the `set`.
+///
+/// # Safety
+/// The arguments must be those of the server's call.
+pub unsafe fn sleep(set: c_int, events: *mut libc::epoll_event, count: c_int, limit_ms: c_int) -> c_int {
     // SAFETY: the server's own arguments, plain variables of this process, and system calls without memory; `errno` is put back.
     // Nobody who would miss an orderly end is left after the postmaster.
     unsafe {

@@ -17,6 +17,13 @@ pub const STORAGE_SCAN: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB8;
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
 pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
 
+/// The event that this process has reported. In a patched import, it tells what the server's call is for.
+#[inline]
+pub fn current() -> u32 {
+    // SAFETY: always points to a word of this process's own (`pgstat_report_wait_start`).
+    unsafe { pg_sys::my_wait_event_info.read_volatile() }
+}
+
 /// Shows a wait event for this process until it is dropped.
 pub struct ShownWait(());
 

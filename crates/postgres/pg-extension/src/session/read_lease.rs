@@ -5,12 +5,12 @@
 
 use std::ffi::{OsStr, c_int};
 use std::fs::File;
-use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
 
 use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
 use pgrx::pg_sys;
 
+use crate::server::memory_access::map_read_only;
 use crate::server::wait_events::READ_LEASE;
 use crate::server::{errors, process};
 
@@ -25,22 +25,8 @@ pub fn install() {
 }
 
 fn map(path: &OsStr) -> std::io::Result<&'static Deadline> {
-    let (file, bytes) = (File::open(path)?, size_of::<Deadline>());
-    // SAFETY: the mapping is new, page-aligned and never removed. The instance process never truncates the file, and any bytes
-    // are a valid deadline.
-    unsafe {
-        match libc::mmap(
-            std::ptr::null_mut(),
-            bytes,
-            libc::PROT_READ,
-            libc::MAP_SHARED,
-            file.as_raw_fd(),
-            0,
-        ) {
-            libc::MAP_FAILED => Err(std::io::Error::last_os_error()),
-            mapped => Ok(&*mapped.cast()),
-        }
-    }
+    // SAFETY: the instance process never truncates the file, and any bytes are a valid deadline.
+    unsafe { map_read_only(&File::open(path)?) }
 }
 
 /// Precedes every statement.
