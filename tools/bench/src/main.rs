@@ -110,8 +110,10 @@ enum Command {
     Global(global::Sizes),
     /// More clients than backends, beside PgBouncer.
     Clients(clients::Sizes),
-    /// What a retention window and a backup cost, and how long clones, backtracks and restores take.
+    /// What a retention window and a backup cost, and how long clones and backtracks take.
     Time(time::Sizes),
+    /// How soon a cluster that is restored from S3 answers, and how fast it is in its first seconds.
+    Restore(time::restore::Size),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
@@ -143,6 +145,7 @@ fn main() -> Result<()> {
         Some(Command::Global(sizes)) => return global::run(sizes),
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
+        Some(Command::Restore(size)) => return time::restore::run(size),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),

@@ -2,6 +2,7 @@
 
 mod backup;
 mod forks;
+pub mod restore;
 mod window;
 
 use std::time::Instant;
@@ -29,7 +30,7 @@ pub struct Sizes {
     /// For how long `pgbench` fills the window before its cost is measured.
     #[arg(long, default_value_t = 1200)]
     seconds: u32,
-    /// `pgbench` scale of what is cloned, backtracked and restored, some 15 MB each.
+    /// `pgbench` scale of what is cloned, backtracked and backed up, some 15 MB each.
     #[arg(long, default_value_t = 200)]
     scale: u32,
 }
