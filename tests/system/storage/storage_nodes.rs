@@ -97,6 +97,23 @@ fn copies_move_under_load_and_nothing_is_lost() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_wiped_node_needs_no_spare_after_the_volume_has_grown() -> Result<()> {
+    let mut cluster = Cluster::prepare("wiped-and-grown", &[])?.without_reader();
+    cluster.start_with(&["--group-size", "32MiB", "--stripe-size", "1MiB"])?;
+    cluster.borealis(&["stop", "storage-1"])?;
+    std::fs::remove_dir_all(cluster.directory().join("storage/storage-1"))?;
+    let groups = |cluster: &Cluster| cluster.status_with("the groups", |status| status["volume"]["groups"].as_u64());
+    let groups_before = groups(&cluster)?;
+    cluster.borealis(&["start", "storage-1"])?;
+    cluster.sql("CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 5000)")?;
+    cluster.wait_for("another group", SOON, |cluster| Ok(groups_before < groups(cluster)?))?;
+
+    cluster.borealis(&["storage", "replace", "storage-1"])?;
+    let is_whole = |cluster: &Cluster| Ok(cluster.storage_node("storage-1")?["lost"] == 0);
+    cluster.wait_for("no segment to be lost", SOON, is_whole).map(drop)
+}
+
 /// By itself, after the time that `up --replace-after` names; and what was added is there again after `down` and `up`.
 #[test]
 fn a_node_that_stays_away_is_replaced_by_itself() -> Result<()> {

@@ -120,6 +120,11 @@ fn others_suffice(group: &GroupDescriptor, leaving: &MemberDescriptor, nodes: &N
     group.membership().writable(&stay.collect())
 }
 
+/// Whether a node other than its own could take a segment.
+pub fn has_other_node(group: &GroupDescriptor, member: &MemberDescriptor, nodes: &[StorageNode]) -> bool {
+    spare(group, member, &NodeIndex::new(nodes), false, &vec![0; nodes.len()]).is_some()
+}
+
 /// The node that is to get the new segment: the least exposed one of the same zone without a segment of the group, and among those
 /// the least loaded. The same node qualifies only if it has lost its segment, and comes last among equally exposed ones.
 pub(crate) fn spare<'a>(

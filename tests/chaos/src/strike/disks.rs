@@ -107,15 +107,7 @@ impl Hand<'_> {
         self.small.take_if(|(small, _)| *small == node);
         self.wipe(node)?;
         self.must(&["start", &name])?;
-        let replaced = self.must_within(&["storage", "replace", &name], REPLACE_LIMIT);
-        // If the volume has grown since the start, the node also has an intact segment, which only a spare node could take.
-        let lacks_spare = replaced
-            .as_ref()
-            .is_err_and(|error| error.to_string().contains("no other storage node"));
-        if lacks_spare && self.cluster.storage_node(&name)?["lost"] == 0 {
-            return self.must(&["storage", "keep", &name]);
-        }
-        replaced
+        self.must_within(&["storage", "replace", &name], REPLACE_LIMIT)
     }
 
     /// Removes all files of a node that is stopped.

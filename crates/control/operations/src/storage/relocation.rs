@@ -2,7 +2,7 @@
 //!
 //! The metadata store keeps a node's desired state, and the writers move its segments whether or not the caller waits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -14,6 +14,9 @@ use control_api::storage::{
 };
 use control_api::{Plan, fail, require};
 use metadata_store::message::DesiredNodeState;
+use units::SegmentId;
+use volume::placement::has_other_node;
+use wire_format::Request;
 
 use super::nodes::{control_unavailable, describe, find, roster, segments};
 use crate::context::{Change, Context, block_on};
@@ -28,7 +31,7 @@ const MIB: u64 = 1 << 20;
 impl Change for ReplaceStorageNode {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let name = &running_node(context, &self.name)?.name;
-        let held = block_on(held_segments(context.home, name))?;
+        let held = block_on(segments_to_replace(context, name))?;
         let count = held.iter().map(|(_, segments)| segments.len()).sum();
         Ok(Plan::new(format!("rebuild {} of {name}", segments(count))))
     }
@@ -102,18 +105,63 @@ async fn set_desired_state(layout: &Layout, name: &str, state: DesiredNodeState)
     stored.with_context(control_unavailable)
 }
 
-/// The clusters that have segments on a node, each with the identifiers of those segments.
-async fn held_segments(home: &Layout, name: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
-    let held = probe::copies_of_clusters(home, name).await;
-    let mut held = held.with_context(control_unavailable)?;
-    require!(!held.is_empty(), InvalidState, "there is no volume yet"; "try again when `borealis status` shows one");
-    held.retain(|(_, segments)| !segments.is_empty());
-    Ok(held)
+/// The clusters that have segments to replace on a node, each with the identifiers of those segments.
+///
+/// A node that has returned with an empty disk may have received segments since. It keeps those that no other node could take.
+async fn segments_to_replace(context: &Context<'_>, name: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
+    let volumes = probe::volumes(context.home).await.with_context(control_unavailable)?;
+    require!(!volumes.is_empty(), InvalidState, "there is no volume yet"; "try again when `borealis status` shows one");
+    // The node is asked second, so that a segment that is created in between does not seem to be missing.
+    let stored = stored_segments(context, name).await?;
+    let mut listed = volumes.iter().flat_map(|(_, volume)| volume.listed());
+    let has_lost_segments = listed.any(|member| member.node == name && !stored.contains_key(&member.segment));
+    let nodes = Vec::from_iter(
+        roster(context.home)
+            .await?
+            .nodes
+            .iter()
+            .filter_map(compute::fleet::storage_node),
+    );
+    let (mut replaced, mut kept_count) = (Vec::new(), 0);
+    for (layout, volume) in &volumes {
+        let mut leaving = BTreeSet::new();
+        for group in &volume.groups {
+            for member in group.all_members().iter().filter(|member| member.node == name) {
+                let is_intact = stored.get(&member.segment) == Some(&true);
+                if has_lost_segments && is_intact && !has_other_node(group, member, &nodes) {
+                    kept_count += 1;
+                } else {
+                    leaving.insert(member.segment.to_string());
+                }
+            }
+        }
+        replaced.extend((!leaving.is_empty()).then(|| (layout.clone(), leaving)));
+    }
+    if 0 < kept_count {
+        context.note(format!(
+            "{name} keeps {} that it has not lost, because its zone has no spare",
+            segments(kept_count)
+        ));
+    }
+    Ok(replaced)
+}
+
+/// The segments that a node has, each with whether it is intact. A node that does not answer has none.
+async fn stored_segments(context: &Context<'_>, name: &str) -> Result<BTreeMap<SegmentId, bool>> {
+    match probe::ask_node(&probe::caller(context.home)?, name, &Request::Status).await {
+        Ok(status) => Ok(status.segments.iter().map(|one| (one.segment, one.vouches)).collect()),
+        Err(error) => {
+            if let Some(fault) = error.fault() {
+                context.note(format!("{name} does not answer: {fault}"));
+            }
+            Ok(BTreeMap::new())
+        }
+    }
 }
 
 async fn replace(context: &Context<'_>, node: &StorageEntry, waits: bool) -> Result<RelocationState> {
     let name = &node.name;
-    let held = held_segments(context.home, name).await?;
+    let held = segments_to_replace(context, name).await?;
     if held.is_empty() {
         return Ok(RelocationState::NotNeeded);
     }
