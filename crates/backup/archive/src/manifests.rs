@@ -8,7 +8,7 @@ use crate::catalog::Catalog;
 use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
 use crate::format::Manifest;
-use crate::objects::{damaged, decode, present, tolerate_loss};
+use crate::objects::{READS_MAX, damaged, decode, present, read_each, tolerate_loss};
 use crate::ownership::Ownership;
 
 /// After this many lost manifests, a reader asks only for those that the store lists.
@@ -91,8 +91,13 @@ impl Catalog {
     pub(crate) fn load_at(store: &dyn Store, newest: Newest) -> Result<Catalog, ArchiveError> {
         let (mut catalog, mut increments, mut number) = (Catalog::default(), BTreeMap::new(), newest.manifest);
         let mut listed: Option<BTreeSet<u64>> = None;
+        let mut ahead = BTreeMap::new();
         while catalog.manifest.oldest_needed().max(1) <= number {
-            match tolerate_loss(read(store, number))? {
+            // The newest manifest tells how far back the chain goes.
+            if store.is_remote() && catalog.manifest.number != 0 && !ahead.contains_key(&number) {
+                ahead = read_chain(store, number, catalog.manifest.oldest_needed().max(1));
+            }
+            match tolerate_loss(ahead.remove(&number).unwrap_or_else(|| read(store, number)))? {
                 Ok(mut manifest) => {
                     increments.extend(manifest.increments.drain(..).map(|one| (one.number, one)));
                     number = match manifest.checkpoint {
@@ -150,6 +155,14 @@ pub(crate) fn count_up(store: &dyn Store, name: fn(u64) -> String, mut number: u
         number += 1;
     }
     Ok(number)
+}
+
+/// Reads a manifest together with the next ones that a reader needs if none of them is lost.
+fn read_chain(store: &dyn Store, newest: u64, oldest: u64) -> BTreeMap<u64, Result<Manifest, ArchiveError>> {
+    let chain = std::iter::successors(Some(newest), |number| number.checked_sub(Manifest::reach(*number)));
+    let numbers = Vec::from_iter(chain.take_while(|number| oldest <= *number).take(READS_MAX));
+    let manifests = read_each(&numbers, |number| read(store, *number));
+    manifests.map(|(number, manifest)| (*number, manifest)).collect()
 }
 
 pub(crate) fn read(store: &dyn Store, number: u64) -> Result<Manifest, ArchiveError> {

@@ -11,7 +11,7 @@ use crate::error::ArchiveError;
 use crate::format::ObjectName;
 
 /// Objects that are read at once.
-const READS_MAX: usize = 16;
+pub(crate) const READS_MAX: usize = 16;
 
 /// SHA-256 of an object.
 pub(crate) fn digest(content: &[u8]) -> [u8; 32] {
@@ -107,10 +107,10 @@ pub(crate) fn damaged(name: &str, why: &str) -> ArchiveError {
 }
 
 /// What `read` makes of each object, in their order. It reads several at once: a store takes long to begin an answer.
-pub fn read_each<'a, T: Send + 'a>(
-    names: &'a [ObjectName],
-    read: impl Fn(&ObjectName) -> T + Sync + 'a,
-) -> impl Iterator<Item = (&'a ObjectName, T)> {
+pub fn read_each<'a, N: Sync, T: Send + 'a>(
+    names: &'a [N],
+    read: impl Fn(&N) -> T + Sync + 'a,
+) -> impl Iterator<Item = (&'a N, T)> {
     names.chunks(READS_MAX).flat_map(move |names| {
         let read = &read;
         if let [name] = names {

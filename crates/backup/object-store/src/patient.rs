@@ -116,6 +116,10 @@ impl<S: Store> Store for Patient<S> {
     fn link(&self, name: &str, seconds: u64) -> Option<String> {
         self.store.link(name, seconds)
     }
+
+    fn is_remote(&self) -> bool {
+        self.store.is_remote()
+    }
 }
 
 #[cfg(test)]

@@ -192,6 +192,10 @@ impl Store for Bucket {
         let url = transport::block_on(async move { s3.signed_url(http::Method::GET, &path, lifetime).await });
         url.ok().map(String::from)
     }
+
+    fn is_remote(&self) -> bool {
+        true
+    }
 }
 
 #[cfg(test)]

@@ -30,6 +30,11 @@ pub trait Store: Send + Sync {
     fn link(&self, _name: &str, _seconds: u64) -> Option<String> {
         None
     }
+
+    /// Whether each request takes a round trip, so that it pays to read objects together that may not be needed.
+    fn is_remote(&self) -> bool {
+        false
+    }
 }
 
 /// What an object has of these bytes.
