@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -20,12 +20,15 @@ pub struct Process {
 
 /// State, parent and start time of a process.
 pub(crate) fn stat(pid: u32) -> Option<(char, u32, u64)> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The watchdog calls this for every backend. One read returns all the fields that are needed.
+    let (mut file, mut bytes) = (std::fs::File::open(format!("/proc/{pid}/stat")).ok()?, [0; 1024]);
+    let length = file.read(&mut bytes).ok()?;
+    let text = String::from_utf8_lossy(&bytes[..length]);
     // The command's name stands in parentheses and may hold anything.
     let (_, rest) = text.rsplit_once(')')?;
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    let state = fields.first()?.chars().next()?;
-    Some((state, fields.get(1)?.parse().ok()?, fields.get(19)?.parse().ok()?))
+    let mut fields = rest.split_ascii_whitespace();
+    let state = fields.next()?.chars().next()?;
+    Some((state, fields.next()?.parse().ok()?, fields.nth(17)?.parse().ok()?))
 }
 
 impl Process {

@@ -10,7 +10,7 @@ use crate::process::{Process, descendants, stat};
 impl Process {
     /// Whether a signal or a debugger holds it at this moment.
     pub fn is_stopped_or_traced(&self) -> bool {
-        stat(self.pid()).is_some_and(|(state, _, _)| matches!(state, 'T' | 't'))
+        is_stopped_or_traced(self.pid())
     }
 
     /// Whether every thread is in an interruptible sleep, so that none waits for a CPU or a disk.
@@ -32,17 +32,29 @@ impl Process {
 
     /// The processes that its main thread has started.
     pub fn children(&self) -> Vec<Process> {
+        self.child_pids().into_iter().filter_map(Process::of).collect()
+    }
+
+    /// Those of them that a signal or a debugger holds at this moment.
+    pub fn stopped_or_traced_children(&self) -> Vec<Process> {
+        let held = self.child_pids().into_iter().filter(|pid| is_stopped_or_traced(*pid));
+        held.filter_map(Process::of).collect()
+    }
+
+    fn child_pids(&self) -> Vec<u32> {
         let pid = self.pid();
         match std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")) {
-            Ok(pids) => pids
-                .split_whitespace()
-                .filter_map(|pid| Process::of(pid.parse().ok()?))
-                .collect(),
+            Ok(pids) => pids.split_whitespace().filter_map(|pid| pid.parse().ok()).collect(),
             Err(_) if Path::new("/proc/thread-self/children").exists() => Vec::new(),
             // The kernel was built without CONFIG_PROC_CHILDREN.
             Err(_) => {
                 let is_child = |process: &Process| stat(process.pid()).is_some_and(|(_, parent, _)| parent == pid);
-                descendants(pid).into_iter().flatten().filter(is_child).collect()
+                descendants(pid)
+                    .into_iter()
+                    .flatten()
+                    .filter(is_child)
+                    .map(|child| child.pid())
+                    .collect()
             }
         }
     }
@@ -52,4 +64,8 @@ impl Process {
         let line = std::fs::read(format!("/proc/{}/cmdline", self.pid())).unwrap_or_default();
         String::from_utf8_lossy(&line).replace('\0', " ").trim_end().to_owned()
     }
+}
+
+fn is_stopped_or_traced(pid: u32) -> bool {
+    stat(pid).is_some_and(|(state, _, _)| matches!(state, 'T' | 't'))
 }

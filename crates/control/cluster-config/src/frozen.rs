@@ -30,7 +30,7 @@ pub fn find(daemon: Process) -> Option<Frozen> {
     let check = |process: Process, role| process.is_stopped_or_traced().then_some(Frozen { process, role });
     let check_server = |server: Process| {
         check(server, "server").or_else(|| {
-            let mut frozen = server.children().into_iter().filter(Process::is_stopped_or_traced);
+            let mut frozen = server.stopped_or_traced_children().into_iter();
             frozen.find_map(|process| essential_role(&process.title()).map(|role| Frozen { process, role }))
         })
     };
