@@ -63,6 +63,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use auto_pause::Rounds;
 use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
+use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::capacity::HostCapacity;
 use cluster_config::daemon::Kind;
 use cluster_config::hosts::Hosts;
@@ -295,6 +296,7 @@ impl Agent {
         if let Err(error) = self.cluster.store(&self.layout) {
             tracing::error!(%error, "cluster.store");
         }
+        refresh_proxy(&self.layout);
     }
 }
 

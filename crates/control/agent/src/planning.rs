@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::daemon::Kind;
 use cluster_config::engine_name::EngineFacts;
 use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
@@ -83,6 +84,9 @@ impl Agent {
                 instance.reader = assigned.readers.contains(&instance.name);
                 instance.retired = assigned.retired.contains(&instance.name);
             }
+        }
+        if !plan.changes.is_empty() {
+            refresh_proxy(&self.layout);
         }
         let mut changes = plan.changes.iter();
         changes.try_for_each(|change| self.perform(change, &previous))

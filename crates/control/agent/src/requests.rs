@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::engine_name::EngineFacts;
 use rustix::process::Signal;
 use supervision::Process;
@@ -34,6 +35,10 @@ pub(super) type Shared = Rc<RefCell<Agent>>;
 
 /// Carries out a request that concerns one cluster's daemons, or the host's if `agent` is the first cluster's.
 pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<Value> {
+    // These take an instance out of service without a plan and without a change of the cluster's file.
+    if matches!(request, AgentRequest::Kill { .. } | AgentRequest::Pause { .. }) {
+        refresh_proxy(&agent.borrow().layout);
+    }
     match request {
         AgentRequest::Kill { name } => json(kill(agent, &name).await?),
         AgentRequest::Stop { name } => json(stop(agent, &name).await?),

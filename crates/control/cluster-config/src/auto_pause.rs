@@ -7,7 +7,7 @@ use supervision::Process;
 use crate::hosts::{self, Hosts};
 use crate::layout::{Cluster, Layout};
 
-/// Makes the proxy of a paused cluster read the cluster's state at once. A proxy of an earlier release ignores it.
+/// Makes the proxy of a paused or steady cluster read the cluster's state at once. A proxy of an earlier release ignores it.
 pub const REFRESH_SIGNAL: Signal = Signal::URG;
 
 /// Whether an instance on this host is paused.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
 use control_api::membership::HostRole;
 use metadata_store::message::Instance;
-use proxy::{Members, Polling, ProxyConfig, Topology};
+use proxy::{Activity, Members, Polling, ProxyConfig, Topology};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -20,7 +20,7 @@ use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::network::Network;
 use cluster_config::probe::instance_status;
 
-/// Between two looks at the cluster.
+/// Between two looks at a cluster that is changing.
 pub const PAUSE: Duration = Duration::from_millis(100);
 /// Between two polls of an instance on another host, each of which costs a TLS connection.
 const REMOTE_PAUSE: Duration = Duration::from_millis(500);
@@ -57,7 +57,7 @@ pub(crate) async fn follow(
                     Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
                     None => ask_all(&layout, &cluster).await,
                 };
-                polling.set_slow_interval(slow_interval(&layout, &cluster, hosts.as_ref(), &answers));
+                polling.set_activity(activity(&layout, &cluster, hosts.as_ref(), &answers));
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let available = eligible(&answers, primary.is_remote());
@@ -81,20 +81,32 @@ pub(crate) fn follow_signals(polling: Polling) -> Result<()> {
     Ok(())
 }
 
-fn slow_interval(
-    layout: &Layout,
-    cluster: &Cluster,
-    hosts: Option<&Hosts>,
-    answers: &[Answer<'_>],
-) -> Option<Duration> {
+fn activity(layout: &Layout, cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>]) -> Activity {
     let is_paused_writer = |(entry, status): &Answer<'_>| !entry.reader && status.is_paused;
     match hosts {
-        Some(_) => answers
-            .iter()
-            .any(is_paused_writer)
-            .then_some(PAUSED_INTERVAL_WITH_HOSTS),
-        None => is_paused_here(layout, cluster, None).then_some(PAUSED_INTERVAL),
+        Some(_) if answers.iter().any(is_paused_writer) => Activity::Paused(PAUSED_INTERVAL_WITH_HOSTS),
+        None if is_paused_here(layout, cluster, None) => Activity::Paused(PAUSED_INTERVAL),
+        None if cluster.is_stopped || are_all_healthy(cluster, answers) => Activity::Steady,
+        _ => Activity::Changing,
     }
+}
+
+fn are_all_healthy(cluster: &Cluster, answers: &[Answer<'_>]) -> bool {
+    let is_healthy = |(_, status): &Answer<'_>| {
+        status.state == InstanceState::Available
+            && status.hears_writer != Some(false)
+            && status.lag_ms <= Some(LAG_MS_MAX)
+    };
+    answers.len() == polled(cluster).count() && answers.iter().all(is_healthy)
+}
+
+/// The instances whose status the proxy of a single host needs.
+fn polled(cluster: &Cluster) -> impl Iterator<Item = &InstanceEntry> {
+    let has_members = cluster.reader_port.is_some() || !cluster.endpoints.is_empty();
+    cluster
+        .instances
+        .iter()
+        .filter(move |entry| has_members && !entry.retired)
 }
 
 /// What the files say, before any instance has answered.
@@ -150,20 +162,12 @@ fn latest_answers<'a>(
 }
 
 async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
-    if cluster.reader_port.is_none() && cluster.endpoints.is_empty() {
-        return Vec::new();
-    }
     // All at once: one that hangs does not add its patience to that of the others.
     let ask = |entry: &InstanceEntry| {
         let (layout, name) = (layout.clone(), entry.name.clone());
         tokio::spawn(async move { instance_status(&layout, &name).await })
     };
-    let asked: Vec<_> = cluster
-        .instances
-        .iter()
-        .filter(|entry| !entry.retired)
-        .map(|entry| (entry, ask(entry)))
-        .collect();
+    let asked: Vec<_> = polled(cluster).map(|entry| (entry, ask(entry))).collect();
     let mut answers = Vec::new();
     for (entry, answer) in asked {
         if let Ok(Ok(status)) = answer.await {

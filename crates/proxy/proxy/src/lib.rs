@@ -42,7 +42,7 @@ pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
 pub use hosts::regions::Regions;
 pub use hosts::topology::Topology;
-pub use polling::Polling;
+pub use polling::{Activity, Polling};
 pub use rebalancing::Rebalancing;
 pub use sessions::{ClientSession, Selection, Termination};
 pub use spread::Members;

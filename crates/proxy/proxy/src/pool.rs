@@ -89,7 +89,7 @@ impl Pools {
     /// Ends each backend that was free for this long, for ever.
     pub(crate) async fn retire_after(self: Arc<Pools>, idle: Duration, polling: Polling) {
         loop {
-            polling.wait(TICK).await;
+            polling.tick(TICK).await;
             let pools: Vec<_> = locked(&self.pools).values().cloned().collect();
             for pool in pools {
                 pool.change(|slots, now| now.checked_sub(idle).into_iter().for_each(|since| slots.retire(since)));
