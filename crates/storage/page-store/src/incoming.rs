@@ -9,12 +9,16 @@
 //! - Layers are in the manifest when [`PageStore::take_versions`] answers for the last answer of a pass. What no manifest names
 //!   is gone at the next start.
 
+use std::sync::Arc;
+
 use units::SegmentId;
 use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ReadError;
+use crate::layer::Layer;
 use crate::layer::runs::{CheckedRun, checked_runs};
-use crate::layer::writer::LayerWriter;
+use crate::layer::writer::{LayerWriter, sync_layers};
+use crate::layer_change::LayerChange;
 use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
@@ -102,14 +106,24 @@ impl PageStore {
     fn finish_layers(&self, segment: &SegmentStore, incoming: &mut Incoming, part: PassPart) -> Result<(), ReadError> {
         let done = incoming.parts.values().filter(|expected| expected.is_none()).count();
         let ends = part.parts as usize <= done;
-        for place in &mut incoming.writers {
-            if let Some(writer) = place.take_if(|writer| ends || LAYER_BYTES <= writer.written()) {
-                let layer = writer.finish()?;
-                let taken = self.change_layers(segment, &[], layer, 0)?;
-                self.counters.rebuilt(taken.as_deref());
-                segment.note_late();
-            }
+        let is_due = |writer: &mut LayerWriter| ends || LAYER_BYTES <= writer.written();
+        let mut layers: Vec<Arc<Layer>> = Vec::new();
+        for writer in incoming.writers.iter_mut().filter_map(|place| place.take_if(is_due)) {
+            let finished = writer.finish_unsynced();
+            let layer = finished.inspect_err(|_| layers.iter().for_each(|layer| layer.make_obsolete()))?;
+            layers.extend(layer.map(Arc::new));
         }
+        if layers.is_empty() {
+            return Ok(());
+        }
+        // A change of the manifest costs four syncs, so the layers share one.
+        sync_layers(&*self.disk, &Vec::from_iter(layers.iter().map(Arc::as_ref)))?;
+        self.commit_layers(
+            &mut self.manifest.lock(),
+            &[LayerChange::of(segment, &[], layers.clone())],
+        )?;
+        layers.iter().for_each(|layer| self.counters.rebuilt(Some(layer)));
+        segment.note_late();
         Ok(())
     }
 }
