@@ -108,6 +108,7 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
         scan_link: ScanLink::new(&caller, name, &address),
         complete: Cell::new(Position::ZERO),
         late_at: Cell::new(None),
+        fetching_at: Cell::new(None),
     })
 }
 

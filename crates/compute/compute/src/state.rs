@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use node_link::CallError;
 use tokio::time::{Instant, timeout_at};
 use units::{Epoch, ForkKey, Lsn, PageKey, Position, RelationKey};
 use volume::stripes::Geometry;
-use wire_format::{CatalogEntry, CatalogKey, Request, Response, SentPage};
+use wire_format::{CatalogEntry, CatalogKey, Refusal, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
 use crate::latency::reply_time;
@@ -22,6 +23,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Another host may have failed silently, so the next segment is asked as well after this fraction of the time.
 const REMOTE_PATIENCE_SHARE: u32 = 5;
+/// How long a segment that waits for a backup is asked again.
+const FETCH_PATIENCE: Duration = Duration::from_millis(150);
 
 /// No copy could answer.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +64,7 @@ impl StateReader {
             while 0 < candidates.len() || !asked.is_empty() {
                 let mut pause = patience;
                 if let Some(copy) = candidates.next() {
-                    asked.add(copy.clone(), copy.link.call(request(copy)));
+                    asked.add(copy.clone(), call_while_fetching(copy, request(copy)));
                     if let Some(round_trip) = copy.link.remote_round_trip().filter(|_| 0 < candidates.len()) {
                         pause = reply_time(patience / REMOTE_PATIENCE_SHARE, round_trip);
                     }
@@ -164,6 +167,19 @@ impl StateReader {
             pages.extend(part.await?);
         }
         Ok(pages)
+    }
+}
+
+/// Stays with a segment that waits for a backup, because the next one would have to fetch the same blocks.
+async fn call_while_fetching(copy: &ReadCopy, request: Request) -> Result<Response, CallError> {
+    let began = Instant::now();
+    loop {
+        let response = copy.link.call(request.clone()).await?;
+        if !matches!(response, Response::Refused(Refusal::NotFetched { .. })) || FETCH_PATIENCE <= began.elapsed() {
+            return Ok(response);
+        }
+        copy.fetching_at.set(Some(Instant::now()));
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

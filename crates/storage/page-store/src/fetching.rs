@@ -9,22 +9,21 @@ use units::SegmentId;
 use wire_format::versions::Origin;
 
 use crate::error::ReadError;
-use crate::layer::{Layer, Piece};
+use crate::layer::{Claim, Layer};
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
-/// A piece that its holder is to fetch. Dropped before it is here, it is given out again.
+/// A piece, or a part of one, that its holder is to fetch. Dropped before it is here, it is given out again.
 pub struct Fetch {
     layer: Arc<Layer>,
-    number: usize,
-    piece: Piece,
+    claim: Claim,
     is_here: bool,
 }
 
 impl Fetch {
     /// Where it begins.
     pub fn origin(&self) -> Origin {
-        self.piece.origin
+        self.claim.blocks.origin
     }
 
     /// The number of its layer.
@@ -34,14 +33,13 @@ impl Fetch {
 
     /// How long it is.
     pub fn bytes(&self) -> u64 {
-        self.piece.bytes
+        self.claim.blocks.bytes
     }
 
-    fn of(layer: &Arc<Layer>, (number, piece): (usize, Piece)) -> Fetch {
+    fn of(layer: &Arc<Layer>, claim: Claim) -> Fetch {
         Fetch {
             layer: layer.clone(),
-            number,
-            piece,
+            claim,
             is_here: false,
         }
     }
@@ -50,7 +48,7 @@ impl Fetch {
 impl Drop for Fetch {
     fn drop(&mut self) {
         if !self.is_here {
-            self.layer.give_back(self.number);
+            self.layer.give_back(&self.claim);
         }
     }
 }
@@ -90,12 +88,12 @@ impl PageStore {
         layers.map_or(0, |layers| layers.iter().map(|layer| layer.unfetched_bytes()).sum())
     }
 
-    /// A piece for lack of which a read has failed.
+    /// Blocks for lack of which a read has failed.
     pub fn awaited_fetch(&self) -> Option<Fetch> {
         let layers = self.sparse_layers();
         layers
             .iter()
-            .find_map(|layer| Some(Fetch::of(layer, layer.take_awaited()?)))
+            .find_map(|layer| Some(Fetch::of(layer, layer.claim_awaited()?)))
     }
 
     /// Any other piece. Small layers come first, since every read looks into each layer; those that fail come last.
@@ -106,22 +104,22 @@ impl PageStore {
         layers.sort_by_cached_key(|layer| (layer.fetch_failures(), layer.file_bytes));
         layers
             .iter()
-            .find_map(|layer| Some(Fetch::of(layer, layer.take_absent()?)))
+            .find_map(|layer| Some(Fetch::of(layer, layer.claim_absent()?)))
     }
 
     /// `true`: the piece was fetched before, and is here. It is written again: after a sync that failed, what the operating system
     /// gives of a file need not be on the disk.
     pub fn find_fetched(&self, fetch: &mut Fetch) -> Result<bool, ReadError> {
-        let found = self.noting_fetch_loss(fetch, fetch.layer.read_piece(&fetch.piece))?;
-        self.take_fetched(fetch, &found)
+        let found = self.noting_fetch_loss(fetch, fetch.layer.read_piece(&fetch.claim.blocks))?;
+        found.map_or(Ok(false), |found| self.take_fetched(fetch, &found))
     }
 
     /// Takes what the archive gave. `false`: those are not the piece's bytes, and nothing has changed.
     pub fn take_fetched(&self, fetch: &mut Fetch, bytes: &[u8]) -> Result<bool, ReadError> {
-        if !self.noting_fetch_loss(fetch, fetch.layer.is_piece(&fetch.piece, bytes))? {
+        if !self.noting_fetch_loss(fetch, fetch.layer.is_piece(&fetch.claim.blocks, bytes))? {
             return Ok(false);
         }
-        let written = fetch.layer.write_piece(&fetch.piece, bytes);
+        let written = fetch.layer.write_piece(&fetch.claim.blocks, bytes);
         // Its segments may have been removed meanwhile, and the write made their file again. A segment goes before its files do, so
         // only without one does a read wait for the manifest, which is locked over syncs.
         let has_it =
@@ -131,7 +129,7 @@ impl PageStore {
         }
         written?;
         fetch.is_here = true;
-        fetch.layer.note_here(fetch.number).map(|()| true)
+        fetch.layer.note_here(&fetch.claim).map(|()| true)
     }
 
     /// A layer whose index or file is lost can never be filled: its segments are repaired from their peers.

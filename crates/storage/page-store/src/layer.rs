@@ -37,7 +37,7 @@ pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
 pub(crate) use check::Lost;
 pub(crate) use cursor::Cursor;
 pub(crate) use scan::{Scan, ScannedBlock};
-pub(crate) use sparse::Piece;
+pub(crate) use sparse::{Claim, Piece};
 
 pub(crate) const FOLDER: &str = "layers";
 pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";

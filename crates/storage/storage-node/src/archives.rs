@@ -35,6 +35,7 @@ pub(crate) struct Fetching {
     pub(crate) archives: Box<dyn Archives>,
     state: Mutex<State>,
     changed: Condvar,
+    demanded: Condvar,
 }
 
 #[derive(Default)]
@@ -43,6 +44,8 @@ struct State {
     waiting: Vec<(ReadWork, Instant)>,
     /// Counts the reads that began to wait, and the pieces that came.
     changes: u64,
+    /// A read may wait for blocks that no thread fetches yet.
+    has_demand: bool,
     /// By archive: the layer of the last piece of it, and why that could not be had.
     errors: BTreeMap<u64, (u64, String)>,
     /// When a read last began to wait.
@@ -55,6 +58,7 @@ impl Fetching {
             archives,
             state: Mutex::default(),
             changed: Condvar::new(),
+            demanded: Condvar::new(),
         }
     }
 
@@ -69,7 +73,7 @@ impl Fetching {
         self.changed.notify_all();
     }
 
-    /// Ends the current or the next [`Fetching::wait`] of each thread.
+    /// Ends the current or the next [`Fetching::wait`].
     pub(crate) fn wake(&self) {
         self.change(|_| {});
     }
@@ -78,6 +82,18 @@ impl Fetching {
     pub(crate) fn wait(&self, seen: &mut u64, limit: Duration) {
         let waited = (self.changed).wait_timeout_while(self.state(), limit, |state| state.changes == *seen);
         *seen = waited.unwrap_or_else(PoisonError::into_inner).0.changes;
+    }
+
+    /// Makes one thread look for blocks that reads wait for.
+    pub(crate) fn note_demand(&self) {
+        self.state().has_demand = true;
+        self.demanded.notify_one();
+    }
+
+    /// Waits for [`Fetching::note_demand`], `limit` at most.
+    pub(crate) fn wait_for_demand(&self, limit: Duration) {
+        let waited = (self.demanded).wait_timeout_while(self.state(), limit, |state| !state.has_demand);
+        waited.unwrap_or_else(PoisonError::into_inner).0.has_demand = false;
     }
 
     /// Has a read carried out when its pieces are here. Gives it back if too many wait.

@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::{copies, reads, upkeep};
 
 /// Threads for the pieces that reads wait for, and for all others.
-const AWAITED_THREADS: u64 = 8;
+const AWAITED_THREADS: u64 = 16;
 const BACKGROUND_THREADS: u64 = 4;
 /// The latter rest for so long after a read has waited, and while a fork is made: they share the store, the disk and the processors.
 const GIVING_WAY: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The same for pages, within an instance's `hedge_ms`: after a longer silence it would have another copy fetch the piece, too.
-const PAGES_WAITING_LIMIT: Duration = Duration::from_millis(40);
+const PAGES_WAITING_LIMIT: Duration = Duration::from_millis(20);
 /// The time between two checks while there is nothing to fetch. A restore or a waiting read wakes the thread earlier.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a piece that could not be had.
@@ -60,6 +60,7 @@ pub(crate) fn run(node: &Arc<Node>, stop: &watch::Receiver<bool>) -> io::Result<
         };
         node.fetching.wait(&mut seen, pause);
         answer_waiting(node);
+        node.fetching.note_demand();
     }
     if let Some(is_wanted) = running {
         is_wanted.store(false, Ordering::Relaxed);
@@ -97,12 +98,15 @@ fn answer_waiting(node: &Node) {
     });
 }
 
+/// A thread that finds work wakes the next one, so only as many wake as there is work for.
 fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
-    let mut seen = 0;
     while is_wanted.load(Ordering::Relaxed) {
         match node.store.awaited_fetch() {
-            Some(piece) => fetch(node, piece, Ok(())),
-            None => node.fetching.wait(&mut seen, LOOK_PAUSE),
+            Some(piece) => {
+                node.fetching.note_demand();
+                fetch(node, piece, Ok(()));
+            }
+            None => node.fetching.wait_for_demand(IDLE_PAUSE),
         }
     }
 }

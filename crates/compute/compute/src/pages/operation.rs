@@ -63,6 +63,10 @@ impl Operation for PageRead {
     /// Segments that are known to be complete enough come first. Among those that are about equally busy, the own host comes first,
     /// and then the own zone.
     fn rank(&self, copies: &mut Vec<Rc<ReadCopy>>, needed: Lsn) {
+        // During a lazy restore one segment serves the group, because each of the others would fetch the same blocks again.
+        if copies.iter().any(|copy| copy.is_fetching()) && std::env::var_os("BOREALIS_TRY_SPREAD").is_none() {
+            copies.sort_by_key(|copy| (!copy.is_fetching(), copy.segment));
+        }
         copies.sort_by_key(|copy| {
             (
                 copy.is_suspect(),
@@ -89,6 +93,7 @@ impl Operation for PageRead {
                 Ok(Response::Refused(Refusal::NotFetched { what })) => attempt.not_fetched.replace(Some(what)),
                 response => return response,
             };
+            copy.fetching_at.set(Some(Instant::now()));
             sleep_until(again).await;
         }
     }

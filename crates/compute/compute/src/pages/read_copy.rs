@@ -13,6 +13,8 @@ use crate::scan_link::ScanLink;
 
 /// How long a late segment is avoided at most. By then its link has noticed if the host is silent.
 const AVOIDED_MAX: Duration = Duration::from_secs(4);
+/// How long a segment counts as fetching from a backup after it has reported that.
+const FETCHING_FOR: Duration = Duration::from_secs(10);
 
 /// A copy that pages are read from.
 pub struct ReadCopy {
@@ -32,6 +34,8 @@ pub struct ReadCopy {
     pub complete: Cell<Position>,
     /// When a reply was last overdue.
     pub(crate) late_at: Cell<Option<Instant>>,
+    /// When it last reported that a read waits for a backup.
+    pub(crate) fetching_at: Cell<Option<Instant>>,
 }
 
 impl ReadCopy {
@@ -46,6 +50,7 @@ impl ReadCopy {
             scan_link,
             complete: Cell::new(Position::ZERO),
             late_at: Cell::new(None),
+            fetching_at: Cell::new(None),
         })
     }
 
@@ -59,6 +64,11 @@ impl ReadCopy {
         if self.link.distance() != Distance::SameHost {
             self.late_at.set(Some(Instant::now()));
         }
+    }
+
+    /// Whether it has recently had to fetch from a backup for a read.
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.fetching_at.get().is_some_and(|at| at.elapsed() < FETCHING_FOR)
     }
 
     /// Whether it was late just now and its node still owes a reply.

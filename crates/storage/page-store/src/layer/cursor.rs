@@ -39,9 +39,11 @@ impl<'a> Cursor<'a> {
         let blocks = layer.blocks_of(first, last)?;
         // Most blocks of a long history are never read, so nothing waits for them.
         if layer.is_sparse() && blocks.len() <= FEW_BLOCKS * (count as usize + 1) {
+            let mut required = Ok(());
             for (_, block) in &blocks {
-                layer.require_fetched(block.offset..block.end())?;
+                required = required.and(layer.require_fetched(block.offset..block.end()));
             }
+            required?;
         }
         Ok((!blocks.is_empty()).then(|| Cursor {
             layer,

@@ -1,7 +1,8 @@
 //! A sparse layer: some of its blocks are still in an archive. The file has their places, and behind its footer says where each lies.
 //!
 //! Invariants:
-//! - No block is read before its piece is known to be in the file. After a start none is: each is looked at again.
+//! - No block is read before it is known to be in the file. After a start none is: each is looked at again.
+//! - No two claims have the same slice, so none is left when a piece is complete.
 //! - The list of pieces is cut off the file only after all of them are durable. From then on it is a layer like any other.
 
 use std::collections::VecDeque;
@@ -12,13 +13,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use wire_format::layout;
 use wire_format::versions::Origin;
 
-use super::{Layer, file_name, read_at};
+use super::{BlockEntry, Layer, file_name, read_at};
 use crate::error::ReadError;
 use crate::lock::locked;
 
 pub(super) const MAGIC: &[u8; 8] = b"BORSPAR1";
 /// Bytes of a piece, about: a store gives so many in less time than it takes to begin its answer.
-pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 100 } else { 1 << 20 };
+pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 400 } else { 1 << 20 };
+/// A read fetches only the slices of a piece that it needs. A piece has up to eight, each of at least this length.
+const SLICE_BYTES_MIN: u64 = PIECE_BYTES / Slices::BITS as u64;
+/// No block begins with these bytes, and every place that was not written does.
+const HOLE: [u8; 4] = [0; 4];
 /// Bytes that are written before they are made durable: a sync of the journal does not wait for more.
 const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 
@@ -46,16 +51,49 @@ impl Piece {
             follows && has_blocks && 0 < piece.bytes && free <= end
         })
     }
+
+    /// The slices that have any of these bytes of the file.
+    fn slices(&self, bytes: &Range<u64>) -> Slices {
+        let (start, end) = (bytes.start.max(self.at), bytes.end.min(self.at + self.bytes));
+        if end <= start {
+            return 0;
+        }
+        let slice_bytes = self.bytes.div_ceil(Slices::BITS.into()).max(SLICE_BYTES_MIN);
+        let [first, last] = [start, end - 1].map(|at| (at - self.at) / slice_bytes);
+        (first..=last).fold(0, |slices, slice| slices | (1 << slice))
+    }
+
+    fn all_slices(&self) -> Slices {
+        self.slices(&(0..u64::MAX))
+    }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Absent,
-    /// A read waits for it.
-    Awaited,
-    /// Somebody fetches it.
-    Taken,
-    Here,
+/// One bit for each slice of a piece.
+type Slices = u8;
+
+/// The lowest of these slices, and those that follow it without a gap.
+fn first_run(slices: Slices) -> Slices {
+    let lowest = slices & slices.wrapping_neg();
+    slices & !slices.wrapping_add(lowest)
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct State {
+    /// Reads wait for these, and they are not claimed yet.
+    awaited: Slices,
+    claimed: Slices,
+    present: Slices,
+    /// All slices are present, and the piece no longer counts as unfetched.
+    is_complete: bool,
+}
+
+/// Consecutive slices of a piece, which one thread fetches until [`Layer::note_here`] or [`Layer::give_back`].
+pub(crate) struct Claim {
+    number: usize,
+    slices: Slices,
+    is_awaited: bool,
+    /// The blocks that cover them.
+    pub(crate) blocks: Piece,
 }
 
 /// The pieces of a layer that came from an archive; none once all are here.
@@ -69,6 +107,7 @@ pub(super) struct Unfetched {
 #[derive(Default)]
 struct Pieces {
     all: Vec<(Piece, State)>,
+    /// The pieces that have awaited slices.
     awaited: VecDeque<usize>,
     /// Where the search for one that nobody waits for goes on: a piece that cannot be had keeps no other back.
     next: usize,
@@ -83,7 +122,7 @@ impl Unfetched {
             is_any: AtomicBool::new(!pieces.is_empty()),
             pieces: Mutex::new(Pieces {
                 absent_bytes: pieces.iter().map(|piece| piece.bytes).sum(),
-                all: pieces.into_iter().map(|piece| (piece, State::Absent)).collect(),
+                all: pieces.into_iter().map(|piece| (piece, State::default())).collect(),
                 ..Pieces::default()
             }),
         }
@@ -121,11 +160,13 @@ impl Layer {
             if bytes.end <= piece.at {
                 break;
             }
-            if *state == State::Absent {
-                *state = State::Awaited;
+            let missing = piece.slices(&bytes) & !state.present;
+            let unclaimed = missing & !state.claimed;
+            if state.awaited == 0 && unclaimed != 0 {
                 awaited.push_back(number);
             }
-            if *state != State::Here {
+            state.awaited |= unclaimed;
+            if missing != 0 {
                 let archive = piece.origin.archive;
                 required = Err(ReadError::NotFetched { archive });
             }
@@ -133,38 +174,67 @@ impl Layer {
         required
     }
 
-    /// A piece that a read waits for, and its number. It is the caller's until [`Layer::give_back`].
-    pub(crate) fn take_awaited(&self) -> Option<(usize, Piece)> {
-        let mut pieces = locked(&self.unfetched.pieces);
-        let number = pieces.awaited.pop_front()?;
-        Some(pieces.take(number))
+    /// Claims slices that a read waits for.
+    pub(crate) fn claim_awaited(&self) -> Option<Claim> {
+        let mut claim = locked(&self.unfetched.pieces).claim_awaited()?;
+        // If the index cannot be read, the check of the whole piece reports that.
+        if let Ok(Some(blocks)) = self.covering_blocks(&claim.blocks, claim.slices) {
+            claim.blocks = blocks;
+        }
+        Some(claim)
     }
 
-    /// The same, of one that nobody waits for.
-    pub(crate) fn take_absent(&self) -> Option<(usize, Piece)> {
+    /// The blocks of a piece that overlap these consecutive slices; `None` if the piece does not match the index.
+    fn covering_blocks(&self, piece: &Piece, slices: Slices) -> Result<Option<Piece>, ReadError> {
+        let (mut covering, mut at) = (None::<Piece>, piece.at);
+        for (number, block) in (piece.first_block..).zip(self.blocks_of_piece(piece)?) {
+            let bytes = u64::from(block.bytes);
+            if piece.slices(&(at..at + bytes)) & slices != 0 {
+                let offset = piece.origin.offset.saturating_add(at - piece.at);
+                let covering = covering.get_or_insert(Piece {
+                    at,
+                    bytes: 0,
+                    first_block: number,
+                    blocks_count: 0,
+                    origin: Origin { offset, ..piece.origin },
+                });
+                covering.bytes += bytes;
+                covering.blocks_count += 1;
+            }
+            at += bytes;
+        }
+        Ok(covering.filter(|_| at == piece.at + piece.bytes))
+    }
+
+    fn blocks_of_piece(&self, piece: &Piece) -> Result<Vec<BlockEntry>, ReadError> {
+        let first = piece.first_block as usize;
+        self.blocks.range(first..first + piece.blocks_count as usize)
+    }
+
+    /// Claims a whole piece that no read waits for.
+    pub(crate) fn claim_absent(&self) -> Option<Claim> {
         let mut pieces = locked(&self.unfetched.pieces);
         let mut numbers = (pieces.next..pieces.all.len()).chain(0..pieces.next);
-        let number = numbers.find(|number| pieces.all[*number].1 == State::Absent)?;
+        let is_free = |state: State| !state.is_complete && state.awaited == 0 && state.claimed == 0;
+        let number = numbers.find(|number| is_free(pieces.all[*number].1))?;
         pieces.next = number + 1;
-        Some(pieces.take(number))
+        let slices = pieces.all[number].0.all_slices();
+        Some(pieces.claim(number, slices))
     }
 
-    /// Nobody fetches the piece any more.
-    pub(crate) fn give_back(&self, number: usize) {
+    /// Ends a claim whose blocks have not arrived.
+    pub(crate) fn give_back(&self, claim: &Claim) {
         let pieces = &mut *locked(&self.unfetched.pieces);
-        if let Some((_, state @ State::Taken)) = pieces.all.get_mut(number) {
-            *state = State::Absent;
-            pieces.failures += 1;
-        }
+        pieces.all[claim.number].1.claimed &= !claim.slices;
+        pieces.failures += 1;
     }
 
-    /// Whether these are the bytes of a piece. No block begins with zeros, as an empty place does: its checksum alone might fit one.
+    /// Whether these are the bytes of a piece. A checksum alone might also fit a hole.
     pub(crate) fn is_piece(&self, piece: &Piece, bytes: &[u8]) -> Result<bool, ReadError> {
-        let first = piece.first_block as usize;
         let mut rest = bytes;
-        for block in self.blocks.range(first..first + piece.blocks_count as usize)? {
+        for block in self.blocks_of_piece(piece)? {
             match rest.split_at_checked(block.bytes as usize) {
-                Some((packed, behind)) if !packed.starts_with(&[0; 4]) && self.verify(&block, packed).is_ok() => {
+                Some((packed, behind)) if !packed.starts_with(&HOLE) && self.verify(&block, packed).is_ok() => {
                     rest = behind
                 }
                 _ => return Ok(false),
@@ -173,10 +243,15 @@ impl Layer {
         Ok(rest.is_empty() && bytes.len() as u64 == piece.bytes)
     }
 
-    /// What the file has in a piece's place.
-    pub(crate) fn read_piece(&self, piece: &Piece) -> Result<Vec<u8>, ReadError> {
-        let mut bytes = vec![0; piece.bytes as usize];
-        read_at(&*self.disk, &file_name(self.number), piece.at, &mut bytes).map(|()| bytes)
+    /// What the file has in a piece's place, unless that begins with a hole.
+    pub(crate) fn read_piece(&self, piece: &Piece) -> Result<Option<Vec<u8>>, ReadError> {
+        let read = |length: usize| {
+            let mut bytes = vec![0; length];
+            read_at(&*self.disk, &file_name(self.number), piece.at, &mut bytes).map(|()| bytes)
+        };
+        (read(HOLE.len())? != HOLE)
+            .then(|| read(piece.bytes as usize))
+            .transpose()
     }
 
     pub(crate) fn write_piece(&self, piece: &Piece, bytes: &[u8]) -> Result<(), ReadError> {
@@ -185,14 +260,12 @@ impl Layer {
         written.map_err(|error| ReadError::io(&name, &error))
     }
 
-    /// A piece that was taken is in the file: reads may have it.
-    pub(crate) fn note_here(&self, number: usize) -> Result<(), ReadError> {
+    /// Ends a claim whose blocks are in the file, so that reads may use them.
+    pub(crate) fn note_here(&self, claim: &Claim) -> Result<(), ReadError> {
         let (is_last, is_due) = {
             let pieces = &mut *locked(&self.unfetched.pieces);
-            let (piece, state) = &mut pieces.all[number];
-            *state = State::Here;
-            pieces.absent_bytes -= piece.bytes;
-            pieces.unsynced_bytes += piece.bytes;
+            pieces.note_present(claim);
+            pieces.unsynced_bytes += claim.blocks.bytes;
             let is_due = UNSYNCED_BYTES_MAX <= pieces.unsynced_bytes;
             pieces.unsynced_bytes %= UNSYNCED_BYTES_MAX;
             (pieces.absent_bytes == 0, is_due)
@@ -219,17 +292,61 @@ impl Layer {
 }
 
 impl Pieces {
-    fn take(&mut self, number: usize) -> (usize, Piece) {
+    fn claim_awaited(&mut self) -> Option<Claim> {
+        let number = *self.awaited.front()?;
+        let (piece, state) = self.all[number];
+        let slices = match state.claimed == 0 && self.is_in_demand(number) {
+            true => piece.all_slices(),
+            false => first_run(state.awaited),
+        };
+        if state.awaited & !slices == 0 {
+            self.awaited.pop_front();
+        }
+        Some(self.claim(number, slices))
+    }
+
+    /// Whether the rest of a piece is likely to be read soon: reads have returned to it, or continue from the piece before it.
+    fn is_in_demand(&self, number: usize) -> bool {
+        let (state, previous) = (self.all[number].1, self.all[..number].last());
+        let is_sequential = state.awaited & 1 != 0 && previous.is_some_and(|(_, previous)| previous.is_complete);
+        is_sequential
+            || std::env::var("BOREALIS_TRY_SLICES").map_or(1, |text| text.parse().unwrap())
+                <= state.present.count_ones()
+    }
+
+    fn claim(&mut self, number: usize, slices: Slices) -> Claim {
         let (piece, state) = &mut self.all[number];
-        *state = State::Taken;
-        (number, *piece)
+        assert_eq!(state.claimed & slices, 0, "a slice has one claim");
+        let is_awaited = state.awaited != 0;
+        state.claimed |= slices;
+        state.awaited &= !slices;
+        Claim {
+            number,
+            slices,
+            is_awaited,
+            blocks: *piece,
+        }
+    }
+
+    fn note_present(&mut self, claim: &Claim) {
+        let (piece, state) = &mut self.all[claim.number];
+        state.claimed &= !claim.slices;
+        state.present |= claim.slices;
+        // The last piece costs two syncs, for which no read waits: a background claim finds it in the file and completes it.
+        let is_deferred = claim.is_awaited && self.absent_bytes == piece.bytes;
+        if state.present == piece.all_slices() && !is_deferred {
+            state.is_complete = true;
+            self.absent_bytes -= piece.bytes;
+        }
     }
 
     /// After a sync that failed nobody knows what the disk has.
     fn forget(&mut self) {
-        for (piece, state) in self.all.iter_mut().filter(|(_, state)| *state == State::Here) {
-            *state = State::Absent;
-            self.absent_bytes += piece.bytes;
+        for (piece, state) in &mut self.all {
+            state.present = 0;
+            if std::mem::take(&mut state.is_complete) {
+                self.absent_bytes += piece.bytes;
+            }
         }
         self.failures += 1;
     }

@@ -109,7 +109,7 @@ fn a_read_fetches_what_it_needs_and_upkeep_takes_nothing_unfetched_for_damage() 
     let mut restore = Restore::new();
     let (store, all) = (&restore.target.store, restore.target.store.unfetched_bytes(SEGMENT));
     restore.check_page(2);
-    assert!((1..all).contains(&store.unfetched_bytes(SEGMENT)));
+    assert!((1..=all).contains(&store.unfetched_bytes(SEGMENT)));
     assert_eq!(store.scrub(&|_| true).expect("a good disk").damaged, 0);
     let horizon = restore.world.store.segment(SEGMENT).expect("it is there").horizon();
     horizon
@@ -126,7 +126,11 @@ fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
         let restore = Restore::new();
         assert!(!read(&restore), "nothing is fetched yet");
         let fetches: Vec<Fetch> = std::iter::from_fn(|| restore.target.store.awaited_fetch()).collect();
-        BTreeSet::from_iter(fetches.iter().map(|fetch| fetch.origin().offset))
+        BTreeSet::from_iter(
+            fetches
+                .iter()
+                .flat_map(|fetch| (fetch.origin().offset..).take(fetch.bytes() as usize)),
+        )
     };
     let of_marks = asked_by(&|Restore { target, .. }| {
         let segment = target.store.segment(SEGMENT).expect("it is there");
@@ -153,6 +157,33 @@ fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
         });
         assert!(of_marks.is_subset(&of_read));
     }
+}
+
+#[test]
+fn a_read_fetches_parts_of_pieces_and_waits_for_no_sync() {
+    let place = |fetch: &Fetch| (fetch.origin().offset, fetch.bytes());
+    let mut restore = Restore::new();
+    let store = &restore.target.store;
+    let pieces = BTreeSet::from_iter(
+        Vec::from_iter(std::iter::from_fn(|| store.next_fetch()))
+            .iter()
+            .map(place),
+    );
+    let read = store.read_pages(
+        SEGMENT,
+        &restore.world.path,
+        restore.target.complete.lsn,
+        FORK.page(2),
+        1,
+    );
+    assert_eq!(read, Err(ReadError::NotFetched { archive: 9 }));
+    let awaited = Vec::from_iter(std::iter::from_fn(|| store.awaited_fetch()));
+    assert!(awaited.iter().any(|fetch| !pieces.contains(&place(fetch))));
+    drop(awaited);
+    restore.target.disk.fail_syncs(true);
+    (0..7).for_each(|block| restore.check_page(block));
+    restore.target.disk.fail_syncs(false);
+    restore.check_whole();
 }
 
 #[test]
@@ -281,6 +312,26 @@ fn a_sparse_layer_that_rots_costs_the_vote_and_is_repaired_whole() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn fetches_may_end_or_fail_in_any_order(steps in prop::collection::vec((0..6u8, 0..1000usize), 0..200)) {
+        let (mut restore, mut running) = (Restore::new(), Vec::new());
+        let (store, at) = (&restore.target.store, restore.target.complete.lsn);
+        for (step, random) in steps {
+            let read = |store: &crate::PageStore| store.read_pages(SEGMENT, &restore.world.path, at, FORK.page(random as u32 % 7), 1);
+            let not_fetched = Err(ReadError::NotFetched { archive: 9 });
+            match step {
+                0 => prop_assert!([read(&restore.world.store), not_fetched].contains(&read(store))),
+                1 => running.extend(std::iter::from_fn(|| store.awaited_fetch()).take(3)),
+                2 => running.extend(store.next_fetch()),
+                _ if running.is_empty() => {}
+                3 => drop(running.swap_remove(random % running.len())),
+                _ => prop_assert!(restore.bring(running.swap_remove(random % running.len())).is_ok()),
+            }
+        }
+        drop(running);
+        restore.check_whole();
+    }
 
     #[test]
     fn no_power_cut_makes_a_wrong_page(steps in prop::collection::vec((0..4u8, any::<u64>()), 0..40)) {
