@@ -17,7 +17,8 @@ const HOT: &str = "
     statements::before_execution statements::note_completion log_position::durable
     planner::dispatch set_rel_pathlist::dispatch create_upper_paths::dispatch storage_manager::blocks
     executor_start::dispatch executor_end::dispatch object_access::dispatch drain::hold_if_late read_lease::wait
-    transaction::dispatch on_transaction_event commit_guard::hold_as_wrapped commit_guard::release
+    transaction::dispatch on_transaction_event commit_guard::hold_signals commit_guard::release
+    asynchronous::begin asynchronous::finish has_only_known_libraries
     load::accounting Statement::set QueryTable::charge normalize_into
     process_utility::dispatch wal::commit_wait flush_notices::kill recycling::pwrite log_position::flushed
 ";

@@ -87,6 +87,7 @@ export interface Region {
 }
 
 export interface Volume {
+  async_commit_window_ms: number | null;
   durable_lsn: string | null;
   size_bytes: number | null;
   groups: number;

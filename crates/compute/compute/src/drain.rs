@@ -11,6 +11,7 @@ use tokio::net::UnixStream;
 use wire_format::feed::{Drain, FeedEvent, FeedRequest};
 use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
 
+use crate::async_commits::NOT_DURABLE;
 use crate::socket::hear;
 
 /// Has a reader ask at once who the writer is. A process that does not listen for it yet ignores it.
@@ -26,6 +27,7 @@ pub async fn ask(feed_socket: &Path, step: Drain) -> io::Result<()> {
         stream.write_all(&encode_fed(&FeedRequest::Drain(step))).await?;
         match hear(&mut stream, &mut BytesMut::new(), HELLO_BYTES_MAX).await? {
             FeedEvent::Drained => Ok(()),
+            FeedEvent::Refused(why) => Err(io::Error::new(NOT_DURABLE, why)),
             other => Err(io::Error::other(format!("it answers {other:?}"))),
         }
     };

@@ -33,6 +33,7 @@
 //! | [`status`], [`pause_marker`], [`metrics`], `sampling` | what the instance tells about itself |
 
 pub mod activity;
+pub mod async_commits;
 mod backtrack;
 pub mod broker;
 pub mod capacity;

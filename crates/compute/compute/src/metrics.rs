@@ -28,6 +28,14 @@ telemetry::metrics! {
     pub(crate) LEASE_WAIT_SECONDS: Histogram<16> = Histogram::seconds("instance_read_lease_wait_seconds");
     /// Absolute difference between this host's clock and the volume's time, which is the median of the zones' clocks.
     pub(crate) CLOCK_SKEW_SECONDS: Sampled = Sampled::seconds("instance_clock_skew_seconds", &[]);
+    /// The loss window of asynchronous commits on a writer. With 0, all commits are synchronous.
+    pub(crate) ASYNC_WINDOW_SECONDS: Sampled = Sampled::seconds("instance_async_commit_window_seconds", &[]);
+    /// Commits that were acknowledged without waiting for the write quorum, since the server started.
+    pub(crate) ASYNC_COMMITS: Sampled = Sampled::counter("instance_async_commits_total", &[]);
+    /// Commits that would have been asynchronous, but waited because the loss window was full or suspended.
+    pub(crate) ASYNC_WAITS: Sampled = Sampled::counter("instance_async_commit_waits_total", &[]);
+    /// WAL between the durable LSN and the last asynchronous commit, which a crash could lose.
+    pub(crate) ASYNC_PENDING_BYTES: Sampled = Sampled::gauge("instance_async_commit_pending_bytes", &[]);
     /// The current writer epoch.
     pub(crate) EPOCH: Sampled = Sampled::gauge("instance_epoch", &[]);
     /// Writer epochs started. Each one performs volume recovery and starts the database server.

@@ -13,12 +13,15 @@ use units::Lsn;
 use wire_format::feed::{FeedEvent, FeedRequest};
 use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
 
+use crate::async_commits::NOT_DURABLE;
 use crate::socket::hear;
 
 /// How long a pin lasts at most.
 pub const PIN_LIMIT: Duration = Duration::from_secs(120);
 /// How long the writer may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// How much of that it waits for its asynchronous commits to become durable.
+pub(crate) const BARRIER_LIMIT: Duration = Duration::from_millis(1500);
 
 /// Keeps the floor until it is dropped.
 pub struct Pin {
@@ -38,6 +41,7 @@ impl Pin {
                     durable,
                     _connection: stream,
                 }),
+                FeedEvent::Refused(why) => Err(io::Error::new(NOT_DURABLE, why)),
                 other => Err(io::Error::other(format!("it answers {other:?}"))),
             }
         };

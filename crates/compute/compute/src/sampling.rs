@@ -14,6 +14,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     status.borrow_mut().forget_ended_server();
     look_up_memory(&status.borrow(), scrape);
     look_up_parallel_query(&status.borrow(), scrape);
+    look_up_async_commits(&status.borrow(), scrape);
     let InstanceStatus {
         role,
         state,
@@ -133,4 +134,16 @@ fn look_up_parallel_query(status: &InstanceStatus, scrape: &mut Scrape) {
     scrape.set(&metrics::QUERY_DECLINED_PAGES, &[], work.declined_pages);
     scrape.set(&metrics::QUERY_STORAGE_BYTES, &[], work.storage_bytes);
     scrape.set(&metrics::QUERY_BLOOM_FILTERED_ROWS, &[], work.bloom_filtered_rows);
+}
+
+fn look_up_async_commits(status: &InstanceStatus, scrape: &mut Scrape) {
+    let report = status.async_commits;
+    scrape.set(
+        &metrics::ASYNC_WINDOW_SECONDS,
+        &[],
+        report.window_ms.saturating_mul(1_000_000),
+    );
+    scrape.set(&metrics::ASYNC_COMMITS, &[], report.commits);
+    scrape.set(&metrics::ASYNC_WAITS, &[], report.waits);
+    scrape.set(&metrics::ASYNC_PENDING_BYTES, &[], report.pending_bytes);
 }

@@ -143,6 +143,9 @@ pub struct InstanceStatus {
     /// The work of parallel query, if the running server has that feature.
     #[serde(default)]
     pub parallel_query: Option<ParallelQueryStatus>,
+    /// The asynchronous commits of a writer's latest server.
+    #[serde(default)]
+    pub async_commits: AsyncCommitStatus,
     /// The memory of the running server.
     #[serde(default)]
     pub memory: Option<MemoryStatus>,
@@ -190,6 +193,19 @@ pub struct MemoryStatus {
     pub cacheable_bytes: u64,
     /// The amount that they hold.
     pub cached_bytes: u64,
+}
+
+/// The asynchronous commits since the server started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct AsyncCommitStatus {
+    /// The loss window. With 0, all commits are synchronous.
+    pub window_ms: u64,
+    /// The commits that were acknowledged without waiting for the quorum.
+    pub commits: u64,
+    /// The commits that had to wait because the window was full or suspended.
+    pub waits: u64,
+    /// The WAL between the durable LSN and the last asynchronous commit.
+    pub pending_bytes: u64,
 }
 
 /// The page cache.

@@ -11,6 +11,8 @@ use tokio::sync::broadcast;
 use units::Epoch;
 use wire_format::feed::{Directive, Participant};
 
+use crate::async_commits::AsyncCommits;
+
 /// Directives that wait for one reader; it misses older ones.
 const DIRECTIVES_MAX: usize = 16;
 /// The use of the processor is the average over at least this long.
@@ -35,6 +37,8 @@ const REPORT_AGE_US_MAX: u64 = 2_000_000;
 /// Shared by the page broker, which asks, and the feed or the subscription, which tells.
 pub struct Topology {
     own_name: String,
+    /// The commits that this instance has acknowledged before they were durable.
+    pub async_commits: AsyncCommits,
     /// The writer first.
     pub(crate) participants: RefCell<Vec<Participant>>,
     /// The global database as this region sees it, if the cluster is a member of one.
@@ -60,6 +64,7 @@ impl Topology {
     pub fn new(own_name: &str) -> Topology {
         Topology {
             own_name: own_name.to_owned(),
+            async_commits: AsyncCommits::default(),
             participants: RefCell::default(),
             global: RefCell::default(),
             directives: broadcast::Sender::new(DIRECTIVES_MAX),

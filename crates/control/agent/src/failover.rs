@@ -9,7 +9,9 @@ use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::instance_status;
 use cluster_config::resume::resume;
 use cluster_config::{frozen, hosts};
+use compute::async_commits::NOT_DURABLE;
 use compute::status::{InstanceState, Role};
+use control_api::fail;
 use metadata_store::ControlError;
 use planner::failover::{Cause, Input, ServingReader, Step};
 use planner::{Assigned, Change, Failover, StalePlan, Unfitness};
@@ -155,7 +157,7 @@ impl Execution<'_> {
             let input = match step {
                 Step::ConfirmQuorum => self.confirm_quorum().await?,
                 Step::AskReader(name) => Input::Reader(self.ask_reader(&name).await),
-                Step::Drain(writer) => self.drain(&writer).await,
+                Step::Drain(writer) => self.drain(&writer).await?,
                 Step::ShutDown(writer) => self.shut_down(writer).await,
                 Step::ConfigureInstance => Input::Configured(self.configure_instance(&previous)?),
                 Step::ReadWriter { after } => self.read_writer(after).await,
@@ -246,7 +248,7 @@ impl Execution<'_> {
         })
     }
 
-    async fn drain(&mut self, writer: &str) -> Input {
+    async fn drain(&mut self, writer: &str) -> Result<Input> {
         tracing::info!(writer, "writer.drain");
         let socket = self.agent.borrow().layout.feed_socket(writer);
         let finished = compute::drain::ask(&socket, Drain::Finish).await;
@@ -256,9 +258,12 @@ impl Execution<'_> {
             failed => failed,
         };
         if let Err(error) = held {
+            if error.kind() == NOT_DURABLE {
+                fail!(Unavailable, "{writer} stays the writer: {error}"; "try again; `borealis kill writer` fails over without them");
+            }
             tracing::warn!(%error, "writer.drain: its transactions are aborted");
         }
-        Input::Done
+        Ok(Input::Done)
     }
 
     async fn shut_down(&mut self, writer: String) -> Input {

@@ -5,7 +5,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use control_api::error;
+use compute::async_commits::NOT_DURABLE;
+use compute::pin::Pin;
+use control_api::{error, fail};
 use jiff::Timestamp;
 use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -17,6 +19,7 @@ use super::jobs::Job;
 use super::protocol::{Reply, Request};
 use super::worker::{PAUSED_INTERVAL, Told, Worker, WriterState};
 use super::{NAME, config, metrics};
+use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe::instance_status;
@@ -36,6 +39,7 @@ const JOBS_MAX: usize = 16;
 /// The channel to the worker, and what is known without it.
 #[derive(Clone)]
 struct Desk {
+    layout: Layout,
     jobs: mpsc::SyncSender<Job>,
     told: watch::Receiver<Told>,
     writer: watch::Receiver<WriterState>,
@@ -50,7 +54,12 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
     let ((note, writer), (end, ended)) = (watch::channel(WriterState::default()), oneshot::channel());
     let (own, noted) = (layout.clone(), writer.clone());
     std::thread::spawn(move || end.send(Worker::run(&own, config, queue, tell, noted)));
-    let desk = Desk { jobs, told, writer };
+    let desk = Desk {
+        layout: layout.clone(),
+        jobs,
+        told,
+        writer,
+    };
     let socket = layout.status_socket(NAME);
     remove_file(&socket)?;
     let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
@@ -104,6 +113,18 @@ async fn watch_writer(layout: &Layout, note: watch::Sender<WriterState>) {
     }
 }
 
+/// Fails if the writer has asynchronous commits that an upload would lack. A backup needs no writer, so other errors do not matter.
+async fn require_durable_commits(layout: &Layout) -> Result<()> {
+    if let Some(writer) = Cluster::load(layout)?.writer()
+        && !is_instance_paused(layout, &writer.name)
+        && let Err(error) = Pin::take(&layout.feed_socket(&writer.name)).await
+        && error.kind() == NOT_DURABLE
+    {
+        fail!(Unavailable, "the backup would be incomplete: {error}"; "try again; `borealis status` shows the quorum");
+    }
+    Ok(())
+}
+
 fn interval(writer: WriterState) -> Duration {
     if writer.is_paused { PAUSED_INTERVAL } else { LOOK_PAUSE }
 }
@@ -130,6 +151,9 @@ impl Desk {
 
     async fn answer(&self, request: Request) -> Reply {
         let work = async {
+            if matches!(request, Request::UploadAndCheck | Request::CreateSnapshot(_)) {
+                require_durable_commits(&self.layout).await?;
+            }
             let (job, done) = Job::new(request.clone());
             let busy = |_| error!(Busy, "{JOBS_MAX} requests are waiting for the backup process"; "try again later");
             self.jobs.try_send(job).map_err(busy)?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Keys, Left, Look, Ownership, Settings, Shape, Source};
+use compute::async_commits::NOT_DURABLE;
 use compute::pin::Pin;
 use compute::state::said;
 use compute::status::InstanceState;
@@ -187,7 +188,11 @@ impl Nodes {
             return Ok(Some(durable));
         }
         let pin = self.runtime.block_on(Pin::take(&self.layout.feed_socket(&writer.name)));
-        Ok(pin.ok().map(|pin| pin.durable))
+        Ok(match pin {
+            Ok(pin) => Some(pin.durable),
+            // The backup continues with what is durable, but must not claim to be complete up to now.
+            Err(error) => (error.kind() == NOT_DURABLE).then_some(Lsn::MAX),
+        })
     }
 
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.

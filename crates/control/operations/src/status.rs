@@ -255,6 +255,7 @@ fn volume_of_writer(writer: InstanceStatus) -> Volume {
     Volume {
         epoch: writer.epoch,
         durable_lsn: writer.durable_lsn,
+        async_commit_window_ms: Some(writer.async_commits.window_ms),
         size_bytes: is_open.then_some(writer.size_bytes),
         free_bytes: is_open.then_some(writer.free_bytes),
         changes: Some(moves.collect()),

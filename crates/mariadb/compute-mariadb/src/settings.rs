@@ -30,6 +30,7 @@ const LOG_FILE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=512 << 30;
 const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
 
 const DURABILITY: &str = "a commit returns when the volume has it";
+const SYNCHRONOUS: &str = "a commit returns when the volume has it; only PostgreSQL has asynchronous commit";
 const CALLS: &str = "the library has to see every read and write of InnoDB";
 const PAGES: &str = "storage nodes make plain pages of 16 KiB";
 const PLACES: &str = "all data is in the volume, and the instance's folder is disposable";
@@ -41,9 +42,10 @@ const ENCRYPTION: &str = "the volume has the log, not the files: nothing would b
 const OWNED: &[(&str, &str, &str)] = &[
     (
         "innodb_flush_log_at_trx_commit",
-        DURABILITY,
+        SYNCHRONOUS,
         "--innodb-flush-log-at-trx-commit=1",
     ),
+    ("innodb_trx_commit_allow_data_loss", SYNCHRONOUS, ""),
     ("innodb_flush_method", DURABILITY, "--innodb-flush-method=fsync"),
     ("debug_no_sync", DURABILITY, ""),
     ("innodb_doublewrite", "no page is written", "--innodb-doublewrite=0"),

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use async_commit::survival;
 use bytes::Bytes;
 use compute::files::{DirectoryError, at, make};
 use pg_datadir::control_file::CONTROL_FILE;
@@ -77,6 +78,9 @@ pub(crate) fn write_writer_epoch(
         previous_epoch: opened.last.epoch.raw(),
         first_transaction: marks.state.next_transaction,
     };
+    let epoch_ends = survival::file(opened.path.branches().iter().map(|branch| branch.parent));
+    let path = config.data_directory().join(survival::FILE);
+    impersonate(|| fs::write(&path, epoch_ends)).map_err(at(&path))?;
     let path = config.data_directory().join(WRITER_EPOCH_FILE);
     impersonate(|| fs::write(&path, writer_epoch.to_text())).map_err(at(&path))
 }

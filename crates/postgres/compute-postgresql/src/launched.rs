@@ -19,6 +19,7 @@ use server_user::InheritedFile;
 use server_user::acl::Permission;
 use units::{Lsn, VolumeId};
 
+use crate::async_commits::ServerCommits;
 use crate::cache::Cache;
 use crate::channel::Channel;
 use crate::config::InstanceConfig;
@@ -65,6 +66,7 @@ pub(crate) struct Launched {
     pub(crate) broker: Rc<Broker>,
     pub(crate) resizer: Resizer,
     pub(crate) global_files: GlobalFiles,
+    pub(crate) async_commits: Rc<ServerCommits>,
     _serving: Task,
 }
 
@@ -81,7 +83,7 @@ impl Launch<'_> {
         let broker = Broker::new(
             self.source,
             self.catalog,
-            self.topology,
+            self.topology.clone(),
             config.limits.readahead_pages_max,
             config.limits.backends_max,
             record_end,
@@ -99,6 +101,9 @@ impl Launch<'_> {
             name: format!("borealis_{:016x}", u64::from_le_bytes(random_bytes()?)),
             timeline: self.marks.state.timeline,
         };
+        let async_commits = ServerCommits::new(walsender.clone(), &self.topology);
+        let async_commits = async_commits.map_err(|error| broken("prepare asynchronous commits", &error))?;
+        let commits_file = InheritedFile::new(async_commits.path());
         let cache_memory = InheritedFile::new(cache.borrow().path());
         let cache_disk = config.cache_disk.as_deref().map(share_disk_cache);
         let facts = StartFacts {
@@ -124,6 +129,7 @@ impl Launch<'_> {
             lease::VARIABLE,
             lease::path(&config.directory.join("run"), &config.name),
         );
+        command.env(async_commit::shared::VARIABLE, commits_file.path());
         command.args(
             self.raised_limits
                 .iter()
@@ -143,6 +149,7 @@ impl Launch<'_> {
             broker,
             resizer,
             global_files,
+            async_commits,
             _serving: serving,
         })
     }
@@ -177,6 +184,7 @@ impl Launched {
             let why = format!("PostgreSQL does not die, so nothing may take its place: {error}");
             return Err(Ended::Unusable(why));
         }
+        self.async_commits.log_loss();
         if let Err(error) = shared_memory::remove_leftover(&self.config.data_directory()) {
             tracing::warn!(%error, "postgresql.end: a segment of shared memory stays behind");
         }

@@ -19,6 +19,7 @@
 //! | `replication`, `channel`, `wal_reader` | the connection to the walsender, the channel to the backends, and the WAL files |
 //! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
 
+mod async_commits;
 mod cache;
 mod catalog;
 mod chain;

@@ -14,6 +14,7 @@ use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::metrics::LOG_RECEIVED_BYTES;
 use compute::pages::PageSource;
 use compute::status::InstanceStatus;
+use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::control_file::CONTROL_FILE;
@@ -65,6 +66,8 @@ pub(crate) struct Running {
     bytes_received: u64,
     flushes: FlushBuilder,
     catalog: Rc<RefCell<Catalog>>,
+    /// Makes the asynchronous commits durable, after which the server is asked to stop.
+    before_stop: Option<Task>,
 }
 
 impl Running {
@@ -123,6 +126,7 @@ impl Running {
             bytes_received: 0,
             catalog,
             launched,
+            before_stop: None,
         }
     }
 
@@ -217,6 +221,7 @@ impl Server for Running {
     }
 
     async fn report(&mut self, durable: Lsn, readers: ReplayProgress) {
+        self.launched.async_commits.note_durable(durable);
         self.replication.report(durable, readers).await;
     }
 
@@ -227,15 +232,27 @@ impl Server for Running {
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.bytes_received;
         self.launched.tick(status);
+        self.launched.async_commits.tick(self.flushes.end(), status);
     }
 
     fn stop(&mut self) -> Result<(), Ended> {
+        // A shutdown would also send these commits, but only if it completes in time and keeps its walsender.
+        let commits = &self.launched.async_commits;
+        let pending = commits.suspend().and_then(|()| commits.pending());
+        if let Some(end) = pending.map_err(|error| broken("suspend asynchronous commits", &error))? {
+            self.before_stop = Some(Task::spawn(commits.clone().make_durable(end)));
+            return Ok(());
+        }
         self.replication.stop();
         self.launched.stop()
     }
 
     fn ended(&mut self) -> Result<Option<String>, Ended> {
-        self.launched.ended()
+        let ended = self.launched.ended()?;
+        if ended.is_none() && self.before_stop.take_if(|task| task.is_finished()).is_some() {
+            self.stop()?;
+        }
+        Ok(ended)
     }
 
     fn kill(&mut self) -> Result<(), Ended> {

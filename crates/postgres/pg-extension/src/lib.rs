@@ -1,7 +1,7 @@
 //! The library that stock PostgreSQL preloads, so that its pages live in a Borealis volume.
 //!
 //! It replaces the storage manager's table of functions, keeps in shared memory what the volume does not have yet, asks
-//! the instance process for everything else, and never lets a commit be reported that lacks its quorum.
+//! the instance process for everything else, and by default lets no commit be reported that lacks its quorum.
 //!
 //! | module | subject |
 //! |---|---|
@@ -55,6 +55,7 @@ pub extern "C-unwind" fn _PG_init() {
         return;
     }
     query::settings::define();
+    server::async_commits::define();
     settings::define();
     hooks::fopen::install();
     server::isolation::install();
@@ -91,6 +92,7 @@ pub extern "C-unwind" fn _PG_init() {
     reserved_name::install();
     builtin_hba::install();
     physical_backups::install();
+    server::async_commits::install();
     protected_settings::install();
     session::rotated_passwords::install();
     auto_settings::install();

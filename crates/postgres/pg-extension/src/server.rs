@@ -1,5 +1,6 @@
 //! Access to the PostgreSQL server that hosts the library: its errors, catalogs, memory and process state, and the means to patch it.
 
+pub mod async_commits;
 pub mod builtin_functions;
 pub mod c_string;
 pub mod catalog;

@@ -5,6 +5,7 @@
 //! Invariant: what the instance process gives PostgreSQL on its command line is in this list, but for
 //! `shared_preload_libraries`, where what users name follows our library.
 
+pub mod async_commit;
 pub mod library;
 pub mod parallel_query;
 pub mod pause;
@@ -120,6 +121,7 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "warm_start",
     "insights",
     "poolable_libraries",
+    "async_commit_window",
     "parallel_query_min_table_size",
     "parallel_query_location",
 ];

@@ -31,7 +31,7 @@ const AREAS: &[Area] = &[
     Area::new("pooling", "proxy"),
     Area::new(
         "postgresql",
-        "compute-postgresql load-sample page-cache pg-datadir pg-extension replication-protocol commit-channel suites",
+        "async-commit compute-postgresql load-sample page-cache pg-datadir pg-extension replication-protocol commit-channel suites",
     ),
     Area::new("query", "pg-scan"),
     Area::new("readers", "compute lease-deadline"),

@@ -77,6 +77,7 @@ function volumeBar({ status: { volume }, segments }) {
     count(volume.groups, "protection group"),
     `${voting.length} of ${segments.length} segments`,
     volume.durable_lsn && `durable to ${volume.durable_lsn}`,
+    volume.async_commit_window_ms && `relaxed durability (${volume.async_commit_window_ms} ms loss window)`,
   ];
   const quorum = badge(volume.quorum.write, volume.quorum.write === "ok" ? "Write quorum" : "No write quorum");
   return h("div.volume.heading", {}, h("b", {}, "Shared volume"), muted(details.filter(Boolean).join(" · ")), quorum);

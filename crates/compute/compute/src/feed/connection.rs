@@ -17,7 +17,8 @@ use wire_format::feed::{Directive, FEED_VERSION, FEED_VERSIONS_ACCEPTED, FeedEve
 use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
 
 use super::{HEARTBEAT, Shared, WRITER, participant};
-use crate::pin::PIN_LIMIT;
+use crate::async_commits::LaterCommits;
+use crate::pin::{BARRIER_LIMIT, PIN_LIMIT};
 use crate::socket::hear;
 use crate::system::now_us;
 
@@ -40,18 +41,25 @@ impl Shared {
         let (mut requests, mut events) = stream.split();
         let mut buffer = BytesMut::new();
         let hello = timeout(self.lease, hear(&mut requests, &mut buffer, HELLO_BYTES_MAX)).await?;
+        let commits = &self.topology.async_commits;
         if let Ok(FeedRequest::Drain(step)) = hello {
             let (asking, mut answer) = watch::channel(());
             self.state.borrow_mut().draining.push((step, asking));
             self.topology.expect_failover();
             self.news.send_replace(());
             self.heard.notify_one();
+            if let Err(why) = commits.make_durable(LaterCommits::Synchronous, step.limit()).await {
+                return events.write_all(&encode_fed(&FeedEvent::Refused(why))).await;
+            }
             answer.changed().await.map_err(io::Error::other)?;
             return events.write_all(&encode_fed(&FeedEvent::Drained)).await;
         }
         if let Ok(FeedRequest::Pin) = hello {
             let _pin = self.pins.clone();
             self.heard.notify_one();
+            if let Err(why) = commits.make_durable(LaterCommits::Unchanged, BARRIER_LIMIT).await {
+                return events.write_all(&encode_fed(&FeedEvent::Refused(why))).await;
+            }
             let (durable, floor) = (*self.durable.borrow(), self.state.borrow().floor);
             events
                 .write_all(&encode_fed(&FeedEvent::Progress { durable, floor }))

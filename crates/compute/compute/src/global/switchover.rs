@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use units::Lsn;
 use wire_format::feed::Drain;
 
+use crate::async_commits::{AsyncCommits, LaterCommits};
 use crate::database::{Database, Server};
 use crate::ended::{Ended, broken};
 use crate::epoch::patiently;
@@ -32,12 +33,17 @@ pub(crate) struct Draining(Option<Pin<Box<dyn Future<Output = ()>>>>);
 
 impl Draining {
     /// Begins the drain after a request, and abandons it after a cancellation.
-    pub(crate) fn follow(&mut self, mesh: &Mesh, server: &impl Server) {
+    pub(crate) fn follow(&mut self, mesh: &Mesh, server: &impl Server, commits: &AsyncCommits) {
         if !mesh.is_switching_over() {
             self.0 = None;
         } else if self.0.is_none() {
             let steps = [Drain::Finish, Drain::Hold].map(|step| (step, server.drain(step)));
+            let barrier = commits.barrier(LaterCommits::Synchronous);
             self.0 = Some(Box::pin(async {
+                // This has no time limit. Without a write quorum, the next epoch could not hand the volume over either.
+                if let Err(error) = barrier.await {
+                    tracing::error!(%error, "switchover.drain: asynchronous commits may be lost");
+                }
                 for (step, draining) in steps {
                     tracing::info!(?step, "switchover.drain");
                     if timeout(step.limit() + STEP_SLACK, draining).await.is_err() {

@@ -15,6 +15,8 @@ pub struct Volume {
     pub epoch: Option<u64>,
     /// The log is durable up to this LSN.
     pub durable_lsn: Option<String>,
+    /// The time span of asynchronous commits that a crash of the writer may lose. With 0, all commits are synchronous.
+    pub async_commit_window_ms: Option<u64>,
     /// The size of its data.
     pub size_bytes: Option<u64>,
     /// The number of its protection groups.

@@ -10,6 +10,7 @@ use std::mem::MaybeUninit;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 
+use async_commit::Window;
 use load_sample::{QueryTable, SharedText};
 use pg_scan::placement::PushedTables;
 use pgrx::pg_sys;
@@ -46,6 +47,7 @@ struct Shared {
     withdrawn_buffers: *mut [AtomicBool],
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
+    loss_window: *mut Window,
     queries: *mut QueryTable,
     pushed_tables: *mut PushedTables,
     logins: *mut [Login],
@@ -146,6 +148,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         pause_state: arena.take(1),
         held_since: arena.take(1),
         direct_clients: arena.take(1),
+        loss_window: arena.one(Window::default()),
         queries: arena.take(1),
         pushed_tables: arena.take(1),
         // SAFETY: a plain variable that is fixed when the server starts.
@@ -176,9 +179,10 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
     }
 }
 
-/// How many locks there are: the size table's first, then the overlay's, one each for moving a fork and for resizing, then the page cache's.
+/// How many locks there are: the size table's first, then the overlay's, one each for moving a fork, for resizing and for the loss window,
+/// then the page cache's.
 fn locks_count() -> i32 {
-    (SIZES_PARTITIONS + overlay_partitions() + 2 + settings::cache_layout().partitions()) as i32
+    (SIZES_PARTITIONS + overlay_partitions() + 3 + settings::cache_layout().partitions()) as i32
 }
 
 /// Asks for memory and locks; called when PostgreSQL collects such wishes.
@@ -366,9 +370,16 @@ fn with_overlay_at<R>(index: usize, lock: bool, body: impl FnOnce(&mut Partition
     })
 }
 
+/// Runs `body`, which raises nothing, with the loss window of asynchronous commits.
+pub fn with_loss_window<R>(body: impl FnOnce(&mut Window) -> R) -> R {
+    let _held = Held::new(SIZES_PARTITIONS + shared().overlay.len() + 2);
+    // SAFETY: initialized by `create`, and only reached with its lock held.
+    body(unsafe { &mut *shared().loss_window })
+}
+
 /// Runs `body` while nobody else is in this partition of the page cache.
 pub fn while_alone_in_cache<R>(partition: usize, body: impl FnOnce() -> R) -> R {
-    let _held = Held::new(SIZES_PARTITIONS + shared().overlay.len() + 2 + partition);
+    let _held = Held::new(SIZES_PARTITIONS + shared().overlay.len() + 3 + partition);
     body()
 }
 

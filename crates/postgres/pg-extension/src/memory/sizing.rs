@@ -1,8 +1,6 @@
 //! The server's side of `page_cache::sizing`: which sizes are requested, and what it reports.
 
 use std::ffi::c_int;
-use std::fs::File;
-use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
@@ -10,25 +8,17 @@ use page_cache::sizing::{Request, Shared, Sizes, VARIABLE};
 use pgrx::pg_sys;
 
 use crate::configuration::settings;
-use crate::server::errors;
-use crate::server::memory_access::map_shared;
+use crate::server::memory_access::map_named;
 
 static SHARED: OnceLock<&Shared> = OnceLock::new();
 
 /// Maps the file, if an instance process has started this server. Runs in the postmaster.
 pub fn install() {
-    let Some(path) = std::env::var_os(VARIABLE) else { return };
-    let file = File::options().read(true).write(true).open(&path);
-    let start = file
-        .and_then(|file| map_shared(size_of::<Shared>(), libc::MAP_SHARED, file.as_raw_fd()))
-        .unwrap_or_else(|error| {
-            errors::die(
-                format!("cannot map the requested sizes {}: {error}", path.display()),
-                "",
-            )
-        });
-    // SAFETY: the mapping is page-aligned and never removed, the file's length is sealed, and any bytes are valid.
-    SHARED.get_or_init(|| unsafe { &*start.cast() });
+    // SAFETY: the file's length is sealed, and any bytes are valid.
+    let Some(shared) = (unsafe { map_named(VARIABLE) }) else {
+        return;
+    };
+    SHARED.get_or_init(|| shared);
 }
 
 /// The file, if there is one.

@@ -50,6 +50,20 @@ pub fn map_shared(bytes: usize, flags: c_int, file: c_int) -> io::Result<*mut u8
     }
 }
 
+/// Maps the file that a variable of the environment names, if the instance process has set it. Ends the process on failure.
+///
+/// # Safety
+/// As for [`map_read_only`].
+pub unsafe fn map_named<T>(variable: &str) -> Option<&'static T> {
+    let path = std::env::var_os(variable)?;
+    let file = File::options().read(true).write(true).open(&path);
+    let start = file
+        .and_then(|file| map_shared(size_of::<T>(), libc::MAP_SHARED, file.as_raw_fd()))
+        .unwrap_or_else(|error| errors::die(format!("cannot map {variable}={}: {error}", path.display()), ""));
+    // SAFETY: the mapping is new, page-aligned and never removed.
+    Some(unsafe { &*start.cast() })
+}
+
 /// Maps the start of a file that the instance process writes.
 ///
 /// # Safety

@@ -1,11 +1,11 @@
-//! A commit is never reported without its quorum.
+//! A commit is not reported without its quorum, unless both the cluster and the session have asked for that (`asynchronous`).
 //!
 //! PostgreSQL waits for its synchronous standby, the instance process, before it shows a commit to anybody. But a session
 //! may turn that wait off, a cancel or a terminate cuts it short with a mere warning, and then the transaction is visible
 //! and reported while the volume may lose it. So before every commit, those of prepared transactions by a statement
 //! (`utility_statements`) or by a subscription's worker (`subscriptions`) among them:
 //!
-//! - `synchronous_commit` is raised to `on`, whatever the session says;
+//! - `synchronous_commit` is raised to `on`, except for such an asynchronous commit;
 //! - SIGINT and SIGTERM are held back until the commit is over. On SIGTERM the client's connection is shut, so that no answer
 //!   ever leaves, unless the next server is to answer it (`pooling`); the transaction stays invisible until its quorum;
 //! - a process whose wait the postmaster's death cut short, a moment before the kernel kills it as well (`parent_death`), ends at once:
@@ -13,16 +13,18 @@
 //!
 //! Invariants:
 //! - Between `hold` and `release` neither `QueryCancelPending` nor `ProcDiePending` becomes set by a signal.
-//! - A process that has committed without a quorum does nothing any more, not even a worker of a subscription.
+//! - A process whose wait for the quorum was cut short does nothing any more, not even a worker of a subscription.
 
+mod asynchronous;
 mod subscriptions;
 
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
+use units::Lsn;
 
-use crate::server::process;
+use crate::server::{log_position, process, unguarded};
 use crate::session::{client_socket, pooling};
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
@@ -50,8 +52,7 @@ impl Signal {
         }
     }
 
-    /// Puts our handler before the process's own. Called before every commit that may wait, since a process may set its
-    /// handlers late.
+    /// Puts our handler before the process's own.
     fn wrap(&self) {
         // SAFETY: both calls get valid structures. The handler that is put in does only what a handler may; with the
         // mask and flags of the one it replaces.
@@ -105,35 +106,56 @@ pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE => {
             subscriptions::watch();
-            match needs_no_wrapping() {
-                true => hold_as_wrapped(),
-                false => hold(),
+            if may_have_new_handlers() {
+                SIGNALS.iter().for_each(Signal::wrap);
+            }
+            hold_signals();
+            if event == XactEvent::XACT_EVENT_PRE_PREPARE || !asynchronous::begin() {
+                raise_level();
             }
         }
         XactEvent::XACT_EVENT_COMMIT | XactEvent::XACT_EVENT_PREPARE => {
+            if let Some(end) = asynchronous::finish() {
+                await_quorum(end);
+            }
             end_if_cut_short();
             release();
         }
-        XactEvent::XACT_EVENT_ABORT => release(),
+        XactEvent::XACT_EVENT_ABORT => {
+            asynchronous::abort();
+            release();
+        }
         _ => {}
     }
 }
 
-/// Whether this is a client's transaction that has only read, after an earlier one: a backend sets its handlers before its first.
-fn needs_no_wrapping() -> bool {
-    // SAFETY: plain variables of this process.
-    let (kind, id) = unsafe { (process::backend_type(), pg_sys::GetTopTransactionIdIfAny()) };
-    let was_wrapped = |signal: &Signal| signal.previous.load(Ordering::Relaxed) != 0;
-    kind == pg_sys::BackendType::B_BACKEND && id == pg_sys::InvalidTransactionId && SIGNALS.iter().all(was_wrapped)
+/// Whether the signal handlers have to be checked for this commit. A client's backend sets them before its first transaction. Only a
+/// third-party library can replace them later, which matters only to a transaction that has written.
+fn may_have_new_handlers() -> bool {
+    let has_written = || unguarded::GetTopFullTransactionIdIfAny().value != 0;
+    process::backend_type() != pg_sys::BackendType::B_BACKEND
+        || SIGNALS
+            .iter()
+            .any(|signal| signal.previous.load(Ordering::Relaxed) == 0)
+        || (has_written() && !pooling::has_only_known_libraries())
 }
 
 /// From here on a commit cannot be cut short. May raise an error: the last chance for a cancel that came before.
 pub fn hold() {
     SIGNALS.iter().for_each(Signal::wrap);
-    hold_as_wrapped();
+    hold_signals();
+    raise_level();
 }
 
-fn hold_as_wrapped() {
+/// Waits as PostgreSQL would have, after a commit that began as an asynchronous one.
+fn await_quorum(end: Lsn) {
+    raise_level();
+    log_position::flush(end);
+    // SAFETY: `CommitTransaction` still holds interrupts off, as this function requires.
+    unsafe { pg_sys::SyncRepWaitForLSN(end.raw(), true) };
+}
+
+fn hold_signals() {
     if HELD.load(Ordering::SeqCst) {
         // What it was held for, the end of a prepared transaction, has no event of its own.
         end_if_cut_short();
@@ -147,6 +169,9 @@ fn hold_as_wrapped() {
         HELD.store(true, Ordering::SeqCst);
         take_over_pending();
     }
+}
+
+fn raise_level() {
     // SAFETY: a plain variable of this process.
     let level = unsafe { pg_sys::synchronous_commit };
     if level < WANTED {
@@ -203,13 +228,14 @@ fn take_over_pending() {
 
 /// The commit is over, or given up: lets through what was held back. Raises nothing.
 pub fn release() {
-    let level = SESSION_LEVEL.swap(UNCHANGED, Ordering::SeqCst);
+    let level = SESSION_LEVEL.load(Ordering::Relaxed);
     if level != UNCHANGED {
+        SESSION_LEVEL.store(UNCHANGED, Ordering::Relaxed);
         set_level(level);
     }
     HELD.store(false, Ordering::SeqCst);
     for signal in &SIGNALS {
-        if signal.arrived.swap(false, Ordering::SeqCst) {
+        if signal.arrived.load(Ordering::SeqCst) && signal.arrived.swap(false, Ordering::SeqCst) {
             signal.forward();
         }
     }

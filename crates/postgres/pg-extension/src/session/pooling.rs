@@ -15,6 +15,7 @@ mod caches;
 mod channel;
 pub mod connected;
 mod idleness;
+mod last_async_commit;
 mod libraries;
 mod library_names;
 mod login;
@@ -43,7 +44,8 @@ use std::os::unix::net::UnixStream;
 
 pub use attachment::outlives_server;
 pub use channel::SharedChannel;
-pub use libraries::warn_of_unknown_libraries;
+pub use last_async_commit::note_async_commit;
+pub use libraries::{has_only_known_libraries, warn_of_unknown_libraries};
 pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_location};
 use pg_session::{Change, SharedState, Topic};
 use pgrx::{pg_guard, pg_sys};

@@ -29,6 +29,11 @@ fn map(path: &OsStr) -> std::io::Result<&'static Deadline> {
     unsafe { map_read_only(&File::open(path)?) }
 }
 
+/// Whether the server has the lease, or needs none.
+pub fn is_held() -> bool {
+    DEADLINE.get().is_none_or(|deadline| deadline.is_ahead())
+}
+
 /// Precedes every statement.
 #[inline]
 pub fn wait() {

@@ -17,8 +17,8 @@ use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
 use crate::memory::resizing;
-use crate::server::errors;
 use crate::server::shared_catalogs::databases;
+use crate::server::{async_commits, errors};
 use crate::session::client_socket::Port;
 use crate::session::{builtin_hba, drain, pause};
 
@@ -35,6 +35,9 @@ pub unsafe fn admit(port: *mut Port) {
         let user = unsafe { CStr::from_ptr((*port).user_name) }.to_bytes();
         if user.starts_with(page_cache::sizing::LOGIN.as_bytes()) {
             resizing::apply();
+        }
+        if user.starts_with(async_commit::shared::FLUSH_LOGIN.as_bytes()) {
+            async_commits::flush();
         }
         let is_asked_for = |step: &Drain| user.starts_with(drain_login(*step).as_bytes());
         [Drain::Finish, Drain::Hold]

@@ -12,7 +12,7 @@ use page_cache::{Facts, Usage};
 use units::{ForkKey, Lsn, PageKey};
 
 use crate::memory::cache_memory::{adopted_at, cuts, for_all_partitions, with_partition};
-use crate::server::log_position;
+use crate::server::{async_commits, log_position};
 use crate::storage::overlay_retention::is_map;
 use crate::storage::page::{self, PageBytes};
 use crate::storage::{last_written, overlay};
@@ -32,14 +32,15 @@ fn store(key: PageKey, page: &PageBytes, facts: Facts) {
 }
 
 /// Stores a page that PostgreSQL writes, copied after the log stood at `inserted`: the backend that changes a page logs that afterwards, or
-/// has it locked meanwhile. It is noted as written at `written`. A hint that it has tells of what is flushed by now.
+/// has it locked meanwhile. It is noted as written at `written`. A hint that it has tells of what is flushed by now,
+/// or of an asynchronous commit: an index entry is marked dead once its row is pruned, which waits for no flush.
 ///
 /// A sequence gives values without logging them, since its last record is ahead of it: redo does not make this page, but one that no
 /// value follows that was given before. Only from the next checkpoint on it counts as it is, as PostgreSQL's own files do (`nextval_internal`).
 pub fn keep_written(key: PageKey, page: &PageBytes, inserted: Lsn, written: Lsn) {
     let facts = Facts {
         complete: if page::is_sequence(page) { Lsn::ZERO } else { inserted },
-        through: log_position::flushed().max(written),
+        through: log_position::flushed().max(written).max(async_commits::visible_end()),
         from_volume: false,
     };
     store(key, page, facts);

@@ -58,6 +58,9 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
         true => "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned(),
         false => quorums(volume),
     };
+    if let Some(window_ms @ 1..) = volume.async_commit_window_ms {
+        out += &format!("durability: relaxed; a crash can lose {window_ms} ms of asynchronous commits\n");
+    }
     if volume.is_retention_reduced == Some(true) {
         out += "a storage node's disk is nearly full, so old versions are deleted before the retention period ends\n";
     }

@@ -112,6 +112,9 @@ impl ParameterRules for Rules {
             "{name} cannot be set: only PostgreSQL clusters have parallel query"
         );
         let Some(definition) = definition else {
+            if let Some(reason) = refusal(name) {
+                fail!(InvalidArgument, "{name} cannot be modified: {reason}");
+            }
             fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
         };
         // The server takes any other word for off.

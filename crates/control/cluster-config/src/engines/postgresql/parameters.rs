@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::{parallel_query, refusal};
+use compute_postgresql::settings::{async_commit, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
@@ -86,7 +86,7 @@ impl ParameterRules for Rules {
                 .or(is_of_host(one).then_some(OF_HOST))
                 .map(str::to_owned);
         }
-        definitions.push(parallel_query_switch());
+        definitions.extend([parallel_query_switch(), async_commit_window()]);
         Ok(definitions)
     }
 
@@ -98,6 +98,12 @@ impl ParameterRules for Rules {
         if parallel_query::is_switch(name) {
             return require_boolean(name, value);
         }
+        require!(
+            name.as_bytes() != async_commit::WINDOW.to_bytes() || async_commit::is_valid(value),
+            InvalidArgument,
+            "{name} takes a whole number of ms or s, from 0 to {} ms",
+            async_commit::WINDOW_MS_MAX
+        );
         // A name with a dot belongs to an extension or to the application.
         require!(
             definition.is_some() || name.contains('.'),
@@ -173,6 +179,19 @@ fn parallel_query_switch() -> Definition {
         data_type: DataType::Boolean,
         default: Some("on".to_owned()),
         allowed_values: None,
+        is_static: false,
+        refusal: None,
+    }
+}
+
+/// The library defines this one as well.
+fn async_commit_window() -> Definition {
+    Definition {
+        name: async_commit::WINDOW.to_string_lossy().into_owned(),
+        description: format!("(ms) {}", async_commit::DESCRIPTION.to_string_lossy()),
+        data_type: DataType::Integer,
+        default: Some("0".to_owned()),
+        allowed_values: Some(format!("0-{}", async_commit::WINDOW_MS_MAX)),
         is_static: false,
         refusal: None,
     }

@@ -12,8 +12,8 @@ use units::Lsn;
 
 use crate::configuration::settings::start_lsn;
 use crate::query::settings::{InjectedBug, injected_bug};
-use crate::server::log_position;
 use crate::server::wait_events::{STORAGE_SCAN, ShownWait};
+use crate::server::{async_commits, log_position};
 
 thread_local! {
     /// The latest local transaction of this process whose snapshot is known to see only durable commits.
@@ -35,7 +35,8 @@ pub fn for_scan() -> Option<Lsn> {
     // SAFETY: a process that runs a query has its `PGPROC`, and only it writes this field.
     let transaction = unsafe { (*pg_sys::MyProc).lxid };
     if injected_bug() != InjectedBug::OwnWal {
-        if !await_durable(visible_before_durable(transaction), transaction) {
+        let wanted = visible_before_durable(transaction).max(async_commits::visible_end());
+        if !await_durable(wanted, transaction) {
             return None;
         }
         DURABLE_SNAPSHOT.set(Some(transaction));
@@ -43,7 +44,7 @@ pub fn for_scan() -> Option<Lsn> {
     Some(durable())
 }
 
-/// The end of the WAL that the transaction may see before it is durable. Ordinarily, a commit is invisible until then.
+/// The end of the WAL that the transaction may see before it is durable, apart from asynchronous commits.
 fn visible_before_durable(transaction: pg_sys::LocalTransactionId) -> Lsn {
     // SAFETY: all of these read variables of this process.
     let (has_written, is_worker, keeps_snapshot, last_record_end) = unsafe {

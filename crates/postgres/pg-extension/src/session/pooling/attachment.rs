@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use pg_session::{Completion, Outlook, Resumption, SharedState};
 use rustix::fs::{Mode, OFlags};
-use units::VolumeId;
+use units::{Lsn, VolumeId};
 use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
 use super::channel::SharedChannel;
@@ -26,6 +26,8 @@ pub(super) struct Attachment {
     pub(super) prologue: Option<Prologue>,
     /// The client is in a transaction block that began on another backend.
     pub(super) is_doomed: bool,
+    /// The end of its last asynchronous commit, until that is known to be durable.
+    pub(super) last_async_commit: Option<Lsn>,
     /// How the message's last statement ended, until the client is told.
     pub(super) completion: Option<Completion>,
     /// A statement may have changed the session since it was last idle.
@@ -66,6 +68,7 @@ pub(super) fn begin(shared_state: SharedState<SharedChannel>, is_returning: bool
         shared_state,
         prologue: is_returning.then(Prologue::default),
         is_doomed: false,
+        last_async_commit: None,
         completion: None,
         may_have_changed: false,
         settings: Vec::new(),

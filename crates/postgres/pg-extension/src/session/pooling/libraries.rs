@@ -203,3 +203,19 @@ pub(super) fn has_plpgsql() -> bool {
 pub(super) fn close_foreign_connections() -> bool {
     SUMMARY.get().fdw_disconnect.is_some_and(call)
 }
+
+/// Whether the code of every loaded library is known. The operator's list does not count here.
+pub fn has_only_known_libraries() -> bool {
+    thread_local! {
+        /// The last answer, and the size of PostgreSQL's list at that time.
+        static ANSWER: Cell<(bool, usize)> = const { Cell::new((false, 0)) };
+    }
+    let list_bytes = unguarded::EstimateLibraryStateSpace();
+    if ANSWER.get().1 != list_bytes {
+        let are_known = names_and_paths(&serialized())
+            .iter()
+            .all(|(name, _)| is_poolable(name, ""));
+        ANSWER.set((are_known, list_bytes));
+    }
+    ANSWER.get().0
+}

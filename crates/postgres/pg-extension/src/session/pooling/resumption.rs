@@ -15,7 +15,7 @@ use pgrx::pg_sys;
 use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{libraries, placeholders, prepared, readmission, session, settings};
+use super::{last_async_commit, libraries, placeholders, prepared, readmission, session, settings};
 use crate::server::{errors, log_position, own_transaction};
 
 /// How long a reader may take to come as far as the session was.
@@ -70,6 +70,7 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
         session::note_lineage();
     }
     let kept = Session::read(&journal).expect("a session has written it");
+    last_async_commit::verify(&kept);
     if conversation.identity != session::identity() {
         errors::die(
             "the session's role or database was replaced".to_owned(),
@@ -148,6 +149,7 @@ fn enter_volume() -> (Conversation, bool) {
     let has_moved = left.has_begun() && left.volume != volume;
     if has_moved {
         close_if_data_is_lost(&left);
+        last_async_commit::require_none();
     }
     let entered = attachment::with(|attachment| {
         attachment.shared_state.note_volume(volume);

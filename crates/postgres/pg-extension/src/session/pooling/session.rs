@@ -12,8 +12,8 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
-use super::{attachment, connected, libraries, pins, placeholders, random, sequences, settings};
-use crate::server::{builtin_functions, log_position, own_transaction, process, unguarded};
+use super::{attachment, connected, last_async_commit, libraries, pins, placeholders, random, sequences, settings};
+use crate::server::{async_commits, builtin_functions, log_position, own_transaction, process, unguarded};
 
 /// The name under which a session has the lineage of its global database.
 pub(super) const LINEAGE: &[u8] = b"lineage";
@@ -69,7 +69,8 @@ pub(super) fn note_lineage() {
 pub(super) fn note_ready(is_idle: bool) {
     let libraries_bytes = unguarded::EstimateLibraryStateSpace();
     let has_named = is_idle && placeholders::have_changed();
-    let seen = log_position::durable().raw();
+    let durable = log_position::durable();
+    let seen = durable.max(async_commits::visible_end()).raw();
     // SAFETY: plain variables of this process.
     let idle_timeout_ms = unsafe {
         if is_idle {
@@ -83,6 +84,7 @@ pub(super) fn note_ready(is_idle: bool) {
             .shared_state
             .start_idle_timeout(idle_timeout_ms.cast_unsigned(), SystemTime::now);
         attachment.shared_state.note_seen(seen);
+        last_async_commit::forget_if_durable(attachment, durable);
         attachment.completion = None;
         attachment.answered_at.get_or_insert_with(Instant::now);
         attachment.transactions_count = attachment.transactions_count.saturating_add(is_idle.into());

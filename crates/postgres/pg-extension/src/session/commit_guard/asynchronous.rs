@@ -1,0 +1,106 @@
+//! Decides whether a commit with `synchronous_commit = off` is acknowledged without waiting for its quorum.
+//!
+//! The loss window is consulted twice. If it is full before the commit, the commit is an ordinary one, and stays invisible while it
+//! waits. The bound itself is enforced afterwards, when the commit's LSN is known and its client has not been answered yet.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::Duration;
+
+use async_commit::shared::Shared;
+use async_commit::{Commit, Window};
+use pgrx::pg_sys::{self, SyncCommitLevel};
+use units::Lsn;
+
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{async_commits, log_position, process, unguarded};
+use crate::session::{pooling, read_lease};
+
+static IS_IN_PROGRESS: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether the transaction commits without waiting. If so, [`finish`] or [`abort`] has to follow.
+pub fn begin() -> bool {
+    let Some(shared) = async_commits::shared().filter(|shared| shared.window_ms.load(SeqCst) != 0 && is_eligible())
+    else {
+        return false;
+    };
+    // SAFETY: a plain variable of this process.
+    let end = Lsn::from_raw(unsafe { pg_sys::XactLastRecEnd });
+    let has_room = if_permitted(shared, end, |_, _| ()).is_some();
+    if has_room {
+        shared.begin_commit();
+        IS_IN_PROGRESS.store(true, Relaxed);
+    }
+    has_room
+}
+
+/// Follows every commit. Returns the LSN that has to be durable before the client is answered, if the window has closed meanwhile.
+pub fn finish() -> Option<Lsn> {
+    let shared = take_in_progress()?;
+    // SAFETY: a plain variable of this process.
+    let end = Lsn::from_raw(unsafe { pg_sys::XactLastCommitEnd });
+    shared.end_commit(Some(end));
+    let Some(is_flush_due) = if_permitted(shared, end, Window::add) else {
+        return Some(end);
+    };
+    count(&shared.commits_count);
+    pooling::note_async_commit(end);
+    if is_flush_due {
+        log_position::flush(end);
+    }
+    None
+}
+
+/// Follows every abort. A serialization failure, for example, comes after [`begin`].
+pub fn abort() {
+    if let Some(shared) = take_in_progress() {
+        shared.end_commit(None);
+    }
+}
+
+fn take_in_progress() -> Option<&'static Shared> {
+    let shared = async_commits::shared().filter(|_| IS_IN_PROGRESS.load(Relaxed))?;
+    IS_IN_PROGRESS.store(false, Relaxed);
+    Some(shared)
+}
+
+/// Whether this is a client's transaction that asks for no wait, and has changed rows but no catalog.
+///
+/// Subscription workers and sessions with a replication origin confirm their commits to another server. Changes of the catalog include
+/// those of passwords, and all that remove files or call `ForceSyncCommit`.
+fn is_eligible() -> bool {
+    let (mut messages, mut invalidates_file) = (std::ptr::null_mut(), false);
+    // SAFETY: all of these read the state of this process, whose subtransactions have ended. The copy of the messages is freed with
+    // the transaction.
+    unsafe {
+        pg_sys::synchronous_commit == SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32
+            && process::backend_type() == pg_sys::BackendType::B_BACKEND
+            && pg_sys::replorigin_session_origin == 0
+            && pg_sys::XactLastRecEnd != 0
+            && unguarded::GetTopFullTransactionIdIfAny().value != 0
+            && pg_sys::xactGetCommittedInvalidationMessages(&raw mut messages, &raw mut invalidates_file) == 0
+    }
+}
+
+/// Runs `step` if a commit that ends at `end` may be acknowledged now, and otherwise counts a wait.
+fn if_permitted<R>(shared: &Shared, end: Lsn, step: impl FnOnce(&mut Window, Commit) -> R) -> Option<R> {
+    let length = Duration::from_millis(shared.window_ms.load(SeqCst));
+    let durable = match log_position::durable() {
+        Lsn::ZERO => settings::start_lsn(),
+        reported => reported,
+    };
+    let is_permitted = shared.permit.is_ahead() && read_lease::is_held();
+    let result = shared_memory::with_loss_window(|window| {
+        let commit = Commit {
+            at: lease_deadline::now(),
+            end,
+        };
+        (is_permitted && window.has_room(commit, durable, length)).then(|| step(window, commit))
+    });
+    if result.is_none() {
+        count(&shared.waits_count);
+    }
+    result
+}
