@@ -1,5 +1,6 @@
 //! Writer failures, failure detection and the promotion of a reader.
 
+mod async_commit;
 mod control_process;
 mod frozen;
 mod lost_quorum;

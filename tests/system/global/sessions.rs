@@ -228,3 +228,28 @@ fn a_headless_secondary_with_another_port_and_directory_takes_over_the_sessions(
         wait_for_rows(&eu, custom_port, "SELECT borealis_role()", "writer")
     })
 }
+
+#[test]
+#[ignore = "takes a minute"]
+fn a_switchover_keeps_async_commits() -> Result<()> {
+    hosts::isolated(|network| {
+        let (_regions, [us, eu]) = Regions::start(network, &[], &[])?;
+        us.borealis(&[
+            "parameter",
+            "set",
+            "borealis.async_commit_window=60s",
+            "wal_writer_delay=10s",
+        ])?;
+        us.sql("CREATE TABLE t (n int)")?;
+        us.wait_for("the loss window", || {
+            Ok(us.borealis(&["status"])?.contains("durability: relaxed"))
+        })?;
+        eu.wait_until_caught_up(&us)?;
+        let mut client = open_with_tls(&us)?;
+        client.sql("SET synchronous_commit = off")?;
+        client.sql("DO 'BEGIN FOR i IN 1..100 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END'")?;
+        us.borealis(&["global", "switchover", eu.name()])?;
+        assert_eq!(eu.sql("SELECT count(*) FROM t")?, "100");
+        Ok(())
+    })
+}
