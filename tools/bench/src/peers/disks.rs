@@ -34,7 +34,9 @@ const BIASES: &str = "The run is a scale model of 128 GB of tables with `max_wal
     - For Borealis: stock pays the fixed costs of a checkpoint more often, and has less room to spread its writes. With tables this small, \
     a user would choose a larger log, as `bench fair` does.\n\
     - For Borealis: its memtables and checkpoint interval are not scaled down, and a short run does not reach its largest compactions.\n\
-    - For stock: its replicas may fall behind in replay during a round.\n\
+    - For Borealis: InnoDB plans its flushing once a second, which is too seldom for so small a log. Its sessions then wait for \
+    flushes and use more CPU time, also without a limit.\n\
+    - For stock: its replicas may fall behind in replay, and PostgreSQL exceeds `max_wal_size` when checkpoints take too long.\n\
     - For the slower system: all servers and the client share the CPUs, which caps a system that its disks do not limit.\n\
     - The tables fit into memory on both sides, so transactions read nothing from the disks.";
 
@@ -59,9 +61,9 @@ pub struct Sizes {
     /// Measured seconds of each round. By default, slower disks get more.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     seconds: Option<u32>,
-    /// The rows of the four tables together, with about 250 bytes each [default: 2 million, and 1 million for MariaDB].
-    #[arg(long)]
-    rows: Option<u32>,
+    /// The rows of the four tables together, with about 250 bytes each.
+    #[arg(long, default_value_t = 1_024_000)]
+    rows: u32,
     /// Stock's `max_wal_size` or `innodb_log_file_size` in MiB. By default, it is proportional to the rows.
     #[arg(long)]
     log_mib: Option<u64>,
@@ -74,12 +76,8 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    fn rows_count(&self, engine: Engine) -> u32 {
-        self.rows.unwrap_or(match engine {
-            _ if self.smoke => 40_000,
-            Engine::Postgresql => 2_000_000,
-            Engine::Mariadb => 1_000_000,
-        })
+    fn rows_count(&self) -> u32 {
+        if self.smoke { 40_000 } else { self.rows }
     }
 
     /// The warm-up and the measured interval.
@@ -102,7 +100,7 @@ impl Sizes {
     fn log_size(&self, engine: Engine) -> String {
         let scaled = |mib: u64| {
             self.log_mib
-                .unwrap_or(mib * u64::from(self.rows_count(engine)) / MODEL_ROWS_COUNT)
+                .unwrap_or(mib * u64::from(self.rows_count()) / MODEL_ROWS_COUNT)
         };
         match engine {
             Engine::Postgresql => format!("ALTER SYSTEM SET max_wal_size = '{}MB'", scaled(MODEL_WAL_MIB).max(32)),
@@ -152,7 +150,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 fn compare(engine: Engine, sizes: &Sizes, report: &mut Report) -> Result<()> {
     let (mut systems, settings) = deployment::start(engine, &sizes.systems, true)?;
-    let (rows_count, log_size) = (sizes.rows_count(engine), sizes.log_size(engine));
+    let (rows_count, log_size) = (sizes.rows_count(), sizes.log_size(engine));
     let capacity = match engine {
         Engine::Postgresql => "",
         Engine::Mariadb => {
@@ -222,7 +220,19 @@ fn lift_limits(system: &mut Deployment) -> Result<()> {
     limit_all(system, Limit::None)?;
     match system.engine {
         Engine::Postgresql => system.sql_on_stock("CHECKPOINT"),
-        Engine::Mariadb => Ok(()),
+        Engine::Mariadb => set_io_capacity(system, Limit::None),
+    }
+}
+
+/// Tells stock InnoDB how many pages it may write in a second.
+fn set_io_capacity(system: &Deployment, limit: Limit) -> Result<()> {
+    let most = limit.rates()[0].min(20_000.0);
+    let usual = most / 2.0;
+    match system.engine {
+        Engine::Postgresql => Ok(()),
+        Engine::Mariadb => system.sql_on_stock(&format!(
+            "SET GLOBAL innodb_io_capacity_max = {most}, GLOBAL innodb_io_capacity = {usual}"
+        )),
     }
 }
 
@@ -243,15 +253,9 @@ fn checkpoints(system: &Deployment) -> Result<f64> {
 
 fn measure(system: &mut Deployment, limit: Limit, sizes: &Sizes, seconds: [u32; 2]) -> Result<Figures> {
     let [iops_max, bytes_max] = limit.rates();
-    if system.engine == Engine::Mariadb {
-        let capacity = iops_max.min(20_000.0);
-        system.sql_on_stock(&format!(
-            "SET GLOBAL innodb_io_capacity_max = {capacity}, innodb_io_capacity = {}",
-            capacity / 2.0
-        ))?;
-    }
+    set_io_capacity(system, limit)?;
     limit_all(system, limit)?;
-    let program = Program::Sysbench(system.oltp("oltp_write_only", sizes.rows_count(system.engine))?);
+    let program = Program::Sysbench(system.oltp("oltp_write_only", sizes.rows_count())?);
     let round = Round::warm_up(system, program, sizes.clients, seconds)?;
     let (began, cpus, before) = (Instant::now(), CpuTimes::read()?, limit_all(system, limit)?);
     let checkpoints_before = checkpoints(system)?;
