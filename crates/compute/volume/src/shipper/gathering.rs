@@ -19,6 +19,8 @@ use super::{Shipper, ShipperEffect};
 
 /// Between two sends to the tails of a busy volume.
 const WITHHELD_MAX: Duration = Duration::from_millis(50);
+/// A volume is no longer busy after this time without a flush. It covers a commit delay, and late ticks that come in a burst.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// A batch of this size goes to the tails at once.
 const WITHHELD_BATCH_BYTES_MAX: usize = 128 << 10;
 /// A single acknowledgement may be late by this multiple of the jitter.
@@ -33,7 +35,9 @@ pub(super) struct Gathering {
     flushes_count: usize,
     /// A flush was in flight at the last tick.
     was_in_flight: bool,
-    /// Two flushes were in flight between two ticks, and at least one between any two since.
+    /// The last tick before which a flush was in flight.
+    active_at: Duration,
+    /// Two flushes were in flight between two ticks, and flushes have not paused since.
     pub(super) is_busy: bool,
     /// Has every group of which batches are withheld.
     pub(super) groups: BTreeSet<GroupId>,
@@ -63,7 +67,10 @@ impl Shipper {
     /// Sends the tails what was withheld, if it is due. `false`: it is still withheld.
     pub(super) fn send_gathered(&mut self, now: Duration, effects: &mut Vec<ShipperEffect>) -> bool {
         let (gathering, lag_max) = (&mut self.gathering, self.limits.full_lag_max);
-        gathering.is_busy &= std::mem::take(&mut gathering.flushes_count) != 0 || gathering.was_in_flight;
+        if std::mem::take(&mut gathering.flushes_count) != 0 || gathering.was_in_flight {
+            gathering.active_at = now;
+        }
+        gathering.is_busy &= now < gathering.active_at + PAUSE_MIN;
         gathering.was_in_flight = self.durable < self.last.lsn;
         let groups = std::mem::take(&mut gathering.groups);
         let mut may_wait = gathering.is_busy && now < gathering.sent_at + WITHHELD_MAX && !groups.is_empty();

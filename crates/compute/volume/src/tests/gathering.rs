@@ -66,6 +66,8 @@ fn tails_get_everything_once_commits_pause_and_the_next_batch_at_once() {
     let mut writer = Writer::busy();
     writer.next_tick();
     writer.next_tick();
+    assert!(writer.sent_to_a_tail().is_empty());
+    writer.next_tick();
     assert_eq!(writer.sent_to_a_tail(), [102]);
     writer.submit(103, 103);
     assert_eq!(writer.sent_to_a_tail(), [103]);
@@ -137,6 +139,7 @@ fn a_volume_stays_busy_while_a_flush_outlasts_a_tick() {
     for segment in [1, 3, 5] {
         writer.appended(segment..=segment, 103);
     }
+    writer.next_tick();
     writer.next_tick();
     writer.submit(104, 104);
     assert!(writer.sent_to_a_tail().is_empty());
