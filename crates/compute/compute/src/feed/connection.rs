@@ -151,7 +151,12 @@ impl Shared {
             match timeout(self.lease, hear(&mut requests, &mut buffer, HELLO_BYTES_MAX)).await?? {
                 FeedRequest::Standing(standing) => {
                     self.renew(reader, standing.hold);
+                    let gathering = self.topology.gathering(session);
                     self.note(session, standing);
+                    // A reader that has come into use does not wait for the rest of an idle reader's delay.
+                    if self.topology.gathering(session) < gathering {
+                        self.news.send_replace(());
+                    }
                     self.heard.notify_one();
                 }
                 FeedRequest::Wake(group) => self.groups.want(group),
