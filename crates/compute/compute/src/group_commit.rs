@@ -21,7 +21,6 @@ pub(crate) struct GroupCommit {
     /// What the server had ready when the last flush became durable.
     early: Option<Received>,
     delayed_until: Option<Instant>,
-    tried: Instant, // TRY
 }
 
 impl GroupCommit {
@@ -32,7 +31,6 @@ impl GroupCommit {
             began: Instant::now(),
             early: None,
             delayed_until: None,
-            tried: Instant::now(), // TRY
         }
     }
 
@@ -42,7 +40,6 @@ impl GroupCommit {
         if self.early.is_none() {
             self.early = receive_ready(server)?;
         }
-        self.try_values(); // TRY
         let (now, has_overlapped) = (Instant::now(), self.early == Some(Received::Log));
         let delay = self
             .delay
@@ -52,21 +49,6 @@ impl GroupCommit {
             self.delayed_until = Some(now + delay);
         }
         Ok(())
-    }
-
-    fn try_values(&mut self) {
-        if 300 < self.tried.elapsed().as_millis() {
-            self.tried = Instant::now();
-            if let Some(text) = std::env::var("BOREALIS_TRY_COMMIT")
-                .ok()
-                .and_then(|file| std::fs::read_to_string(file).ok())
-            {
-                for (value, text) in self.delay.tries.iter_mut().zip(text.split(',')) {
-                    *value = text.parse().unwrap_or(*value);
-                }
-                tracing::info!(delay = ?self.delay, "try");
-            }
-        }
     }
 
     /// Waits for the delay to end, and then does what [`Server::receive`] does. Cancel-safe.

@@ -32,8 +32,6 @@ pub struct CommitDelay {
     /// The flushes since the last one that overlapped.
     serial_count: u32,
     period: Period,
-    /// TRY
-    pub tries: [u64; 4],
 }
 
 /// What has happened since the last adjustment.
@@ -53,12 +51,6 @@ impl CommitDelay {
             delay_max,
             serial_count: 0,
             period: Period::default(),
-            tries: [
-                delay_max.as_millis() as u64,
-                BUSY_IDLE_PERCENT_MAX,
-                OVERLAP_PERCENT_MIN,
-                SERIAL_FLUSHES_MAX.into(),
-            ], // TRY
         }
     }
 
@@ -80,7 +72,6 @@ impl CommitDelay {
         self.period.flushes_count += 1;
         self.period.overlaps_count += u64::from(has_overlapped);
         if self.period.began_at + PERIOD <= now {
-            self.delay_max = Duration::from_millis(self.tries[0]); // TRY
             self.delay = self.adjusted(now, durable, idle_percent).min(self.delay_max);
             self.period = Period {
                 began_at: now,
@@ -89,7 +80,7 @@ impl CommitDelay {
             };
         }
         assert!(self.delay <= self.delay_max, "the delay is bounded");
-        if self.serial_count < self.tries[3] as u32 {
+        if self.serial_count < SERIAL_FLUSHES_MAX {
             self.delay
         } else {
             Duration::ZERO
@@ -103,8 +94,8 @@ impl CommitDelay {
             return Duration::ZERO;
         }
         let bytes = durable.raw().saturating_sub(period.durable_before.raw());
-        let is_worthwhile = idle_percent() <= self.tries[1]
-            && self.tries[2] * period.flushes_count <= 100 * period.overlaps_count
+        let is_worthwhile = idle_percent() <= BUSY_IDLE_PERCENT_MAX
+            && OVERLAP_PERCENT_MIN * period.flushes_count <= 100 * period.overlaps_count
             && bytes < GROUP_BYTES_MAX * period.flushes_count;
         if is_worthwhile {
             self.delay + STEP
