@@ -78,6 +78,7 @@ impl Records {
                 self.append_redo();
                 self.append(record);
             }
+            // A write may overtake redo: its record always names a plain file, and redo always names a tablespace.
             VolumeRecord::Write { .. } | VolumeRecord::Nothing => self.append(record),
         }
     }

@@ -86,9 +86,6 @@ pub(crate) fn connect(setup: Setup) -> io::Result<()> {
         heard: Condvar::new(),
         idle: Mutex::default(),
     };
-    if let Some(bytes) = std::env::var("BOREALIS_TRY_SNDBUF").ok().and_then(|v| v.parse().ok()) {
-        rustix::net::sockopt::set_socket_send_buffer_size(&instance.changes, bytes)?;
-    }
     let instance = INSTANCE.get_or_init(|| instance);
     instance.order().tell(Change::Hello { version: VERSION });
     Ok(())

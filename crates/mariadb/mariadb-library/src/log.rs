@@ -10,12 +10,7 @@ use crate::instance::{Instance, locked};
 use crate::{accounting, calls};
 
 /// A message ends with the first mini-transaction that reaches this length.
-static PIECE_BYTES: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
-    std::env::var("BOREALIS_TRY_PIECE")
-        .ok()
-        .and_then(|v| v.parse().ok())
-        .unwrap_or(256 << 10)
-});
+const PIECE_BYTES: usize = 256 << 10;
 
 /// InnoDB writes with one thread at a time.
 static TAIL: Mutex<Option<Tail>> = Mutex::new(None);
@@ -74,8 +69,8 @@ pub(crate) unsafe fn write(instance: &Instance, offset: u64, buffer: *mut u8, co
 
 fn piece_bytes(log: &[u8]) -> usize {
     let mut end = 0;
-    while *PIECE_BYTES < log.len()
-        && end < *PIECE_BYTES
+    while PIECE_BYTES < log.len()
+        && end < PIECE_BYTES
         && let Some(length) = MiniTransaction::length_of_first(&log[end..])
     {
         end += length;

@@ -53,9 +53,6 @@ pub(crate) fn read(
 
 /// The result is `None` if the page is in no run, or if its run cannot be read, which may be the fault of another page.
 fn copy_from_run(instance: &Instance, (file, space): (BorrowedFd<'_>, u32), block: u32, into: &mut Page) -> Option<()> {
-    if std::env::var_os("BOREALIS_TRY_NO_AHEAD").is_some() {
-        return None;
-    }
     let (run, buffer) = locked(&READ_AHEAD).read(space, block)?;
     let fetched = buffer.get_or_init(|| {
         let file_end = block_at(rustix::fs::fstat(file)?.st_size.cast_unsigned())?;
