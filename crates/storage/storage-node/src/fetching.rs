@@ -26,8 +26,9 @@ const BACKGROUND_THREADS: u64 = 4;
 const GIVING_WAY: Duration = Duration::from_secs(1);
 /// One of them goes on at this pace nevertheless: reads without end keep no restore from ending.
 const GIVING_WAY_BYTES_PER_SECOND: f64 = 4e6;
-/// But not in the first seconds, which belong to the restore's first query.
-const STEADY_AFTER: Duration = Duration::from_secs(10);
+/// The first seconds belong to the first queries. A node that gives way fetches nothing else then, and the other nodes keep to that
+/// pace, because they share the store with it.
+const WARM_UP: Duration = Duration::from_secs(15);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The same for pages, within an instance's `hedge_ms`: after a longer silence it would have another copy fetch the piece, too.
@@ -117,7 +118,9 @@ fn fetch_rest(node: &Node, is_wanted: &AtomicBool, is_steady: bool) {
     let began = Instant::now();
     while is_wanted.load(Ordering::Relaxed) {
         let gives_way = node.is_forking() || node.fetching.was_awaited_within(GIVING_WAY);
-        if gives_way && !(is_steady && STEADY_AFTER <= began.elapsed()) {
+        let is_warming_up = began.elapsed() < WARM_UP;
+        let is_slow = gives_way || is_warming_up;
+        if (gives_way && is_warming_up) || (is_slow && !is_steady) {
             thread::sleep(LOOK_PAUSE);
             continue;
         }
@@ -126,7 +129,7 @@ fn fetch_rest(node: &Node, is_wanted: &AtomicBool, is_steady: bool) {
             Some(piece) => {
                 let bytes = piece.bytes();
                 fetch(node, piece, room);
-                match gives_way {
+                match is_slow {
                     true => thread::sleep(Duration::from_secs_f64(bytes as f64 / GIVING_WAY_BYTES_PER_SECOND)),
                     false => copies::rest(node, BACKGROUND_THREADS * bytes),
                 }

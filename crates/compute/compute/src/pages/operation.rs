@@ -64,7 +64,7 @@ impl Operation for PageRead {
     /// and then the own zone.
     fn rank(&self, copies: &mut Vec<Rc<ReadCopy>>, needed: Lsn) {
         // During a lazy restore one segment serves the group, because each of the others would fetch the same blocks again.
-        if copies.iter().any(|copy| copy.is_fetching()) && std::env::var_os("BOREALIS_TRY_SPREAD").is_none() {
+        if copies.iter().any(|copy| copy.is_fetching()) {
             copies.sort_by_key(|copy| (!copy.is_fetching(), copy.segment));
         }
         copies.sort_by_key(|copy| {

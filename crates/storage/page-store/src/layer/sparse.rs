@@ -309,9 +309,7 @@ impl Pieces {
     fn is_in_demand(&self, number: usize) -> bool {
         let (state, previous) = (self.all[number].1, self.all[..number].last());
         let is_sequential = state.awaited & 1 != 0 && previous.is_some_and(|(_, previous)| previous.is_complete);
-        is_sequential
-            || std::env::var("BOREALIS_TRY_SLICES").map_or(1, |text| text.parse().unwrap())
-                <= state.present.count_ones()
+        is_sequential || state.present != 0
     }
 
     fn claim(&mut self, number: usize, slices: Slices) -> Claim {
