@@ -84,7 +84,8 @@ impl Peaks {
         writeln!(
             text,
             "\nA daemon's peak is its `VmHWM`, which includes program code. PostgreSQL's is the highest sample of its processes' \
-             total `Pss`, and its limit is its shared memory, the page cache and {} MiB for the backends.",
+             total `Pss`, which omits cached pages that no process has mapped. \
+             Its limit is its shared memory, the page cache and {} MiB for the backends.",
             BACKENDS_BYTES >> 20
         )?;
         Ok(text)
