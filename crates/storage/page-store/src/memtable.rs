@@ -17,8 +17,8 @@ pub(crate) struct Memtable {
 }
 
 impl Memtable {
-    pub(crate) fn extend(&mut self, versions: impl Iterator<Item = (Key, Version)>) {
-        let mut versions = versions.peekable();
+    pub(crate) fn extend(&mut self, versions: Vec<(Key, Version)>) {
+        let mut versions = versions.into_iter().peekable();
         while let Some((key, _)) = versions.peek() {
             let key = key.clone();
             // Records that follow each other often change the same page: one search serves them all.

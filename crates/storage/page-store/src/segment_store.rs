@@ -24,8 +24,8 @@ use crate::marks::{Marks, MarksMemory};
 use crate::memtable::{Memtable, VERSION_BYTES};
 use crate::search::{Depth, Search, View};
 
-/// Indexing adds versions to the memtable once it has collected this many.
-const VERSIONS_AT_ONCE: usize = if cfg!(test) { 16 } else { 1024 };
+/// Arrivals that are indexed together. They count twice as memory meanwhile.
+const BATCHES_AT_ONCE: usize = 8;
 
 /// What indexing has come to.
 pub(crate) struct Indexed {
@@ -201,9 +201,13 @@ impl SegmentStore {
                 arrivals.drain(..below).collect()
             }
         };
-        let bytes = taken.iter().map(|(_, batch)| batch_bytes(batch)).sum();
-        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
         (taken, arrivals.is_empty())
+    }
+
+    /// Arrivals that were taken no longer count as memory.
+    fn release_arrivals(&self, arrivals: &[(u64, Arc<Batch>)]) {
+        let bytes = arrivals.iter().map(|(_, batch)| batch_bytes(batch)).sum();
+        self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Indexes what has arrived. `end` is the journal offset below which everything was handed over. Not for a tail, which has
@@ -212,7 +216,7 @@ impl SegmentStore {
         let mut indexed = self.indexed();
         if self.is_tail() {
             // What came before it was known to be one.
-            self.take_arrivals(u64::MAX);
+            self.release_arrivals(&self.take_arrivals(u64::MAX).0);
             return;
         }
         if indexed.unread.is_some() {
@@ -221,7 +225,11 @@ impl SegmentStore {
         // Before the arrivals are taken: if none is left, everything that it covers has been indexed afterwards.
         let horizon = indexed.fragments.oldest_offset().and_then(|_| self.horizon());
         let (arrivals, all) = self.take_arrivals(end);
-        self.index(&mut indexed, &arrivals, end, horizon.filter(|_| all));
+        for some in arrivals.chunks(BATCHES_AT_ONCE) {
+            self.add_batches(&mut indexed, some);
+            self.release_arrivals(some);
+        }
+        self.index(&mut indexed, &[], end, horizon.filter(|_| all));
     }
 
     /// Indexes batches, with which every one below the journal offset `end` was looked at, and everything that `covered` covers.
@@ -232,6 +240,17 @@ impl SegmentStore {
         end: u64,
         covered: Option<Horizon>,
     ) {
+        self.add_batches(indexed, arrivals);
+        if let Some(horizon) = covered {
+            indexed.fragments.drop_finished(&horizon);
+        }
+        let through = indexed.fragments.oldest_offset().unwrap_or(end).min(end);
+        indexed.through_offset = indexed.through_offset.max(through);
+        indexed.looked_through = indexed.looked_through.max(end);
+    }
+
+    /// Adds the versions of these batches to the active memtable.
+    fn add_batches(&self, indexed: &mut Indexed, arrivals: &[(u64, Arc<Batch>)]) {
         let mut versions = Vec::new();
         for (offset, batch) in arrivals {
             index::versions(&*self.engine, batch, *offset, &mut indexed.fragments, |key, version| {
@@ -241,21 +260,7 @@ impl SegmentStore {
                 }
                 versions.push((key, version));
             });
-            if VERSIONS_AT_ONCE <= versions.len() {
-                self.add_versions(indexed, &mut versions);
-            }
         }
-        self.add_versions(indexed, &mut versions);
-        if let Some(horizon) = covered {
-            indexed.fragments.drop_finished(&horizon);
-        }
-        let through = indexed.fragments.oldest_offset().unwrap_or(end).min(end);
-        indexed.through_offset = indexed.through_offset.max(through);
-        indexed.looked_through = indexed.looked_through.max(end);
-    }
-
-    /// Moves the versions into the active memtable.
-    fn add_versions(&self, indexed: &mut Indexed, versions: &mut Vec<(Key, Version)>) {
         if versions.is_empty() {
             return;
         }
@@ -265,7 +270,7 @@ impl SegmentStore {
         indexed.newest = indexed.newest.max(newest.unwrap_or_default());
         let mut memtables = self.memtables.write().unwrap_or_else(PoisonError::into_inner);
         let bytes_before = memtables.active.bytes;
-        memtables.active.extend(versions.drain(..));
+        memtables.active.extend(versions);
         self.held_bytes
             .fetch_add(memtables.active.bytes - bytes_before, Ordering::Relaxed);
         // After they are there, and before anyone can see them.
