@@ -19,7 +19,7 @@ use crate::lock::locked;
 
 pub(super) const MAGIC: &[u8; 8] = b"BORSPAR1";
 /// Bytes of a piece, about: a store gives so many in less time than it takes to begin its answer.
-pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 400 } else { 1 << 20 };
+pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 2000 } else { 1 << 20 };
 /// A read fetches only the slices of a piece that it needs. A piece has up to eight, each of at least this length.
 const SLICE_BYTES_MIN: u64 = PIECE_BYTES / Slices::BITS as u64;
 /// No block begins with these bytes, and every place that was not written does.

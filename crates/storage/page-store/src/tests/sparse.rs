@@ -23,12 +23,21 @@ struct Restore {
 
 impl Restore {
     fn new() -> Restore {
+        Restore::sized(6, 40, 1000)
+    }
+
+    /// One whose pieces have several blocks.
+    fn with_long_pieces() -> Restore {
+        Restore::sized(2, 400, u32::MAX)
+    }
+
+    fn sized(passes_count: usize, appends_count: usize, part_bytes: u32) -> Restore {
         let (mut world, mut target, mut object) = (World::new(), Target::new(), Vec::new());
         assert!(!target.store.has_unfetched());
-        for round in 0..6 {
-            appended(&mut world, 40);
+        for round in 0..passes_count {
+            appended(&mut world, appends_count);
             world.store.write_memtables().expect("a good disk");
-            for (number, (from, versions)) in pass(&world, target.complete, 1000).into_iter().enumerate() {
+            for (number, (from, versions)) in pass(&world, target.complete, part_bytes).into_iter().enumerate() {
                 let outline = Outline {
                     from,
                     next: versions.next.clone(),
@@ -162,7 +171,7 @@ fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
 #[test]
 fn a_read_fetches_parts_of_pieces_and_waits_for_no_sync() {
     let place = |fetch: &Fetch| (fetch.origin().offset, fetch.bytes());
-    let mut restore = Restore::new();
+    let mut restore = Restore::with_long_pieces();
     let store = &restore.target.store;
     let pieces = BTreeSet::from_iter(
         Vec::from_iter(std::iter::from_fn(|| store.next_fetch()))
@@ -315,7 +324,7 @@ proptest! {
 
     #[test]
     fn fetches_may_end_or_fail_in_any_order(steps in prop::collection::vec((0..6u8, 0..1000usize), 0..200)) {
-        let (mut restore, mut running) = (Restore::new(), Vec::new());
+        let (mut restore, mut running) = (Restore::with_long_pieces(), Vec::new());
         let (store, at) = (&restore.target.store, restore.target.complete.lsn);
         for (step, random) in steps {
             let read = |store: &crate::PageStore| store.read_pages(SEGMENT, &restore.world.path, at, FORK.page(random as u32 % 7), 1);
