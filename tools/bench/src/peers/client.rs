@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Lines, SOON, new_directory};
+use harness::{Lines, SOON, end_of, new_directory};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::latency;
 use crate::turn::{number, rate};
@@ -50,7 +51,7 @@ impl Interval {
     }
 }
 
-/// The Unix time in a line of `pgbench`'s log. A killed client leaves its last line incomplete.
+/// The Unix time in a line of `pgbench`'s log.
 fn logged_at(line: &str) -> Option<f64> {
     let mut fields = line.strip_suffix('\n')?.rsplit(' ').map(str::parse::<f64>);
     Some(fields.next()?.ok()? / 1e6 + fields.next()?.ok()?)
@@ -154,8 +155,15 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
-            eprintln!("stop the client: {error}");
+        // On SIGALRM, `pgbench` ends as at its time limit, and writes the rest of its log.
+        let signal = if self.log_folder.is_some() {
+            Signal::ALARM
+        } else {
+            Signal::KILL
+        };
+        let signaled = kill_process(Pid::from_child(&self.process), signal).context("send a signal");
+        if let Err(error) = signaled.and_then(|()| end_of(&mut self.process, "the client", SOON)) {
+            eprintln!("stop the client: {error:#}");
         }
     }
 }

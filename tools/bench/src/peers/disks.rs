@@ -62,7 +62,7 @@ pub struct Sizes {
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     seconds: Option<u32>,
     /// The rows of the four tables together, with about 250 bytes each.
-    #[arg(long, default_value_t = 1_024_000)]
+    #[arg(long, default_value_t = 2_048_000)]
     rows: u32,
     /// Stock's `max_wal_size` or `innodb_log_file_size` in MiB. By default, it is proportional to the rows.
     #[arg(long)]
@@ -85,7 +85,7 @@ impl Sizes {
         let seconds = self.seconds.unwrap_or(match limit {
             _ if self.smoke => 2,
             Limit::None => 16,
-            Limit::Gp3 => 24,
+            Limit::Gp3 => 40,
             Limit::P10 => 60,
         });
         [seconds.div_ceil(4), seconds]
@@ -136,7 +136,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         }
         text += &format!(
             "\n- A round with the log not scaled down lasts {} s and comes first. Stock has no checkpoint in it, so it shows what the \
-             limit on its log writes alone does.",
+             limit on its log writes alone does. Page splits in the new indexes make this round costlier on both sides.",
             sizes.control_seconds()[1]
         );
         report.method = [text.as_str(), DISKS, BIASES, METHOD].map(str::to_owned).into();

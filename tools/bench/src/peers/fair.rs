@@ -36,14 +36,14 @@ pub struct Sizes {
     /// The `borealis` program to measure, instead of the one of this build.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Rounds of each workload.
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
+    /// Rounds of each workload. The default is 5, and 3 for MariaDB.
+    #[arg(long)]
+    rounds: Option<usize>,
     /// Rounds of the load.
     #[arg(long, default_value_t = 2)]
     load_rounds: usize,
     /// Measured seconds of each round.
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
     /// The scale of `pgbench`, in units of 15 MB.
     #[arg(long, default_value_t = 40)]
@@ -122,7 +122,7 @@ pub fn run(engine: Engine, sizes: &Sizes) -> Result<()> {
     let is_supported = sizes.workloads.iter().all(|workload| workload.on(engine).is_some());
     ensure!(is_supported, "a workload does not run on {}; see --help", engine.name());
     let smoke = Sizes {
-        rounds: 1,
+        rounds: Some(1),
         load_rounds: 1,
         seconds: 1,
         scale: 1,
@@ -183,7 +183,7 @@ impl Run<'_> {
         let rounds_count = if workload == Workload::Load {
             sizes.load_rounds
         } else {
-            sizes.rounds
+            sizes.rounds_count(self.systems[0].engine)
         };
         for round in 0..rounds_count {
             for index in alternating(indexes.len(), round).map(|turn| indexes[turn]) {
@@ -281,6 +281,13 @@ impl Run<'_> {
 }
 
 impl Sizes {
+    fn rounds_count(&self, engine: Engine) -> usize {
+        self.rounds.unwrap_or(match engine {
+            Engine::Postgresql => 5,
+            Engine::Mariadb => 3,
+        })
+    }
+
     /// The client of a workload, and the number of its sessions.
     fn client(&self, system: &mut Deployment, workload: Workload) -> Result<(Program, u32)> {
         let oltp = |system: &Deployment, script| system.oltp(script, self.rows).map(Program::Sysbench);
@@ -312,8 +319,8 @@ impl Sizes {
     }
 
     fn describe(&self, engine: Engine) -> String {
+        let rounds = self.rounds_count(engine);
         let Sizes {
-            rounds,
             load_rounds,
             seconds,
             scale,
