@@ -121,9 +121,7 @@ impl Launch<'_> {
         let channel = Channel::new().map_err(|error| broken("create the commit channel", &error))?;
         let channel_files = channel.share();
         let mut command = settings::command(&config, &facts);
-        if !*crate::replication::TRY_WALSENDER {
-            command.envs(channel_files.iter().map(|(variable, file)| (variable, file.path())));
-        }
+        command.envs(channel_files.iter().map(|(variable, file)| (variable, file.path())));
         command.env(page_cache::sizing::VARIABLE, sizing.path());
         command.env(
             lease::VARIABLE,

@@ -25,13 +25,8 @@ use units::Lsn;
 use crate::channel::Channel;
 use crate::wal_reader::{WalFiles, WalReader};
 
-pub(crate) static TRY_WALSENDER: std::sync::LazyLock<bool> =
-    std::sync::LazyLock::new(|| std::env::var_os("BOREALIS_TRY_WALSENDER").is_some());
-
-/// Bytes read at once; a walsender sends up to 128 KiB in one message.
-const READ_BYTES: usize = 256 << 10;
-/// How much of a piece of memory must be left for another read.
-const READ_BYTES_MIN: usize = 32 << 10;
+/// The room for each read. The walsender sends only short messages.
+const READ_BYTES: usize = 4 << 10;
 const CONNECT_PAUSE: Duration = Duration::from_millis(4);
 /// The walsender gets a report at least so often. It then releases any commit whose wake-up was lost, and answers with any new flush.
 const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
@@ -94,7 +89,6 @@ pub(crate) struct Replication {
     walsender: Walsender,
     channel: Rc<Channel>,
     wal: WalReader,
-    pub(crate) tried: Vec<(Lsn, bytes::Bytes)>,
     link: Link,
     /// The walsender's position, from which it still opens each file.
     sent: Lsn,
@@ -128,7 +122,6 @@ impl Replication {
             link: Link::Connecting(Box::pin(connect(walsender.clone(), start, Attempt::First))),
             walsender,
             wal: WalReader::new(files, channel.notices(), start),
-            tried: Vec::new(),
             channel,
             sent: start,
             reported: None,
@@ -152,16 +145,6 @@ impl Replication {
             Link::Over => std::future::pending().await,
         };
         match event {
-            Ok(Event::Wal { start, bytes }) if *TRY_WALSENDER => {
-                let mut next = Ok(Some(Event::Wal { start, bytes }));
-                while let (Ok(Some(Event::Wal { start, bytes })), Link::Connected(connection)) = (next, &mut self.link)
-                {
-                    self.sent = start.advanced_by(bytes.len() as u64);
-                    self.wal.position = self.sent;
-                    self.tried.push((start, bytes));
-                    next = connection.client.next_event();
-                }
-            }
             Ok(Event::Keepalive { end, reply_requested }) => {
                 self.note_sent(end);
                 self.reported.take_if(|_| reply_requested);
@@ -190,7 +173,7 @@ impl Replication {
     pub(crate) async fn report(&mut self, durable: Lsn, readers: ReplayProgress) {
         // A switch of WAL files makes the file's end durable before its padding has been read.
         let durable = durable.min(self.wal.position());
-        if !*TRY_WALSENDER && let Err(error) = self.channel.acknowledge(durable, readers.replayed.min(durable)) {
+        if let Err(error) = self.channel.acknowledge(durable, readers.replayed.min(durable)) {
             // The walsender must not release a commit that the library does not know to be durable.
             return tracing::warn!(%error, "replication.acknowledge");
         }
@@ -199,13 +182,7 @@ impl Replication {
         };
         let confirmed = durable.min(self.sent);
         let urgent = Urgent {
-            files: [durable, confirmed].map(|lsn| {
-                if *TRY_WALSENDER {
-                    lsn.raw()
-                } else {
-                    self.wal.files.number(lsn)
-                }
-            }),
+            files: [durable, confirmed].map(|lsn| self.wal.files.number(lsn)),
             feedback: readers.feedback,
         };
         let is_recent = |(told, at): (Urgent, Instant)| told == urgent && at.elapsed() < REPORT_PAUSE_MAX;
@@ -354,10 +331,7 @@ impl Connection {
                 };
             }
             let buffer = self.client.buffer();
-            // Events are slices of the buffer and keep its memory: a new piece is begun only when the old one is nearly full.
-            if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
-                buffer.reserve(READ_BYTES);
-            }
+            buffer.reserve(READ_BYTES);
             if self.stream.read_buf(buffer).await? == 0 {
                 return Err(ReplicationError::Ended);
             }

@@ -186,9 +186,6 @@ impl Server for Running {
         if received == Received::StreamStarted {
             self.note_start()?;
         }
-        for (start, bytes) in self.replication.tried.drain(..) {
-            self.flushes.push(start, &bytes).unwrap();
-        }
         let wal = self.replication.read();
         if let Some((start, bytes)) = wal.map_err(|error| broken("read the WAL", &error))? {
             self.bytes_received += bytes.len() as u64;

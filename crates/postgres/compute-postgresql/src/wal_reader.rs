@@ -44,7 +44,7 @@ pub(crate) struct WalReader {
     pub(crate) files: WalFiles,
     notices: Notices,
     /// Where the next read begins.
-    pub(crate) position: Lsn,
+    position: Lsn,
     flushed: Lsn,
     /// The file at `position`, once it has been opened.
     file: Option<File>,
@@ -59,7 +59,7 @@ impl WalReader {
             position: start,
             flushed: start,
             file: None,
-            buffer: vec![0; std::env::var("BOREALIS_TRY_WAL_READ").map_or(READ_BYTES_MAX, |v| v.parse().unwrap())],
+            buffer: vec![0; READ_BYTES_MAX],
         }
     }
 

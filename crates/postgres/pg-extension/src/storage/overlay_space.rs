@@ -4,7 +4,7 @@
 //! every look at the volume either finds it further on, towards an end that stands still, or is one of
 //! [`STANDSTILL_MAX`] without progress. A cancel or a terminate ends the wait, too.
 //!
-//! Nobody waits in a critical section. Nor does a walsender: the volume hears of the log through one.
+//! Nobody waits in a critical section. Nor does a walsender: no WAL is shipped until one has started.
 
 use std::time::{Duration, Instant};
 
