@@ -1,32 +1,10 @@
 //! A bounded memory of what was read: decoded blocks of layers, and pages that were made.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::hash::Hash;
 use std::sync::Mutex;
 
 use crate::lock::locked;
-
-/// One folded multiplication for each word. Keys are numbers that the node or the engine assigns, and a cache has few entries, so
-/// SipHash's protection is not worth its time.
-#[derive(Default)]
-struct NumberHasher(u64);
-
-impl Hasher for NumberHasher {
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(size_of::<u64>()) {
-            let mut word = [0; size_of::<u64>()];
-            word[..chunk.len()].copy_from_slice(chunk);
-            let product = u128::from(self.0 ^ u64::from_le_bytes(word)) * 0x9E37_79B9_7F4A_7C15;
-            self.0 = product as u64 ^ (product >> 64) as u64;
-        }
-    }
-
-    #[inline]
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
 
 struct Entry<V> {
     used: u64,
@@ -35,7 +13,7 @@ struct Entry<V> {
 }
 
 struct Entries<K, V> {
-    entries: HashMap<K, Entry<V>, BuildHasherDefault<NumberHasher>>,
+    entries: HashMap<K, Entry<V>>,
     bytes: usize,
     clock: u64,
     questions: u64,
@@ -51,7 +29,7 @@ pub(crate) struct Cache<K, V> {
 impl<K: Eq + Hash, V: Clone> Cache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Cache<K, V> {
         let entries = Entries {
-            entries: HashMap::default(),
+            entries: HashMap::new(),
             bytes: 0,
             clock: 0,
             questions: 0,

@@ -243,15 +243,7 @@ impl Layer {
         }
         let found_before = search.found.len();
         for (at, entry) in blocks {
-            let near = matches!((key, &entry.first_key), (Key::Page(a), Key::Page(b)) if a.fork == b.fork && a.block < b.block + 6);
-            let (block, is_from_file) = if near && try_flag() & 1 != 0 {
-                (
-                    Block::read(self.unpack(&entry)?).map_err(|error| self.corrupt(&error.to_string()))?,
-                    true,
-                )
-            } else {
-                self.block(at, &entry, cache)?
-            };
+            let (block, is_from_file) = self.block(at, &entry, cache)?;
             self.searched_blocks.fetch_add(is_from_file.into(), Ordering::Relaxed);
             block.collect(key, |version| search.offer_owned(version));
             if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
@@ -305,21 +297,6 @@ impl Layer {
         }
         Ok(blocks)
     }
-}
-
-/// Temporary: BOREALIS_TRY_READS names a file whose length selects variants.
-pub fn try_flag() -> u64 {
-    static PATH: std::sync::LazyLock<Option<std::ffi::OsString>> =
-        std::sync::LazyLock::new(|| std::env::var_os("BOREALIS_TRY_READS"));
-    static STATE: [AtomicUsize; 2] = [AtomicUsize::new(0), AtomicUsize::new(0)];
-    let Some(path) = &*PATH else { return 0 };
-    if STATE[0].fetch_add(1, Ordering::Relaxed) % 128 == 0 {
-        STATE[1].store(
-            std::fs::metadata(path).map_or(0, |file| file.len() as usize),
-            Ordering::Relaxed,
-        );
-    }
-    STATE[1].load(Ordering::Relaxed) as u64
 }
 
 /// The order for a search: once it has found a base, it skips the layers below.

@@ -95,4 +95,3 @@ pub use upkeep::{Amid, Progress};
 
 #[cfg(test)]
 mod tests;
-pub use layer::try_flag;

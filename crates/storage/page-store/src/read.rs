@@ -121,7 +121,7 @@ impl Reading<'_> {
         }
         // Before anybody builds on it.
         segment.check_not_materialized(read_point)?;
-        if let Some(newest) = newest.filter(|_| crate::layer::try_flag() & 2 == 0) {
+        if let Some(newest) = newest {
             let made = MadePage {
                 generation,
                 newest,

@@ -73,9 +73,6 @@ pub(crate) fn answer_at_once(node: &Node, request: &Request) -> Option<Response>
     if !matches!(request, Request::ReadPages { count, .. } if *count <= PAGES_AT_ONCE_MAX) {
         return None;
     }
-    if page_store::try_flag() & 4 != 0 {
-        return try_answer(node, request).ok();
-    }
     let response = match io::at_once(|| carry_out(node, request)) {
         Err(Failure::Read(ReadError::WouldWait | ReadError::NotFetched { .. }, _)) => return None,
         answer => answer.unwrap_or_else(Failure::into_response),
