@@ -16,7 +16,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// The size of an adjustment, which is the resolution of the instance's timers.
 const STEP: Duration = Duration::from_millis(1);
 /// The delay grows while the CPUs are idle for at most this share of their time,
-const BUSY_IDLE_PERCENT_MAX: u64 = 5;
+const BUSY_IDLE_PERCENT_MAX: u64 = 2;
 /// and at least this share of the flushes overlap.
 const OVERLAP_PERCENT_MIN: u64 = 40;
 /// After so many flushes in a row without an overlap, none is delayed until the next overlap.
