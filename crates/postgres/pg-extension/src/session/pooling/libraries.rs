@@ -36,6 +36,8 @@ struct Library {
 struct Summary {
     /// The size of PostgreSQL's list and the time of the last reload. The rest is valid while they stay the same.
     made_for: (usize, pg_sys::TimestampTz),
+    /// Unlike the next two, this also counts the libraries on the operator's list.
+    has_third_party: bool,
     has_unknown: bool,
     uses_unknown: bool,
     has_plpgsql: bool,
@@ -47,6 +49,7 @@ struct Summary {
 static LOADED: ProcessLocal<RefCell<Vec<Library>>> = ProcessLocal(RefCell::new(Vec::new()));
 static SUMMARY: ProcessLocal<Cell<Summary>> = ProcessLocal(Cell::new(Summary {
     made_for: (0, 0),
+    has_third_party: false,
     has_unknown: false,
     uses_unknown: false,
     has_plpgsql: false,
@@ -137,6 +140,7 @@ fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
     let path_of = |library: &str| all.iter().find(|(name, _)| name == library).map(|(_, path)| path);
     let before = SUMMARY.replace(Summary {
         made_for,
+        has_third_party: all.iter().any(|(name, _)| !is_poolable(name, "")),
         has_unknown,
         uses_unknown: !pinning.is_empty(),
         has_plpgsql: path_of("plpgsql").is_some(),
@@ -204,18 +208,8 @@ pub(super) fn close_foreign_connections() -> bool {
     SUMMARY.get().fdw_disconnect.is_some_and(call)
 }
 
-/// Whether the code of every loaded library is known. The operator's list does not count here.
+/// Whether the code of every loaded library is known. A backend without an attached client has no summary, and answers no.
 pub fn has_only_known_libraries() -> bool {
-    thread_local! {
-        /// The last answer, and the size of PostgreSQL's list at that time.
-        static ANSWER: Cell<(bool, usize)> = const { Cell::new((false, 0)) };
-    }
-    let list_bytes = unguarded::EstimateLibraryStateSpace();
-    if ANSWER.get().1 != list_bytes {
-        let are_known = names_and_paths(&serialized())
-            .iter()
-            .all(|(name, _)| is_poolable(name, ""));
-        ANSWER.set((are_known, list_bytes));
-    }
-    ANSWER.get().0
+    let summary = SUMMARY.get();
+    summary.made_for.0 == unguarded::EstimateLibraryStateSpace() && !summary.has_third_party
 }
