@@ -5,6 +5,8 @@ use harness::exposition::scrape;
 use harness::wire::{Wire, query};
 use harness::{Cluster, SOON, Session, endpoint};
 
+use crate::backup::backups::Shelf;
+
 const WIDE_WINDOW: &str = "borealis.async_commit_window=60s";
 const INSERT: &str = "INSERT INTO t DEFAULT VALUES";
 const INSERTED: &str = "C INSERT 0 1, Z I";
@@ -190,9 +192,9 @@ fn scans_readers_and_planned_operations_have_every_acknowledged_commit() -> Resu
 #[test]
 #[ignore = "waits for several timeouts"]
 fn an_operation_that_would_lack_acknowledged_commits_is_refused() -> Result<()> {
+    let shelf = Shelf::new("async-repository")?;
     let cluster = with_table("async-refused", &[WIDE_WINDOW])?;
-    let repository = format!("file://{}", cluster.directory().with_file_name("repository").display());
-    cluster.borealis(&["backup", "to", &repository])?;
+    cluster.borealis(&["backup", "to", &shelf.url("main")])?;
     let mut client = asynchronous(cluster.url())?;
     burst(&mut client)?;
     cluster.caught_up("reader-1")?;
