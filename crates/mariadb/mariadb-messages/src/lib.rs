@@ -21,6 +21,7 @@ use frame::{Fields, put};
 pub const VERSION: u32 = 1;
 /// Pages of one [`Question::Read`].
 pub const PAGES_MAX: u32 = 64;
+const _: () = assert!(read_ahead::RUN_PAGES <= PAGES_MAX);
 /// What each side of a connection keeps for answers between questions. An answer of one page fits.
 pub const ANSWER_ROOM_BYTES: usize = 17 << 10;
 

@@ -7,8 +7,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 /// A run ends at a multiple of this, and has one bit of a `u32` for each page.
-const RUN_PAGES: u32 = u32::BITS;
-const _: () = assert!(RUN_PAGES <= crate::PAGES_MAX);
+pub(crate) const RUN_PAGES: u32 = u32::BITS;
 /// Beyond this many runs, the oldest is dropped.
 const RUNS_MAX: usize = 8;
 /// How many of the latest reads are remembered.
