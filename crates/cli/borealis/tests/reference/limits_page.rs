@@ -311,10 +311,7 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
             "the control process",
             table(&metadata_store::ControlConfig::default(), CONTROL),
         ),
-        (
-            "instances",
-            table(&instance_defaults(), INSTANCE),
-        ),
+        ("instances", table(&instance_defaults(), INSTANCE)),
         ("the proxy", table(&proxy(), PROXY)),
         ("the library", library()),
         ("what is fixed", fixed::table(&fixed::rows(&storage()))),
