@@ -132,7 +132,7 @@ fn a_read_fetches_what_it_needs_and_upkeep_takes_nothing_unfetched_for_damage() 
 #[test]
 fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
     let asked_by = |read: &dyn Fn(&Restore) -> bool| {
-        let restore = Restore::new();
+        let restore = Restore::with_long_pieces();
         assert!(!read(&restore), "nothing is fetched yet");
         let fetches: Vec<Fetch> = std::iter::from_fn(|| restore.target.store.awaited_fetch()).collect();
         BTreeSet::from_iter(
