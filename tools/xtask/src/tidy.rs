@@ -77,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("lease-deadline", &[]),
     ("load-sample", &[]),
     ("login-messages", &[]),
+    ("service-messages", &[]),
     ("sigv4", &[]),
     ("page-cache", &["units", "encryption"]),
     // No crate of an engine.
@@ -165,6 +166,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "audit-report",
             "load-sample",
             "login-messages",
+            "service-messages",
             "lease-deadline",
             "io",
             "units",
@@ -189,6 +191,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "audit-report",
             "load-sample",
             "login-messages",
+            "service-messages",
             "innodb-log",
             "mariadb-messages",
             "file-passing",
@@ -281,8 +284,18 @@ const SHELLS: &[(&str, &[&str])] = &[
 ];
 
 /// The folders of `crates/`. A crate depends only on its own group and on earlier ones.
-const GROUPS: [&str; 10] = [
-    "common", "storage", "compute", "postgres", "mariadb", "proxy", "backup", "control", "api", "cli",
+const GROUPS: [&str; 11] = [
+    "common",
+    "storage",
+    "compute",
+    "postgres",
+    "mariadb",
+    "proxy",
+    "backup",
+    "integrations",
+    "control",
+    "api",
+    "cli",
 ];
 
 /// The only crates that may hold `unsafe`.
