@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::process::Command;
+use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
@@ -168,4 +169,9 @@ pub fn python(arguments: &[&str]) -> Result<()> {
         &format!("{}/bin/python", test_support::PYTHON_ENVIRONMENT),
         arguments,
     )
+}
+
+/// The result of a thread; its panic continues in the caller.
+pub fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -62,7 +62,7 @@ pub fn run(tier: Tier, area: Option<&str>, filter: &str) -> Result<()> {
     let (outcomes, linted) = std::thread::scope(|scope| {
         let has_lints = is_everything && tier == Tier::Short;
         let lints = has_lints.then(|| scope.spawn(|| steps::lint(IN_SPARE_TIME, &["cargo"])));
-        (runner.run_all(&jobs), lints.map_or(Ok(()), jobs::joined))
+        (runner.run_all(&jobs), lints.map_or(Ok(()), steps::joined))
     });
     std::fs::remove_dir_all(&templates).context("remove the cluster templates")?;
 

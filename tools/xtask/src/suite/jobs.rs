@@ -4,7 +4,6 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -12,6 +11,7 @@ use anyhow::{Context, Result};
 use super::areas::Area;
 use super::programs::Program;
 use super::report::Outcome;
+use crate::steps::joined;
 
 /// The program whose top-level modules are areas.
 const SYSTEM: &str = "system";
@@ -127,11 +127,6 @@ impl Runner {
         );
         Ok(outcome)
     }
-}
-
-/// The result of a thread; its panic continues in the caller.
-pub fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 #[cfg(test)]

@@ -1,0 +1,258 @@
+//! Debian's packages, grouped by what needs them.
+
+/// A package, and how to tell that it is installed.
+pub struct Need {
+    pub what: &'static str,
+    /// Present if any of these exists.
+    pub files: &'static [&'static str],
+    pub package: &'static str,
+}
+
+/// What the program is built with, and runs.
+pub const PROGRAM: &[Need] = &[
+    Need {
+        what: "PostgreSQL 15 server",
+        files: &["/usr/lib/postgresql/15/bin/postgres"],
+        package: "postgresql-15",
+    },
+    Need {
+        what: "psql and pgbench",
+        files: &["/usr/lib/postgresql/15/bin/psql"],
+        package: "postgresql-client-15",
+    },
+    Need {
+        what: "PostgreSQL 15 server headers",
+        files: &["/usr/include/postgresql/15/server/postgres.h"],
+        package: "postgresql-server-dev-15",
+    },
+    Need {
+        what: "libclang, which reads the headers",
+        files: &["/usr/lib/llvm-14/lib/libclang.so", "/usr/lib/llvm-14/lib/libclang.so.1"],
+        package: "libclang-14-dev",
+    },
+    Need {
+        what: "a C compiler and linker",
+        files: &["/usr/bin/cc"],
+        package: "gcc",
+    },
+    Need {
+        what: "the C library's headers",
+        files: &["/usr/include/stdlib.h"],
+        package: "libc6-dev",
+    },
+];
+
+/// What `up --engine mariadb` runs. Neither package starts a service.
+pub const MARIADB: &[Need] = &[
+    Need {
+        what: "MariaDB's server",
+        files: &["/usr/sbin/mariadbd"],
+        package: "mariadb-server-core",
+    },
+    Need {
+        what: "MariaDB's client",
+        files: &["/usr/bin/mariadb"],
+        package: "mariadb-client-core",
+    },
+];
+
+/// What the tests need beside.
+pub const TESTS: &[Need] = &[
+    Need {
+        what: "pgaudit, for the tests of the audit log",
+        files: &["/usr/lib/postgresql/15/lib/pgaudit.so"],
+        package: "postgresql-15-pgaudit",
+    },
+    Need {
+        what: "a C++ compiler, for libFuzzer",
+        files: &["/usr/bin/c++"],
+        package: "g++",
+    },
+    Need {
+        what: "strace, with which a test sees that syncs come before acknowledgements",
+        files: &["/usr/bin/strace"],
+        package: "strace",
+    },
+    Need {
+        what: "valgrind, with which instructions are counted",
+        files: &["/usr/bin/valgrind"],
+        package: "valgrind",
+    },
+    Need {
+        what: "openssl, for the tests of TLS",
+        files: &["/usr/bin/openssl"],
+        package: "openssl",
+    },
+];
+
+/// What clusters of several hosts need in tests, in the demo and in the benchmark.
+pub const HOSTS: &[Need] = &[
+    Need {
+        what: "etcd, the metadata store of several hosts",
+        files: &["/usr/bin/etcd"],
+        package: "etcd-server",
+    },
+    Need {
+        what: "nft, which drops packets between hosts",
+        files: &["/usr/sbin/nft"],
+        package: "nftables",
+    },
+    Need {
+        what: "ip, with which tests connect from another network namespace",
+        files: &["/usr/bin/ip", "/bin/ip"],
+        package: "iproute2",
+    },
+];
+
+/// What Python's packages are installed with.
+pub const PYTHON: &[Need] = &[Need {
+    what: "Python's virtual environments, for the AWS clients and the examples",
+    files: &["/usr/lib/python3.11/ensurepip"],
+    package: "python3-venv",
+}];
+
+/// What the examples need in addition.
+pub const EXAMPLES: &[Need] = &[Need {
+    what: "Redis, for the cache-aside example",
+    files: &["/usr/bin/redis-server"],
+    package: "redis-server",
+}];
+
+/// What the tests of the console need.
+pub const CONSOLE: &[Need] = &[Need {
+    what: "Chromium, in which the console is tested",
+    files: &["/usr/bin/chromium"],
+    package: "chromium",
+}];
+
+/// Many machines have a Node.js that is not Debian's, so this is needed only if `npm` is not on the path.
+pub const NPM: &[Need] = &[Need {
+    what: "npm, for the console's linter and type checker",
+    files: &["/usr/bin/npm"],
+    package: "npm",
+}];
+
+/// What `package` needs beside.
+pub const PACKAGE: &[Need] = &[Need {
+    what: "dpkg-shlibdeps, which knows the versions of libraries that a program needs",
+    files: &["/usr/bin/dpkg-shlibdeps"],
+    package: "dpkg-dev",
+}];
+
+/// What `fresh` needs beside.
+pub const FRESH: &[Need] = &[
+    Need {
+        what: "debootstrap, which makes fresh Debian trees",
+        files: &["/usr/sbin/debootstrap"],
+        package: "debootstrap",
+    },
+    Need {
+        what: "mkfs.ext4, which makes a disk of such a tree",
+        files: &["/usr/sbin/mkfs.ext4"],
+        package: "e2fsprogs",
+    },
+    Need {
+        what: "QEMU, which boots it",
+        files: &["/usr/bin/qemu-system-x86_64"],
+        package: "qemu-system-x86",
+    },
+];
+
+/// What `bench` measures with beside, and goes on without; the tests of MariaDB need it.
+pub const BENCH: &[Need] = &[Need {
+    what: "sysbench, whose transactions are measured beside those of pgbench",
+    files: &["/usr/bin/sysbench"],
+    package: "sysbench",
+}];
+
+/// What `bench hosts` needs in addition.
+pub const HOSTS_BENCH: &[Need] = &[
+    Need {
+        what: "Patroni",
+        files: &["/usr/bin/patroni"],
+        package: "patroni",
+    },
+    Need {
+        what: "Patroni's client for etcd",
+        files: &["/usr/lib/python3/dist-packages/etcd"],
+        package: "python3-etcd",
+    },
+    Need {
+        what: "curl, which moves etcd's leader",
+        files: &["/usr/bin/curl"],
+        package: "curl",
+    },
+];
+
+/// What `drivers` needs beside.
+pub const DRIVERS: &[Need] = &[
+    Need {
+        what: "psycopg",
+        files: &["/usr/lib/python3/dist-packages/psycopg"],
+        package: "python3-psycopg",
+    },
+    Need {
+        what: "psycopg2, below Django and SQLAlchemy",
+        files: &["/usr/lib/python3/dist-packages/psycopg2"],
+        package: "python3-psycopg2",
+    },
+    Need {
+        what: "asyncpg",
+        files: &["/usr/lib/python3/dist-packages/asyncpg"],
+        package: "python3-asyncpg",
+    },
+    Need {
+        what: "SQLAlchemy",
+        files: &["/usr/lib/python3/dist-packages/sqlalchemy"],
+        package: "python3-sqlalchemy",
+    },
+    Need {
+        what: "Django",
+        files: &["/usr/lib/python3/dist-packages/django"],
+        package: "python3-django",
+    },
+    Need {
+        what: "npm, which has node-postgres",
+        files: &["/usr/bin/npm"],
+        package: "npm",
+    },
+    Need {
+        what: "Node.js",
+        files: &["/usr/bin/node"],
+        package: "nodejs",
+    },
+    Need {
+        what: "JDBC",
+        files: &["/usr/share/java/postgresql.jar"],
+        package: "libpostgresql-jdbc-java",
+    },
+    Need {
+        what: "Java's compiler",
+        files: &["/usr/bin/javac"],
+        package: "default-jdk-headless",
+    },
+];
+
+/// What `extensions` needs beside: extensions that are packages of their own.
+pub const EXTENSIONS: &[Need] = &[
+    Need {
+        what: "PostGIS",
+        files: &["/usr/share/postgresql/15/extension/postgis.control"],
+        package: "postgresql-15-postgis-3",
+    },
+    Need {
+        what: "RUM",
+        files: &["/usr/share/postgresql/15/extension/rum.control"],
+        package: "postgresql-15-rum",
+    },
+    Need {
+        what: "pg_partman",
+        files: &["/usr/share/postgresql/15/extension/pg_partman.control"],
+        package: "postgresql-15-partman",
+    },
+    Need {
+        what: "pg_cron",
+        files: &["/usr/share/postgresql/15/extension/pg_cron.control"],
+        package: "postgresql-15-cron",
+    },
+];
