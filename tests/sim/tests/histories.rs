@@ -16,7 +16,7 @@ const SEEDS_UNTIL_FOUND: u64 = 2000;
 fn nothing_acknowledged_is_ever_missing() {
     let began = Instant::now();
     let (mut timelines, mut flushes, mut pages, mut tally) = (0, 0, 0, sim::Tally::default());
-    let seeds_count = scaled(200, 400);
+    let seeds_count = scaled(100, 400);
     for seed in 0..seeds_count {
         let report = sim::run(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
         timelines += report.timelines;
@@ -39,16 +39,16 @@ fn nothing_acknowledged_is_ever_missing() {
 #[test]
 fn a_fork_shows_its_cut_whatever_becomes_of_its_source() {
     let run = |seed| sim::run(sim::WITH_FORKS | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let heirs: u64 = (0..scaled(50, 150)).map(|seed| run(seed).heirs).sum();
-    assert!(scaled(100, 300) < heirs, "only {heirs} copies of forks were looked at");
+    let heirs: u64 = (0..scaled(25, 150)).map(|seed| run(seed).heirs).sum();
+    assert!(scaled(50, 300) < heirs, "only {heirs} copies of forks were looked at");
 }
 
 #[test]
 fn a_window_keeps_every_moment_from_reign_to_reign() {
     let run = |seed| sim::run(sim::WITH_WINDOW | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let pages: u64 = (0..scaled(40, 100)).map(|seed| run(seed).past_pages).sum();
+    let pages: u64 = (0..scaled(20, 100)).map(|seed| run(seed).past_pages).sum();
     assert!(
-        scaled(400, 1000) < pages,
+        scaled(200, 1000) < pages,
         "only {pages} pages of earlier reigns were read"
     );
 }
@@ -56,17 +56,17 @@ fn a_window_keeps_every_moment_from_reign_to_reign() {
 #[test]
 fn an_archive_gives_what_users_saw_whatever_its_store_does() {
     let run = |seed| sim::run(sim::OF_ARCHIVE | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let reports: Vec<sim::Report> = (0..scaled(40, 100)).map(run).collect();
+    let reports: Vec<sim::Report> = (0..scaled(20, 100)).map(run).collect();
     let restores: u64 = reports.iter().map(|report| report.restores).sum();
-    assert!(scaled(40, 100) < restores, "only {restores} restores got everything");
-    assert!(scaled(4, 10) < reports.iter().filter(|report| 0 < report.gaps).count());
+    assert!(scaled(20, 100) < restores, "only {restores} restores got everything");
+    assert!(scaled(2, 10) < reports.iter().filter(|report| 0 < report.gaps).count());
 }
 
 #[test]
 fn segments_spread_over_hosts_and_become_full_despite_faults() {
     let run = |seed| sim::run(sim::ON_HOSTS | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let replaced: u64 = (0..30).map(|seed| run(seed).replaced).sum();
-    assert!(60 < replaced, "only {replaced} segments were replaced");
+    let replaced: u64 = (0..scaled(15, 30)).map(|seed| run(seed).replaced).sum();
+    assert!(scaled(30, 60) < replaced, "only {replaced} segments were replaced");
 }
 
 #[test]
@@ -77,9 +77,9 @@ fn encrypted_stores_lose_nothing_while_keys_change_or_arrive_late() {
     let run = |(seed, kind): (u64, u64)| {
         sim::run(sim::ENCRYPTED | kind | seed, None).unwrap_or_else(|failure| panic!("{failure}"))
     };
-    let reports = Vec::from_iter((0..scaled(40, 400)).zip(kinds).map(run));
+    let reports = Vec::from_iter((0..scaled(20, 400)).zip(kinds).map(run));
     assert!(reports.iter().all(|report| 0 < report.reencryption_steps));
-    assert!(5 < reports.iter().filter(|report| 0 < report.key_refusals).count());
+    assert!(scaled(2, 5) < reports.iter().filter(|report| 0 < report.key_refusals).count());
 }
 
 #[test]

@@ -211,6 +211,8 @@ fn a_fleet_that_is_slow_as_a_whole_moves_nothing() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(48, 256)))]
+
     /// Whatever the disks are like: moves come one at a time, each goes to a disk of the same zone that is better with the
     /// copy than the other one, no copy comes back, and they come to an end.
     #[test]

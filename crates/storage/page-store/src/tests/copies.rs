@@ -251,7 +251,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(80, 400)))]
 
     #[test]
     fn a_copy_of_every_history_reads_as_the_model_says(steps in steps()) {

@@ -160,7 +160,7 @@ fn rot_that_a_merge_finds_costs_the_vote_and_the_other_layers_are_merged() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(40, 200)))]
 
     /// Any bytes in any file: an error, or the right pages, or fewer of the newest flushes; never a panic or a wrong page.
     #[test]

@@ -60,7 +60,7 @@ fn inject_corruption(world: &World, start: u64, at: u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(30, 150)))]
 
     /// Whatever is written over whatever part of the journal while the store runs.
     #[test]

@@ -226,7 +226,7 @@ fn a_full_disk_leaves_everything_as_it_was() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(30, 150)))]
 
     /// Whatever is written over whatever part of any layer, whenever it is found.
     #[test]

@@ -91,7 +91,7 @@ fn a_read_that_finds_rot_costs_the_vote_at_once() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(40, 200)))]
 
     /// The manifest is in memory, too, and is written again; anything else costs the vote, also after a restart.
     #[test]

@@ -85,16 +85,19 @@ impl Restore {
         asked.filter(|is_asked| *is_asked).count()
     }
 
-    /// Reads a page, and brings only what the read waits for.
-    fn check_page(&self, block: u32) {
+    /// Reads a page, and brings only what the read waits for. Returns the number of bytes that it brought.
+    fn check_page(&self, block: u32) -> u64 {
+        let mut fetched_bytes = 0;
         let (path, at) = (&self.world.path, self.target.complete.lsn);
         let read = |store: &crate::PageStore| store.read_pages(SEGMENT, path, at, FORK.page(block), 1);
         while let Err(error) = read(&self.target.store) {
             assert_eq!(error, ReadError::NotFetched { archive: 9 });
             let fetch = self.target.store.awaited_fetch().expect("the read has asked for it");
+            fetched_bytes += self.bytes_of(&fetch).len() as u64;
             self.bring(fetch).expect("a good disk");
         }
         assert_eq!(read(&self.target.store), read(&self.world.store));
+        fetched_bytes
     }
 
     fn restart(&mut self) {
@@ -117,8 +120,8 @@ impl Restore {
 fn a_read_fetches_what_it_needs_and_upkeep_takes_nothing_unfetched_for_damage() {
     let mut restore = Restore::new();
     let (store, all) = (&restore.target.store, restore.target.store.unfetched_bytes(SEGMENT));
-    restore.check_page(2);
-    assert!((1..=all).contains(&store.unfetched_bytes(SEGMENT)));
+    assert!((1..all).contains(&restore.check_page(2)));
+    assert_eq!(restore.check_page(2), 0);
     assert_eq!(store.scrub(&|_| true).expect("a good disk").damaged, 0);
     let horizon = restore.world.store.segment(SEGMENT).expect("it is there").horizon();
     horizon
@@ -190,7 +193,9 @@ fn a_read_fetches_parts_of_pieces_and_waits_for_no_sync() {
     assert!(awaited.iter().any(|fetch| !pieces.contains(&place(fetch))));
     drop(awaited);
     restore.target.disk.fail_syncs(true);
-    (0..7).for_each(|block| restore.check_page(block));
+    for block in 0..7 {
+        restore.check_page(block);
+    }
     restore.target.disk.fail_syncs(false);
     restore.check_whole();
 }
@@ -347,7 +352,9 @@ proptest! {
         let mut restore = Restore::new();
         for (step, mut random) in steps {
             match step {
-                0 => restore.check_page((random % 7) as u32),
+                0 => {
+                    restore.check_page((random % 7) as u32);
+                }
                 1 => {
                     restore.target.disk.cut_power_anyhow(|| {
                         random = random.rotate_right(1);

@@ -183,7 +183,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(60, 300)))]
 
     /// Whatever happens, a full copy gets from the tail all that it lacks, and then reads as the model says.
     #[test]

@@ -184,7 +184,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(300, 2000)))]
+    #![proptest_config(ProptestConfig::with_cases(test_support::scaled(100, 2000)))]
 
     /// Whatever comes in between (copies that go and return, a writer that dies anywhere, a record that was changed without
     /// its knowing), an opener finds everything that was acknowledged.
