@@ -3,7 +3,7 @@
 //! A thread takes a client's socket, and rings: it connects to MariaDB's port. `accept4` gives MariaDB the client in the place of that
 //! connection.
 
-use std::ffi::c_int;
+use std::ffi::{c_int, c_uint};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd};
@@ -22,6 +22,7 @@ use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
 use crate::logins;
 use crate::pages::WAS_READ;
+use crate::symbols::find;
 use crate::{load, maintenance, memory};
 
 /// After a connection could not be accepted, such as for want of file descriptors.
@@ -50,6 +51,7 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
     // SAFETY: it is open, since it listens.
     let address = (listened == 0).then(|| rustix::net::getsockname(unsafe { BorrowedFd::borrow_raw(socket) }));
     if let Some((instance, Ok(port))) = instance().zip(address.and_then(Result::ok).map(SocketAddr::try_from))
+        && is_for_clients(socket)
         && !IS_LISTENING.swap(true, Ordering::Relaxed)
     {
         if !WAS_READ.load(Ordering::Relaxed) {
@@ -77,6 +79,15 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
         }
     }
     listened
+}
+
+/// Whether MariaDB accepts TCP clients on this listening socket. Galera and this library listen, too.
+fn is_for_clients(socket: c_int) -> bool {
+    // SAFETY: the socket is open, since it listens.
+    let address = rustix::net::getsockname(unsafe { BorrowedFd::borrow_raw(socket) });
+    // SAFETY: the symbols have this type in mysqld.h, and are constant once the options are read.
+    let ports = [c"mysqld_port", c"mysqld_extra_port"].map(|name| unsafe { *find::<c_uint>(name) });
+    matches!(address.map(SocketAddr::try_from), Ok(Ok(address)) if ports.contains(&c_uint::from(address.port())))
 }
 
 /// Starts a thread that gets no signals: MariaDB waits for them in a thread of its own.
@@ -139,16 +150,13 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
 unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int {
     // SAFETY: the arguments are the caller's.
     let accepted = unsafe { calls::accept4(socket, address, length, flags) };
-    if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) {
+    if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) || !is_for_clients(socket) {
         return accepted;
     }
     // SAFETY: it was opened just now.
     let peer = rustix::net::getpeername(unsafe { BorrowedFd::borrow_raw(accepted) });
     let peer = peer.ok().flatten().and_then(|peer| SocketAddr::try_from(peer).ok());
-    // This library's own threads accept on unix sockets, also while MariaDB is starting.
-    if peer.is_some() {
-        FIRST_CLIENT.call_once(before_first_client);
-    }
+    FIRST_CLIENT.call_once(before_first_client);
     let Some(waiting) = locked(&WAITING).take_if(|waiting| Some(waiting.bell) == peer) else {
         if let Some(Err(errno)) = peer.map(|_| Handle::DirectClient.note(accepted)) {
             // SAFETY: nobody else has the connection yet.
