@@ -1,0 +1,1 @@
+//! The models for embeddings and sentiment that run on the database's own host.
