@@ -45,7 +45,7 @@ impl<Wait: FnMut(BorrowedFd<'_>, Interest) -> Result<(), Failure>> Connection<Wa
     }
 
     /// Sends CSV rows to a SageMaker endpoint.
-    pub fn invoke_endpoint(self, endpoint: &str, rows: Vec<String>) -> Result<Rows<Option<String>>, Failure> {
+    pub fn invoke_endpoint(self, endpoint: &str, rows: Vec<String>) -> Result<Rows<String>, Failure> {
         let endpoint = endpoint.to_owned();
         self.batch(rows.len(), &Request::SageMaker { endpoint, rows })
     }

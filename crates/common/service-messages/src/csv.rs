@@ -33,13 +33,33 @@ pub fn split_rows(body: &str) -> Option<Vec<&str>> {
     (!is_quoted).then_some(rows)
 }
 
-/// The SQL value of a response's row. A single field is decoded. Several fields stay CSV, which SQL can cast to a composite type.
+/// The SQL value of a response's row. A single field is decoded. Several fields stay CSV.
 pub fn value_of(row: &str) -> Option<String> {
     let inner = row.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     match inner.map(|inner| inner.replace("\"\"", "\"")) {
         Some(text) if quote(&text) == row => Some(text),
         _ => (!row.is_empty()).then(|| row.to_owned()),
     }
+}
+
+/// A row of several fields as PostgreSQL's literal of a composite value. A row that begins with a bracket, as JSON does, is not CSV.
+pub fn record_of(row: &str) -> Option<String> {
+    let (mut record, mut has_several) = (String::from("("), false);
+    let (mut is_quoted, mut may_open) = (false, true);
+    for character in row.chars() {
+        match character {
+            '"' if may_open => is_quoted = !is_quoted,
+            '\\' if is_quoted => record.push('\\'),
+            _ if is_quoted => {}
+            _ => {
+                record.extend(matches!(character, '"' | '\\' | '(' | ')').then_some('\\'));
+                may_open = character == ',';
+                has_several |= may_open;
+            }
+        }
+        record.push(character);
+    }
+    (has_several && !row.starts_with(['(', '[', '{'])).then(|| record + ")")
 }
 
 fn quote(text: &str) -> String {
@@ -64,6 +84,13 @@ mod tests {
             let rows = split_rows(&body).expect("the quotes are balanced");
             assert_eq!(Vec::from_iter(rows.into_iter().map(value_of)), values);
         }
+    }
+
+    #[test]
+    fn only_several_fields_are_a_record() {
+        let record = record_of(r#""a,""\",,f(x),5" \"#);
+        assert_eq!(record.as_deref(), Some(r#"("a,""\\",,f\(x\),5\" \\)"#));
+        assert_eq!(["1", "\"a,b\"", "[1,2]"].map(record_of), [None, None, None]);
     }
 
     #[test]

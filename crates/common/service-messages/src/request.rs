@@ -14,7 +14,7 @@ use crate::frame;
 pub enum Request {
     /// Each row's result is a [`Sentiment`]. The gateway chooses the model.
     Sentiment(Vec<SentimentInput>),
-    /// Each row's result is an `Option<String>`, as [`crate::csv::value_of`] returns it.
+    /// Each row's result is a `String`: its row of the response, for [`crate::csv::value_of`].
     SageMaker {
         /// The registered name.
         endpoint: String,
@@ -129,7 +129,6 @@ pub trait Output: Serialize + for<'a> Deserialize<'a> {
 
 impl Output for Sentiment {}
 impl Output for String {}
-impl Output for Option<String> {}
 
 /// Vectors travel as little-endian numbers, which is exact and needs no parsing.
 impl Output for Vec<f64> {

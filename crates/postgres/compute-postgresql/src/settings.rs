@@ -11,7 +11,9 @@ use std::process::Command;
 use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
-pub use pg_settings::{LIBRARY_PATH, LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, parallel_query, refusal};
+pub use pg_settings::{
+    LIBRARY_PATH, LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, batching, parallel_query, refusal,
+};
 use units::{Lsn, VolumeId};
 
 use crate::config::InstanceConfig;

@@ -9,6 +9,7 @@ pub mod create_upper_paths;
 pub mod emit_log;
 pub mod epoll_wait;
 pub mod executor_end;
+pub mod executor_run;
 pub mod executor_start;
 pub mod fopen;
 pub mod needs_fmgr;

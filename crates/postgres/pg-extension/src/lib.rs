@@ -11,6 +11,7 @@
 //! | `wal` | flush notices for the instance process, the release of commits, and the reuse of WAL files |
 //! | `replica` | WAL replay on a reader, and promotion |
 //! | `query` | parallel query |
+//! | `aws` | Aurora's extensions for models, Lambda and S3 |
 //! | `sql` | SQL functions, and statements that are changed or refused |
 //! | `load` | the samples and query counts of Performance Insights |
 //! | `configuration` | settings |
@@ -21,6 +22,7 @@
 //! - A page of a permanent relation is never written to a file of the cluster (but for `borealis.compare`).
 //! - This is the only crate with `unsafe`; every block says why it is sound.
 
+mod aws;
 mod configuration;
 mod hooks;
 mod load;
@@ -55,6 +57,7 @@ pub extern "C-unwind" fn _PG_init() {
         return;
     }
     query::settings::define();
+    aws::ml::setting::define();
     server::async_commits::define();
     settings::define();
     hooks::fopen::install();
@@ -98,6 +101,8 @@ pub extern "C-unwind" fn _PG_init() {
     auto_settings::install();
     final_pages::install();
     cluster_functions::install();
+    aws::extensions::install();
+    aws::ml::executor::register();
     if handover::is_enabled() {
         client_address::install();
         // After `protected_settings`, because both wrap `set_config` and the later wrapper runs first.

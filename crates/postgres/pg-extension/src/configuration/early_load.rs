@@ -1,4 +1,4 @@
-//! Defines `aurora_parallel_query` before PostgreSQL reads its settings files.
+//! Defines `aurora_parallel_query` and `apg_enable_function_migration` before PostgreSQL reads its settings files.
 //!
 //! The postmaster reads them before it loads `shared_preload_libraries`, and an unknown name without a dot is fatal then. So the
 //! instance process also names the library in `LD_PRELOAD`. PostgreSQL's later `dlopen` finds it loaded, and calls `_PG_init` as usual.
@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use pg_settings::LIBRARY_PATH;
 use pgrx::pg_sys;
 
-use crate::query;
+use crate::{aws, query};
 
 const VARIABLE: &str = "LD_PRELOAD";
 
@@ -48,6 +48,7 @@ pub fn before_open() {
     // SAFETY: a plain variable of the only thread. It is set after PostgreSQL has initialized its own settings.
     if !unsafe { pg_sys::ConfigFileName }.is_null() {
         query::settings::define_switch();
+        aws::ml::setting::define();
     }
 }
 

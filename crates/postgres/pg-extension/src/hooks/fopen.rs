@@ -4,6 +4,7 @@ use std::ffi::{CStr, c_char};
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::aws::extensions;
 use crate::configuration::early_load;
 use crate::server::{isolation, self_check};
 use crate::sql::master_extensions;
@@ -45,6 +46,8 @@ unsafe extern "C-unwind" fn dispatch(path: *const c_char, mode: *const c_char) -
             return libc::fopen(path, mode);
         }
         let path = CStr::from_ptr(path);
-        master_extensions::open_control_file(path).unwrap_or_else(|| isolation::open_for_reading(path))
+        master_extensions::open_control_file(path)
+            .or_else(|| extensions::open_control_file(path))
+            .unwrap_or_else(|| isolation::open_for_reading(path))
     }
 }

@@ -4,6 +4,7 @@ use std::ffi::{c_char, c_int};
 
 use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 
+use crate::aws::ml;
 use crate::query::{eligibility, jit};
 use crate::server::guard::guarded;
 
@@ -37,11 +38,15 @@ unsafe extern "C-unwind" fn dispatch(
 ) -> *mut PlannedStmt {
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
+    let model_calls = ml::support::planned_calls();
     let statement = eligibility::while_planning(query, options.cast_unsigned(), plan);
     // SAFETY: the planner has just returned the statement, which nothing else refers to yet.
     unsafe {
         if (*statement).jitFlags != 0 {
             guarded(|| jit::reconsider(&mut *statement));
+        }
+        if ml::support::planned_calls() != model_calls {
+            guarded(|| ml::plan::rewrite(&mut *statement, options.cast_unsigned()));
         }
     }
     statement

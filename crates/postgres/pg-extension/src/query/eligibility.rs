@@ -17,13 +17,18 @@ static FORWARD_STATEMENT: AtomicPtr<Query> = AtomicPtr::new(null_mut());
 /// A cursor that declares nothing can scroll if its plan can, so it must keep its plan. An error may pass over this frame. If a
 /// function catches it while an outer statement is planned, the rest of that statement does without parallel query.
 pub fn while_planning<R>(statement: *mut Query, options: u32, plan: impl FnOnce() -> R) -> R {
-    let is_forward = options & (pg_sys::CURSOR_OPT_PARALLEL_OK | pg_sys::CURSOR_OPT_NO_SCROLL) != 0
-        && options & (pg_sys::CURSOR_OPT_SCROLL | pg_sys::CURSOR_OPT_FAST_PLAN) == 0;
     let outer = FORWARD_STATEMENT.load(Relaxed);
-    FORWARD_STATEMENT.store(if is_forward { statement } else { null_mut() }, Relaxed);
+    FORWARD_STATEMENT.store(if is_forward(options) { statement } else { null_mut() }, Relaxed);
     let planned = plan();
     FORWARD_STATEMENT.store(outer, Relaxed);
     planned
+}
+
+/// Whether a statement with these cursor options is only read forward, and is not a declared cursor.
+#[inline]
+pub fn is_forward(options: u32) -> bool {
+    options & (pg_sys::CURSOR_OPT_PARALLEL_OK | pg_sys::CURSOR_OPT_NO_SCROLL) != 0
+        && options & (pg_sys::CURSOR_OPT_SCROLL | pg_sys::CURSOR_OPT_FAST_PLAN) == 0
 }
 
 /// Whether every eligible scan is taken over, whatever the gain.

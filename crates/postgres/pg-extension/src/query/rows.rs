@@ -1,7 +1,7 @@
 //! `Custom Scan (Parallel Query)`, which returns the rows of a sequential scan in the same order.
 
 mod executor;
-mod expressions;
+pub mod expressions;
 mod path;
 pub mod slot;
 

@@ -147,7 +147,7 @@ extern "C-unwind" fn assign_min_table_size(blocks: c_int, _extra: *mut c_void) {
 }
 
 /// Makes a change affect prepared statements, as `assign_session_replication_role` does in PostgreSQL 15's guc.c.
-fn replan_if(is_changing: bool) {
+pub fn replan_if(is_changing: bool) {
     if is_changing {
         // SAFETY: it only marks this process's cached plans, and raises no error, so the hooks need no guard.
         unsafe { pg_sys::ResetPlanCache() };

@@ -14,6 +14,8 @@ pub const SWITCHOVER: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
 pub const READ_LEASE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB7;
 /// A parallel query waits for the storage nodes.
 pub const STORAGE_SCAN: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB8;
+/// A statement waits for a model, a Lambda function or S3.
+pub const MODEL_GATEWAY: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB9;
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
 pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
 
@@ -49,6 +51,7 @@ pub fn name(event: u32) -> String {
         0 => load_sample::CPU,
         OVERLAY_SPACE => "IO:OverlaySpace",
         STORAGE_SCAN => "IO:ParallelQuery",
+        MODEL_GATEWAY => "Extension:ModelGateway",
         SWITCHOVER => "IPC:Switchover",
         READ_LEASE => "IPC:ReadLease",
         pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP => "IO:XactSync",

@@ -51,7 +51,7 @@ use pg_session::{Change, SharedState, Topic};
 use pgrx::{pg_guard, pg_sys};
 pub use readmission::reserve_names;
 pub use routines::note_function_use;
-pub use statements::{Utility, before_execution, note_completion, on_transaction_event};
+pub use statements::{Utility, before_execution, before_external_effect, note_completion, on_transaction_event};
 
 use crate::session::{drain, encryption, send_guard};
 

@@ -75,18 +75,13 @@ pub fn grant_usage() {
 /// Opens a trusted copy of a permitted extension's control file for a master user. After `None`, PostgreSQL gets the original file.
 pub fn open_control_file(path: &CStr) -> Option<*mut libc::FILE> {
     let path = path.to_str().ok().filter(|path| is_permitted_control_file(path))?;
-    // SAFETY: the server is the caller. The stream takes the descriptor over.
-    unsafe {
-        if !guarded(is_master_user) {
-            return None;
-        }
-        let copy = trusted_copy(path).ok()?;
-        let stream = libc::fdopen(copy.as_raw_fd(), c"r".as_ptr());
-        if !stream.is_null() {
-            let _owned_by_stream = copy.into_raw_fd();
-        }
-        Some(stream)
+    // SAFETY: the server is the caller.
+    if !unsafe { guarded(is_master_user) } {
+        return None;
     }
+    let mut contents = std::fs::read(path).ok()?;
+    contents.extend(b"\ntrusted = true\n");
+    stream_of(&contents).ok()
 }
 
 fn is_permitted_control_file(path: &str) -> bool {
@@ -96,10 +91,15 @@ fn is_permitted_control_file(path: &str) -> bool {
     parts.is_some_and(|(_, name)| PERMITTED.contains(&name))
 }
 
-fn trusted_copy(path: &str) -> io::Result<File> {
-    let mut copy = File::from(memfd_create("extension.control", MemfdFlags::CLOEXEC)?);
-    copy.write_all(&std::fs::read(path)?)?;
-    copy.write_all(b"\ntrusted = true\n")?;
-    copy.rewind()?;
-    Ok(copy)
+/// Opens a control file that exists only in memory.
+pub fn stream_of(contents: &[u8]) -> io::Result<*mut libc::FILE> {
+    let mut file = File::from(memfd_create("extension.control", MemfdFlags::CLOEXEC)?);
+    file.write_all(contents)?;
+    file.rewind()?;
+    // SAFETY: the descriptor is open, and the stream takes it over.
+    let stream = unsafe { libc::fdopen(file.as_raw_fd(), c"r".as_ptr()) };
+    if !stream.is_null() {
+        let _owned_by_stream = file.into_raw_fd();
+    }
+    Ok(stream)
 }

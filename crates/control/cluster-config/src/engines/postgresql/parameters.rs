@@ -1,6 +1,7 @@
 //! Describes and validates PostgreSQL's parameters without a cluster.
 
 use std::collections::BTreeSet;
+use std::ffi::CStr;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::{async_commit, parallel_query, refusal};
+use compute_postgresql::settings::{async_commit, batching, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
@@ -86,7 +87,8 @@ impl ParameterRules for Rules {
                 .or(is_of_host(one).then_some(OF_HOST))
                 .map(str::to_owned);
         }
-        definitions.extend([parallel_query_switch(), async_commit_window()]);
+        definitions.extend(SWITCHES.map(switch));
+        definitions.push(async_commit_window());
         Ok(definitions)
     }
 
@@ -95,7 +97,7 @@ impl ParameterRules for Rules {
         if let Some(reason) = refusal(name).or(is_of_host.then_some(OF_HOST)) {
             fail!(InvalidArgument, "{name} cannot be modified: {reason}");
         }
-        if parallel_query::is_switch(name) {
+        if is_switch(name) {
             return require_boolean(name, value);
         }
         require!(
@@ -132,7 +134,7 @@ impl ParameterRules for Rules {
             fs::copy(cache.join(name), scratch.join(name))?;
         }
         let mut of_stock = parameters.clone();
-        of_stock.retain(|name, _| !parallel_query::is_switch(name));
+        of_stock.retain(|name, _| !is_switch(name));
         fs::write(scratch.join(SETTINGS), lines(&of_stock))?;
         fs::write(scratch.join(AUTO_SETTINGS), "")?;
         let mut libraries = modules();
@@ -171,11 +173,20 @@ impl ParameterRules for Rules {
     }
 }
 
-/// Borealis's library defines this parameter, and the trials run without that library.
-fn parallel_query_switch() -> Definition {
+/// Borealis's library defines these parameters, and the trials run without that library.
+const SWITCHES: [(&CStr, &CStr); 2] = [
+    (parallel_query::SWITCH, parallel_query::DESCRIPTION),
+    (batching::SWITCH, batching::DESCRIPTION),
+];
+
+fn is_switch(name: &str) -> bool {
+    SWITCHES.iter().any(|(switch, _)| switch.to_bytes() == name.as_bytes())
+}
+
+fn switch((name, description): (&CStr, &CStr)) -> Definition {
     Definition {
-        name: parallel_query::SWITCH.to_string_lossy().into_owned(),
-        description: parallel_query::DESCRIPTION.to_string_lossy().into_owned(),
+        name: name.to_string_lossy().into_owned(),
+        description: description.to_string_lossy().into_owned(),
         data_type: DataType::Boolean,
         default: Some("on".to_owned()),
         allowed_values: None,

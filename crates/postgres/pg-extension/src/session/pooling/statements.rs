@@ -30,6 +30,13 @@ pub fn before_execution() {
     }
 }
 
+/// Before a call that no rollback undoes. If the server ends during this request, no backend repeats it, and the client is told that
+/// its outcome is unknown.
+pub fn before_external_effect() {
+    before_execution();
+    attachment::in_request(|attachment| attachment.shared_state.note_lasting());
+}
+
 /// Remembers the command tag and row count of the last statement of a request.
 ///
 /// # Safety

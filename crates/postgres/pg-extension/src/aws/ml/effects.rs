@@ -1,0 +1,146 @@
+//! Whether reading a plan's rows ahead would move a side effect: a volatile function, a row lock or a change.
+//!
+//! Every function here requires the nodes of a finished plan.
+
+use pgrx::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
+use pgrx::pg_sys::{self, List, Node, NodeTag, Plan};
+
+use super::expressions;
+use crate::server::lists;
+
+#[derive(Clone, Copy)]
+pub struct Effects {
+    /// One of the statement's subplans has an effect. Every use of a subplan or its result then counts as one.
+    in_subplans: bool,
+}
+
+impl Effects {
+    pub unsafe fn of(statement: &pg_sys::PlannedStmt) -> Effects {
+        let direct = Effects { in_subplans: false };
+        // SAFETY: the list has plans, and null for those that were removed.
+        let in_subplans = unsafe {
+            let mut subplans = lists::pointers::<Plan>(statement.subplans).into_iter();
+            subplans.any(|plan| !plan.is_null() && direct.in_tree(plan))
+        };
+        Effects { in_subplans }
+    }
+
+    pub unsafe fn in_expression(self, expression: *mut Node) -> bool {
+        // SAFETY: a node is cast to the type of its tag.
+        unsafe {
+            let uses_subplan = |node: *mut Node| match (*node).type_ {
+                NodeTag::T_Param => (*node.cast::<pg_sys::Param>()).paramkind == pg_sys::ParamKind::PARAM_EXEC,
+                tag => tag == NodeTag::T_SubPlan,
+            };
+            pg_sys::contain_volatile_functions(expression)
+                || self.in_subplans && expressions::contains(expression, &uses_subplan)
+        }
+    }
+
+    /// Whether the plan can have an effect after it has returned its first row.
+    pub unsafe fn after_first_row(self, plan: *mut Plan) -> bool {
+        // SAFETY: the plan is cast to the type of its tag.
+        unsafe {
+            pg_sys::check_stack_depth();
+            let tag = (*plan).type_;
+            let reads_all_first = match tag {
+                NodeTag::T_Agg => matches!((*plan.cast::<pg_sys::Agg>()).aggstrategy, AGG_PLAIN | AGG_HASHED),
+                _ => matches!(tag, NodeTag::T_Sort | NodeTag::T_Hash),
+            };
+            let in_child = |child: *mut Plan| {
+                let starts_first =
+                    child == (*plan).lefttree || matches!(tag, NodeTag::T_HashJoin | NodeTag::T_SubqueryScan);
+                if starts_first {
+                    self.after_first_row(child)
+                } else {
+                    self.in_tree(child)
+                }
+            };
+            self.in_node(plan) || !reads_all_first && children(plan).into_iter().any(|child| in_child(*child))
+        }
+    }
+
+    unsafe fn in_tree(self, plan: *mut Plan) -> bool {
+        // SAFETY: see the module.
+        unsafe {
+            pg_sys::check_stack_depth();
+            self.in_node(plan) || children(plan).into_iter().any(|child| self.in_tree(*child))
+        }
+    }
+
+    unsafe fn in_node(self, plan: *mut Plan) -> bool {
+        macro_rules! in_fields {
+            ($kind:ident: $($field:ident),+) => {
+                $(self.in_expression((*plan.cast::<pg_sys::$kind>()).$field.cast()))||+
+            };
+        }
+        // SAFETY: the plan is cast to the type of its tag, or to one with which that type begins.
+        unsafe {
+            let in_own_fields = match (*plan).type_ {
+                NodeTag::T_SeqScan
+                | NodeTag::T_SubqueryScan
+                | NodeTag::T_WorkTableScan
+                | NodeTag::T_NamedTuplestoreScan
+                | NodeTag::T_BitmapIndexScan
+                | NodeTag::T_BitmapAnd
+                | NodeTag::T_BitmapOr
+                | NodeTag::T_ProjectSet
+                | NodeTag::T_Append
+                | NodeTag::T_MergeAppend
+                | NodeTag::T_RecursiveUnion
+                | NodeTag::T_Material
+                | NodeTag::T_Memoize
+                | NodeTag::T_Sort
+                | NodeTag::T_IncrementalSort
+                | NodeTag::T_Group
+                | NodeTag::T_Agg
+                | NodeTag::T_Unique
+                | NodeTag::T_SetOp
+                | NodeTag::T_Hash
+                | NodeTag::T_Gather
+                | NodeTag::T_GatherMerge => false,
+                NodeTag::T_CteScan => self.in_subplans,
+                NodeTag::T_Result => in_fields!(Result: resconstantqual),
+                NodeTag::T_SampleScan => in_fields!(SampleScan: tablesample),
+                NodeTag::T_IndexScan => in_fields!(IndexScan: indexqual, indexorderby),
+                NodeTag::T_IndexOnlyScan => in_fields!(IndexOnlyScan: indexqual, indexorderby),
+                NodeTag::T_BitmapHeapScan => in_fields!(BitmapHeapScan: bitmapqualorig),
+                NodeTag::T_TidScan => in_fields!(TidScan: tidquals),
+                NodeTag::T_TidRangeScan => in_fields!(TidRangeScan: tidrangequals),
+                NodeTag::T_FunctionScan => in_fields!(FunctionScan: functions),
+                NodeTag::T_ValuesScan => in_fields!(ValuesScan: values_lists),
+                NodeTag::T_NestLoop => in_fields!(Join: joinqual),
+                NodeTag::T_HashJoin => in_fields!(Join: joinqual) || in_fields!(HashJoin: hashclauses),
+                NodeTag::T_MergeJoin => in_fields!(Join: joinqual) || in_fields!(MergeJoin: mergeclauses),
+                NodeTag::T_WindowAgg => in_fields!(WindowAgg: startOffset, endOffset, runCondition),
+                NodeTag::T_Limit => in_fields!(Limit: limitOffset, limitCount),
+                NodeTag::T_CustomScan if (*plan.cast::<pg_sys::CustomScan>()).custom_plans.is_null() => {
+                    in_fields!(CustomScan: custom_exprs, custom_scan_tlist)
+                }
+                _ => true,
+            };
+            in_own_fields || in_fields!(Plan: targetlist, qual)
+        }
+    }
+}
+
+/// The places in which a node refers to the plans whose rows it reads.
+pub unsafe fn children(plan: *mut Plan) -> Vec<*mut *mut Plan> {
+    // SAFETY: the plan is cast to the type of its tag.
+    unsafe {
+        let mut children = match (*plan).type_ {
+            NodeTag::T_Append => places((*plan.cast::<pg_sys::Append>()).appendplans),
+            NodeTag::T_MergeAppend => places((*plan.cast::<pg_sys::MergeAppend>()).mergeplans),
+            NodeTag::T_SubqueryScan => vec![&raw mut (*plan.cast::<pg_sys::SubqueryScan>()).subplan],
+            _ => vec![&raw mut (*plan).lefttree, &raw mut (*plan).righttree],
+        };
+        children.retain(|child| !(**child).is_null());
+        children
+    }
+}
+
+/// The cells of a list of plans.
+pub unsafe fn places(plans: *mut List) -> Vec<*mut *mut Plan> {
+    // SAFETY: a cell is a union that begins with its pointer.
+    unsafe { Vec::from_iter((0..lists::cells(plans).len()).map(|index| (*plans).elements.add(index).cast())) }
+}
