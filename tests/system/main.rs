@@ -8,6 +8,7 @@ mod encryption;
 mod failover;
 mod global;
 mod hosts;
+mod integrations;
 mod network;
 mod operations;
 mod pooling;

@@ -48,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("export", &[]),
     ("key-service", &["encryption", "object-store"]),
+    ("model-gateway", &["object-store", "service-messages"]),
     ("audit-report", &[]),
     ("audit-log", &["audit-report", "load-sample"]),
     ("supervision", &[]),

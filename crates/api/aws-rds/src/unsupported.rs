@@ -2,7 +2,7 @@
 
 use api_service::Action;
 
-const ROLES: &str = "A database server cannot assume an IAM role.";
+const ROLES: &str = "A cluster cannot assume an IAM role. Register each service and its credentials with `borealis model add`, `borealis function add` or `borealis bucket add`.";
 const SERVERLESS: &str = "There is no Aurora Serverless v1. Use ServerlessV2ScalingConfiguration.";
 const STANDALONE: &str = "Every instance belongs to a cluster. Use the action for DB clusters.";
 

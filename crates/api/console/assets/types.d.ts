@@ -15,9 +15,12 @@ export interface Queries {
   GetTopology: { status: Status; segments: Segment[] };
   ListAlarms: Alarm[];
   ListAuditEntries: { entries: AuditEntry[]; has_more: boolean; missing_hosts: string[] };
+  ListBuckets: RegisteredBucket[];
   ListConfig: ConfigEntry[];
   ListEvents: ClusterEvent[];
+  ListFunctions: RegisteredService[];
   ListJobs: { kind: string; cluster: string; state: string; step: string }[];
+  ListModels: RegisteredService[];
   ListSnapshots: Snapshot[];
   ReadLog: { text: string };
   VerifyAuditLog: AuditChain[];
@@ -164,6 +167,20 @@ export interface Encryption {
   parts: { name: string; total_bytes: number; pending_bytes: number; waiting_for: string | null }[];
   unencrypted: string[];
   unencrypted_clones: string[];
+}
+
+export interface RegisteredService {
+  name: string;
+  protocol: string;
+  url: string | null;
+  credentials: string;
+}
+
+export interface RegisteredBucket {
+  url: string;
+  endpoint: string;
+  credentials: string;
+  is_writable: boolean;
 }
 
 export interface PasswordSchedule {

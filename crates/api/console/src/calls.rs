@@ -6,7 +6,7 @@ use control_api::clusters::{self, ClusterRequest};
 use control_api::encryption::{self, EncryptionRequest, MasterKeyOptions};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
-use control_api::{audit, global, insights, instances, monitoring, scaling, status};
+use control_api::{audit, global, insights, instances, integrations, monitoring, scaling, status};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -46,6 +46,7 @@ allow! {
     insights: GetLoad, GetCost;
     instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon,
         GetPasswordSchedule, SetPasswordSchedule, RotatePassword;
+    integrations: ListModels, ListFunctions, ListBuckets;
     monitoring: GetMetrics, ListAlarms, SetAlarm, EnableAlarmActions, RemoveAlarms;
     scaling: GetCapacity, SetCapacity, GetAutoscaling, SetAutoscaling;
     status: GetStatus, GetTopology;

@@ -17,6 +17,7 @@ mod profile;
 mod response;
 mod roles;
 mod s3;
+mod service_client;
 mod store;
 mod tls;
 mod transport;
@@ -30,6 +31,7 @@ pub use patient::{Patience, Patient};
 pub use profile::{Profile, ProfileFile, decode_text};
 pub use roles::{CONTAINER_TOKEN_VARIABLE, RoleVariables};
 pub use s3::{Bucket, LINK_SECONDS_MAX};
+pub use service_client::{ServiceClient, ServiceError, ServiceRequest, ServiceResponse};
 pub use store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
 pub use web_service::WebService;
 

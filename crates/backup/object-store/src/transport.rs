@@ -32,9 +32,9 @@ const THREADS_COUNT: usize = 4;
 /// Connections to one server. Redirects are not followed.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    connections: reqwest::Client,
+    pub(crate) connections: reqwest::Client,
     /// The proxy's address without its password, for error messages.
-    proxy: Option<String>,
+    pub(crate) proxy: Option<String>,
 }
 
 impl Client {

@@ -32,9 +32,7 @@ impl WebService {
         response_bytes_max: u64,
     ) -> Result<WebService, StoreError> {
         let url = transport::parse_endpoint(endpoint)?;
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        if url.scheme() != "https" && !is_loopback {
+        if url.scheme() != "https" && !is_loopback(&url) {
             return Err(StoreError::invalid(
                 "an endpoint that is not on a loopback address must use https://",
             ));
@@ -84,4 +82,9 @@ impl WebService {
         let exchange = async move { transport::within(timeout, client.exchange(request, bytes_max)).await? };
         transport::block_on(exchange).map_err(|failure| failure.error)
     }
+}
+
+pub(crate) fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }

@@ -33,11 +33,14 @@ impl Backend for Local {
     }
 
     fn run_daemon(&self, directory: &Path, cluster: Option<&str>, kind: &str, name: &str) -> Result<ExitCode> {
-        let kind =
-            Kind::from_str(kind, false).map_err(|_| error!(InvalidArgument, "{kind:?} is not a kind of daemon"))?;
         let home = Layout::new(directory.to_owned());
         select_log_format(&home);
         let layout = home.named(cluster.unwrap_or(FIRST_NAME))?;
+        if kind == daemons::models::ROLE {
+            return daemons::models::run_gateway(&layout).map(|()| ExitCode::SUCCESS);
+        }
+        let kind =
+            Kind::from_str(kind, false).map_err(|_| error!(InvalidArgument, "{kind:?} is not a kind of daemon"))?;
         let operations = Box::new(Operations::new(directory.to_owned(), self.libraries));
         Ok(daemons::run(
             &layout,

@@ -47,6 +47,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "encryption",
         ],
     ),
+    ("Services for SQL", &["model", "function", "bucket"]),
     ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts and regions", &["host", "join", "metadata", "ca", "global"]),
     (

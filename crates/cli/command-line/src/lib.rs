@@ -191,6 +191,15 @@ enum Command {
         #[command(subcommand)]
         what: command::subscription::SubscriptionCommand,
     },
+    /// Manage the machine learning models that SQL may call.
+    #[command(subcommand, after_help = command::model::HELP)]
+    Model(command::model::ModelCommand),
+    /// List, add or remove the Lambda functions that SQL may call.
+    #[command(subcommand, after_help = command::function::HELP)]
+    Function(command::function::FunctionCommand),
+    /// List, add or remove the S3 buckets for imports and exports in SQL.
+    #[command(subcommand, after_help = command::bucket::HELP)]
+    Bucket(command::bucket::BucketCommand),
     /// Show running and recent jobs, such as clones and restores.
     #[command(after_help = command::events::JOBS_HELP)]
     Jobs,
@@ -331,6 +340,9 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Events(arguments) => command::events::run(&session, arguments),
         Command::Audit(arguments) => command::audit::run(&session, arguments),
         Command::Subscription { what } => command::subscription::run(&session, what),
+        Command::Model(command) => command::model::run(&session, command),
+        Command::Function(command) => command::function::run(&session, command),
+        Command::Bucket(command) => command::bucket::run(&session, command),
         Command::Jobs => command::events::jobs(&session),
         Command::Parameter(command) => command::parameter::run(&session, command),
         Command::Capacity(arguments) => command::capacity::run(&session, arguments),

@@ -123,6 +123,20 @@ telemetry::metrics! {
     pub IAM_TOKENS: CounterBy<2> = CounterBy::new("instance_iam_tokens_total", &["result"], ["accepted", "refused"]);
     /// IAM authentication tokens that were checked against the last known access keys, because the metadata store did not answer.
     pub IAM_STALE_CHECKS: Counter = Counter::new("instance_iam_stale_checks_total");
+    /// Times that the model gateway was started.
+    pub GATEWAY_STARTS: Counter = Counter::new("instance_model_gateway_starts_total");
+    /// Calls that the model gateway has ended, by kind. A batch of rows is one call.
+    pub GATEWAY_CALLS: CounterBy<3> = CounterBy::new("instance_model_gateway_calls_total", &["kind"], ["model", "lambda", "s3"]);
+    /// Calls of the model gateway that failed, or in which a row failed, by kind. Cancelled calls are not counted.
+    pub GATEWAY_FAILURES: CounterBy<3> = CounterBy::new("instance_model_gateway_failures_total", &["kind"], ["model", "lambda", "s3"]);
+    /// Duration of a call of the model gateway.
+    pub GATEWAY_CALL_SECONDS: Histogram<16> = Histogram::seconds("instance_model_gateway_call_seconds");
+    /// Rows that the database server passed to the model gateway for a model.
+    pub GATEWAY_ROWS: Counter = Counter::new("instance_model_gateway_rows_total");
+    /// HTTP requests to models and Lambda functions, including retries.
+    pub GATEWAY_REQUESTS: Counter = Counter::new("instance_model_gateway_requests_total");
+    /// HTTP requests that were repeated because a model was unavailable or throttling.
+    pub GATEWAY_RETRIES: Counter = Counter::new("instance_model_gateway_retries_total");
     /// Requests of backends to the page broker, by kind.
     pub(crate) QUESTIONS: CounterBy<3> = CounterBy::new("instance_questions_total", &["kind"], [
         "fork_size", "fork_list", "page"

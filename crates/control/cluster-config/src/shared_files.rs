@@ -28,7 +28,8 @@ use crate::layout::{Cluster, Layout, Stage};
 use crate::records;
 use exchange::{Exchange, Synchronized};
 pub use local::{
-    ADMINISTRATOR, BACKUP_SETTINGS, BACKUP_TOKENS, CREDENTIALS, PASSWORD, PASSWORD_ROTATION, PENDING_PASSWORD,
+    ADMINISTRATOR, BACKUP_SETTINGS, BACKUP_TOKENS, CREDENTIALS, INTEGRATIONS, PASSWORD, PASSWORD_ROTATION,
+    PENDING_PASSWORD,
 };
 use local::{HOSTS_SCOPE, LocalFiles};
 use record::Index;
@@ -68,6 +69,26 @@ pub fn update(layout: &Layout, name: &str, change: impl Fn(Option<&[u8]>) -> Res
     let hosts = Hosts::load(layout)?.context(error!(InvalidState, "this directory has no other hosts"))?;
     let (store, _lock, cluster) = (layout.store()?, lock(layout)?, Cluster::load(layout)?);
     Exchange::new(&store, &LocalFiles::of_cluster(layout, &cluster), &hosts.own).update(name, change)
+}
+
+/// The same for a secret, on one host or several.
+pub fn update_secret(
+    layout: &Layout,
+    name: &str,
+    change: impl Fn(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
+) -> Result<()> {
+    if Hosts::load(layout)?.is_some() {
+        return update(layout, name, change);
+    }
+    let (_lock, cluster) = (lock(layout)?, Cluster::load(layout)?);
+    let files = LocalFiles::of_cluster(layout, &cluster);
+    let content = change(files.read(name).with_context(|| format!("read {name}"))?.as_deref())?;
+    require!(
+        content.as_ref().map_or(0, Vec::len) <= record::CONTENTS_BYTES_MAX,
+        LimitExceeded,
+        "{name} would be too large"
+    );
+    files.write(name, content.as_deref())
 }
 
 /// Replaces a settings file in that way, unless its content is no longer `previous`.

@@ -20,6 +20,7 @@ pub mod global;
 pub mod hosts;
 pub mod insights;
 pub mod instances;
+pub mod integrations;
 mod masking;
 pub mod membership;
 pub mod monitoring;

@@ -12,6 +12,7 @@ use crate::global::GlobalRequest;
 use crate::hosts::HostRequest;
 use crate::insights::InsightRequest;
 use crate::instances::InstanceRequest;
+use crate::integrations::IntegrationRequest;
 use crate::membership::MembershipRequest;
 use crate::monitoring::MonitoringRequest;
 use crate::notice::Observer;
@@ -81,6 +82,8 @@ areas! {
     Insight(InsightRequest),
     /// An operation on event subscriptions.
     Notification(NotificationRequest),
+    /// An operation on the models, functions and buckets that SQL may use.
+    Integration(IntegrationRequest),
     /// A query for the status of a cluster.
     Status(StatusRequest),
 }

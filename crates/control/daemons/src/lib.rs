@@ -4,11 +4,13 @@ mod etcd;
 mod heartbeat;
 mod logins;
 pub mod members;
+pub mod models;
 mod pausing;
 mod peer_proxies;
 mod primary_region;
 mod rebalancing;
 mod server_audit;
+mod server_socket;
 mod site;
 mod statuses;
 
@@ -190,6 +192,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                 server_audit::serve(&config.instance_directory())?;
                 config.transfer_rate = cluster_config::agent_settings::transfer_rate(layout.home());
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
+                models::serve(layout, &config.instance_directory(), name)?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
                 match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {
                     Ok(()) => {}

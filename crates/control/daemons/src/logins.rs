@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use audit_log::{Entry, Kind};
-use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::certificates;
@@ -22,6 +21,7 @@ use compute::metrics::{IAM_STALE_CHECKS, IAM_TOKENS};
 use control_api::time::Time;
 use login_messages::{Request, TokenLogin};
 
+use crate::server_socket;
 use decision::Audience;
 use known_keys::KnownKeys;
 
@@ -39,12 +39,7 @@ struct Service {
 
 /// Serves the socket in an instance's folder until the process ends.
 pub(crate) fn serve(layout: &Layout, cluster: &Cluster, folder: &Path, instance: &str) -> Result<()> {
-    let path = folder.join(login_messages::SOCKET);
-    compute::files::make(folder)?;
-    let listener = server_user::impersonate(|| {
-        remove_file(&path)?;
-        UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))
-    })?;
+    let listener = server_socket::listen(folder, login_messages::SOCKET)?;
     let service = Arc::new(Service {
         layout: layout.clone(),
         instance: instance.to_owned(),

@@ -12,6 +12,7 @@ mod encryption;
 mod global;
 mod hosts;
 mod instances;
+mod integrations;
 mod key_options;
 mod load;
 pub mod membership;
@@ -97,6 +98,7 @@ fn dispatch(context: &Context<'_>, request: Request) -> anyhow::Result<Value> {
         Request::Monitoring(request) => metrics::dispatch(context, request),
         Request::Insight(request) => load::dispatch(context, request),
         Request::Notification(request) => subscriptions::dispatch(context, request),
+        Request::Integration(request) => integrations::dispatch(context, request),
         Request::Status(request) => status::dispatch(context, request),
     }
 }

@@ -14,7 +14,7 @@ use backup_service::{config, explain};
 use cluster_config::layout::Layout;
 pub(crate) use control_api::backups::RESOLVED_ACCESS;
 use control_api::backups::{SourceKind, StoreOptions};
-use control_api::error;
+use control_api::{error, require};
 use object_store::{Access, Account, Location, Store};
 
 use crate::context::Context;
@@ -96,6 +96,24 @@ pub(crate) fn for_link(context: &Context<'_>, options: &StoreOptions) -> Result<
     resolve(context, options, &Target::Link)
 }
 
+/// The settings of a bucket that SQL uses.
+pub(crate) fn for_sql(context: &Context<'_>, options: &StoreOptions, is_keyless: bool) -> Result<Access> {
+    resolve_apart(
+        context,
+        options,
+        if is_keyless {
+            &Target::KeylessBucket
+        } else {
+            &Target::NewBucket
+        },
+    )
+}
+
+/// The settings of a model or a function.
+pub(crate) fn for_service(context: &Context<'_>, options: &StoreOptions) -> Result<Access> {
+    resolve_apart(context, options, &Target::Service)
+}
+
 /// Opens a store with the retry policy of operations.
 pub(crate) fn open(location: &Location, access: &Access) -> Result<Box<dyn Store>> {
     location
@@ -111,6 +129,13 @@ pub(crate) fn warn_if_expiring(context: &Context<'_>, access: &Access, consequen
              use a long-term key, or --credential-source for renewable credentials"
         ));
     }
+}
+
+/// SQL never gets the credentials that are stored for backups.
+fn resolve_apart(context: &Context<'_>, options: &StoreOptions, target: &Target) -> Result<Access> {
+    require!(options.credential_source != Some(SourceKind::Stored), InvalidArgument,
+        "--credential-source stored applies only to backups"; "name other credentials");
+    resolve(context, options, target)
 }
 
 fn resolve(context: &Context<'_>, options: &StoreOptions, target: &Target) -> Result<Access> {

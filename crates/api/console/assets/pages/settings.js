@@ -1,9 +1,9 @@
-// The settings, the tags and the removal of a cluster.
+// The settings, the registered services, the tags and the removal of a cluster.
 
 /**
  * @import { Action, Field } from "../dialog.js"
  * @import { View } from "../dom.js"
- * @import { Cluster, ConfigEntry } from "../types"
+ * @import { Cluster, ConfigEntry, RegisteredBucket, RegisteredService } from "../types"
  *
  * @typedef {object} Kind How the values of a setting are edited.
  * @property {Omit<Field, "name">} field
@@ -58,10 +58,11 @@ const ACTIVATIONS = {
 /** @param {Cluster} cluster */
 export async function settingsPage(cluster) {
   const { name, state, tags } = cluster;
-  const [config, description, status] = await Promise.all([
+  const [config, description, status, services] = await Promise.all([
     attempt(query("ListConfig", name)),
     query("DescribeCluster", name, {}),
     slowQuery("GetStatus", name),
+    attempt(Promise.all([query("ListModels", name), query("ListFunctions", name), query("ListBuckets", name)])),
   ]);
   const pending = [...new Set(status.instances.flatMap((instance) => instance.pending_restart ?? []))];
   const restarts = state !== "stopped" && [actionButton(restart(name)), actionButton(restart(name, "proxy"))];
@@ -77,6 +78,7 @@ export async function settingsPage(cluster) {
       restarts,
       orFailure(config, (entries) => settingTable(name, entries)),
     ),
+    card("Models, functions and buckets", null, orFailure(services, serviceTable)),
     h(
       "div.columns",
       {},
@@ -118,6 +120,22 @@ function changeSetting(cluster, { key, value, takes_effect }) {
       command: ["config", "set", key, show(parse(text))],
     }),
   };
+}
+
+/** @type {(services: [RegisteredService[], RegisteredService[], RegisteredBucket[]]) => View} */
+function serviceTable([models, functions, buckets]) {
+  const stores = buckets.map(({ url, endpoint, credentials, is_writable }) => ({
+    name: url,
+    protocol: is_writable ? "s3, read-write" : "s3, read-only",
+    url: endpoint,
+    credentials,
+  }));
+  return table([...models, ...functions, ...stores], "Nothing is registered. Use the commands model, function and bucket.", [
+    ["Name in SQL", ({ name }) => h("code", {}, name)],
+    ["Protocol", ({ protocol }) => protocol],
+    ["Server", ({ url }) => url ?? muted("On each host"), "wide"],
+    ["Credentials", ({ credentials }) => credentials],
+  ]);
 }
 
 /** @type {(cluster: Cluster, isProtected: boolean) => View} */

@@ -99,7 +99,7 @@ pub fn url(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn source_kind(text: &str) -> Result<SourceKind, &'static str> {
+pub(super) fn source_kind(text: &str) -> Result<SourceKind, &'static str> {
     match text.to_lowercase().as_str() {
         "environment" => Ok(SourceKind::Environment),
         "file" => Ok(SourceKind::File),

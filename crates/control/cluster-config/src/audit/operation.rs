@@ -4,6 +4,7 @@ use audit_log::{Entry, Kind};
 use control_api::audit::AuditRequest;
 use control_api::clusters::ClusterRequest;
 use control_api::hosts::{HostRequest, Scope};
+use control_api::integrations::IntegrationRequest;
 use control_api::parameters::ParameterRequest;
 use control_api::regions::RegionRequest;
 use control_api::storage::StorageRequest;
@@ -49,6 +50,14 @@ fn subject(request: &Request) -> Option<String> {
         Request::Parameter(ParameterRequest::ChangeParameters(change)) => {
             Some(Vec::from_iter(change.set.keys().chain(&change.reset).cloned()).join(","))
         }
+        // A URL that parses has no password.
+        Request::Integration(IntegrationRequest::AddBucket(_) | IntegrationRequest::RemoveBucket(_)) => Some(
+            request.fields()["url"]
+                .as_str()?
+                .parse::<object_store::Location>()
+                .ok()?
+                .to_string(),
+        ),
         _ => {
             let fields = request.fields();
             SUBJECT_FIELDS

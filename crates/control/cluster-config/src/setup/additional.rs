@@ -21,13 +21,14 @@ const NAME_BYTES_MAX: usize = 63;
 /// What an additional cluster's folder has; empty ones may be left out of a copy.
 const FOLDERS: [&str; 5] = ["config", "run", "log", "instances", "secrets"];
 /// The files in the top directory that belong to its cluster and not to the host, apart from those of its engine and its instances.
-const FILES_OF_MAIN: [&str; 9] = [
+const FILES_OF_MAIN: [&str; 10] = [
     "config/proxy.json",
     "config/settings-that-worked.json",
     "run/writer",
     "secrets/administrator",
     "secrets/backup.json",
     "secrets/backup-tokens.json",
+    "secrets/integrations.json",
     "secrets/password",
     "secrets/password-rotation.json",
     "secrets/password.pending",

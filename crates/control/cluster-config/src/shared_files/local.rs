@@ -32,6 +32,8 @@ pub const PASSWORD_ROTATION: &str = "secrets/password-rotation.json";
 pub const ADMINISTRATOR: &str = "secrets/administrator";
 /// The name of the password that a reset is applying.
 pub const PENDING_PASSWORD: &str = "secrets/password.pending";
+/// The name of the models, functions and buckets that SQL may use, with their credentials.
+pub const INTEGRATIONS: &str = "secrets/integrations.json";
 /// The files that the secondaries of a global database get from its primary.
 pub const CREDENTIALS: [&str; 3] = [ADMINISTRATOR, PASSWORD, PASSWORD_ROTATION];
 /// Takes the place of a cluster's id for the files that belong to no cluster.
@@ -39,8 +41,9 @@ pub(super) const HOSTS_SCOPE: &str = "hosts";
 pub(super) const RESTORE_PREFIX: &str = "secrets/restore-";
 
 const PROXY: &str = "config/proxy.json";
-const CLUSTER_FILES: [&str; 7] = [
+const CLUSTER_FILES: [&str; 8] = [
     PROXY,
+    INTEGRATIONS,
     ADMINISTRATOR,
     PASSWORD,
     PASSWORD_ROTATION,

@@ -22,6 +22,10 @@ pub(super) enum Target {
     NamedBackup(Access),
     /// The cluster's backup by default. Only options override its settings.
     DefaultBackup(Access),
+    /// A bucket whose credentials SQL supplies. No default key applies.
+    KeylessBucket,
+    /// A model or a function. Only options name its server and its credentials.
+    Service,
     Folder,
     Link,
 }
@@ -49,6 +53,7 @@ pub(super) fn resolve(options: &StoreOptions, target: &Target) -> Result<(Access
             checksums: true,
             ..Access::default()
         })?,
+        Target::KeylessBucket | Target::Service => resolver.choose_all(Access::default())?,
         Target::NamedBackup(stored) | Target::DefaultBackup(stored) => resolver.choose_all(stored.clone())?,
     }
     Ok((resolver.access, resolver.notes))
@@ -199,6 +204,7 @@ impl Resolver<'_> {
     fn choose_server(&mut self) -> Result<()> {
         let options = self.options;
         let endpoint = self.ambient(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])?;
+        let endpoint = endpoint.filter(|_| !matches!(self.target, Target::Service));
         self.choose("--endpoint", options.endpoint.clone(), endpoint, |access| {
             &mut access.endpoint
         });
@@ -302,7 +308,9 @@ impl Resolver<'_> {
                 ));
             }
             Target::NamedBackup(_) | Target::DefaultBackup(_) => {}
-            Target::NewBucket | Target::Folder | Target::Link => *value = ambient,
+            Target::NewBucket | Target::KeylessBucket | Target::Service | Target::Folder | Target::Link => {
+                *value = ambient
+            }
         }
     }
 

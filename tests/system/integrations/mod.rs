@@ -1,0 +1,3 @@
+//! Models, Lambda functions and S3 from SQL. Every service is a server of the test, on loopback.
+
+mod gateway;
