@@ -170,6 +170,12 @@ impl From<StoreError> for Failure {
     }
 }
 
+impl From<Failure> for StoreError {
+    fn from(failure: Failure) -> StoreError {
+        failure.error
+    }
+}
+
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
         HttpError::new(HttpErrorKind::Unknown, failure)

@@ -1,13 +1,14 @@
 //! The seam to where archives lie: a folder, or a bucket of a server that speaks S3.
 //!
 //! Invariants:
-//! - An object is there whole or not at all, is durable once it is said to be made, and is never overwritten.
+//! - An object is there whole or not at all, and is durable once it is said to be made. A [`Store`] never overwrites one.
 //! - Credentials and signatures stand in no error, and go to no other server than the one that a person named.
 //! - An [`Access`] alone decides which servers are contacted. This crate reads no environment variable, and has no fallback to
 //!   the instance metadata service.
 
 mod access;
 mod credentials;
+mod download;
 mod failure;
 mod folder;
 mod links;
@@ -20,10 +21,13 @@ mod s3;
 mod service_client;
 mod store;
 mod tls;
+mod transfer;
 mod transport;
+mod upload;
 mod web_service;
 
 pub use access::{Access, Account, CredentialSource, Credentials, Encryption, Proxy, Route};
+pub use download::Download;
 pub use folder::Folder;
 pub use links::Links;
 pub use location::Location;
@@ -33,6 +37,8 @@ pub use roles::{CONTAINER_TOKEN_VARIABLE, RoleVariables};
 pub use s3::{Bucket, LINK_SECONDS_MAX};
 pub use service_client::{ServiceClient, ServiceError, ServiceRequest, ServiceResponse};
 pub use store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
+pub use transfer::{Key, Transfer};
+pub use upload::Upload;
 pub use web_service::WebService;
 
 impl Location {

@@ -24,7 +24,10 @@ impl Links {
     /// A store of the one object behind `link`, under this name.
     pub fn new(name: &str, link: &str, route: Route<'_>) -> Result<Links, StoreError> {
         Ok(Links {
-            service: S3Service(Client::new(&transport::parse_url("the link", link)?, route)?),
+            service: S3Service {
+                client: Client::new(&transport::parse_url("the link", link)?, route)?,
+                encryption: None,
+            },
             server: link.split_inclusive('/').take(3).collect(),
             links: [(name.to_owned(), link.to_owned())].into(),
         })

@@ -44,7 +44,7 @@ impl Patience {
 
 /// Retries transient failures. Every request of a [`Store`] may be repeated.
 pub struct Patient<S> {
-    store: S,
+    pub(crate) store: S,
     patience: Patience,
     has_responded: AtomicBool,
     is_outage_reported: AtomicBool,
@@ -61,7 +61,7 @@ impl<S: Store> Patient<S> {
         }
     }
 
-    fn retry<T>(&self, request: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    pub(crate) fn retry<T>(&self, mut request: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let (began, mut attempts) = (Instant::now(), 0);
         loop {
             let result = request();

@@ -20,17 +20,21 @@ const UNUSED_ELEMENTS: [(&str, &str); 2] = [("Size", "0"), ("LastModified", "197
 
 /// Connections to a server that is expected to speak S3.
 #[derive(Clone, Debug)]
-pub(crate) struct S3Service(pub(crate) Client);
+pub(crate) struct S3Service {
+    pub(crate) client: Client,
+    /// The server-side encryption that every upload and every part of one must confirm.
+    pub(crate) encryption: Option<HeaderValue>,
+}
 
 impl S3Service {
     /// Sends a request once. The response to a range request contains only that range.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, Failure> {
         let (method, range) = (request.method().clone(), requested_range(&request));
-        let encryption = request.headers().get(ENCRYPTION).cloned();
         let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type="));
-        let mut response = self.0.send(request).await?;
+        let mut response = self.client.send(request).await?;
         match method {
-            Method::PUT => check_upload(&response, encryption.as_ref())?,
+            Method::PUT => check_upload(&response, self.encryption.as_ref())?,
+            Method::POST => check_multipart(&mut response)?,
             Method::GET if is_listing => *response.body_mut() = complete_listing(response.body())?,
             _ if is_web_page(&response) => return Err(not_s3("it is a web page").into()),
             _ => {}
@@ -61,7 +65,7 @@ pub(crate) fn object(content: Result<Bytes, Failure>) -> Result<Option<Bytes>, S
     })
 }
 
-fn not_s3(why: &str) -> StoreError {
+pub(crate) fn not_s3(why: &str) -> StoreError {
     StoreError::new(
         Trouble::Away,
         format!("the response is not that of an S3 server: {why}"),
@@ -86,6 +90,21 @@ fn check_upload(response: &Response<Bytes>, encryption: Option<&HeaderValue>) ->
     if encryption.is_some() && response.headers().get(ENCRYPTION) != encryption {
         let error = StoreError::invalid("the server did not confirm the requested server-side encryption");
         return Err(error.with_hint("enable that encryption on the server, or use --sse none"));
+    }
+    Ok(())
+}
+
+/// S3 sends the status 200 before it has completed a multipart upload, and reports a later error in the body.
+fn check_multipart(response: &mut Response<Bytes>) -> Result<(), Failure> {
+    let body = String::from_utf8_lossy(response.body());
+    if body.contains("</CompleteMultipartUploadResult>") {
+        // The library would take a key that contains the name of an error for that error.
+        *response.body_mut() = "<CompleteMultipartUploadResult><ETag>0</ETag></CompleteMultipartUploadResult>".into();
+    } else if element(&body, "Code").is_some() {
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        return Err(Failure::of_response(response));
+    } else if element(&body, "UploadId").is_none() {
+        return Err(not_s3("it neither begins nor completes an upload").into());
     }
     Ok(())
 }

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::HeaderValue;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
-use s3_client::aws::{AmazonS3, AmazonS3Builder, Checksum};
+use s3_client::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum};
+use s3_client::client::{HttpRequestBody, HttpResponse, HttpResponseBody};
 use s3_client::list::{PaginatedListOptions, PaginatedListStore};
 use s3_client::path::Path;
 use s3_client::signer::Signer;
@@ -21,12 +24,21 @@ use crate::transport::{self, Client};
 
 /// No server accepts a signed URL for longer.
 pub const LINK_SECONDS_MAX: u64 = 7 * 86_400;
+/// Signature Version 4 prescribes this encoding of a key.
+const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/');
 
 /// The objects below a prefix. Each request is attempted once.
 pub struct Bucket {
     library: AmazonS3,
     keyring: Arc<Keyring>,
-    host: String,
+    client: Client,
+    url: Url,
+    region: String,
     bucket: String,
     prefix: String,
 }
@@ -36,7 +48,12 @@ impl Bucket {
     pub fn new(bucket: &str, prefix: &str, access: &Access) -> Result<Bucket, StoreError> {
         let url = bucket_url(bucket, access)?;
         let keyring = Arc::new(Keyring::new(access)?);
-        let mut builder = transport::library(S3Service(Client::new(&url, access.route())?))
+        let client = Client::new(&url, access.route())?;
+        let service = S3Service {
+            client: client.clone(),
+            encryption: access.encryption.as_ref().map(algorithm).map(HeaderValue::from_static),
+        };
+        let mut builder = transport::library(service)
             .with_credentials(keyring.clone())
             .with_bucket_name(bucket)
             .with_region(access.signing_region())
@@ -55,7 +72,9 @@ impl Bucket {
                 .build()
                 .map_err(|error| StoreError::invalid(error.to_string()))?,
             keyring,
-            host: url.authority().to_owned(),
+            client,
+            url,
+            region: access.signing_region().to_owned(),
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
         })
@@ -65,19 +84,52 @@ impl Bucket {
         Path::parse(format!("{}{name}", self.prefix)).map_err(|error| StoreError::invalid(error.to_string()))
     }
 
-    fn request<T, F>(&self, verb: &str, name: &str, request: impl FnOnce(AmazonS3, Path) -> F) -> Result<T, Failure>
+    pub(crate) fn request<T, F>(
+        &self,
+        verb: &str,
+        name: &str,
+        request: impl FnOnce(AmazonS3, Path) -> F,
+    ) -> Result<T, Failure>
     where
         T: Send + 'static,
         F: Future<Output = s3_client::Result<T>> + Send + 'static,
     {
         self.keyring.renew()?;
         transport::block_on(request(self.library.clone(), self.path(name)?)).map_err(|Failure { error, object }| {
-            let error = error.during(&format!(
-                "{verb} s3://{}/{}{name} at {}",
-                self.bucket, self.prefix, self.host
-            ));
+            let error = self.locate(error, verb, name);
             Failure { error, object }
         })
+    }
+
+    /// Adds the object and the server to an error.
+    pub(crate) fn locate(&self, error: StoreError, verb: &str, name: &str) -> StoreError {
+        let (bucket, prefix, host) = (&self.bucket, &self.prefix, self.url.authority());
+        error.during(&format!("{verb} s3://{bucket}/{prefix}{name} at {host}"))
+    }
+
+    /// Requests an object from this offset on. The library only signs, because its responses are read into memory first.
+    pub(crate) fn open(&self, name: &str, offset: u64) -> Result<HttpResponse, StoreError> {
+        let path = utf8_percent_encode(self.path(name)?.as_ref(), ESCAPED_IN_PATHS).to_string();
+        let mut request = http::Request::get(format!("{}/{path}", self.url.as_str().trim_end_matches('/')));
+        if 0 < offset {
+            request = request.header(http::header::RANGE, format!("bytes={offset}-"));
+        }
+        let invalid = || StoreError::invalid("a credential or a name is not valid in an HTTP request");
+        let mut request = request.body(HttpRequestBody::empty()).map_err(|_| invalid())?;
+        self.keyring.renew()?;
+        let credentials = self.keyring.current().expect("the credentials have just been renewed");
+        let authorizer = AwsAuthorizer::new(&credentials, "s3", &self.region);
+        authorizer.try_authorize(&mut request, None).map_err(|_| invalid())?;
+        let client = self.client.clone();
+        Ok(transport::block_on(async move { client.open(request).await })?)
+    }
+
+    /// Waits for the next bytes of an open object, and returns them with the rest.
+    pub(crate) fn read(&self, mut body: HttpResponseBody) -> Result<(Bytes, HttpResponseBody), StoreError> {
+        let client = self.client.clone();
+        Ok(transport::block_on(async move {
+            client.read(&mut body).await.map(|piece| (piece, body))
+        })?)
     }
 }
 
@@ -117,9 +169,15 @@ fn with_encryption(builder: AmazonS3Builder, encryption: &Encryption) -> AmazonS
         .parse()
         .expect("the library has this setting");
     match encryption {
-        Encryption::Aes256 => builder.with_config(setting, "AES256"),
-        Encryption::Kms { key: None } => builder.with_config(setting, "aws:kms"),
         Encryption::Kms { key: Some(key) } => builder.with_sse_kms_encryption(key),
+        _ => builder.with_config(setting, algorithm(encryption)),
+    }
+}
+
+fn algorithm(encryption: &Encryption) -> &'static str {
+    match encryption {
+        Encryption::Aes256 => "AES256",
+        Encryption::Kms { .. } => "aws:kms",
     }
 }
 

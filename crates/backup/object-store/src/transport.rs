@@ -9,7 +9,9 @@ use http::Response;
 use http_body_util::BodyExt;
 use reqwest::{NoProxy, Url};
 use s3_client::aws::AmazonS3Builder;
-use s3_client::client::{HttpClient, HttpConnector, HttpRequest, HttpService};
+use s3_client::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
 use s3_client::{ClientOptions, RetryConfig};
 use tokio::runtime::Runtime;
 
@@ -26,6 +28,8 @@ const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 /// Amazon closes a connection that has been idle for about 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const IDLE_CONNECTIONS_MAX: usize = 16;
+/// The size of an error document in place of a file.
+const REFUSAL_BYTES_MAX: u64 = 1 << 20;
 /// The threads that hash and encrypt for all buckets of a process.
 const THREADS_COUNT: usize = 4;
 
@@ -75,19 +79,48 @@ impl Client {
 
     /// Sends a request once, and returns the complete response, whatever its status.
     pub(crate) async fn exchange(&self, request: HttpRequest, bytes_max: u64) -> Result<Response<Bytes>, Failure> {
-        let broken = |error| Failure::of_connection(&error, self.proxy.as_deref());
-        let upload_time = Duration::from_secs(request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-        let response = within(READ_TIMEOUT + upload_time, self.connections.call(request)).await?;
-        let ((head, mut body), mut content) = (response.map_err(broken)?.into_parts(), Vec::new());
+        self.collect(self.begin(request).await?, bytes_max).await
+    }
+
+    /// Sends a request once, and returns the response before its body has arrived, if its status is 2xx.
+    pub(crate) async fn open(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let response = self.begin(request).await?;
+        match response.status().is_success() {
+            true => Ok(response),
+            false => Err(Failure::of_response(&self.collect(response, REFUSAL_BYTES_MAX).await?)),
+        }
+    }
+
+    /// The next bytes of a body. They are empty at its end.
+    pub(crate) async fn read(&self, body: &mut HttpResponseBody) -> Result<Bytes, Failure> {
         while let Some(frame) = within(READ_TIMEOUT, body.frame()).await? {
-            if let Some(data) = frame.map_err(broken)?.data_ref() {
-                if bytes_max < (content.len() + data.len()) as u64 {
-                    return Err(StoreError::invalid(format!("the response is larger than {bytes_max} bytes")).into());
-                }
-                content.extend_from_slice(data);
+            match frame.map_err(|error| self.broken(&error))?.into_data() {
+                Ok(data) if !data.is_empty() => return Ok(data),
+                _ => {}
             }
         }
+        Ok(Bytes::new())
+    }
+
+    async fn begin(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let upload_time = Duration::from_secs(request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+        let response = within(READ_TIMEOUT + upload_time, self.connections.call(request)).await?;
+        response.map_err(|error| self.broken(&error))
+    }
+
+    async fn collect(&self, response: HttpResponse, bytes_max: u64) -> Result<Response<Bytes>, Failure> {
+        let ((head, mut body), mut content) = (response.into_parts(), Vec::new());
+        while let data @ [_, ..] = &self.read(&mut body).await?[..] {
+            if bytes_max < (content.len() + data.len()) as u64 {
+                return Err(StoreError::invalid(format!("the response is larger than {bytes_max} bytes")).into());
+            }
+            content.extend_from_slice(data);
+        }
         Ok(Response::from_parts(head, Bytes::from(content)))
+    }
+
+    fn broken(&self, error: &HttpError) -> Failure {
+        Failure::of_connection(error, self.proxy.as_deref())
     }
 }
 

@@ -5,3 +5,4 @@ mod credentials;
 mod network;
 mod requests;
 mod server;
+mod transfers;
