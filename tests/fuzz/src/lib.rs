@@ -12,6 +12,7 @@ mod audit;
 mod aws;
 mod envelope;
 mod iam_token;
+mod imported_file;
 mod innodb;
 mod input;
 mod log;
@@ -74,6 +75,7 @@ pub const TARGETS: &[Target] = &[
     target_of("store-encrypted", |data| _ = store::encrypted::gives_page(data)),
     target_of("archive-object", objects::object),
     target_of("archive-encrypted", objects::encrypted),
+    target_of("imported-file", imported_file::decode),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-messages", innodb::messages),

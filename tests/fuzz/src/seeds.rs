@@ -61,6 +61,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "tls-records" => crate::tls::seeds(),
         "server-request" => crate::server_request::seeds(),
         "region-messages" => crate::regions::seeds(),
+        "imported-file" => crate::imported_file::seeds(),
         "iam-token" => crate::iam_token::seeds(),
         "aws-request" => crate::aws::seeds(),
         other => unreachable!("there is no target {other}"),

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use object_store::{Access, Bucket, Credentials, Key, Patience, Store, Transfer, Upload};
 
 use crate::exposition::get;
 use crate::{Cluster, Ports, SOON};
@@ -76,6 +77,37 @@ impl Server {
         let is_ready = |_: &Cluster| Ok(get(&self.address, path)?.0 == status);
         cluster.wait_for("the server", SOON, is_ready).map(drop)
     }
+
+    /// Its endpoint, without a relay.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    /// Creates or replaces a file in the bucket.
+    pub fn put(&self, name: &str, content: &[u8]) -> Result<()> {
+        let transfer = Transfer::new("backups", &self.access(), Patience::DAEMON, &|| false)?;
+        let mut upload = Upload::new(&transfer, Key::new(name).map_err(anyhow::Error::msg)?);
+        upload.write(content)?;
+        Ok(upload.complete()?)
+    }
+
+    /// A file in the bucket, if it exists.
+    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        Ok(Bucket::new("backups", "", &self.access())?.get(name)?.map(Vec::from))
+    }
+
+    fn access(&self) -> Access {
+        let (key, secret) = (KEY.to_owned(), SECRET.to_owned());
+        Access {
+            endpoint: Some(self.url()),
+            credentials: Some(Credentials {
+                key,
+                secret,
+                token: None,
+            }),
+            ..Access::default()
+        }
+    }
 }
 
 /// The program that `cargo xtask` has installed, or else the one on `PATH`.
@@ -105,6 +137,8 @@ pub struct Relay {
     listings: Arc<Mutex<()>>,
     /// The first lines of the requests that it has failed.
     faults: Arc<Mutex<Vec<String>>>,
+    /// Those of the requests that the server has carried out.
+    passed: Arc<Mutex<Vec<String>>>,
 }
 
 impl Relay {
@@ -138,6 +172,12 @@ impl Relay {
     /// How many requests it has failed.
     pub fn faults_count(&self) -> usize {
         self.faults.lock().expect("nobody panics with it").len()
+    }
+
+    /// Whether the server has carried out a request whose first line has this beginning.
+    pub fn has_passed(&self, beginning: &str) -> bool {
+        let passed = self.passed.lock().expect("nobody panics with it");
+        passed.iter().any(|line| line.starts_with(beginning))
     }
 
     /// Its URL.
@@ -182,7 +222,7 @@ impl Relay {
         // Twice at most for one request: by chance it could meet more faults than a client makes attempts.
         let is_due = number.is_multiple_of(3) && faults.iter().filter(|one| **one == line).count() < 2;
         let fault = (is_due && self.is_rough.load(Ordering::Relaxed)).then_some(number / 3 % 3);
-        faults.extend(fault.map(|_| line));
+        faults.extend(fault.map(|_| line.clone()));
         drop(faults);
         let delay = *self.delay.lock().expect("nobody panics with it");
         std::thread::sleep(delay);
@@ -193,6 +233,9 @@ impl Relay {
         server.write_all(head.replacen("\r\n", "\r\nconnection: close\r\n", 1).as_bytes())?;
         server.write_all(&body)?;
         server.read_to_end(&mut answer)?;
+        if answer.starts_with(b"HTTP/1.1 2") {
+            self.passed.lock().expect("nobody panics with it").push(line);
+        }
         match fault {
             Some(1) => answer.clear(),
             Some(_) => answer.truncate(answer.len() / 2),
@@ -221,4 +264,11 @@ pub fn command(cluster: &Cluster, arguments: &[&str], (endpoint, secret): (&str,
     isolate(&mut command);
     command.envs([("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", secret)]);
     command
+}
+
+/// `borealis bucket add` with an endpoint and a secret key.
+pub fn register(cluster: &Cluster, arguments: &[&str], server: (&str, &str)) -> Result<()> {
+    let output = command(cluster, &[&["bucket", "add"], arguments].concat(), server).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }

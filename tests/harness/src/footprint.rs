@@ -58,6 +58,13 @@ pub fn resident_with_children(postmaster: u64) -> Result<u64> {
 }
 
 impl Cluster {
+    /// The process IDs of the model gateways that are running.
+    pub fn model_gateways(&self) -> Vec<u32> {
+        let is_gateway =
+            |pid: &u32| read((*pid).into(), "cmdline").is_ok_and(|line| line.contains("role\0model-gateway"));
+        self.processes().into_iter().filter(is_gateway).collect()
+    }
+
     /// What every storage node, the writer's instance process and its PostgreSQL hold now.
     pub fn footprints(&self) -> Result<Vec<Footprint>> {
         let status = self.status_with("the pids of all storage nodes and of the writer", |status| {

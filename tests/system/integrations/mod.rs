@@ -1,3 +1,4 @@
 //! Models, Lambda functions and S3 from SQL. Every service is a server of the test, on loopback.
 
+mod aws_s3;
 mod gateway;

@@ -8,7 +8,7 @@ use load_sample::{Dialect, normalize};
 use crate::entry::{Entry, Kind};
 
 /// A statement that contains one of these may contain a password or a token.
-const SECRET_MARKERS: [&str; 8] = [
+const SECRET_MARKERS: [&str; 10] = [
     "passw",
     "identified",
     "secret",
@@ -17,6 +17,8 @@ const SECRET_MARKERS: [&str; 8] = [
     "alter user",
     "x-amz-",
     "://",
+    "aws_credentials",
+    "table_import_from_s3",
 ];
 /// MariaDB's `ER_PARSE_ERROR`.
 const SYNTAX_ERROR: &str = "1064";

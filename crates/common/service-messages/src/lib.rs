@@ -13,6 +13,7 @@ pub mod csv;
 mod failure;
 pub mod frame;
 mod request;
+pub mod s3;
 
 pub use client::{Connection, Interest};
 pub use failure::{Class, Failure};

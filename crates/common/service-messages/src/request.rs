@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
-use crate::frame;
+use crate::{frame, s3};
 
 /// The first message of a connection. It is not `Debug`, because it holds users' data.
 #[derive(Serialize, Deserialize)]
@@ -37,6 +37,8 @@ pub enum Request {
     },
     /// The reply is an [`InvocationResult`].
     Lambda(Invocation),
+    /// The messages that follow are described in [`s3`].
+    S3(s3::Request),
 }
 
 /// The results of a batch: exactly one for each row, in order.

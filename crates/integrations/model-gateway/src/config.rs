@@ -37,6 +37,11 @@ pub const COMPREHEND_ROWS_MAX: usize = 25;
 /// The texts in one request for embeddings in the OpenAI protocol.
 pub const OPENAI_ROWS_MAX: usize = 32;
 
+/// How long a failing request of an import or an export is retried, once the S3 server has responded.
+pub const S3_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The files of one export to S3.
+pub const EXPORT_FILES_MAX: usize = 1000;
+
 /// How long a server may be silent while it sends its request.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a call that waits checks whether it was cancelled.

@@ -16,7 +16,7 @@ use crate::lambda::{self, FunctionName};
 use crate::peer::Peer;
 use crate::registry::{Protocol, Registry, SENTIMENT_MODEL, Service};
 use crate::report::{self, CallKind, CallReport};
-use crate::{bedrock, comprehend, openai, sagemaker};
+use crate::{bedrock, comprehend, openai, s3, sagemaker};
 
 /// What all calls share.
 pub(crate) struct Dispatcher {
@@ -89,6 +89,7 @@ impl Dispatcher {
                 Protocol::OpenAi => openai::embed(call, &*snapshot.model(&model)?, &rows),
                 _ => return Err(mismatch(&model, "invoke_model_get_embeddings", "bedrock or openai")),
             },
+            Request::S3(request) => return s3::serve(peer, &snapshot.registry.buckets, &request).map(|()| None),
             Request::Lambda(invocation) => {
                 let endpoint = snapshot.function(FunctionName::parse(&invocation.function)?.name)?;
                 return peer.send(&lambda::invoke(call, &endpoint, &invocation)?).map(|()| None);
@@ -149,6 +150,7 @@ fn describe(request: &Request) -> (CallKind, usize) {
         Request::Bedrock { rows, .. } => (CallKind::Model, rows.len()),
         Request::Embeddings { rows, .. } => (CallKind::Model, rows.len()),
         Request::Lambda(_) => (CallKind::Lambda, 0),
+        Request::S3(_) => (CallKind::S3, 0),
     }
 }
 

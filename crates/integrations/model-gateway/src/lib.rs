@@ -23,6 +23,7 @@ mod refusal;
 pub mod registry;
 mod report;
 mod retry;
+mod s3;
 mod sagemaker;
 mod server;
 mod slots;
@@ -31,4 +32,5 @@ mod vectors;
 
 pub use lambda::FunctionName;
 pub use report::{CallKind, CallReport, Report};
+pub use s3::decoder::FileDecoder;
 pub use server::{refuse_waiting, serve};

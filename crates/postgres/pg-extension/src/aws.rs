@@ -3,5 +3,7 @@
 pub mod extensions;
 mod gateway;
 mod lambda;
+pub mod log_redaction;
 pub mod ml;
+pub mod s3;
 mod values;

@@ -59,6 +59,7 @@ pub extern "C-unwind" fn _PG_init() {
     query::settings::define();
     aws::ml::setting::define();
     server::async_commits::define();
+    aws::s3::export::define();
     settings::define();
     hooks::fopen::install();
     server::isolation::install();

@@ -13,6 +13,7 @@ pub mod log_position;
 pub mod memory_access;
 pub mod own_transaction;
 pub mod parent_death;
+pub mod pending_error;
 pub mod postmaster;
 pub mod process;
 pub mod process_local;

@@ -123,6 +123,7 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "insights",
     "poolable_libraries",
     "async_commit_window",
+    "s3_export_file_size",
     "parallel_query_min_table_size",
     "parallel_query_location",
 ];

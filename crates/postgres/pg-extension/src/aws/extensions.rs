@@ -49,6 +49,12 @@ const EXTENSIONS: &[Extension] = &[
         comment: "Machine learning integration",
         script: include_str!("ml.sql"),
     },
+    Extension {
+        name: "aws_s3",
+        version: "1.2",
+        comment: "Import from S3 and export to S3",
+        script: include_str!("s3.sql"),
+    },
 ];
 
 /// The stock functions behind `pg_available_extensions` and `pg_available_extension_versions`.

@@ -2,6 +2,7 @@
 
 use pgrx::pg_sys;
 
+use crate::aws::log_redaction;
 use crate::session::{audit, builtin_hba, handover};
 
 static mut PREVIOUS: pg_sys::emit_log_hook_type = None;
@@ -15,14 +16,19 @@ pub fn install() {
     }
 }
 
-/// The handlers call no function of PostgreSQL, and nothing here has a destructor, so this frame needs no guard against errors.
+/// The handlers do not panic, and nothing here has a destructor, so this frame needs no guard against errors.
 unsafe extern "C-unwind" fn dispatch(message: *mut pg_sys::ErrorData) {
     // SAFETY: PostgreSQL passes the message that it is reporting, and `PREVIOUS` was set in `install`.
     unsafe {
-        if !builtin_hba::is_shipper() {
-            audit::report_if_statement(&*message);
-            if !handover::is_returning() {
-                audit::report_if_refusal(&*message);
+        if !log_redaction::is_redacted(&*message) {
+            if !builtin_hba::is_shipper() {
+                audit::report_if_statement(&*message);
+                if !handover::is_returning() {
+                    audit::report_if_refusal(&*message);
+                }
+            }
+            if log_redaction::log_instead(message) {
+                return;
             }
         }
         if let Some(previous) = PREVIOUS {

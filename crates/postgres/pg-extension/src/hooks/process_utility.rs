@@ -4,6 +4,7 @@ use std::ffi::c_char;
 
 use pgrx::pg_sys::{self, PlannedStmt};
 
+use crate::aws::s3;
 use crate::load::accounting;
 use crate::server::guard::guarded;
 use crate::session::pooling;
@@ -54,7 +55,8 @@ unsafe extern "C-unwind" fn dispatch(
         let pooled = guarded(|| pooling::Utility::begin(planned, query, is_at_top));
         guarded(|| iam_role::provide_for((*planned).utilityStmt));
         let prepared = guarded(|| utility_statements::prepare(planned, read_only, context));
-        PREVIOUS.unwrap_or(standard_ProcessUtility)(
+        let execute = s3::import::executor_of(query).or(PREVIOUS);
+        execute.unwrap_or(standard_ProcessUtility)(
             prepared.planned,
             query,
             prepared.read_only,
