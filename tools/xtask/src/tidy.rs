@@ -130,6 +130,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "compute-mariadb",
         &[
             "server-user",
+            "encryption",
             "compute",
             "units",
             "engine",

@@ -28,7 +28,7 @@ pub trait Forks {
 }
 
 /// Sizes of forks and small values, as of the last record that was looked at.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Catalog {
     forks: BTreeMap<ForkKey, u32>,
     blobs: BTreeMap<String, Bytes>,

@@ -18,6 +18,7 @@ use crate::catalog::Catalog;
 use crate::ended::Ended;
 use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
+use crate::pin::DurableEnd;
 pub use crate::replay::ReplayProgress;
 use crate::state::StateReader;
 use crate::status::{InstanceStatus, Role};
@@ -82,6 +83,8 @@ pub struct ReaderStart<'a> {
     pub source: Rc<PageSource>,
     /// and tells sizes as of there, once the server is started.
     pub forks: Rc<RefCell<Catalog>>,
+    /// Asks how far the log is durable.
+    pub writer: DurableEnd,
 }
 
 /// One engine on this host, from the first reign of the process to its last.
@@ -94,6 +97,8 @@ pub trait Database {
     const STOPS_FOR_SWITCHOVER: bool;
     /// Whether the server sends further commits while earlier ones wait. Only then can a delay add commits to a flush.
     const PIPELINES_COMMITS: bool;
+    /// Whether a reader's pages are the volume's. Otherwise it reads the volume as of its start, and its server cannot be promoted.
+    const HAS_PHYSICAL_READERS: bool;
     /// What a server can start on.
     type Restored;
     /// One run of it.
@@ -182,7 +187,7 @@ pub trait Server {
     /// The last record end of the flushes so far.
     fn log_end(&self) -> Lsn;
 
-    /// What a reader needs to start at [`Server::log_end`]; `None` if none can start there.
+    /// Asked at each tick while a reader waits: what it needs to start at [`Server::log_end`], or at an end since it began to wait.
     fn starting_point(&self) -> Option<StartingPoint>;
 
     /// Releases the commits up to `durable`; those that wait for the readers, too, as far as these have replayed.
@@ -193,6 +198,11 @@ pub trait Server {
 
     /// Time passes: the server tells its part of the status.
     fn tick(&mut self, status: &mut InstanceStatus);
+
+    /// Whether it has to be stopped in order and started again.
+    fn needs_restart(&self) -> bool {
+        false
+    }
 
     /// Asks it to end in order.
     fn stop(&mut self) -> Result<(), Ended>;

@@ -16,6 +16,8 @@ pub enum Ended {
     Backtracked,
     /// The region has another duty or another volume in its global database: the next epoch begins at once.
     Reassigned,
+    /// A reader replaces its server with one at a later position, for this reason.
+    Renewed(String),
     /// Another instance has the volume: no other reign begins.
     Replaced(String),
     /// Something is wrong that another reign would find again: the process ends, and the agent says so.

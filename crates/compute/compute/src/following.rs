@@ -64,7 +64,10 @@ pub(crate) async fn run<'a, D: Database>(
             is_named = true;
             tracing::info!("reader.promote");
             let state = std::mem::take(&mut status.borrow_mut().state);
-            match standby.get().filter(|_| state == InstanceState::Available) {
+            match standby
+                .get()
+                .filter(|_| D::HAS_PHYSICAL_READERS && state == InstanceState::Available)
+            {
                 Some(standby) => promote(process, standby, &subscription.source).await,
                 None => Err(Ended::Broken("it has no server to promote".to_owned())),
             }
@@ -109,6 +112,11 @@ pub(crate) async fn run<'a, D: Database>(
             Ended::Unusable(why) => return Err(why),
             Ended::Broken(why) | Ended::QuorumLost(why) | Ended::Replaced(why) => (why, false),
             Ended::Refused(why) => (why, true),
+            Ended::Renewed(why) if !is_named => {
+                tracing::info!(%why, "reader.renew");
+                continue;
+            }
+            Ended::Renewed(why) => (why, false),
             Ended::Reassigned => ("this region does not write".to_owned(), false),
             Ended::Backtracked => {
                 pauses = Pauses::default();
@@ -137,7 +145,7 @@ fn note_end(status: &SharedStatus, is_pausing: bool) {
         (status.state, status.is_paused) = (InstanceState::Starting, false);
     }
     (status.postmaster_pid, status.lag_ms, status.replay_lsn) = (None, None, None);
-    status.hears_writer = None;
+    (status.hears_writer, status.changed_bytes) = (None, None);
 }
 
 /// Returns when the writer has resumed, has ended or has been replaced.
@@ -171,6 +179,10 @@ async fn follow<D: Database>(
     let geometry = view.descriptor.geometry();
     let catalog = reader.catalog(geometry, view.descriptor.groups.len()).await;
     let catalog = catalog.map_err(|error| broken("the state at the starting point", &error))?;
+    if !D::HAS_PHYSICAL_READERS {
+        subscription.source.held.set(Some(point.at()));
+        subscription.replay.catalog.replace(catalog.clone());
+    }
     let start = ReaderStart {
         volume: view.descriptor.volume,
         epoch: reader.epoch,
@@ -179,6 +191,7 @@ async fn follow<D: Database>(
         reader: &reader,
         source: subscription.source.clone(),
         forks: subscription.replay.catalog.clone(),
+        writer: subscription.durable_end(),
     };
     let started = database.start_standby(start).await?;
     let standby = standby.get_or_init(|| started);
@@ -223,8 +236,8 @@ async fn watch_over(
         if standby.has_sessions() {
             replay.note_use();
         }
-        if replay.is_below_floor() {
-            return Err(lapsed(replay.position()));
+        if replay.is_below_floor(subscription.source.durable()) {
+            return Err(lapsed(subscription.source.durable()));
         }
         let silence = subscription.silence.borrow();
         status.lag_ms = Some(subscription.lag().as_millis() as u64);

@@ -7,7 +7,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
+//! | [`database`] | all that it asks of an engine |
 //! | `process`, `writer_epoch`, `epoch`, `idle`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
 //! | `maintenance` | what an epoch does for its volume at every tick, with or without a server |
 //! | [`lease`] | the read lease, on several hosts |
@@ -71,7 +71,6 @@ pub mod memory;
 mod mesh;
 mod metadata;
 pub mod metrics;
-pub mod no_standby;
 pub mod pages;
 pub mod pause_marker;
 mod pauses;
@@ -214,10 +213,12 @@ async fn reigns<D: Database>(
         process.status.borrow_mut().holds_lease = None;
         process.pausing.end();
         process.mesh.note_end_of_epoch();
-        let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
+        let may_step_down = D::HAS_PHYSICAL_READERS
+            && process.stage.get() == Stage::Available
+            && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),
-            Ended::Backtracked | Ended::Reassigned => {
+            Ended::Backtracked | Ended::Reassigned | Ended::Renewed(_) => {
                 let status = &mut *process.status.borrow_mut();
                 (status.state, status.role, status.postmaster_pid) = (InstanceState::Starting, None, None);
                 continue;

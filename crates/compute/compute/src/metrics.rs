@@ -22,6 +22,11 @@ telemetry::metrics! {
     pub(crate) LAG_SECONDS: Sampled = Sampled::seconds("instance_reader_lag_seconds", &[]);
     /// Whether a reader receives the writer's WAL (1) or not (0).
     pub(crate) HEARS_WRITER: Sampled = Sampled::gauge("instance_reader_hears_writer", &[]);
+    /// Times that a MariaDB reader replaced its server with one at a later position, by cause.
+    pub READER_RENEWALS: CounterBy<4> =
+        CounterBy::new("instance_reader_renewals_total", &["cause"], ["lag", "replication", "size", "age"]);
+    /// Size of the changed pages that a MariaDB reader keeps on its own disk until its next renewal.
+    pub(crate) READER_CHANGED_BYTES: Sampled = Sampled::gauge("instance_reader_changed_bytes", &[]);
     /// Whether a writer on several hosts holds the read lease (1) or not (0). Without it, statements wait.
     pub(crate) HOLDS_LEASE: Sampled = Sampled::gauge("instance_read_lease_held", &[]);
     /// Time that a new writer waited after volume recovery for its predecessor's read lease to end.

@@ -73,6 +73,8 @@ pub struct PageSource {
     /// A reader's changes with each writer.
     pub(crate) epoch: Cell<Epoch>,
     replay: Option<Rc<Replay>>,
+    /// Set for a reader that goes on reading as of its start.
+    pub(crate) held: Cell<Option<Lsn>>,
     copies: RefCell<BTreeMap<GroupId, Vec<Rc<ReadCopy>>>>,
     /// Which group has which page.
     catalog: Rc<RefCell<Catalog>>,
@@ -100,6 +102,7 @@ impl PageSource {
         let source = PageSource {
             epoch: Cell::new(epoch),
             replay: None,
+            held: Cell::new(None),
             copies: RefCell::default(),
             catalog,
             groups,
@@ -144,9 +147,9 @@ impl PageSource {
         self.under_way.borrow().is_empty()
     }
 
-    /// Up to where the volume is durable.
+    /// Up to where the volume is durable, or a reader's read point.
     pub fn durable(&self) -> Lsn {
-        *self.durable.borrow()
+        self.held.get().unwrap_or_else(|| *self.durable.borrow())
     }
 
     /// Waits until the volume is durable up to `needed`; up to where it is, in the end. The error is how far it got in time.

@@ -3,17 +3,19 @@
 //! A pin only spares a fork the refusal of the storage nodes. It ends with its connection, its writer, or after [`PIN_LIMIT`].
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
+use tokio::sync::watch;
 use units::Lsn;
 use wire_format::feed::{FeedEvent, FeedRequest};
 use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
 
 use crate::async_commits::NOT_DURABLE;
+use crate::config::feed_socket;
 use crate::socket::hear;
 
 /// How long a pin lasts at most.
@@ -46,5 +48,19 @@ impl Pin {
             }
         };
         tokio::time::timeout(ANSWER_LIMIT, asking).await?
+    }
+}
+
+/// Lets a reader ask whichever instance is the writer how far the log is durable now. Its feed may be behind that.
+pub struct DurableEnd {
+    pub(crate) status_socket: PathBuf,
+    pub(crate) writer: watch::Receiver<Option<String>>,
+}
+
+impl DurableEnd {
+    /// Fails while there is no writer.
+    pub async fn ask(&self) -> io::Result<Lsn> {
+        let writer = self.writer.borrow().clone().ok_or(io::ErrorKind::NotConnected)?;
+        Ok(Pin::take(&feed_socket(&self.status_socket, &writer)).await?.durable)
     }
 }

@@ -127,8 +127,8 @@ impl Replay {
     }
 
     /// Whether versions that the server needs may be gone.
-    pub(crate) fn is_below_floor(&self) -> bool {
-        self.position() < self.floor.get()
+    pub(crate) fn is_below_floor(&self, read_point: Lsn) -> bool {
+        read_point < self.floor.get()
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         cache,
         lag_ms,
         hears_writer,
+        changed_bytes,
         holds_lease,
         ..
     } = &*status.borrow();
@@ -48,6 +49,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         lag_ms.map(|lag| lag.saturating_mul(1_000_000)),
     );
     scrape.set_known(&metrics::HEARS_WRITER, &[], hears_writer.map(u64::from));
+    scrape.set_known(&metrics::READER_CHANGED_BYTES, &[], *changed_bytes);
     scrape.set_known(&metrics::HOLDS_LEASE, &[], holds_lease.map(u64::from));
     let skew_us = clock_offset_us().unsigned_abs();
     scrape.set(&metrics::CLOCK_SKEW_SECONDS, &[], skew_us.saturating_mul(1000));

@@ -106,6 +106,9 @@ pub struct InstanceStatus {
     /// Of a reader whose server runs: whether it receives the writer's log.
     #[serde(default)]
     pub hears_writer: Option<bool>,
+    /// Of a MariaDB reader: the size of the pages that it keeps on its own disk, for the metrics.
+    #[serde(skip)]
+    pub changed_bytes: Option<u64>,
     /// Of a writer on several hosts: whether it holds the read lease. Without it, statements wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holds_lease: Option<bool>,

@@ -34,6 +34,7 @@ use crate::feed::{HEARTBEAT, KEPT_BYTES_MAX};
 use crate::groups::Groups;
 use crate::log::{LogReader, Stretch};
 use crate::pages::{PageSource, ReadCopy};
+use crate::pin::DurableEnd;
 use crate::read_links::ReadLinks;
 use crate::replay::Replay;
 use crate::socket::hear;
@@ -397,6 +398,13 @@ impl Subscription<'_> {
                 .checked_duration_since(Instant::now())
                 .is_some_and(|left| left.subsec_millis() / 10 < percent)
         })
+    }
+
+    pub(crate) fn durable_end(&self) -> DurableEnd {
+        DurableEnd {
+            status_socket: self.instance.status_socket.clone(),
+            writer: self.writer.subscribe(),
+        }
     }
 
     pub(crate) fn view(&self) -> Rc<View> {

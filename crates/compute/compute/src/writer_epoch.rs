@@ -192,6 +192,9 @@ impl<D: Database> WriterEpoch<'_, D> {
                     if Self::has_ended(server, deadline.is_some())? || deadline.is_some_and(|deadline| self.must_kill(deadline)) {
                         return Ok(());
                     }
+                    if deadline.is_none() && server.needs_restart() {
+                        deadline = Some(self.stop_server(server)?);
+                    }
                     draining.follow(&process.mesh, server, &process.instance.topology.async_commits);
                     self.idleness.note_tick(deadline.is_some() || self.has_work());
                     if self.idleness.is_idle() {

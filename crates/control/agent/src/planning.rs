@@ -52,6 +52,7 @@ impl Agent {
             },
             daemons: remote.chain(local).collect(),
             shuts_down_for_failover: self.cluster.engine.facts().shuts_down_for_failover,
+            promotes_readers: self.cluster.engine.facts().promotes_readers,
         }
     }
 

@@ -83,7 +83,7 @@ async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut
         let agent = agent.borrow();
         let suspect = agent.suspect_writer().filter(|one| one.name == writer.name);
         let mut placement = agent.placement();
-        if matches!(global::other_primary(&layout), Ok(Some(_))) {
+        if !agent.desired().promotes_readers || matches!(global::other_primary(&layout), Ok(Some(_))) {
             // A receiver runs no server, so a new instance is as quick as a reader, which may be the region's only one.
             placement.instances.retain(|instance| instance.tier.is_none());
         }

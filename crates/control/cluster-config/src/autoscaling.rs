@@ -5,7 +5,6 @@ use control_api::instances::EndpointKind;
 use control_api::require;
 use control_api::scaling::{AUTOSCALING_TAG, AutoscalingPolicy, READERS_MAX};
 
-use crate::engine_name::{EngineFacts, Feature};
 use crate::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
 use crate::setup::{configuration, ports};
 
@@ -13,7 +12,6 @@ const _: () = assert!(READERS_MAX as usize == compute::config::READERS_MAX);
 
 /// Checks a policy and makes it the cluster's. A dry run calls this with a copy.
 pub fn set_policy(layout: &Layout, cluster: &mut Cluster, policy: Option<AutoscalingPolicy>) -> Result<()> {
-    cluster.engine.require(Feature::Readers)?;
     if let Some(policy) = policy {
         policy.check()?;
         require!(0 < policy.min_readers || falls_back(layout, cluster)?,

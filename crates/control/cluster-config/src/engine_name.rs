@@ -11,8 +11,6 @@ use crate::network::{Network, bracketed};
 /// A feature that not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
-    /// Read replicas.
-    Readers,
     /// The client psql.
     Psql,
     /// Arguments for initdb.
@@ -53,6 +51,10 @@ pub struct Facts {
     pub reload_signal: Option<Signal>,
     /// Only a shutdown makes all that its clients have seen durable, such as sequence values. A planned failover begins with one.
     pub shuts_down_for_failover: bool,
+    /// A reader's running server can become the writer.
+    pub promotes_readers: bool,
+    /// The readers of a new cluster, unless a number is given.
+    pub default_readers_count: usize,
     /// The missing features, each with the end of an error message and a hint.
     lacks: &'static [(Feature, &'static str, &'static str)],
 }
@@ -74,6 +76,8 @@ static POSTGRESQL: Facts = Facts {
     jobs: "subscriptions and pg_cron",
     reload_signal: Some(Signal::HUP),
     shuts_down_for_failover: false,
+    promotes_readers: true,
+    default_readers_count: 1,
     lacks: &[],
 };
 
@@ -90,12 +94,10 @@ static MARIADB: Facts = Facts {
     jobs: "replication and the event scheduler",
     reload_signal: None,
     shuts_down_for_failover: true,
+    promotes_readers: false,
+    // Readers need the binlog, which slows commits down.
+    default_readers_count: 0,
     lacks: &[
-        (
-            Feature::Readers,
-            "which has no readers",
-            "`borealis clone NAME` creates a cluster to read from",
-        ),
         (Feature::Psql, "not PostgreSQL", "`borealis sql` runs its client"),
         (Feature::Initdb, "which has no initdb", "leave out --initdb-arg"),
         (

@@ -5,7 +5,6 @@ use compute::config::READERS_MAX;
 use control_api::instances::{EndpointKind, TIER_MAX};
 use control_api::{error, fail, require};
 
-use crate::engine_name::{EngineFacts, Feature};
 use crate::layout::{Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Selection};
 
 /// As long as a label in a host name.
@@ -36,7 +35,6 @@ pub fn custom_endpoint<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Endpo
 
 /// Fails unless the cluster can have another reader in this promotion tier.
 pub fn check_new_reader(cluster: &Cluster, tier: Option<u8>) -> Result<()> {
-    cluster.engine.require(Feature::Readers)?;
     require!(
         tier <= Some(TIER_MAX),
         InvalidArgument,
@@ -76,8 +74,7 @@ pub fn check_changed_endpoint(cluster: &Cluster, name: &str, members: &Selection
 fn check_members(cluster: &Cluster, members: &Selection, kind: EndpointKind) -> Result<()> {
     let is_single = matches!(members, Selection::Only(names) if names.len() == 1);
     match kind {
-        EndpointKind::Any => {}
-        EndpointKind::Reader => cluster.engine.require(Feature::Readers)?,
+        EndpointKind::Any | EndpointKind::Reader => {}
         EndpointKind::Instance => require!(
             is_single,
             InvalidArgument,

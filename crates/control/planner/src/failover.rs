@@ -212,6 +212,7 @@ impl Failover {
         let names: Vec<&String> = match &self.cause {
             Cause::Requested { target: Some(name) } if assigned.readers.contains(name) => vec![name],
             Cause::Requested { target: Some(name) } => return Err(Refusal::NotAReader(name.clone())),
+            _ if !desired.promotes_readers => Vec::new(),
             // Only a new server inherits the unlogged tables that a clean shutdown has left.
             Cause::Requested { target: None } if writer.is_some_and(|writer| writer.is_stopped) => Vec::new(),
             Cause::Requested { target: None } | Cause::WriterDied => assigned.readers.iter().collect(),
@@ -266,7 +267,7 @@ impl Failover {
         let Some(writer) = assigned.writer.clone().filter(|writer| desired.is_active(writer)) else {
             return self.hand_over(reader, now);
         };
-        let shuts_down = reader.is_none() && desired.shuts_down_for_failover;
+        let shuts_down = (reader.is_none() || !desired.promotes_readers) && desired.shuts_down_for_failover;
         self.stage = Stage::Draining(reader);
         match shuts_down {
             true => Step::ShutDown(writer),

@@ -36,6 +36,7 @@ pub(crate) fn cluster(readers: &[&str]) -> (Desired, Assigned) {
         mode: Mode::Serving,
         daemons: daemons.map(|(name, kind)| (name.to_owned(), daemon(kind))).collect(),
         shuts_down_for_failover: false,
+        promotes_readers: true,
     };
     let assigned = Assigned {
         writer: Some("w".to_owned()),

@@ -11,6 +11,8 @@ pub struct Desired {
     pub daemons: BTreeMap<String, Daemon>,
     /// The engine needs a clean shutdown before a new instance takes over.
     pub shuts_down_for_failover: bool,
+    /// A reader's running server can become the writer. Otherwise a reader takes over only if it is named, and starts a new server.
+    pub promotes_readers: bool,
 }
 
 /// Which kinds of daemons of a cluster run. The control process and the storage nodes run in every mode but the last.

@@ -13,7 +13,8 @@ pub fn plan(desired: &Desired, assigned: &Assigned, observed: &Observed) -> Plan
     let mut daemons: Vec<_> = desired.daemons.iter().collect();
     daemons.sort_by_key(|(_, daemon)| daemon.kind);
     let has_readers = !assigned.readers.is_empty();
-    let may_fail_over = has_readers && desired.mode == Mode::Serving && !assigned.is_writer_held;
+    let may_fail_over =
+        has_readers && desired.promotes_readers && desired.mode == Mode::Serving && !assigned.is_writer_held;
     let mut changes = Vec::new();
     for (name, daemon) in daemons {
         let state = match observed.get(name) {

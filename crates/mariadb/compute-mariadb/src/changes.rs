@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, BytesMut};
 use compute::metrics::LOG_RECEIVED_BYTES;
 use compute::socket::{QuietStream, accept};
-use mariadb_messages::{Change, Unreadable, VERSION, split_frame};
+use mariadb_messages::{Change, Statement, Unreadable, VERSION, split_frame};
 use rustix::io::Errno;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
@@ -78,6 +78,10 @@ impl Changes {
         self.stream.is_some()
     }
 
+    pub(crate) fn flushes(&self) -> &FlushBuilder {
+        &self.flushes
+    }
+
     /// The end of the flushes so far.
     pub(crate) fn end(&self) -> Lsn {
         self.flushes.end()
@@ -143,9 +147,14 @@ impl Changes {
                 self.bytes_received += bytes.len() as u64;
                 LOG_RECEIVED_BYTES.add(bytes.len() as u64);
             }
+            let is_end = matches!(change, Change::Statement(Statement::Ended(_)));
             self.flushes.push(change)?;
             self.heard.advance(self.heard.len() - rest.len());
             count += 1;
+            // A reader can start between two statements only if a flush ends there.
+            if is_end {
+                break;
+            }
         }
         Ok(count)
     }

@@ -2,14 +2,33 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use compute::capacity::{CapacityFile, RangeMax};
+use compute::config::Readers;
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
 
 use crate::settings::InstanceSource;
 
 /// Where in the cluster's directory the library is that MariaDB loads.
 pub const LIBRARY: &str = "lib/borealis-mariadb.so";
+/// The lag beyond which a reader is renewed, unless its starts are slow or it was renewed recently.
+pub const RENEWAL_LAG_MIN: Duration = Duration::from_secs(1);
+/// Up to this, repeated renewals raise the tolerated lag and the time between them.
+pub const RENEWAL_BACKOFF_MAX: Duration = Duration::from_secs(20);
+/// A reader is renewed before its changed pages take this much of its disk.
+pub const CHANGED_BYTES_MAX: u64 = 8 << 30;
+/// A reader is renewed before it has kept old page versions in the volume for this long.
+pub const POSITION_AGE_MAX: Duration = Duration::from_secs(8 * 3600);
+/// The binlog events of one transaction that a reader applies. It passes a larger one by a renewal.
+pub const GROUP_BYTES_MAX: usize = 64 << 20;
+/// How long a session that moves to a reader waits for that reader to catch up.
+pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The default size of the files of a binlog that exists only for readers. Each start reads the last one.
+pub(crate) const BINLOG_FILE_BYTES: u64 = 4 << 20;
+/// Their default retention. Readers take the binlog from the volume's log, and need no old files.
+pub(crate) const BINLOG_RETENTION: Duration = Duration::from_secs(10);
 
 /// What follows from the cluster's directory.
 #[derive(Clone)]
@@ -22,6 +41,8 @@ pub struct Config {
     pub memory: MemorySource,
     /// Its instance class and its managed parameters.
     pub settings: InstanceSource,
+    /// Whether the cluster has a policy that adds readers.
+    pub autoscales: Arc<dyn Fn() -> io::Result<bool> + Send + Sync>,
     /// Where MariaDB listens: a loopback address,
     pub listen_address: String,
     /// and a port.
@@ -47,17 +68,35 @@ pub struct MemorySource {
     pub range_max: RangeMax,
     /// The instance's present capacity.
     pub capacity: CapacityFile,
+    /// The instance's name.
+    pub name: String,
+    /// The readers on its host, which divide one default among themselves.
+    pub local_readers: Readers,
 }
 
 impl MemorySource {
     /// The memory from which the default of `innodb_buffer_pool_size` follows. InnoDB sizes its page hash table only at a start, so a
     /// serverless instance starts large and then shrinks.
     pub(crate) fn default_bytes(&self) -> u64 {
-        self.range_max.starting_bytes(self.is_additional)
+        let readers = self
+            .local_readers
+            .names()
+            .inspect_err(|error| tracing::warn!(%error, "readers.count"));
+        let sharing = readers.ok().filter(|names| names.contains(&self.name));
+        self.range_max.starting_bytes(self.is_additional) / sharing.map_or(1, |names| names.len() as u64)
     }
 }
 
 impl Config {
+    /// The number at the end of its name.
+    pub(crate) fn number(&self) -> u32 {
+        self.name
+            .rsplit('-')
+            .next()
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(0)
+    }
+
     /// Where everything of this instance lives. All of it is disposable.
     pub(crate) fn folder(&self) -> PathBuf {
         self.directory.join("instances").join(&self.name)

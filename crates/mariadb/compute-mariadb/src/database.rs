@@ -5,13 +5,13 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::process::{Command, Stdio};
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 use compute::activity::Inspector;
 use compute::catalog::Catalog;
-use compute::config::Limits;
-use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
-use compute::no_standby::NoStandby;
+use compute::config::{Instance, Limits, Readers, Site};
+use compute::database::{Database, FirstContents, ReaderOrigin, ReaderStart, VolumeEnd};
 use compute::pages::PageSource;
 use compute::socket::listen;
 use compute::status::Role;
@@ -20,13 +20,18 @@ use compute::task::Task;
 use compute::{Ended, broken, lease};
 use innodb_log::LogFile;
 use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
-use mariadb_messages::{DATA, Setup, socket};
+use mariadb_messages::{DATA, Role as ServerRole, Setup, Statement, socket};
 use server_user::impersonate;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
 use volume::{FlushParts, RecoveredVolume};
+use wire_format::feed::StartingPoint;
 
+use crate::binlog_settings::BinlogSettings;
+use crate::binlog_state::{self, BinlogState, Publisher};
+use crate::changed_pages::ChangedPages;
 use crate::changes::Changes;
+use crate::comparison::Comparison;
 use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
 use crate::first_start::{ReplicationReset, last_binlog_number};
@@ -36,6 +41,8 @@ use crate::maintenance::activity::ServerInspector;
 use crate::maintenance::{APPLIED_OPTIONS, Session, account};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
+use crate::reader::{self, Prepared, Reader, Renewals};
+use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
 use crate::resizer::Resizer;
@@ -58,6 +65,11 @@ pub(crate) struct MariaDb {
     program: Cell<Option<SystemTime>>,
     has_ever_started: Rc<Cell<bool>>,
     repairs: Rc<RefCell<Repairs>>,
+    readers: Readers,
+    site: Option<Arc<dyn Site>>,
+    /// A reader has asked the last server for a binlog.
+    is_binlog_due: Rc<Cell<bool>>,
+    renewals: Rc<RefCell<Renewals>>,
 }
 
 /// A data directory that MariaDB can start on.
@@ -69,13 +81,21 @@ pub(crate) struct Restored {
     end: Lsn,
     settings: Settings,
     reset: ReplicationReset,
+    binlog: Option<BinlogSettings>,
 }
 
 impl MariaDb {
-    pub(crate) fn new(config: Config, limits: Limits) -> MariaDb {
+    pub(crate) fn new(config: Config, instance: &Instance) -> MariaDb {
         MariaDb {
+            renewals: Rc::new(RefCell::new(Renewals::new(
+                config.number(),
+                instance.limits.hold_bytes_max,
+            ))),
+            readers: instance.readers.clone(),
+            site: instance.site.clone(),
+            is_binlog_due: Rc::default(),
             config,
-            limits,
+            limits: instance.limits.clone(),
             checked: RefCell::default(),
             settings: RefCell::default(),
             program: Cell::default(),
@@ -84,13 +104,73 @@ impl MariaDb {
         }
     }
 
+    /// The binlog for the next writer's readers, if it may get any. Those of other regions are not known here, so a global database
+    /// keeps the binlog once one has asked for it.
+    fn binlog_for_readers(&self, settings: &Settings, catalog: &Catalog) -> io::Result<Option<BinlogSettings>> {
+        let is_needed = self.is_binlog_due.take()
+            || !self.readers.names()?.is_empty()
+            || (self.config.autoscales)()?
+            || (has_binlog_for_readers(catalog) && self.site.as_ref().is_some_and(|site| site.is_member()));
+        let binlog = is_needed.then(|| BinlogSettings::of(settings));
+        Ok(binlog.and_then(|binlog| {
+            binlog
+                .inspect_err(|why| tracing::warn!(why, "binlog.enable: no reader can start"))
+                .ok()
+        }))
+    }
+
+    /// Replaces the local data directory.
+    fn lay_out(&self, directory: &Rc<RefCell<Directory>>, log: LogFile) -> Result<Local, Ended> {
+        let folder = self.config.folder();
+        if !self.has_ever_started.get() {
+            // It dies with the instance process before this one, and holds its port until then.
+            kill_left_in(&folder.join(DATA), "an earlier MariaDB")
+                .map_err(|error| broken("end an earlier MariaDB", &error))?;
+        }
+        let local = impersonate(|| Local::begin(&folder, directory.clone(), log));
+        local.map_err(|error| broken("write the data directory", &error))
+    }
+
+    /// Listens for the library of the next server.
+    fn serve_library(
+        &self,
+        flushes: FlushBuilder,
+        local: Local,
+        source: Rc<PageSource>,
+        comparison: Option<Rc<RefCell<Comparison>>>,
+        changed: Option<Rc<ChangedPages>>,
+    ) -> io::Result<(Changes, Rc<Reserve>, Task)> {
+        let folder = self.config.folder();
+        let listener = impersonate(|| listen(&folder.join(socket::CHANGES)))?;
+        let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
+        let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY))?);
+        let answerer = Answerer {
+            source,
+            local,
+            changed,
+            reserve: reserve.clone(),
+            changes_count: changes.count(),
+            comparison,
+        };
+        let questions = questions::serve(impersonate(|| listen(&folder.join(socket::QUESTIONS)))?, answerer);
+        Ok((changes, reserve, Task::spawn(questions)))
+    }
+
     /// Writes the files that the command names.
-    fn command(&self, log: LogFile, settings: &Settings, reset: &ReplicationReset) -> io::Result<Command> {
+    fn command(
+        &self,
+        log: LogFile,
+        settings: &Settings,
+        reset: &ReplicationReset,
+        role: ServerRole,
+    ) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
         make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.memory.default_bytes()))?;
         make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
         match std::fs::read_to_string(&config.password_file) {
+            // A reader gets the writer's accounts and routines.
+            _ if role == ServerRole::Reader => make_file(&folder.join(FIRST_REQUEST))?.write_all(b"DO 0")?,
             Ok(password) => make_file(&folder.join(FIRST_REQUEST))?
                 .write_all(account::creation_request(password.trim()).as_bytes())?,
             Err(error) => tracing::warn!(%error, "password.read: `borealis password reset` makes a new one"),
@@ -98,7 +178,8 @@ impl MariaDb {
         let setup = Setup {
             first_lsn: log.first_lsn(),
             log_file_bytes: log.file_bytes(),
-            compares: settings.compares,
+            compares: settings.compares && role != ServerRole::Reader,
+            role,
             folder: folder.clone(),
         };
         server_user::share_settings()?;
@@ -130,7 +211,9 @@ impl MariaDb {
         }
         if let Some(repair) = self.repairs.borrow().due() {
             repair.apply(&mut command, &temporary)?;
-        } else if let Some(statements) = self.init_statements(settings, reset)? {
+        } else if role != ServerRole::Reader
+            && let Some(statements) = self.init_statements(settings, reset)?
+        {
             let file = folder.join(INIT_FILE);
             make_file(&file)?.write_all(&statements)?;
             command.arg(path_argument("init-file", &file));
@@ -160,6 +243,15 @@ impl MariaDb {
     }
 }
 
+fn has_binlog_for_readers(catalog: &Catalog) -> bool {
+    catalog.forks().contains_key(&binlog_state::FILE.fork())
+}
+
+fn log_at(marks: &[u8], settings: &Settings) -> Result<LogFile, Ended> {
+    let log = decode_marks(marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
+    log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))
+}
+
 fn directory_of(catalog: &Catalog) -> Result<Directory, Ended> {
     Directory::of(catalog.blobs())
         .map_err(|name| Ended::Unusable(format!("{name} in the volume's catalog is no file of a data directory")))
@@ -170,9 +262,10 @@ impl Database for MariaDb {
     const NAME: &str = "MariaDB";
     const STOPS_FOR_SWITCHOVER: bool = true;
     const PIPELINES_COMMITS: bool = false;
+    const HAS_PHYSICAL_READERS: bool = false;
     type Restored = Restored;
     type Server = Running;
-    type Standby = NoStandby<Running>;
+    type Standby = Reader;
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;
@@ -211,20 +304,20 @@ impl Database for MariaDb {
 
     async fn restore(&self, end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
         let (folder, opened) = (self.config.folder(), end.opened);
-        let settings = self.settings.take().expect("a writer epoch checks its settings first");
-        let log = decode_marks(&opened.marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
-        let log = log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))?;
+        let mut settings = self.settings.take().expect("a writer epoch checks its settings first");
+        let log = log_at(&opened.marks, &settings)?;
+        let binlog = self
+            .binlog_for_readers(&settings, end.catalog)
+            .map_err(|error| broken("look for readers", &error))?;
+        settings.binlog_name = binlog
+            .as_ref()
+            .map(|binlog| binlog.name.clone())
+            .or(settings.binlog_name);
         let directory = directory_of(end.catalog)?;
         let plan = |first_start| ReplicationReset::plan(first_start, &directory, &settings, now_us().unsigned_abs());
         let reset = opened.descriptor.first_start.map(plan).unwrap_or_default();
         let directory = Rc::new(RefCell::new(directory));
-        if !self.has_ever_started.get() {
-            // It dies with the instance process before this one, and holds its port until then.
-            kill_left_in(&folder.join(DATA), "an earlier MariaDB")
-                .map_err(|error| broken("end an earlier MariaDB", &error))?;
-        }
-        let local = impersonate(|| Local::begin(&folder, directory.clone(), log));
-        let local = local.map_err(|error| broken("write the data directory", &error))?;
+        let local = self.lay_out(&directory, log)?;
         let settings = reset.prepare(&self.config, &folder.join(DATA), settings);
         let settings = settings.map_err(|error| broken("reset replication", &error))?;
         let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
@@ -236,6 +329,7 @@ impl Database for MariaDb {
             end: flush.end,
             reset,
             settings,
+            binlog,
         };
         Ok((restored, flush))
     }
@@ -251,28 +345,35 @@ impl Database for MariaDb {
         let ends = (restored.end, restored.log.first_lsn());
         let mut flushes = FlushBuilder::new((restored.directory.clone(), catalog), ends, comparison.clone());
         flushes.remove_unborn();
-        let listener = impersonate(|| listen(&folder.join(socket::CHANGES))).map_err(failed)?;
-        let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
-        let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY)).map_err(failed)?);
-        let answerer = Answerer {
-            source,
-            local: restored.local,
-            reserve: reserve.clone(),
-            changes_count: changes.count(),
-            comparison: comparison.clone(),
+        let mut state = BinlogState {
+            run: restored.end.raw(),
+            ..BinlogState::default()
         };
-        let questions = questions::serve(
-            impersonate(|| listen(&folder.join(socket::QUESTIONS))).map_err(failed)?,
-            answerer,
-        );
-        let command = self
-            .command(restored.log, &restored.settings, &restored.reset)
+        if self.repairs.borrow().due().is_some() {
+            // No repair is in the binlog. Readers are renewed after a run that ends with an open statement.
+            state.note(Statement::Began);
+        }
+        flushes.begin_run(restored.binlog.as_ref().map(|binlog| Publisher {
+            state,
+            binlog_name: binlog.name.clone(),
+        }));
+        let (changes, reserve, questions) = self
+            .serve_library(flushes, restored.local, source, comparison.clone(), None)
             .map_err(failed)?;
+        let role = restored
+            .binlog
+            .as_ref()
+            .map_or(ServerRole::Writer, |_| ServerRole::WriterWithReaders);
+        let mut command = self
+            .command(restored.log, &restored.settings, &restored.reset, role)
+            .map_err(failed)?;
+        command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
         Ok(Running {
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
             session: Session::of(&folder),
             changes,
-            _questions: Task::spawn(questions),
+            _questions: questions,
+            reader_starts: ReaderStarts::new(&self.config, self.is_binlog_due.clone()),
             resizer: Resizer::start(&self.config),
             reserve,
             comparison,
@@ -285,12 +386,48 @@ impl Database for MariaDb {
         })
     }
 
-    async fn start_standby(&self, _: ReaderStart<'_>) -> Result<NoStandby<Running>, Ended> {
-        Err(Ended::Unusable("MariaDB has no readers".to_owned()))
+    async fn start_standby(&self, start: ReaderStart<'_>) -> Result<Reader, Ended> {
+        let (began, failed) = (Instant::now(), |error| broken("start MariaDB", &error));
+        self.check_settings()?;
+        let settings = self.settings.take().expect("the settings were checked");
+        let binlog = BinlogSettings::of(&settings).map_err(Ended::Refused)?;
+        if !has_binlog_for_readers(start.catalog) {
+            return Err(Ended::Broken(
+                "the writer has not enabled the binlog yet; if that lasts, its log says why".to_owned(),
+            ));
+        }
+        let (ReaderOrigin::Writer(StartingPoint { state: marks, .. }) | ReaderOrigin::Storage { marks, .. }) =
+            start.point;
+        let (log, directory) = (
+            log_at(marks, &settings)?,
+            Rc::new(RefCell::new(directory_of(start.catalog)?)),
+        );
+        let local = self.lay_out(&directory, log)?;
+        let follower = reader::follower_at(&start, &local).await.map_err(failed)?;
+        let pages =
+            Rc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
+        let flushes = FlushBuilder::without_contents(directory, log.first_lsn());
+        let (changes, _, questions) = self
+            .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))
+            .map_err(failed)?;
+        let mut command = self
+            .command(log, &settings, &ReplicationReset::default(), ServerRole::Reader)
+            .map_err(failed)?;
+        command.args(binlog.arguments);
+        let prepared = Prepared {
+            began,
+            command,
+            changes,
+            questions,
+            pages,
+            follower,
+            renewals: self.renewals.clone(),
+        };
+        Reader::start(&self.config, start, prepared)
     }
 
-    fn inspector(&self, _: Role) -> Box<dyn Inspector> {
-        Box::new(ServerInspector::new(Session::of(&self.config.folder())))
+    fn inspector(&self, role: Role) -> Box<dyn Inspector> {
+        Box::new(ServerInspector::new(Session::of(&self.config.folder()), role))
     }
 
     /// No memory outlives the server.

@@ -20,8 +20,10 @@ use innodb_redo::{Cutter, FileId, Merger, VolumeRecord, can_make_tablespace};
 use mariadb_messages::Change;
 use units::Lsn;
 use volume::FlushParts;
+use wire_format::feed::StartingPoint;
 use wire_format::{CatalogEntry, Item};
 
+use crate::binlog_state::{self, BinlogState, Publisher};
 use crate::comparison::Comparison;
 use crate::directory::{Directory, FIRST_BLOCKS, Kept};
 
@@ -51,6 +53,13 @@ pub(crate) fn encode_marks(innodb_lsn: u64) -> Bytes {
 
 pub(crate) fn decode_marks(marks: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(marks.try_into().ok()?))
+}
+
+fn starting_point((at, innodb_lsn): (Lsn, u64)) -> StartingPoint {
+    StartingPoint {
+        at,
+        state: encode_marks(innodb_lsn),
+    }
 }
 
 /// The pages of a file of this length.
@@ -141,6 +150,12 @@ pub(crate) struct FlushBuilder {
     /// The end of InnoDB's log.
     innodb_lsn: u64,
     has_logged: bool,
+    /// Set on a writer with readers.
+    publisher: Option<Publisher>,
+    /// The last end of a flush at which no non-atomic statement was open, with InnoDB's LSN there.
+    consistent: Option<(Lsn, u64)>,
+    /// A reader follows only the names and lengths of its files.
+    keeps_contents: bool,
     comparison: Option<Rc<RefCell<Comparison>>>,
 }
 
@@ -166,7 +181,44 @@ impl FlushBuilder {
             end,
             innodb_lsn,
             has_logged: false,
+            publisher: None,
+            consistent: None,
+            keeps_contents: true,
             comparison,
+        }
+    }
+
+    /// For a reader, whose flushes go nowhere.
+    pub(crate) fn without_contents(directory: Rc<RefCell<Directory>>, innodb_lsn: u64) -> FlushBuilder {
+        FlushBuilder {
+            keeps_contents: false,
+            ..FlushBuilder::new((directory, Rc::default()), (Lsn::ZERO, innodb_lsn), None)
+        }
+    }
+
+    /// Has the next flush tell readers whether this run has a binlog for them.
+    pub(crate) fn begin_run(&mut self, publisher: Option<Publisher>) {
+        self.records.resize(binlog_state::FILE, publisher.as_ref().map(|_| 1));
+        self.publisher = publisher;
+        self.publish(|_| ());
+    }
+
+    pub(crate) fn is_publishing(&self) -> bool {
+        self.publisher.is_some()
+    }
+
+    pub(crate) fn last_point(&self) -> StartingPoint {
+        starting_point((self.end, self.innodb_lsn))
+    }
+
+    pub(crate) fn last_consistent_point(&self) -> Option<StartingPoint> {
+        self.consistent.map(starting_point)
+    }
+
+    fn publish(&mut self, change: impl FnOnce(&mut BinlogState)) {
+        if let Some(Publisher { state, .. }) = &mut self.publisher {
+            change(state);
+            self.records.write(binlog_state::FILE, 0, &state.encode());
         }
     }
 
@@ -198,6 +250,10 @@ impl FlushBuilder {
         let file_of = |handle| self.handles.get(&handle).copied().ok_or(FlushError::UnknownHandle);
         let gone = match change {
             Change::Hello { .. } => None,
+            Change::Statement(statement) => {
+                self.publish(|state| state.note(statement));
+                None
+            }
             Change::Log { start, log } => return self.log(start, log),
             Change::Written { handle, offset, bytes } => return self.write(file_of(handle)?, offset, bytes),
             Change::Resized { handle, length } => return self.resize(file_of(handle)?, length),
@@ -214,6 +270,13 @@ impl FlushBuilder {
             Change::Removed { path } => self.directory.borrow_mut().removed(path),
         };
         if let Some(file) = gone {
+            if self
+                .publisher
+                .as_ref()
+                .is_some_and(|publisher| publisher.state.binlog == gone)
+            {
+                self.publish(|state| state.binlog = None);
+            }
             self.records.resize(file, None);
         }
         Ok(())
@@ -229,8 +292,15 @@ impl FlushBuilder {
         let end = offset.saturating_add(bytes.len() as u64);
         if length < end {
             self.resize(file, end)?;
+            let is_next =
+                |publisher: &Publisher| publisher.is_next_binlog(file, &self.directory.borrow().entries()[&file].path);
+            if self.publisher.as_ref().is_some_and(is_next) {
+                self.publish(|state| state.binlog = Some(file));
+            }
         }
-        self.records.write(file, offset, bytes);
+        if self.keeps_contents {
+            self.records.write(file, offset, bytes);
+        }
         Ok(())
     }
 
@@ -288,6 +358,9 @@ impl FlushBuilder {
                 }
                 FileChange::Rename(_) | FileChange::Nothing => {}
             }
+        }
+        if !self.keeps_contents {
+            return Ok(());
         }
         self.cutter.cut(next.records(), self.innodb_lsn, |id, record| {
             // InnoDB makes a file longer before it uses the new pages.
@@ -350,6 +423,13 @@ impl FlushBuilder {
             .map(|entry| (entry.key, entry.value))
             .collect();
         let lsn = self.end;
+        if self
+            .publisher
+            .as_ref()
+            .is_none_or(|publisher| publisher.state.open_count == 0)
+        {
+            self.consistent = Some((lsn, self.innodb_lsn));
+        }
         FlushParts {
             end: lsn,
             boundary: lsn,

@@ -11,11 +11,17 @@
 //! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
 //! | `reserve` | what the instance does when that disk is full |
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
+//! | `binlog_settings`, `binlog_state`, `reader_starts` | what the writer does for readers |
+//! | `reader`, [`binlog`], `changed_pages` | one run of a reader, the events that it applies, and its own pages |
 //! | `resizer` | the buffer pool follows the capacity |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `process`, `server_log` | `mariadbd`, and what it says |
 
+pub mod binlog;
+mod binlog_settings;
+mod binlog_state;
+mod changed_pages;
 mod changes;
 mod comparison;
 pub mod config;
@@ -30,6 +36,8 @@ mod pages;
 mod process;
 pub mod programs;
 mod questions;
+mod reader;
+mod reader_starts;
 mod repair;
 mod reserve;
 mod resizer;
@@ -57,7 +65,7 @@ pub fn run(
     stop: watch::Receiver<bool>,
 ) -> Daemon<InstanceError> {
     Box::pin(async move {
-        let (folder, database) = (config.folder(), MariaDb::new(config, instance.limits.clone()));
+        let (folder, database) = (config.folder(), MariaDb::new(config, &instance));
         let ended = compute::run(instance, database, metrics_address, stop).await;
         // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
         if let Err(error) = server_user::impersonate(|| local::remove_all(&folder)) {

@@ -146,6 +146,20 @@ impl Local {
         Ok(Answer::Plain)
     }
 
+    /// Lays a plain file out, and opens it for reading.
+    pub(crate) async fn open(&self, file: FileId, source: &PageSource) -> io::Result<File> {
+        let path = self
+            .directory
+            .borrow()
+            .entries()
+            .get(&file)
+            .ok_or(ErrorKind::NotFound)?
+            .path
+            .clone();
+        self.prepare(&path, Need::Bytes, source).await?;
+        impersonate(|| File::open(self.data.join(OsStr::from_bytes(&path))))
+    }
+
     /// Answers where its log ends.
     async fn write_log(&self, source: &PageSource) -> io::Result<u64> {
         let pages_max = self

@@ -8,7 +8,9 @@ pub mod master_user;
 pub mod rotation;
 mod session;
 
-use std::io;
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use wire_format::feed::Drain;
@@ -17,8 +19,8 @@ pub(crate) use live_settings::APPLIED_OPTIONS;
 pub use live_settings::{LiveSettings, option_name};
 pub use session::Session;
 
-const TRANSACTIONS: &str =
-    "SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_mysql_thread_id <> 0";
+const TRANSACTIONS: &str = "SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_mysql_thread_id <> 0 \
+     AND trx_mysql_thread_id NOT IN (SELECT id FROM information_schema.processlist WHERE command = 'Slave_SQL')";
 /// InnoDB refreshes that table only when it has not been read for 100 ms.
 const TRANSACTIONS_POLL: Duration = Duration::from_millis(120);
 
@@ -31,4 +33,14 @@ pub fn drain(session: &Session) -> io::Result<()> {
         running.retain(|transaction| now.contains(transaction));
     }
     Ok(())
+}
+
+/// Waits briefly until the reader in this folder shows every commit so far, and returns whether it does.
+pub fn catch_up(folder: &Path) -> io::Result<bool> {
+    let mut stream = UnixStream::connect(folder.join(mariadb_messages::socket::CATCH_UP))?;
+    stream.set_read_timeout(Some(Drain::Finish.limit()))?;
+    match stream.read(&mut [0]) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+        read => Ok(read? == 1),
+    }
 }

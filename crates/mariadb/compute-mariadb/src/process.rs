@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::rc::Rc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -35,9 +36,13 @@ pub(crate) enum State {
     Stopping,
 }
 
+/// The socket on which a server tells its states.
+#[derive(Clone)]
+pub(crate) struct States(Rc<UnixDatagram>);
+
 pub(crate) struct Mariadbd {
     child: Child,
-    states: UnixDatagram,
+    states: States,
     /// Ends with the server, and has its first errors.
     log: Option<JoinHandle<Vec<String>>>,
 }
@@ -49,26 +54,19 @@ impl Mariadbd {
         command.env("NOTIFY_SOCKET", folder.join(STATE_SOCKET));
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let log = child.stderr.take().map(|log| std::thread::spawn(|| forward(log)));
-        Ok(Mariadbd { child, states, log })
+        Ok(Mariadbd {
+            child,
+            states: States(Rc::new(states)),
+            log,
+        })
     }
 
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Its next state. Cancel-safe.
-    pub(crate) async fn state(&self) -> io::Result<State> {
-        let mut notice = [0; 1024];
-        loop {
-            let count = self.states.recv(&mut notice).await?;
-            for line in notice[..count].split(|byte| *byte == b'\n') {
-                match line {
-                    b"READY=1" => return Ok(State::Ready),
-                    b"STOPPING=1" => return Ok(State::Stopping),
-                    _ => {}
-                }
-            }
-        }
+    pub(crate) fn states(&self) -> States {
+        self.states.clone()
     }
 
     pub(crate) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
@@ -93,5 +91,22 @@ impl Mariadbd {
     /// The first errors of a server that is gone, and never started.
     pub(crate) fn errors(&mut self) -> Vec<String> {
         self.log.take().and_then(|log| log.join().ok()).unwrap_or_default()
+    }
+}
+
+impl States {
+    /// Its next state. Cancel-safe.
+    pub(crate) async fn next(&self) -> io::Result<State> {
+        let mut notice = [0; 1024];
+        loop {
+            let count = self.0.recv(&mut notice).await?;
+            for line in notice[..count].split(|byte| *byte == b'\n') {
+                match line {
+                    b"READY=1" => return Ok(State::Ready),
+                    b"STOPPING=1" => return Ok(State::Stopping),
+                    _ => {}
+                }
+            }
+        }
     }
 }

@@ -16,6 +16,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::changed_pages::ChangedPages;
 use crate::comparison::Comparison;
 use crate::local::Local;
 use crate::pages;
@@ -25,6 +26,8 @@ use crate::reserve::Reserve;
 pub(crate) struct Answerer {
     pub(crate) source: Rc<PageSource>,
     pub(crate) local: Local,
+    /// Set on a reader.
+    pub(crate) changed: Option<Rc<ChangedPages>>,
     pub(crate) reserve: Rc<Reserve>,
     /// How many changes the directory knows of.
     pub(crate) changes_count: watch::Receiver<u64>,
@@ -76,8 +79,15 @@ impl Answerer {
             let pages = pages::read(&self.source, FileId::page_of(PageId { space, block }), count).await;
             pages.map_err(io::Error::other)
         };
-        match question {
-            Question::Prepare { after, need, path } => {
+        match (&self.changed, question) {
+            (Some(changed), Question::Read { space, block, count }) => {
+                Answer::Pages(&changed.read(&self.source, PageId { space, block }, count).await?).encode(out);
+            }
+            (Some(changed), Question::Write { space, block, page }) => {
+                changed.write(PageId { space, block }, page)?;
+                Answer::Pages(&[]).encode(out);
+            }
+            (_, Question::Prepare { after, need, path }) => {
                 let mut changes_count = self.changes_count.clone();
                 drop(
                     changes_count
@@ -88,11 +98,11 @@ impl Answerer {
                 let lay_out = async || self.local.prepare(path, need, &self.source).await;
                 self.reserve.insist(path, lay_out).await?.encode(out);
             }
-            Question::Read { space, block, count } => match &read(space, block, count).await?[..] {
+            (None, Question::Read { space, block, count }) => match &read(space, block, count).await?[..] {
                 [page] => Answer::Pages(page).encode(out),
                 pages => Answer::Pages(&pages.iter().map(|page| page.bytes()).collect::<Vec<_>>().concat()).encode(out),
             },
-            Question::Compare { space, block, page } => {
+            (None, Question::Write { space, block, page }) => {
                 let made = read(space, block, 1).await?;
                 let made = made[0].bytes().try_into().map_err(io::Error::other)?;
                 if let Some(comparison) = &self.comparison {

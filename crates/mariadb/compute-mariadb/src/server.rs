@@ -19,6 +19,7 @@ use crate::directory::Directory;
 use crate::first_start::ReplicationReset;
 use crate::maintenance::{self, Session};
 use crate::process::{Mariadbd, State};
+use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
 use crate::resizer::Resizer;
@@ -30,6 +31,7 @@ pub(crate) struct Running {
     pub(crate) changes: Changes,
     pub(crate) _questions: Task,
     pub(crate) resizer: Resizer,
+    pub(crate) reader_starts: ReaderStarts,
     pub(crate) reserve: Rc<Reserve>,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
     /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
@@ -55,9 +57,10 @@ impl Server for Running {
     }
 
     async fn receive(&mut self) -> Result<Received, Ended> {
+        let states = self.mariadbd.states();
         let state = tokio::select! {
             goes_on = self.changes.hear() => return Ok(if goes_on { Received::Log } else { Received::StreamEnded }),
-            state = self.mariadbd.state() => state.map_err(|error| broken("MariaDB's state", &error))?,
+            state = states.next() => state.map_err(|error| broken("MariaDB's state", &error))?,
         };
         self.state = Some((state, Instant::now()));
         match state {
@@ -89,7 +92,11 @@ impl Server for Running {
     }
 
     fn starting_point(&self) -> Option<StartingPoint> {
-        None
+        self.reader_starts.choose(self.changes.flushes())
+    }
+
+    fn needs_restart(&self) -> bool {
+        self.reader_starts.is_binlog_due.get()
     }
 
     async fn report(&mut self, durable: Lsn, _: ReplayProgress) {

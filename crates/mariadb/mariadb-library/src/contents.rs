@@ -5,7 +5,7 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::os::fd::BorrowedFd;
 
-use mariadb_messages::Change;
+use mariadb_messages::{Change, Role};
 use rustix::io::{Errno, Result};
 
 use crate::audit;
@@ -109,7 +109,7 @@ unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize,
             Ok(count.cast_signed())
         }
         Some(((instance, Handle::Tablespace(space)), offset)) => {
-            pages::discard(instance, space, offset, buffer()).map(|()| count.cast_signed())
+            pages::write(instance, space, offset, buffer()).map(|()| count.cast_signed())
         }
         Some(((instance, Handle::Written), offset)) => write_plain(instance, handle, buffer(), Some(offset), call),
         _ => return call(),
@@ -178,6 +178,8 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
         Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
+        // No relay log outlives its server.
+        None if instance().is_some_and(|instance| instance.setup.role == Role::Reader) => {}
         Some((_, Handle::Client(..) | Handle::DirectClient | Handle::Audit)) | None => return call(),
     }
     0

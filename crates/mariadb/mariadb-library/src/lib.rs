@@ -13,6 +13,7 @@
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
+//! | `replication` | what keeps readers equal to the writer |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory` | the state of the buffer pool |
 //! | `audit` | logins and statements for the audit log |
@@ -43,6 +44,7 @@ mod paths;
 mod plugins;
 mod protected_settings;
 mod read_lease;
+mod replication;
 mod restrictions;
 mod rotated_passwords;
 mod symbols;
@@ -70,6 +72,7 @@ extern "C" fn begin() {
     accounting::install();
     restrictions::install();
     rotated_passwords::install();
+    replication::install(setup.role);
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));
     }

@@ -75,6 +75,11 @@ pub(crate) fn run_first_request(folder: &Path) {
     }
 }
 
+/// Counts a change of a system table that a reader has applied, because a request on the writer may have made it.
+pub(crate) fn note_replicated_request() {
+    REQUESTS_COUNT.fetch_add(1, Ordering::SeqCst);
+}
+
 /// How many requests have been carried out.
 pub(crate) fn requests_count() -> u64 {
     REQUESTS_COUNT.load(Ordering::SeqCst)

@@ -1,4 +1,4 @@
-//! InnoDB's pages come from the volume, and go nowhere.
+//! InnoDB's pages come from the volume, and go nowhere. Those that a reader writes go to its instance process.
 //!
 //! InnoDB writes a page only when its log is durable, and reads it only after it has written it. So the volume's durable version is
 //! always the one that it expects.
@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use innodb_log::page::{self, PAGE_BYTES, Page};
 use mariadb_messages::read_ahead::ReadAhead;
-use mariadb_messages::{Answer, Question};
+use mariadb_messages::{Answer, Question, Role};
 use rustix::io::{Errno, Result};
 
 use crate::accounting::StorageRead;
@@ -77,18 +77,23 @@ pub(crate) fn note_truncation(space: u32) {
 }
 
 /// Takes a write. A page that is newer than the log shows that log has come around the library.
-pub(crate) fn discard(instance: &Instance, space: u32, offset: u64, page: &[u8]) -> Result<()> {
+pub(crate) fn write(instance: &Instance, space: u32, offset: u64, page: &[u8]) -> Result<()> {
     let (block, lsn, end) = (block_at(offset)?, page::lsn(page).unwrap_or(0), log::end());
     if end < lsn {
         calls::end(format_args!(
             "page {block} of tablespace {space} is as of LSN {lsn}, but the log that the library saw ends at {end}"
         ));
     }
-    for written in (block..=u32::MAX).take(page.len().div_ceil(PAGE_BYTES)) {
-        locked(&READ_AHEAD).note_write(space, written);
+    for (page, block) in page.chunks(PAGE_BYTES).zip(block..=u32::MAX) {
+        if instance.setup.role == Role::Reader
+            && let Err(errno) = instance.ask(Question::Write { space, block, page }, |_| Some(()))
+        {
+            calls::end(format_args!("a changed page cannot be kept on the local disk: {errno}"));
+        }
+        locked(&READ_AHEAD).note_write(space, block);
     }
     match instance.setup.compares {
-        true => instance.ask(Question::Compare { space, block, page }, |_| Some(())),
+        true => instance.ask(Question::Write { space, block, page }, |_| Some(())),
         false => Ok(()),
     }
 }

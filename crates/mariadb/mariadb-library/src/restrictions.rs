@@ -6,9 +6,9 @@
 //! Invariant: in any other cluster, every hook passes its call on unchanged.
 
 mod grant_tables;
-mod patches;
+pub(crate) mod patches;
 mod schemas;
-mod session;
+pub(crate) mod session;
 
 use crate::calls;
 

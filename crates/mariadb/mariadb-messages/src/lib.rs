@@ -13,7 +13,7 @@ pub mod read_ahead;
 mod setup;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};
-pub use setup::Setup;
+pub use setup::{Role, Setup};
 
 use frame::{Fields, put};
 
@@ -31,6 +31,8 @@ pub mod socket {
     pub const CHANGES: &str = "sockets/changes";
     /// and questions.
     pub const QUESTIONS: &str = "sockets/questions";
+    /// Exists only on a reader, which answers a connection with one byte when it shows every commit that was durable before.
+    pub const CATCH_UP: &str = "sockets/catch-up";
     /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends
     /// another byte when MariaDB has that. The connection ends when MariaDB is done with the client.
     pub const CLIENTS: &str = "sockets/clients";
@@ -69,6 +71,19 @@ pub enum Change<'a> {
     Renamed { from: &'a [u8], to: &'a [u8] },
     /// A file or an empty folder is gone.
     Removed { path: &'a [u8] },
+    /// Only a writer with readers sends this.
+    Statement(Statement),
+}
+
+/// What readers have to know about a statement that does not commit together with the binlog.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Statement {
+    /// One begins. They are numbered in this order, from 1.
+    Began,
+    /// The one with this number has ended.
+    Ended(u64),
+    /// One has made a change that the binlog may lack.
+    Unlogged,
 }
 
 impl<'a> Change<'a> {
@@ -83,6 +98,9 @@ impl<'a> Change<'a> {
             Change::FolderMade { path } => put(out, 5, &[], &[path]),
             Change::Renamed { from, to } => put(out, 6, &[from.len() as u64], &[from, to]),
             Change::Removed { path } => put(out, 7, &[], &[path]),
+            Change::Statement(Statement::Began) => put(out, 8, &[], &[]),
+            Change::Statement(Statement::Ended(number)) => put(out, 9, &[number], &[]),
+            Change::Statement(Statement::Unlogged) => put(out, 10, &[], &[]),
         }
     }
 
@@ -116,6 +134,9 @@ impl<'a> Change<'a> {
                 to: fields.path()?,
             },
             7 => Change::Removed { path: fields.path()? },
+            8 => Change::Statement(Statement::Began),
+            9 => Change::Statement(Statement::Ended(fields.number()?)),
+            10 => Change::Statement(Statement::Unlogged),
             _ => return Err(Unreadable("a kind of change that does not exist")),
         })
     }
@@ -140,8 +161,8 @@ pub enum Question<'a> {
     Prepare { after: u64, need: Need, path: &'a [u8] },
     /// Give `count` pages of a tablespace, without their trailers.
     Read { space: u32, block: u32, count: u32 },
-    /// InnoDB would write this page: compare it with the volume's.
-    Compare { space: u32, block: u32, page: &'a [u8] },
+    /// InnoDB writes this page. A reader keeps it, and a writer compares it with the volume's.
+    Write { space: u32, block: u32, page: &'a [u8] },
 }
 
 impl<'a> Question<'a> {
@@ -150,7 +171,7 @@ impl<'a> Question<'a> {
         match *self {
             Question::Prepare { after, need, path } => put(out, need as u8, &[after], &[path]),
             Question::Read { space, block, count } => put(out, 3, &[space, block, count].map(u64::from), &[]),
-            Question::Compare { space, block, page } => put(out, 4, &[space, block].map(u64::from), &[page]),
+            Question::Write { space, block, page } => put(out, 4, &[space, block].map(u64::from), &[page]),
         }
     }
 
@@ -169,7 +190,7 @@ impl<'a> Question<'a> {
                 }
                 _ => return Err(Unreadable("too many pages, or none")),
             },
-            4 => Question::Compare {
+            4 => Question::Write {
                 space: fields.number()?,
                 block: fields.number()?,
                 page: fields.rest(),
@@ -192,7 +213,7 @@ pub enum Answer<'a> {
     Foreign,
     /// It is the log file, whose log ends at this LSN.
     Log(u64),
-    /// The pages; none after a comparison.
+    /// The pages; none after a write.
     Pages(&'a [u8]),
     /// The system call is to fail with this `errno`.
     Failed(i32),

@@ -2,6 +2,17 @@
 
 use std::path::PathBuf;
 
+/// What a server does for its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// It writes the volume.
+    Writer = 0,
+    /// It also writes a binlog that readers follow.
+    WriterWithReaders = 1,
+    /// It applies that binlog, and what it writes stays on its host.
+    Reader = 2,
+}
+
 /// It stands in one variable of MariaDB's environment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setup {
@@ -11,6 +22,8 @@ pub struct Setup {
     pub log_file_bytes: u64,
     /// Each page that InnoDB would write is compared with the volume's.
     pub compares: bool,
+    /// What the server does.
+    pub role: Role,
     /// The instance's folder.
     pub folder: PathBuf,
 }
@@ -22,16 +35,20 @@ impl Setup {
     /// Its value.
     pub fn encode(&self) -> String {
         let folder = self.folder.display();
-        format!("{} {} {} {folder}", self.first_lsn, self.log_file_bytes, self.compares)
+        format!(
+            "{} {} {} {} {folder}",
+            self.first_lsn, self.log_file_bytes, self.compares, self.role as u8
+        )
     }
 
     /// The setup in such a value.
     pub fn decode(value: &str) -> Option<Setup> {
-        let mut fields = value.splitn(4, ' ');
+        let mut fields = value.splitn(5, ' ');
         Some(Setup {
             first_lsn: fields.next()?.parse().ok()?,
             log_file_bytes: fields.next()?.parse().ok()?,
             compares: fields.next()?.parse().ok()?,
+            role: *[Role::Writer, Role::WriterWithReaders, Role::Reader].get(fields.next()?.parse::<usize>().ok()?)?,
             folder: fields.next()?.into(),
         })
     }

@@ -72,6 +72,7 @@ impl Database for PostgreSql {
     const NAME: &str = "PostgreSQL";
     const STOPS_FOR_SWITCHOVER: bool = false;
     const PIPELINES_COMMITS: bool = true;
+    const HAS_PHYSICAL_READERS: bool = true;
     type Restored = Restored;
     type Server = Running;
     type Standby = HotStandby;

@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use api_service::{Action, ApiError, Call, Host, Input, refuse};
-use cluster_config::engine_name::{EngineFacts, Feature};
 use control_api::scaling::{AutoscalingPolicy, READERS_MAX};
 use control_api::time::Time;
 use serde_json::{Value, json};
@@ -53,7 +52,6 @@ fn register(call: &Call<'_>) -> Result<Value> {
 
 /// Absent parameters keep the values of a target that is already registered.
 fn configure(input: Input<'_>, cluster: &mut DbCluster) -> Result<AutoscalingPolicy> {
-    cluster.record.engine.require(Feature::Readers)?;
     let (present, record) = (cluster.scaling().readers, &mut cluster.record.scalable_target);
     if present.is_none() {
         if !input.has("MinCapacity") || !input.has("MaxCapacity") {

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, refuse};
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::identity::new_id;
 use compute::config::READERS_MAX;
 use control_api::time::Time;
@@ -111,8 +110,7 @@ fn check_capacity(cluster: &DbCluster) -> Result<()> {
         .count();
     // In a secondary, the receiver takes the writer's place.
     match servers_count + usize::from(cluster.is_secondary()) {
-        0 => Ok(()),
-        1..=READERS_MAX => cluster.record.engine.require(Feature::Readers),
+        0..=READERS_MAX => Ok(()),
         _ => refuse!("InstanceQuotaExceeded", "A cluster has at most {READERS_MAX} readers."),
     }
 }

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use api_service::{Action, Call, Host, listing, refuse};
 use aws_ec2::vpc;
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::identity::new_id;
 use cluster_config::network::Alias;
 use control_api::time::Time;
@@ -102,9 +101,6 @@ fn create(call: &Call<'_>) -> Result<Value> {
             );
         }
         let endpoint = requested(call, &name, proxy.cluster(&inventory))?;
-        if endpoint.is_read_only {
-            proxy.engine.require(Feature::Readers)?;
-        }
         proxy.endpoints.push(endpoint.clone());
         let description = description(call.host, &inventory, proxy, &endpoint)?;
         Ok((endpoint.id, description))

@@ -128,7 +128,17 @@ impl Engine for MariaDb {
         stop: watch::Receiver<bool>,
     ) -> Running {
         let (instance, certificates) = (config.instance(), config.directory.join(CERTIFICATES_FOLDER));
+        let layout = cluster.layout.clone();
+        let autoscales = move || {
+            let cluster = layout
+                .as_ref()
+                .map(Cluster::load)
+                .transpose()
+                .map_err(std::io::Error::other)?;
+            Ok(cluster.is_some_and(|cluster| cluster.scaling.readers.is_some()))
+        };
         let config = Config {
+            autoscales: std::sync::Arc::new(autoscales),
             settings: parameters::source(&config),
             memory: parameters::memory(&config),
             name: config.name,

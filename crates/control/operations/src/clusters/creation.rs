@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
-use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::engines;
 use cluster_config::identity::new_id;
 use cluster_config::keys::{self, ClusterKeys, KeySource};
@@ -139,7 +139,11 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
     additional::check(context.home, &request.options.name, request.options.port)?;
     let engine = attachment.database.engine;
     let origin = format!("a secondary of the global database {}", attachment.database.name);
-    let readers_count = usize::from(!request.is_headless && engine.require(Feature::Readers).is_ok());
+    let readers_count = if request.is_headless {
+        0
+    } else {
+        engine.facts().default_readers_count
+    };
     let content = Content::Secondary {
         attachment,
         readers_count,
@@ -150,16 +154,12 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
 fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creation> {
     let CreateCluster { options, engine, .. } = request;
     additional::check(context.home, &options.name, options.port)?;
-    let has_readers = engine.require(Feature::Readers);
-    let readers_count = request.readers_count.unwrap_or(usize::from(has_readers.is_ok()));
+    let readers_count = request.readers_count.unwrap_or(engine.facts().default_readers_count);
     require!(
         readers_count <= READERS_MAX,
         LimitExceeded,
         "a cluster has at most {READERS_MAX} readers"
     );
-    if 0 < readers_count {
-        has_readers?;
-    }
     engines::of(*engine).check_programs()?;
     let content = Content::Empty { readers_count };
     Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)

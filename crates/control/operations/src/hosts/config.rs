@@ -226,7 +226,6 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
         }
         Setting::EndpointAllow(ref values) => drop(allow_list::parse(values)?),
         Setting::Pooling(false) => engine.require(Feature::ConnectionPooling)?,
-        Setting::ReaderFallback(false) => engine.require(Feature::Readers)?,
         _ => drop(network::with_setting(Network::default(), setting)?),
     }
     Ok(())

@@ -19,7 +19,7 @@ mod systemd;
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
 use cluster_config::isolation::OBSTACLE_VARIABLE;
@@ -159,7 +159,11 @@ impl Change for StartHost {
             checks::note_cluster_options(context, &self);
         }
         configure(context, &self, &cluster, &checked.network)?;
-        let default_readers = usize::from(is_new && engine.require(Feature::Readers).is_ok());
+        let default_readers = if is_new {
+            engine.facts().default_readers_count
+        } else {
+            0
+        };
         while cluster.exists() && cluster.readers().count() < self.readers.unwrap_or(default_readers) {
             setup::add_reader(home, &mut cluster, None)?;
             cluster.store(home)?;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{daemon, probe, validation};
 use compute::status::{InstanceState, Role};
@@ -29,7 +30,9 @@ impl Change for FailOver {
                     "`borealis start {name}` starts it");
                 name
             }
-            None if cluster.readers().any(|reader| is_enabled(&reader.name)) => {
+            None if cluster.engine.facts().promotes_readers
+                && cluster.readers().any(|reader| is_enabled(&reader.name)) =>
+            {
                 "an available reader of the lowest tier, or else to a new instance"
             }
             None => "a new instance",

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::hosts::{self, FIRST_HOST, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use cluster_config::{daemon, probe, validation};
@@ -17,7 +17,7 @@ use crate::context::{Change, Context, Query};
 
 impl Query for ListReaders {
     fn run(self, context: &Context<'_>) -> Result<Vec<Reader>> {
-        let (layout, cluster) = cluster_with_readers(context)?;
+        let (layout, cluster) = load(context)?;
         let daemons = daemon::observe(&layout)?.daemons;
         let describe = |entry: &InstanceEntry| {
             let listed = daemons.iter().find(|daemon| daemon.name == entry.name);
@@ -29,7 +29,7 @@ impl Query for ListReaders {
 
 impl Change for AddReader {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let (layout, cluster) = cluster_with_readers(context)?;
+        let (layout, cluster) = load(context)?;
         validation::check_new_reader(&cluster, self.tier)?;
         self.host.iter().try_for_each(|name| check_host(&layout, name))?;
         daemon::list(&layout)?;
@@ -38,7 +38,7 @@ impl Change for AddReader {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<ReaderAdded> {
-        let (layout, cluster) = cluster_with_readers(context)?;
+        let (layout, cluster) = load(context)?;
         validation::check_new_reader(&cluster, self.tier)?;
         self.host.iter().try_for_each(|name| check_host(&layout, name))?;
         let name: String = agent_protocol::ask(
@@ -76,18 +76,18 @@ impl Change for SetPromotionTier {
 
 impl Change for RemoveReader {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let (layout, cluster) = cluster_with_readers(context)?;
+        let (layout, cluster) = load(context)?;
         let name = &validation::reader(&cluster, &self.name)?.name;
         daemon::list(&layout)?;
         let mut consequence = "Its sessions are closed, and its own settings are deleted.".to_owned();
-        if cluster.readers().count() == 1 {
+        if cluster.readers().count() == 1 && cluster.engine.facts().promotes_readers {
             consequence += " No reader will be left to take over from the writer.";
         }
         Ok(Plan::new(format!("remove {name}")).with_consequence(consequence))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<Removed> {
-        let (layout, cluster) = cluster_with_readers(context)?;
+        let (layout, cluster) = load(context)?;
         let identity = validation::reader(&cluster, &self.name)?.identity.clone();
         let name = self.name.clone();
         agent_protocol::ask::<()>(&layout, AgentRequest::ReaderRemove { name })?;
@@ -113,10 +113,9 @@ fn check_host(layout: &Layout, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn cluster_with_readers(context: &Context<'_>) -> Result<(Layout, Cluster)> {
+fn load(context: &Context<'_>) -> Result<(Layout, Cluster)> {
     let layout = context.layout()?;
     let cluster = Cluster::load(&layout)?;
-    cluster.engine.require(Feature::Readers)?;
     Ok((layout, cluster))
 }
 

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::capacity::Reports;
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::{autoscaling, events};
 use control_api::clusters::Event;
@@ -19,7 +18,6 @@ impl Query for GetAutoscaling {
     fn run(self, context: &Context<'_>) -> Result<Autoscaling> {
         let layout = context.layout()?;
         let cluster = Cluster::load(&layout)?;
-        cluster.engine.require(Feature::Readers)?;
         let name = |reader: &InstanceEntry| reader.name.clone();
         Ok(Autoscaling {
             policy: cluster.scaling.readers,

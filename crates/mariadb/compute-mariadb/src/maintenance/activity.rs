@@ -4,6 +4,7 @@ use std::io;
 use std::time::Instant;
 
 use compute::activity::{Activity, Hold, Inspection, Inspector};
+use compute::status::Role;
 
 use super::session::Session;
 
@@ -16,6 +17,8 @@ const MEMORY_TABLES: &str = "SELECT HEX(table_schema), HEX(table_name) FROM info
 
 pub(crate) struct ServerInspector {
     session: Session,
+    /// A reader replicates from its own instance process, runs no events, and has no rows in MEMORY tables.
+    is_writer: bool,
     bytes_received: u64,
     /// When that counter was last found changed.
     active_at: Instant,
@@ -24,9 +27,10 @@ pub(crate) struct ServerInspector {
 }
 
 impl ServerInspector {
-    pub(crate) fn new(session: Session) -> ServerInspector {
+    pub(crate) fn new(session: Session, role: Role) -> ServerInspector {
         ServerInspector {
             session,
+            is_writer: role == Role::Writer,
             bytes_received: 0,
             active_at: Instant::now(),
             has_memory_rows: None,
@@ -68,7 +72,10 @@ impl Inspector for ServerInspector {
         let conditions = [
             (replicas_count < status("Threads_connected")?, "open connections"),
             (0 < replicas_count, "replication (connected replicas)"),
-            (0 < status("Slaves_running")?, "replication (from another server)"),
+            (
+                self.is_writer && 0 < status("Slaves_running")?,
+                "replication (from another server)",
+            ),
             (
                 self.session.holds(HAS_SCHEDULER)? && self.session.holds(HAS_EVENTS)?,
                 "scheduled jobs (events)",
@@ -80,7 +87,7 @@ impl Inspector for ServerInspector {
                 .filter(|(holds, _)| *holds)
                 .map(|(_, text)| text.to_string()),
         );
-        if obstacles.is_empty() && self.has_background_threads()? {
+        if self.is_writer && obstacles.is_empty() && self.has_background_threads()? {
             obstacles.push("running events or replication threads".to_owned());
         }
         let bytes_before = std::mem::replace(&mut self.bytes_received, status("Bytes_received")?);
@@ -89,7 +96,7 @@ impl Inspector for ServerInspector {
         }
         self.has_memory_rows = match self.has_memory_rows {
             _ if bytes_before != self.bytes_received || !obstacles.is_empty() => None,
-            None => Some(self.find_memory_rows()?),
+            None => Some(self.is_writer && self.find_memory_rows()?),
             known => known,
         };
         if self.has_memory_rows == Some(true) {

@@ -127,7 +127,7 @@ impl LiveSettings {
         Ok(names.into_iter().collect())
     }
 
-    fn read(&self) -> io::Result<Settings> {
+    pub(crate) fn read(&self) -> io::Result<Settings> {
         let text = settings::instance_text(&self.directory, &self.source);
         text.and_then(|text| Settings::read(&self.directory, text))
             .map_err(io::Error::other)

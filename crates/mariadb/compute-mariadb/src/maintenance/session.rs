@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 
 use mariadb_messages::maintenance::{FAILURE, SEPARATOR, SOCKET, SUCCESS};
 
-/// Overrides the server's defaults, and keeps the statements out of all logs.
-const SETTINGS: &str = "SET sql_log_off = 1, sql_log_bin = 0, slow_query_log = 0, sql_mode = 'STRICT_ALL_TABLES', autocommit = 1, \
+/// Overrides the server's defaults, and keeps the statements out of all logs. With readers, the library sends their
+/// row changes to the binlog all the same.
+const SETTINGS: &str = "SET sql_log_off = 1, sql_log_bin = 0, binlog_annotate_row_events = 0, \
+                        slow_query_log = 0, sql_mode = 'STRICT_ALL_TABLES', autocommit = 1, \
                         tx_read_only = 0, sql_safe_updates = 0, sql_big_selects = 1, sql_select_limit = 100000, \
                         max_statement_time = 0, lock_wait_timeout = 10, NAMES utf8mb4";
 
@@ -32,7 +34,7 @@ impl Session {
     }
 
     /// Runs statements up to the first error. Returns their rows, with tabs between the fields.
-    pub(super) fn run(&self, statements: &[&str]) -> io::Result<Vec<String>> {
+    pub(crate) fn run(&self, statements: &[&str]) -> io::Result<Vec<String>> {
         let mut stream = UnixStream::connect(&self.socket)
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, format!("connect to MariaDB: {error}")))?;
         server_user::verify_peer(&stream)?;

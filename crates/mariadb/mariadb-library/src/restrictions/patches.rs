@@ -22,11 +22,55 @@ pub(super) unsafe fn replace_function(name: &CStr, ours: *const ()) -> io::Resul
     unsafe { overwrite(find(name), &jump, libc::PROT_READ | libc::PROT_EXEC) }
 }
 
+/// Makes a function jump to `ours`, and returns a function that does what the original did. After an error the original is unchanged.
+///
+/// # Safety
+/// The process must have one thread, and `F` must be the type of a pointer to the function.
+pub(crate) unsafe fn wrap_function<F: Copy>(name: &CStr, ours: F) -> io::Result<F> {
+    let start = find::<[u8; 32]>(name);
+    // SAFETY: see above. The function lies amid readable code, no jump leads into a prologue, and the new mapping is never removed.
+    unsafe {
+        let code = start.read();
+        let moved = prologue(&code).ok_or_else(|| io::Error::other(format!("{name:?} begins with unknown code")))?;
+        let original = [moved, &JUMP, &(start.addr() + moved.len()).to_ne_bytes()].concat();
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        let copy = libc::mmap(std::ptr::null_mut(), PAGE_BYTES, libc::PROT_NONE, flags, -1, 0);
+        if copy == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        overwrite(copy.cast(), &original, libc::PROT_READ | libc::PROT_EXEC)?;
+        replace_function(name, std::mem::transmute_copy(&ours))?;
+        Ok(std::mem::transmute_copy(&copy))
+    }
+}
+
+/// The instructions that a jump overwrites, if all of them work at any address.
+fn prologue(code: &[u8]) -> Option<&[u8]> {
+    let mut bytes = 0;
+    while bytes < JUMP.len() + size_of::<usize>() {
+        bytes += match code.get(bytes..)? {
+            // `push` of a register.
+            [0x50..=0x57, ..] => 1,
+            [0x41, 0x50..=0x57, ..] => 2,
+            // `mov` between registers.
+            [0x89, 0xc0..=0xff, ..] => 2,
+            [0x40..=0x4f, 0x89, 0xc0..=0xff, ..] => 3,
+            // `lea` from a register with a short offset.
+            [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
+            // `endbr64`, and `sub` from the stack pointer.
+            [0xf3, 0x0f, 0x1e, 0xfa, ..] | [0x48, 0x83, 0xec, ..] => 4,
+            [0x48, 0x81, 0xec, ..] => 7,
+            _ => return None,
+        };
+    }
+    code.get(..bytes)
+}
+
 /// Replaces a virtual method in the table of its class.
 ///
 /// # Safety
 /// The process must have one thread, and `ours` the method's type.
-pub(super) unsafe fn replace_method(table: &CStr, stock: *const (), ours: *const ()) -> io::Result<()> {
+pub(crate) unsafe fn replace_method(table: &CStr, stock: *const (), ours: *const ()) -> io::Result<()> {
     let first = find::<*const ()>(table);
     // SAFETY: see above. The table lies amid data that the loader has made read-only.
     unsafe {

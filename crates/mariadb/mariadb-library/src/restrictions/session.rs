@@ -74,21 +74,9 @@ impl Restricted {
 
     /// Whether its statement is of one of these kinds, which are named as in `SHOW STATUS LIKE 'Com%'`.
     pub(super) fn runs(&self, kinds: &[&CStr]) -> bool {
-        let first = find::<Counter>(c"com_status_vars");
-        // SAFETY: the list ends with an entry without a name. The counters are an array that the command indexes, and `SELECT` is command 0.
-        unsafe {
-            let offset = |kind: &CStr| {
-                let mut counters = (0..)
-                    .map(|index| &*first.add(index))
-                    .take_while(|counter| !counter.name.is_null());
-                counters
-                    .find(|counter| CStr::from_ptr(counter.name) == kind)
-                    .expect("MariaDB counts these statements")
-                    .offset
-            };
-            let own = offset(c"select") + (SERVER.command)(self.session) as usize * size_of::<c_ulong>();
-            kinds.iter().any(|kind| offset(kind) == own)
-        }
+        // SAFETY: the session is this thread's own.
+        let own = unsafe { (SERVER.command)(self.session) };
+        kinds.iter().any(|kind| command_number(kind) == own)
     }
 
     /// The text of its statement.
@@ -113,4 +101,21 @@ fn is_reserved(account: &str) -> bool {
     // SAFETY: the path is a C string. The call goes through this library's `access`, which fetches the name from the volume.
     let exists = unsafe { libc::access(path.as_ptr(), libc::F_OK) } == 0;
     exists || io::Error::last_os_error().kind() != io::ErrorKind::NotFound
+}
+
+/// The `enum_sql_command` of a kind of statement, which is named as in `SHOW STATUS LIKE 'Com%'`.
+pub(crate) fn command_number(kind: &CStr) -> c_int {
+    let first = find::<Counter>(c"com_status_vars");
+    // SAFETY: the list ends with an entry without a name.
+    let offset = |kind: &CStr| unsafe {
+        let mut counters = (0..)
+            .map(|index| &*first.add(index))
+            .take_while(|counter| !counter.name.is_null());
+        counters
+            .find(|counter| CStr::from_ptr(counter.name) == kind)
+            .expect("MariaDB counts these statements")
+            .offset
+    };
+    // The counters are an array that the command indexes, and `SELECT` is command 0.
+    ((offset(kind) - offset(c"select")) / size_of::<c_ulong>()) as c_int
 }

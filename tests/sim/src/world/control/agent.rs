@@ -110,6 +110,7 @@ impl ControlledWorld {
             mode: Mode::Serving,
             daemons,
             shuts_down_for_failover: self.shuts_down_for_failover,
+            promotes_readers: true,
         }
     }
 

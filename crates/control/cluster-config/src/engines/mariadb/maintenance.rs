@@ -1,5 +1,6 @@
 //! Maintenance requests to a MariaDB instance.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -10,6 +11,7 @@ use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationSte
 use crate::engines::Maintenance;
 
 pub(super) struct Instance {
+    folder: PathBuf,
     session: Session,
     settings: LiveSettings,
 }
@@ -18,6 +20,7 @@ impl Instance {
     pub(super) fn new(config: &InstanceConfig) -> Instance {
         let folder = config.instance_directory();
         Instance {
+            folder: folder.clone(),
             session: Session::of(&folder),
             settings: LiveSettings::new(
                 config.directory.clone(),
@@ -74,11 +77,12 @@ impl Maintenance for Instance {
             RotationStep::Stage => rotation::stage(&self.session, &request.name, &request.password)?,
             RotationStep::Commit => rotation::commit(&self.session, &request.name, &request.password, grace)?,
         }
-        Ok(None)
+        // A reader asks the writer for the position itself.
+        Ok(Some(String::new()))
     }
 
     fn has_replayed(&mut self, _: &str) -> Result<bool> {
-        anyhow::bail!("MariaDB has no readers")
+        Ok(maintenance::catch_up(&self.folder)?)
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

@@ -71,6 +71,8 @@ pub(super) fn memory(config: &InstanceConfig) -> MemorySource {
     MemorySource {
         is_additional: config.cluster_key.is_some(),
         range_max: config.range_max.clone(),
+        name: config.name.clone(),
+        local_readers: config.local_readers.clone(),
         capacity: CapacityFile::beside(&config.status_socket()),
     }
 }

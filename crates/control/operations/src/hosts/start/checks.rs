@@ -92,9 +92,6 @@ pub(super) fn engine(request: &StartHost, existing: Option<EngineName>) -> Resul
         fail!(InvalidArgument, "the cluster runs {}, not {}", engine.facts().title, wanted.facts().title;
             "leave out --engine; `borealis cluster create NAME --engine ENGINE` adds a cluster with another engine");
     }
-    if Some(0) < request.readers {
-        engine.require(Feature::Readers)?;
-    }
     if !request.creation.initdb_arguments.is_empty() {
         engine.require(Feature::Initdb)?;
     }

@@ -5,7 +5,7 @@
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::crash_points::crash_point;
-use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::engine_name::{EngineFacts, EngineName};
 use cluster_config::hosts::{FIRST_HOST, Host};
 use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
 use cluster_config::network::Network;
@@ -97,13 +97,13 @@ impl<'a> Join<'a> {
         if !is_given(SettingKey::RequireTls) {
             network.require_tls = admitted.network.require_tls;
         }
-        let has_readers = admitted.settings.engine.require(Feature::Readers).is_ok();
+        let default_readers = admitted.settings.engine.facts().default_readers_count;
         let choices = Choices {
             host: self.host,
             network,
             port,
             ports: request.ports.map(directory::stored_ports),
-            readers_count: request.readers.unwrap_or(has_readers.into()),
+            readers_count: request.readers.unwrap_or(default_readers),
             keys,
             token_hash: token::hash(&self.token.secret),
         };

@@ -1,0 +1,317 @@
+//! Splits the bytes of a binlog file into event groups, each of which is a transaction or a DDL statement.
+//!
+//! Invariants:
+//! - Only whole groups are returned, so a reader never sees a transaction that the writer's recovery would roll back.
+//! - The result does not depend on how the bytes are divided, and any bytes give groups or an error.
+//!
+//! Source: log_event.h, slave.cc (`queue_event`) of MariaDB 10.11.
+
+use std::ops::Range;
+
+use crate::config::GROUP_BYTES_MAX;
+
+const MAGIC: &[u8] = b"\xfebin";
+const HEADER_BYTES: usize = 19;
+const KIND_AT: usize = 4;
+const LENGTH: Range<usize> = 9..13;
+const END_POSITION: Range<usize> = 13..17;
+const CHECKSUM_BYTES: usize = 4;
+
+const QUERY: u8 = 2;
+const FORMAT_DESCRIPTION: u8 = 15;
+const XID: u8 = 16;
+const XA_PREPARE: u8 = 38;
+const GTID: u8 = 162;
+/// Stop, rotate, annotate rows, binlog checkpoint and GTID list.
+const IGNORED: [u8; 5] = [3, 4, 160, 161, 163];
+/// A table map, and both versions of the three row events.
+const ROWS: [u8; 7] = [19, 23, 24, 25, 30, 31, 32];
+/// The values that a statement depends on: auto-increment, random seeds and user variables.
+const CONTEXT: [u8; 3] = [5, 13, 14];
+
+const GTID_FLAGS_AT: usize = HEADER_BYTES + 12;
+/// The group ends with its first statement.
+const STANDALONE: u8 = 1;
+/// The statements that a row-based transaction can contain besides its end.
+const IN_TRANSACTION: [&str; 6] = ["begin", "savepoint ", "rollback to ", "xa ", "create ", "drop "];
+/// What can follow the word `DEFAULT` in an `ALTER` whose result is the same on every server, besides a number.
+const CONSTANT_DEFAULTS: [&str; 15] = [
+    "'",
+    "\"",
+    "b'",
+    "x'",
+    "-",
+    ",",
+    "null",
+    "true",
+    "false",
+    "current_timestamp",
+    "now(",
+    "charset",
+    "character ",
+    "collate",
+    ".",
+];
+
+/// Bytes that are no binlog.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the binlog cannot be read: {0}")]
+pub struct Unreadable(&'static str);
+
+const SHORT: Unreadable = Unreadable("an event is cut short");
+
+/// One event without its checksum.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Event(Vec<u8>);
+
+/// The events of a group, or why a reader cannot apply it.
+pub type Group = Result<Vec<Event>, &'static str>;
+
+/// Reads one file from its beginning.
+#[derive(Default)]
+pub struct Splitter {
+    length: u64,
+    has_checksums: bool,
+    /// The next event so far, cut after [`GROUP_BYTES_MAX`], and how many of its bytes were seen.
+    event: Vec<u8>,
+    seen_bytes: usize,
+    open: Option<OpenGroup>,
+}
+
+struct OpenGroup {
+    is_standalone: bool,
+    bytes_count: usize,
+    events: Group,
+}
+
+impl Event {
+    /// Its bytes for a stream that ends at `position`, which advances. `None` if the stream would exceed 4 GiB.
+    pub(crate) fn append_at(self, position: &mut u32) -> Option<Vec<u8>> {
+        let Event(mut bytes) = self;
+        let length = u32::try_from(bytes.len()).ok()?;
+        *position = position.checked_add(length)?;
+        bytes[LENGTH].copy_from_slice(&length.to_le_bytes());
+        bytes[END_POSITION].copy_from_slice(&position.to_le_bytes());
+        Some(bytes)
+    }
+}
+
+impl Splitter {
+    /// How many bytes it has taken.
+    pub fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// Takes the next bytes, and returns the groups that end in them. After an error it is of no use.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<Group>, Unreadable> {
+        let magic = MAGIC.get(self.length as usize..).unwrap_or_default();
+        let mut rest = bytes
+            .strip_prefix(&magic[..magic.len().min(bytes.len())])
+            .ok_or(Unreadable("its first bytes are wrong"))?;
+        self.length += bytes.len() as u64;
+        let mut groups = Vec::new();
+        while !rest.is_empty() {
+            let part;
+            (part, rest) = rest.split_at(rest.len().min(self.event_bytes()? - self.seen_bytes));
+            self.event
+                .extend_from_slice(&part[..part.len().min(GROUP_BYTES_MAX - self.event.len())]);
+            self.seen_bytes += part.len();
+            if self.seen_bytes == self.event_bytes()? {
+                self.seen_bytes = 0;
+                let event = std::mem::take(&mut self.event);
+                groups.extend(self.take(event)?);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// The length of the next event, or that of its header until that is complete.
+    fn event_bytes(&self) -> Result<usize, Unreadable> {
+        let Some(header) = self.event.get(..HEADER_BYTES) else {
+            return Ok(HEADER_BYTES);
+        };
+        let length = u32::from_le_bytes(*header[LENGTH].first_chunk().ok_or(SHORT)?) as usize;
+        (HEADER_BYTES + self.checksum_bytes() <= length)
+            .then_some(length)
+            .ok_or(SHORT)
+    }
+
+    fn checksum_bytes(&self) -> usize {
+        CHECKSUM_BYTES * usize::from(self.has_checksums)
+    }
+
+    fn take(&mut self, mut event: Vec<u8>) -> Result<Option<Group>, Unreadable> {
+        let kind = event[KIND_AT];
+        match kind {
+            FORMAT_DESCRIPTION => {
+                self.has_checksums = event[event.len() - CHECKSUM_BYTES - 1] != 0;
+                return Ok(None);
+            }
+            GTID => {
+                let is_standalone = event.get(GTID_FLAGS_AT).ok_or(SHORT)? & STANDALONE != 0;
+                let events = self
+                    .open
+                    .take()
+                    .map_or(Ok(Vec::new()), |_| Err("a transaction in the binlog has no end"));
+                self.open = Some(OpenGroup {
+                    is_standalone,
+                    bytes_count: 0,
+                    events,
+                });
+            }
+            _ if IGNORED.contains(&kind) => return Ok(None),
+            _ => {}
+        }
+        event.truncate(event.len() - self.checksum_bytes());
+        let Some(group) = &mut self.open else {
+            return Ok(Some(Err("the binlog reports changes that it lacks")));
+        };
+        let is_last = group.add(event)?;
+        Ok(self.open.take_if(|_| is_last).map(|group| group.events))
+    }
+}
+
+impl OpenGroup {
+    /// Returns whether the event ends the group.
+    fn add(&mut self, event: Vec<u8>) -> Result<bool, Unreadable> {
+        let (is_last, is_repeatable) = match event[KIND_AT] {
+            QUERY => match statement(&event).ok_or(SHORT)?.as_str() {
+                text if self.is_standalone => (true, is_deterministic(text)),
+                "commit" | "rollback" => (true, true),
+                text => (false, IN_TRANSACTION.iter().any(|start| text.starts_with(start))),
+            },
+            XID | XA_PREPARE => (true, true),
+            kind if kind == GTID || ROWS.contains(&kind) || CONTEXT.contains(&kind) => (false, true),
+            _ => (self.is_standalone, false),
+        };
+        self.bytes_count += event.len();
+        match &mut self.events {
+            Ok(_) if GROUP_BYTES_MAX < self.bytes_count => self.events = Err("a transaction is too large to apply"),
+            Ok(_) if !is_repeatable => self.events = Err("a statement might have another result on a reader"),
+            Ok(events) => events.push(Event(event)),
+            Err(_) => {}
+        }
+        Ok(is_last)
+    }
+}
+
+/// The text of a query event, in lower case.
+fn statement(event: &[u8]) -> Option<String> {
+    let (&[.., database_bytes, _, _, low, high], rest) = event.get(HEADER_BYTES..)?.split_first_chunk::<13>()?;
+    let text = rest.get(usize::from(u16::from_le_bytes([low, high])) + usize::from(database_bytes) + 1..)?;
+    Some(String::from_utf8_lossy(text).to_ascii_lowercase())
+}
+
+/// Whether DDL leaves the same rows on every server. `ALTER TABLE` does not if it computes a default or numbers the rows, or if it
+/// takes them from an engine that readers do not follow. Words in comments and strings count too, which only costs a renewal.
+fn is_deterministic(text: &str) -> bool {
+    let has = |word| following(text, word).next().is_some();
+    let is_constant = |rest: &str| {
+        rest.chars().next().is_none_or(|first| first.is_ascii_digit())
+            || (!rest.starts_with("--") && CONSTANT_DEFAULTS.iter().any(|start| rest.starts_with(start)))
+    };
+    let numbers_rows = has("serial") || following(text, "auto_increment").any(|rest| !rest.starts_with('='));
+    !(has("alter") && has("table"))
+        || (!numbers_rows && !has("engine") && !has("ignore") && following(text, "default").all(is_constant))
+}
+
+/// The text after each occurrence of a word. Digits may precede it, as in `/*!50100ENGINE`.
+fn following<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
+    let is_in_name = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
+    let sides = text
+        .match_indices(word)
+        .map(|(at, word)| (&text[..at], &text[at + word.len()..]));
+    sides
+        .filter(move |(before, after)| !before.ends_with(is_in_name) && !after.starts_with(is_in_name))
+        .map(|(_, after)| after.trim_start())
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    fn event(kind: u8, body: &[u8]) -> Vec<u8> {
+        let mut header = [0; HEADER_BYTES];
+        header[KIND_AT] = kind;
+        header[LENGTH].copy_from_slice(&((HEADER_BYTES + body.len() + CHECKSUM_BYTES) as u32).to_le_bytes());
+        [&header, body, b"CRC!"].concat()
+    }
+
+    pub(crate) fn beginning() -> Vec<u8> {
+        [MAGIC, &event(FORMAT_DESCRIPTION, &[4, 1])].concat()
+    }
+
+    pub(crate) fn transaction() -> Vec<u8> {
+        [
+            gtid(0),
+            event(160, b"INSERT"),
+            event(19, b"map"),
+            event(23, b"row"),
+            event(XID, &[0; 8]),
+        ]
+        .concat()
+    }
+
+    fn gtid(flags: u8) -> Vec<u8> {
+        event(GTID, &[flags; 13])
+    }
+
+    fn query(text: &str) -> Vec<u8> {
+        event(QUERY, &[&[0; 14], text.as_bytes()].concat())
+    }
+
+    #[test]
+    fn only_whole_groups_are_returned_however_the_bytes_arrive() {
+        let ddl = [gtid(STANDALONE), query("DROP TABLE t")].concat();
+        let by_statement = [gtid(0), query("DELETE FROM t LIMIT 1"), query("COMMIT")].concat();
+        let file = [
+            beginning(),
+            transaction(),
+            ddl,
+            by_statement,
+            event(26, b"incident"),
+            transaction(),
+        ]
+        .concat();
+        for size in 1..file.len() {
+            let mut splitter = Splitter::default();
+            let groups = file[..file.len() - 1]
+                .chunks(size)
+                .flat_map(|part| splitter.push(part).unwrap());
+            let counts = Vec::from_iter(groups.map(|group| group.ok().map(|events| events.len())));
+            assert_eq!(counts, [Some(4), Some(2), None, None]);
+        }
+    }
+
+    #[test]
+    fn an_oversized_transaction_is_reported_at_its_end() {
+        let mut splitter = Splitter::default();
+        let start = [beginning(), gtid(0), event(23, &vec![0; GROUP_BYTES_MAX])].concat();
+        assert_eq!(splitter.push(&start), Ok(Vec::new()));
+        assert!(splitter.push(&event(XID, &[0; 8])).unwrap()[0].is_err());
+        assert!(splitter.push(&transaction()).unwrap()[0].is_ok());
+    }
+
+    #[test]
+    fn ddl_that_computes_rows_is_recognized() {
+        for change in [
+            "add a int default 0, add is_default text default 'x'",
+            "auto_increment = 5",
+            "alter a drop default",
+        ] {
+            assert!(is_deterministic(&format!("alter table t {change}")), "{change}");
+        }
+        for change in [
+            "add u uuid default uuid()",
+            "add r float default(rand())",
+            "add u text default -- \nuser()",
+            "add n serial",
+            "engine=innodb",
+        ] {
+            assert!(!is_deterministic(&format!("alter table t {change}")), "{change}");
+        }
+        assert!(is_deterministic(
+            "create table t (u uuid default uuid()) engine = innodb"
+        ));
+    }
+}

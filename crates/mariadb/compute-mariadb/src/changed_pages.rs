@@ -1,0 +1,104 @@
+//! The pages of a reader: those that its server has written, and the volume's for all others.
+//!
+//! Invariant: no page reaches the local disk unencrypted. The file has no name, and its key exists only in this process.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use compute::pages::PageSource;
+use encryption::{DataKey, OVERHEAD_BYTES, Purpose, Salt};
+use innodb_log::PageId;
+use innodb_log::page::PAGE_BYTES;
+use innodb_redo::FileId;
+
+use crate::directory::Directory;
+use crate::pages;
+
+const SLOT_BYTES: usize = PAGE_BYTES + OVERHEAD_BYTES;
+
+pub(crate) struct ChangedPages {
+    file: File,
+    key: DataKey,
+    offsets: RefCell<BTreeMap<PageId, u64>>,
+    /// The number of pages of each file at the reader's position. A page beyond them that was never written consists of zeros.
+    stored_counts: BTreeMap<FileId, u64>,
+}
+
+impl ChangedPages {
+    /// `directory` is as of the reader's position.
+    pub(crate) fn within(folder: &Path, directory: &Directory) -> io::Result<ChangedPages> {
+        let path = folder.join("changed-pages");
+        let file = server_user::impersonate(|| {
+            let file = File::create_new(&path)?;
+            std::fs::remove_file(&path).map(|()| file)
+        })?;
+        let entries = directory.entries().iter();
+        Ok(ChangedPages {
+            file,
+            key: DataKey::generate(),
+            offsets: RefCell::default(),
+            stored_counts: entries
+                .map(|(file, entry)| (*file, entry.length / PAGE_BYTES as u64))
+                .collect(),
+        })
+    }
+
+    /// The size of the local file.
+    pub(crate) fn bytes_count(&self) -> u64 {
+        (self.offsets.borrow().len() * SLOT_BYTES) as u64
+    }
+
+    /// InnoDB writes less than a page for a table with `PAGE_COMPRESSED`.
+    pub(crate) fn write(&self, id: PageId, bytes: &[u8]) -> io::Result<()> {
+        let mut page = [0; PAGE_BYTES];
+        page.get_mut(..bytes.len())
+            .ok_or(io::ErrorKind::InvalidInput)?
+            .copy_from_slice(bytes);
+        let end = self.bytes_count();
+        let offset = *self.offsets.borrow_mut().entry(id).or_insert(end);
+        let ciphertext = self
+            .key
+            .encrypt(Salt::random(), Purpose::LocalPage, &offset.to_le_bytes(), &page);
+        self.file.write_all_at(&ciphertext, offset)
+    }
+
+    pub(crate) async fn read(&self, source: &PageSource, first: PageId, count: u32) -> io::Result<Vec<u8>> {
+        let ids = (0..count).map(|index| PageId {
+            block: first.block + index,
+            ..first
+        });
+        let stored_count = self
+            .stored_counts
+            .get(&FileId::Tablespace(first.space))
+            .copied()
+            .unwrap_or(0);
+        let is_stored = |id: PageId| u64::from(id.block) < stored_count && !self.offsets.borrow().contains_key(&id);
+        let stored = match ids.clone().rposition(is_stored) {
+            Some(last) => pages::read(source, FileId::page_of(first), last as u32 + 1)
+                .await
+                .map_err(io::Error::other)?,
+            None => Vec::new(),
+        };
+        let mut bytes = Vec::with_capacity(count as usize * PAGE_BYTES);
+        for (index, id) in ids.enumerate() {
+            match (self.offsets.borrow().get(&id), stored.get(index)) {
+                (Some(offset), _) => bytes.extend(self.read_local(*offset)?),
+                (None, Some(page)) => bytes.extend_from_slice(page.bytes()),
+                (None, None) => bytes.extend_from_slice(&[0; PAGE_BYTES]),
+            }
+        }
+        Ok(bytes)
+    }
+
+    fn read_local(&self, offset: u64) -> io::Result<Vec<u8>> {
+        let mut ciphertext = [0; SLOT_BYTES];
+        self.file.read_exact_at(&mut ciphertext, offset)?;
+        self.key
+            .decrypt(Purpose::LocalPage, &offset.to_le_bytes(), &ciphertext)
+            .map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,129 @@
+//! The replication source of a reader's own server: as much of the protocol as a replica needs to receive events.
+//!
+//! Invariant: events go to one connection, which has presented a secret that only the server was told.
+//!
+//! Source: slave.cc (`get_master_version_and_clock`, `request_dump`) of MariaDB 10.11.
+
+use std::io;
+use std::time::{Duration, UNIX_EPOCH};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+
+use crate::binlog::Event;
+
+/// Where the first event of a binlog is. The source presents all events as one file.
+pub(super) const FIRST_POSITION: u32 = 4;
+/// A longer payload continues in the next packet.
+const PAYLOAD_BYTES_MAX: usize = 0xff_ffff;
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Protocol 10 with the capabilities `PROTOCOL_41` and `SECURE_CONNECTION`. No password is checked, so the scramble is constant.
+const GREETING: &[u8] =
+    b"\x0a10.11.0-MariaDB\0\x01\0\0\0scramble\0\x01\x82\x21\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0scramblerest\0";
+/// Where the answer to the greeting has the user's name.
+const USER_AT: usize = 32;
+const OK: &[u8] = b"\0\0\0\x02\0\0\0";
+const EOF: &[u8] = b"\xfe\0\0\x02\0";
+/// A text column without a name.
+const COLUMN: &[u8] = b"\x03def\0\0\0\0\0\x0c\x21\0\xff\0\0\0\xfd\0\0\0\0\0";
+const NULL: &[u8] = b"\xfb";
+const COM_QUERY: u8 = 3;
+const COM_BINLOG_DUMP: u8 = 18;
+
+/// The connection to the replica's I/O thread.
+pub(super) struct Source {
+    stream: TcpStream,
+    sequence: u8,
+    output: Vec<u8>,
+    position: u32,
+}
+
+impl Source {
+    /// Returns when the replica with this user name waits for events.
+    pub(super) async fn accept(listener: &TcpListener, user: &str) -> io::Result<Source> {
+        loop {
+            let (stream, _) = listener.accept().await?;
+            let mut source = Source {
+                stream,
+                sequence: 0,
+                output: Vec::new(),
+                position: FIRST_POSITION,
+            };
+            match timeout(LOGIN_TIMEOUT, source.log_in(user))
+                .await
+                .map_err(io::Error::from)
+                .flatten()
+            {
+                Ok(()) => return Ok(source),
+                Err(error) => tracing::warn!(%error, "replication.accept: the connection is closed"),
+            }
+        }
+    }
+
+    /// Returns the position that the replica reports once it has applied everything so far.
+    pub(super) async fn send(&mut self, events: Vec<Event>) -> io::Result<u32> {
+        for event in events {
+            let bytes = event.append_at(&mut self.position).ok_or(io::ErrorKind::FileTooLarge)?;
+            self.put(&[&[0], &bytes[..]].concat());
+        }
+        self.flush().await.map(|()| self.position)
+    }
+
+    async fn log_in(&mut self, user: &str) -> io::Result<()> {
+        self.stream.set_nodelay(true)?;
+        self.put(GREETING);
+        if self.exchange().await?.get(USER_AT..USER_AT + user.len()) != Some(user.as_bytes()) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        self.put(OK);
+        loop {
+            match &self.exchange().await?[..] {
+                [COM_BINLOG_DUMP, ..] => return Ok(()),
+                [COM_QUERY, query @ ..] if !query.starts_with(b"SET ") => self.answer(query),
+                _ => self.put(OK),
+            }
+        }
+    }
+
+    fn answer(&mut self, query: &[u8]) {
+        let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
+        let fields = match query {
+            b"SELECT UNIX_TIMESTAMP()" => vec![text(&UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string())],
+            b"SHOW VARIABLES LIKE 'SERVER_ID'" => vec![text("server_id"), text("1")],
+            b"SELECT @master_binlog_checksum" => vec![text("NONE")],
+            // The replica asks for the GTID position, which it has already.
+            _ => vec![NULL.to_vec()],
+        };
+        self.put(&[fields.len() as u8]);
+        for packet in fields.iter().map(|_| COLUMN).chain([EOF, &fields.concat(), EOF]) {
+            self.put(packet);
+        }
+    }
+
+    fn put(&mut self, payload: &[u8]) {
+        let terminator = payload.len().is_multiple_of(PAYLOAD_BYTES_MAX).then_some(&[][..]);
+        for part in payload.chunks(PAYLOAD_BYTES_MAX).chain(terminator) {
+            self.output.extend_from_slice(&part.len().to_le_bytes()[..3]);
+            self.output.push(self.sequence);
+            self.output.extend_from_slice(part);
+            self.sequence = self.sequence.wrapping_add(1);
+        }
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        self.stream.write_all(&std::mem::take(&mut self.output)).await
+    }
+
+    /// Sends the output, and receives one packet.
+    async fn exchange(&mut self) -> io::Result<Vec<u8>> {
+        self.flush().await?;
+        let [low, high, 0, sequence] = self.stream.read_u32_le().await?.to_le_bytes() else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        self.sequence = sequence.wrapping_add(1);
+        let mut payload = vec![0; u16::from_le_bytes([low, high]).into()];
+        self.stream.read_exact(&mut payload).await?;
+        Ok(payload)
+    }
+}
