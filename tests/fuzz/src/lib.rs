@@ -24,6 +24,7 @@ mod regions;
 mod scan;
 mod seeds;
 mod server_request;
+mod services;
 mod store;
 mod tls;
 mod wire;
@@ -84,6 +85,7 @@ pub const TARGETS: &[Target] = &[
     target_of("tls-records", |data| _ = tls::records(data)),
     target_of("iam-token", iam_token::verify),
     target_of("server-request", server_request::decode),
+    target_of("service-messages", services::decode),
     target_of("region-messages", regions::decode),
     target_of("aws-request", |data| _ = aws::request(data)),
 ];

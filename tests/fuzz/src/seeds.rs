@@ -60,6 +60,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "replication" => vec![messages::walsender()],
         "tls-records" => crate::tls::seeds(),
         "server-request" => crate::server_request::seeds(),
+        "service-messages" => crate::services::seeds(),
         "region-messages" => crate::regions::seeds(),
         "imported-file" => crate::imported_file::seeds(),
         "iam-token" => crate::iam_token::seeds(),

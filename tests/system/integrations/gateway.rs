@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use harness::hosts::Host;
 use harness::{Cluster, ModelFault, ModelServer, SOON};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -73,6 +74,37 @@ fn the_gateway_reaches_only_registered_services_and_reveals_no_credential() -> R
     let found = search.current_dir(setup.cluster.directory()).output()?.stdout;
     assert_eq!(String::from_utf8(found)?, "secrets/integrations.json\n");
     Ok(())
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn registrations_reach_all_hosts_but_no_clone() -> Result<()> {
+    harness::hosts::isolated(|network| {
+        let [a, b, c] = network.three_hosts(&[])?;
+        let run = |host: &Host, line: &str| host.borealis(&Vec::from_iter(line.split(' ')));
+        let key = network.shared_folder().join("master.key").display().to_string();
+        run(&a, &format!("encryption generate-key {key}"))?;
+        run(&a, &format!("encryption on --key file:{key}"))?;
+        a.sql("CREATE EXTENSION aws_ml CASCADE")?;
+        // The protocol does not fit the call, so the error shows whether the gateway knows the model, and nothing is sent.
+        run(&b, "model add fraud --protocol bedrock --url http://127.0.0.1:1")?;
+        let expect = |cluster: &str, reason: &str| {
+            let call = "SELECT aws_sagemaker.invoke_endpoint('fraud', NULL, 1)";
+            let error = c
+                .borealis(&["sql", "--cluster", cluster, "--", "-c", call])
+                .expect_err("the call fails");
+            assert!(error.to_string().contains(reason), "{error:#}");
+        };
+        expect("main", "does not serve");
+        run(&c, "clone copy")?;
+        expect("copy", "is not registered");
+        run(&c, "failover")?;
+        assert!(network.writer_host()? != a);
+        expect("main", "does not serve");
+        run(&a, "model remove fraud")?;
+        expect("main", "is not registered");
+        Ok(())
+    })
 }
 
 impl Setup {

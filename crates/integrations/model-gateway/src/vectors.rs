@@ -6,14 +6,15 @@
 use serde_json::Value;
 
 /// A JSON document with exact numbers.
-pub(crate) struct Document {
+pub struct Document {
     /// Each number in it is an index into `numbers`.
     pub(crate) root: Value,
     numbers: Vec<f64>,
 }
 
 impl Document {
-    pub(crate) fn parse(mut text: &[u8]) -> Option<Document> {
+    /// Returns `None` unless the text is JSON.
+    pub fn parse(mut text: &[u8]) -> Option<Document> {
         let (mut indexed, mut numbers, mut is_string) = (Vec::new(), Vec::new(), false);
         while let Some(first) = text.first() {
             if !is_string && matches!(first, b'-' | b'0'..=b'9') {

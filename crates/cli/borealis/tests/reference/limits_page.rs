@@ -5,6 +5,7 @@
 //! `<!-- end: NAME -->`. A setting without a word here, or a word here without its setting, fails the test, too.
 
 mod fixed;
+mod integrations;
 mod parallel_query;
 mod quantities;
 
@@ -315,6 +316,7 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
         ("the proxy", table(&proxy(), PROXY)),
         ("the library", library()),
         ("what is fixed", fixed::table(&fixed::rows(&storage()))),
+        ("integrations", fixed::table(&integrations::rows())),
         ("parallel query", fixed::table(&parallel_query::rows(&storage()))),
     ];
     let settings = [("owned settings", owned())];

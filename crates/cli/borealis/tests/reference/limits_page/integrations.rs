@@ -1,0 +1,89 @@
+//! The limits of models, Lambda functions and S3 from SQL.
+
+use std::time::Duration;
+
+use model_gateway::config as gateway;
+use service_messages::config as messages;
+
+use super::fixed::Row;
+use super::quantities::{size, time};
+
+const REFUSED: &str = "The registration is refused.";
+const FAILS: &str = "The call fails.";
+const DIVIDED: &str = "The rows are sent in several requests.";
+
+pub fn rows() -> Vec<Row> {
+    [registrations(), calls()].concat()
+}
+
+fn registrations() -> Vec<Row> {
+    vec![
+        (
+            "Registered models, functions and buckets of a cluster",
+            gateway::REGISTRATIONS_MAX.to_string(),
+            REFUSED,
+        ),
+        (
+            "Name of a model or a function",
+            size(gateway::NAME_BYTES_MAX as u64),
+            REFUSED,
+        ),
+        (
+            "`--timeout` of a model or a function",
+            time(Duration::from_secs(gateway::TIMEOUT_SECONDS_MAX)),
+            REFUSED,
+        ),
+        (
+            "`--concurrency` of a model or a function",
+            gateway::CONCURRENCY_MAX.to_string(),
+            REFUSED,
+        ),
+    ]
+}
+
+fn calls() -> Vec<Row> {
+    vec![
+        (
+            "Calls in progress on an instance",
+            gateway::CALLS_MAX.to_string(),
+            FAILS,
+        ),
+        ("Rows in a batch", messages::BATCH_ROWS_MAX.to_string(), DIVIDED),
+        (
+            "Texts in a request to Comprehend",
+            gateway::COMPREHEND_ROWS_MAX.to_string(),
+            DIVIDED,
+        ),
+        (
+            "Texts in a request for OpenAI embeddings",
+            gateway::OPENAI_ROWS_MAX.to_string(),
+            DIVIDED,
+        ),
+        (
+            "Request or response of a model or a function",
+            size(gateway::BODY_BYTES_MAX as u64),
+            "A batch is halved, and a single row fails.",
+        ),
+        ("Results of a batch", size(messages::RESULTS_BYTES_MAX as u64), FAILS),
+        (
+            "Rows of a batch that a model rejects",
+            gateway::REJECTED_ROWS_MAX.to_string(),
+            "The later rows fail without being sent.",
+        ),
+        (
+            "Attempts while a model is unavailable",
+            gateway::ATTEMPTS_MAX.to_string(),
+            FAILS,
+        ),
+        (
+            "Attempts while a model is throttling",
+            gateway::THROTTLED_ATTEMPTS_MAX.to_string(),
+            FAILS,
+        ),
+        (
+            "Idle time of a model gateway",
+            time(gateway::IDLE_TIMEOUT),
+            "It exits, and the next call starts another one.",
+        ),
+    ]
+}
