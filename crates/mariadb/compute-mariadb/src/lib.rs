@@ -55,6 +55,7 @@ use tokio::sync::watch;
 
 use config::Config;
 use database::MariaDb;
+pub use mariadb_messages::time_zones;
 
 /// Runs an instance of MariaDB until `stop` says so. Must be called on the process's main thread: the parent-death signal of
 /// MariaDB follows it.
@@ -66,7 +67,10 @@ pub fn run(
 ) -> Daemon<InstanceError> {
     Box::pin(async move {
         let (folder, database) = (config.folder(), MariaDb::new(config, &instance));
-        let ended = compute::run(instance, database, metrics_address, stop).await;
+        let ended = tokio::select! {
+            ended = compute::run(instance, database, metrics_address, stop) => ended,
+            never = maintenance::upkeep::run(&folder) => match never {},
+        };
         // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
         if let Err(error) = server_user::impersonate(|| local::remove_all(&folder)) {
             tracing::warn!(%error, "directory.remove: the rest is removed at the next start");

@@ -3,6 +3,10 @@
 pub mod account;
 pub(crate) mod activity;
 pub(crate) mod buffer_pool;
+mod built_ins;
+mod procedures;
+mod retention;
+pub(crate) mod upkeep;
 mod live_settings;
 pub mod master_user;
 pub mod rotation;

@@ -297,9 +297,6 @@ impl Settings {
              # No abbreviation stands for what Borealis owns.\n\
              getopt_prefix_matching = OFF\n\
              innodb_buffer_pool_size = {buffer_pool_mib}M\n\
-             # The list of cached pages would be lost with the data directory.\n\
-             innodb_buffer_pool_dump_at_shutdown = OFF\n\
-             innodb_buffer_pool_load_at_startup = OFF\n\
              # A start reads Aria's log and the last binlog from the volume.\n\
              aria_log_file_size = 8M\n\
              max_binlog_size = 64M\n\

@@ -7,13 +7,16 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use libc::{FILE, socklen_t};
 use server_user::library::{peer_user, with_copy};
 
-use crate::calls;
+use crate::{calls, page_list};
 
 /// OpenSSL opens its files with this function.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut FILE {
     // SAFETY: the arguments are the caller's, and both are strings.
     unsafe {
+        if let Some(list) = page_list::open(path, mode) {
+ return list;
+}
         let file = calls::fopen64(path, mode);
         let is_denied = file.is_null() && *libc::__errno_location() == libc::EACCES;
         match is_denied && [c"r", c"rb"].contains(&CStr::from_ptr(mode)) {

@@ -15,7 +15,8 @@
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `replication` | what keeps readers equal to the writer |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
-//! | `memory` | the state of the buffer pool |
+//! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
+//! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
 //! | `audit` | logins and statements for the audit log |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
@@ -26,6 +27,7 @@
 
 mod accounting;
 mod audit;
+mod aurora;
 mod calls;
 mod clients;
 mod contents;
@@ -39,6 +41,7 @@ mod logins;
 mod maintenance;
 mod memory;
 mod names;
+mod page_list;
 mod pages;
 mod paths;
 mod plugins;
@@ -48,6 +51,7 @@ mod replication;
 mod restrictions;
 mod rotated_passwords;
 mod symbols;
+mod time_zones;
 
 use mariadb_messages::Setup;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -73,6 +77,8 @@ extern "C" fn begin() {
     restrictions::install();
     rotated_passwords::install();
     replication::install(setup.role);
+    aurora::install(&setup);
+    time_zones::install();
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));
     }

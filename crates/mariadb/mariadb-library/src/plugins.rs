@@ -114,6 +114,12 @@ impl Plugin {
             maturity: STABLE,
         }
     }
+
+    /// The same plugin, with a function that MariaDB calls after it has read its options.
+    pub(crate) fn with_init(mut self, init: unsafe extern "C" fn(*mut c_void) -> c_int) -> Plugin {
+        self.init_and_deinit[0] = init as usize;
+        self
+    }
 }
 
 /// Adds built-in plugins. Must run before MariaDB's `main`.
@@ -121,7 +127,7 @@ impl Plugin {
 /// The list of built-in modules has no free place, so the declarations of one module are replaced by a longer copy. Those of the CSV
 /// engine are complete before any C++ initializer has run, and the module cannot be disabled.
 pub(crate) fn install(plugins: &[Plugin]) {
-    let module = built_in(c"CSV").unwrap_or_else(|| calls::end("this MariaDB has no built-in CSV engine"));
+    let module = csv_module();
     // SAFETY: the list is writable, and the process has one thread. A module's declarations end with one that consists of zeros.
     unsafe {
         let own = (0..)
@@ -130,6 +136,11 @@ pub(crate) fn install(plugins: &[Plugin]) {
         let all = Vec::from_iter(own.chain(plugins.iter().copied()).chain([std::mem::zeroed()]));
         *module = all.leak().as_mut_ptr();
     }
+}
+
+/// The place of the CSV engine's module.
+pub(crate) fn csv_module() -> *mut *mut Plugin {
+built_in(c"CSV").unwrap_or_else(|| calls::end("this MariaDB has no built-in CSV engine"))
 }
 
 /// The place of the built-in module whose first plugin has this name.

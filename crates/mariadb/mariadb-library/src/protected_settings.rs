@@ -5,7 +5,7 @@
 use std::ffi::{CStr, c_int};
 
 use crate::calls;
-use crate::plugins::{built_in, entries, is_named};
+use crate::plugins::{Variable, built_in, entries, is_named};
 
 /// Without their prefix `innodb_`.
 const PROTECTED: [&CStr; 4] = [
@@ -19,16 +19,19 @@ const READ_ONLY: c_int = 0x200;
 
 /// Must run before MariaDB's `main`, which copies the flags.
 pub(crate) fn install() {
-    // SAFETY: the built-in plugins and their variables are static, writable data in lists that end with null, and the process has one
-    // thread. A variable that still waits for its C++ initializer has no name.
-    unsafe {
-        let innodb = built_in(c"InnoDB");
-        let variables = innodb.map(|innodb| entries((**innodb).variables)).unwrap_or_default();
-        for name in PROTECTED {
-            match variables.iter().find(|variable| is_named((***variable).name, name)) {
-                Some(variable) => (**variable).flags |= READ_ONLY,
-                None => calls::end(format_args!("this MariaDB has no InnoDB setting {name:?}")),
-            }
-        }
+    for name in PROTECTED {
+        // SAFETY: the variable is static, writable data, and the process has one thread.
+        unsafe { (*innodb_variable(name)).flags |= READ_ONLY };
     }
+}
+
+/// The declaration of a variable, which is named without its prefix. A server that lacks it is ended.
+pub(crate) fn innodb_variable(name: &CStr) -> *mut Variable {
+    // SAFETY: the built-in plugins and their variables are static data in lists that end with null. A variable that still waits for its
+    // C++ initializer has no name.
+    let found = unsafe {
+        let variables = built_in(c"InnoDB").map(|innodb| entries((**innodb).variables));
+        variables.into_iter().flatten().find(|variable| is_named((**variable).name, name))
+    };
+    found.unwrap_or_else(|| calls::end(format_args!("this MariaDB has no InnoDB setting {name:?}")))
 }

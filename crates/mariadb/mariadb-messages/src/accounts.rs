@@ -6,6 +6,8 @@ use std::fmt;
 pub const ADMINISTRATOR: &str = "admin";
 /// Its name once a restricted master user has taken the usual one.
 pub const RENAMED_ADMINISTRATOR: &str = "rdsadmin";
+/// The definer of MariaDB's own views, and of the built-in procedures.
+pub const SYSTEM_ACCOUNT: &str = "mariadb.sys";
 /// Followed by the administrator's name, this names an empty table, which exists if the cluster has a restricted master user.
 pub const RESERVATION_PREFIX: &str = "reserved_account_";
 

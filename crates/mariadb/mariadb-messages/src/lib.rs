@@ -11,6 +11,7 @@ pub mod maintenance;
 pub mod memory;
 pub mod read_ahead;
 mod setup;
+pub mod time_zones;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};
 pub use setup::{Role, Setup};
@@ -163,6 +164,8 @@ pub enum Question<'a> {
     Read { space: u32, block: u32, count: u32 },
     /// InnoDB writes this page. A reader keeps it, and a writer compares it with the volume's.
     Write { space: u32, block: u32, page: &'a [u8] },
+    /// Describe the cluster's instances.
+    Topology,
 }
 
 impl<'a> Question<'a> {
@@ -172,6 +175,7 @@ impl<'a> Question<'a> {
             Question::Prepare { after, need, path } => put(out, need as u8, &[after], &[path]),
             Question::Read { space, block, count } => put(out, 3, &[space, block, count].map(u64::from), &[]),
             Question::Write { space, block, page } => put(out, 4, &[space, block].map(u64::from), &[page]),
+            Question::Topology => put(out, 5, &[], &[]),
         }
     }
 
@@ -195,6 +199,7 @@ impl<'a> Question<'a> {
                 block: fields.number()?,
                 page: fields.rest(),
             },
+            5 => Question::Topology,
             _ => return Err(Unreadable("a kind of question that does not exist")),
         })
     }
@@ -215,6 +220,8 @@ pub enum Answer<'a> {
     Log(u64),
     /// The pages; none after a write.
     Pages(&'a [u8]),
+    /// The cluster's instances, as JSON.
+    Topology(&'a [u8]),
     /// The system call is to fail with this `errno`.
     Failed(i32),
 }
@@ -229,6 +236,7 @@ impl<'a> Answer<'a> {
             Answer::Foreign => put(out, 3, &[], &[]),
             Answer::Pages(pages) => put(out, 4, &[], &[pages]),
             Answer::Log(end) => put(out, 6, &[end], &[]),
+            Answer::Topology(json) => put(out, 7, &[], &[json]),
             Answer::Failed(errno) => put(out, 5, &[errno.unsigned_abs().into()], &[]),
         }
     }
@@ -244,6 +252,7 @@ impl<'a> Answer<'a> {
             4 => Answer::Pages(fields.rest()),
             5 => Answer::Failed(fields.number()?),
             6 => Answer::Log(fields.number()?),
+            7 => Answer::Topology(fields.rest()),
             _ => return Err(Unreadable("a kind of answer that does not exist")),
         })
     }

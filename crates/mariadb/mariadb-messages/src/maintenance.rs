@@ -12,3 +12,5 @@ pub const SEPARATOR: char = '\0';
 pub const SUCCESS: char = '\x06';
 /// Ends a reply that is an error message.
 pub const FAILURE: char = '\x15';
+/// The view in the database `mysql` that stores the binlog retention period, if one was ever set.
+pub const RETENTION_VIEW: &str = "borealis_binlog_retention";

@@ -6,6 +6,7 @@ use std::io;
 
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR};
 
+use super::built_ins;
 use super::session::{Session, literal, request};
 use crate::config::{find_administrator, is_reserved};
 
@@ -36,18 +37,20 @@ pub fn set_password(session: &Session, password: &str) -> io::Result<bool> {
 /// Gives the account this password and every privilege, without any lock, expiry, TLS requirement or resource limit.
 pub fn restore(session: &Session, password: &str) -> io::Result<()> {
     let user = literal(administrator(session)?);
-    session
-        .run(&[&replacement(&user, ALL_PRIVILEGES, password), FLUSH])
-        .map(drop)
+    session.run(&[&replacement(&user, ALL_PRIVILEGES, password), FLUSH])?;
+    built_ins::restore(session);
+    Ok(())
 }
 
 /// A request that creates the account if it is missing, as it is after a dump of another server's `mysql` database was loaded.
+/// It restores the built-in objects, too.
 pub(crate) fn creation_request(password: &str) -> String {
     let creation = format!(
         "IF NOT EXISTS (SELECT 1 FROM mysql.global_priv WHERE user = @administrator) THEN {}; {FLUSH}; END IF",
         replacement("@administrator", ALL_PRIVILEGES, password)
     );
-    request(&[&find_administrator(), &creation])
+    let statements = [vec![find_administrator(), creation], built_ins::statements()].concat();
+    request(&Vec::from_iter(statements.iter().map(String::as_str)))
 }
 
 /// MariaDB chooses the account with the most specific host, even an anonymous one. So each host that would take precedence for a

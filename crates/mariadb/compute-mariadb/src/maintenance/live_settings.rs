@@ -14,6 +14,7 @@ use compute::files;
 use mariadb_messages::DATA;
 use server_user::impersonate;
 
+use super::built_ins;
 use super::session::{Session, literal};
 use crate::config::MemorySource;
 use crate::local::make_file;
@@ -105,6 +106,7 @@ impl LiveSettings {
             }
             self.refused.insert(name);
         }
+        built_ins::restore(&self.session);
         // As in PostgreSQL, a reload reads the certificate again, and keeps the old one after a failure.
         if let Err(error) = self.session.run(&["FLUSH NO_WRITE_TO_BINLOG SSL"]) {
             tracing::warn!(%error, "certificate.reload");

@@ -7,11 +7,9 @@ use std::io;
 use mariadb_messages::accounts::{ADMINISTRATOR, MASTER_PRIVILEGES, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
 
 use super::account::{ALL_PRIVILEGES, FLUSH, administrator, replacement};
+use super::built_ins::VERSION_ID;
 use super::session::{Session, literal};
 use crate::config::is_reserved;
-
-/// Without a version, MariaDB reads the bits of the privileges as those of 10.4.
-const VERSION_ID: u32 = 101_100;
 
 /// Whether the cluster has a restricted master user, and this user lacks `SUPER`.
 pub fn is_restricted(session: &Session, user: &str) -> io::Result<bool> {

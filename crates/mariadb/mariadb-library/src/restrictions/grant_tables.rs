@@ -12,7 +12,7 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong};
 use std::io;
 use std::sync::{LazyLock, PoisonError, RwLock};
 
-use mariadb_messages::accounts::{RENAMED_ADMINISTRATOR, WITHHELD_PRIVILEGES};
+use mariadb_messages::accounts::{RENAMED_ADMINISTRATOR, SYSTEM_ACCOUNT, WITHHELD_PRIVILEGES};
 
 use super::patches::replace_method;
 use super::session::Restricted;
@@ -43,8 +43,6 @@ const DATA_STATEMENTS: &[&CStr] = &[
     c"update",
     c"update_multi",
 ];
-/// The definer of MariaDB's own views.
-const SYSTEM_ACCOUNT: &str = "mariadb.sys";
 /// Where a table's `.frm` file has the length of its rows.
 const ROW_LENGTH_AT: usize = 16;
 const HOST_BYTES: usize = 3 * 255;

@@ -110,7 +110,7 @@ impl Group {
             .filter(|(name, _)| *name != GLOBAL_RPO && source_of(self.engine, name).is_none());
         let pairs = own.map(
             |(name, entry)| match (self.engine, name == TIME_ZONE.0, entry.value.as_str()) {
-                // MariaDB knows a zone by its name only after the time zone tables have been loaded.
+                // During an upgrade, an instance of an earlier release may not know any zone by its name.
                 (EngineName::Mariadb, true, "UTC") => (TIME_ZONE.1, "+00:00"),
                 (EngineName::Mariadb, true, zone) => (TIME_ZONE.1, zone),
                 (.., value) => (name.as_str(), value),

@@ -13,6 +13,7 @@ use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::SERVER;
 use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
+use compute_mariadb::time_zones::Zone;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::parallel_query;
@@ -135,7 +136,10 @@ impl ParameterRules for Rules {
     }
 
     fn objections(&self, parameters: &Parameters, scratch: &Path, _: &Path) -> Result<Vec<String>> {
-        let (output, log) = bootstrap(scratch, parameters, "")?;
+        // The trial runs without the library, which provides the named time zones.
+        let mut parameters = parameters.clone();
+        parameters.retain(|name, value| name != "default_time_zone" || Zone::find(value).is_none());
+        let (output, log) = bootstrap(scratch, &parameters, "")?;
         // The server only warns of a value that is out of range.
         let marker = if output.is_some() { "option '" } else { "[ERROR]" };
         let lines = log

@@ -1,0 +1,84 @@
+//! The system variables and the status table by which tools and drivers recognize Aurora's instances and their roles.
+//!
+//! Source: include/mysql/plugin.h of MariaDB 10.11.
+
+mod replica_status;
+
+use std::ffi::{CStr, CString, c_char, c_int, c_ulong, c_void};
+use std::os::unix::ffi::OsStrExt;
+use std::ptr::null_mut;
+
+use mariadb_messages::Setup;
+use mariadb_messages::maintenance::RETENTION_VIEW;
+
+use crate::plugins::{self, Plugin, Variable};
+use crate::protected_settings::innodb_variable;
+use crate::symbols::find;
+
+/// The version of Aurora MySQL that the AWS API reports by default.
+pub(crate) const VERSION: &CStr = c"3.08.2";
+/// `MYSQL_DAEMON_PLUGIN` and `MYSQL_INFORMATION_SCHEMA_PLUGIN`.
+const DAEMON: c_int = 3;
+const INFORMATION_SCHEMA: c_int = 4;
+/// `PLUGIN_VAR_STR`, `PLUGIN_VAR_READONLY` and `PLUGIN_VAR_NOCMDOPT`.
+const CONSTANT_TEXT: c_int = 0x5 | 0x200 | 0x800;
+
+/// `DECLARE_MYSQL_SYSVAR_BASIC`.
+#[repr(C)]
+struct BasicVariable<T> {
+    header: Variable,
+    comment: *const c_char,
+    check_and_update: [usize; 2],
+    value: *mut T,
+    default: T,
+}
+
+/// Must run before MariaDB's `main`.
+pub(crate) fn install(setup: &Setup) {
+    let name = CString::new(setup.folder.file_name().unwrap_or_default().as_bytes()).expect("a path has no zero byte");
+    let variables = vec![
+        constant(c"server_id", c"The name of this instance", name.into_raw()),
+        constant(c"version", c"The version of Aurora MySQL that Borealis stands in for", VERSION.as_ptr()),
+        null_mut(),
+    ];
+    // The descriptor of both kinds of plugins is the server's exact version.
+    // SAFETY: the descriptors of built-in plugins are constants that begin with their interface's version.
+    let version: &c_int = unsafe { &*(**plugins::csv_module()).info.cast() };
+    let mut identity = Plugin::new(DAEMON, version, c"aurora", c"The system variables of Aurora MySQL");
+    identity.variables = variables.leak().as_ptr();
+    let table = Plugin::new(INFORMATION_SCHEMA, version, c"REPLICA_HOST_STATUS", c"The instances of the cluster");
+    plugins::install(&[identity.with_init(suspend_binlog_expiry), table.with_init(replica_status::declare)]);
+    if setup.is_reader {
+        show_read_only();
+    }
+}
+
+fn constant(name: &'static CStr, comment: &'static CStr, text: *const c_char) -> *mut Variable {
+    let variable = BasicVariable {
+        header: Variable { flags: CONSTANT_TEXT, name: name.as_ptr() },
+        comment: comment.as_ptr(),
+        check_and_update: [0; 2],
+        value: Box::into_raw(Box::new(text)),
+        default: text,
+    };
+    Box::into_raw(Box::new(variable)).cast()
+}
+
+/// Gives `@@innodb_read_only` a value of its own. InnoDB itself stays writable, because a reader applies the binlog.
+fn show_read_only() {
+    // SAFETY: this variable is a Boolean in static, writable data, and the process has one thread.
+    let variable = unsafe { &mut *innodb_variable(c"read_only").cast::<BasicVariable<bool>>() };
+    (variable.value, variable.default) = (Box::into_raw(Box::new(true)), true);
+}
+
+/// MariaDB purges expired binlogs while it starts, which is before the instance process can apply a stored retention period.
+unsafe extern "C" fn suspend_binlog_expiry(_plugin: *mut c_void) -> c_int {
+    let view = CString::new(format!("./mysql/{RETENTION_VIEW}.frm")).expect("the path has no zero byte");
+    // SAFETY: the path is a C string. The variable has this type in mysqld.h, and no other thread uses it yet.
+    unsafe {
+        if libc::access(view.as_ptr(), libc::F_OK) == 0 {
+            find::<c_ulong>(c"binlog_expire_logs_seconds").write(0);
+        }
+    }
+    0
+}

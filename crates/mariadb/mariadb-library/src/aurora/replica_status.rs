@@ -1,0 +1,185 @@
+//! `information_schema.replica_host_status`, which has a row for each instance that the instance process knows of.
+//!
+//! Source: sql_i_s.h, sql_show.cc (`fill_schema_charsets`) of MariaDB 10.11.
+
+use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+
+use mariadb_messages::{Answer, Question};
+use serde_json::Value;
+
+use crate::instance::instance;
+use crate::symbols::{find, function};
+
+/// The offsets of `TABLE_LIST::table`, of `TABLE::field`, and of the virtual method `Field::store` that takes text.
+const TABLE_AT: u32 = 0x108;
+const FIELDS_AT: u32 = 0xa8;
+const STORE_AT: u8 = 0x60;
+/// The length of `fill_schema_charsets`, up to its first calls of that method.
+const MODEL_CODE_BYTES: usize = 320;
+/// `ER_UNKNOWN_ERROR`.
+const FAILED: c_uint = 1105;
+
+/// The handler of a type, and its length or precision.
+type ColumnType = (&'static CStr, c_uint);
+const TEXT: ColumnType = (c"type_handler_varchar", 100);
+const INTEGER: ColumnType = (c"type_handler_slonglong", 21);
+const DOUBLE: ColumnType = (c"type_handler_double", 22);
+const TIME: ColumnType = (c"type_handler_datetime", 6);
+const COLUMNS: [(&CStr, ColumnType); 9] = [
+    (c"SERVER_ID", TEXT),
+    (c"SESSION_ID", TEXT),
+    (c"READ_IOS", INTEGER),
+    (c"CPU", DOUBLE),
+    (c"DURABLE_LSN", INTEGER),
+    (c"LAST_UPDATE_TIMESTAMP", TIME),
+    (c"REPLICA_LAG_IN_MILLISECONDS", DOUBLE),
+    (c"IS_CURRENT", INTEGER),
+    (c"CURRENT_READ_LSN", INTEGER),
+];
+
+/// `ST_FIELD_INFO`.
+#[repr(C)]
+struct Column {
+    type_handler: *const c_void,
+    length: c_uint,
+    is_unsigned: c_uint,
+    enum_values: usize,
+    name: *const c_char,
+    name_bytes: usize,
+    nullability_old_name_and_open_method: [usize; 4],
+}
+
+/// The beginning of `ST_SCHEMA_TABLE`.
+#[repr(C)]
+struct SchemaTable {
+    name: *const c_char,
+    columns: *const Column,
+    reset: usize,
+    fill: Option<unsafe extern "C" fn(*mut c_void, *const u8, *const c_void) -> c_int>,
+}
+
+/// Initializes the plugin.
+///
+/// # Safety
+/// `table` must be the plugin's `ST_SCHEMA_TABLE`.
+pub(super) unsafe extern "C" fn declare(table: *mut c_void) -> c_int {
+    let column = |name: Option<&CStr>, (handler, length): ColumnType| Column {
+        type_handler: find(handler),
+        length,
+        is_unsigned: 0,
+        enum_values: 0,
+        name: name.map_or(std::ptr::null(), CStr::as_ptr),
+        name_bytes: name.map_or(0, CStr::count_bytes),
+        nullability_old_name_and_open_method: [0; 4],
+    };
+    let named = COLUMNS.iter().map(|(name, kind)| column(Some(name), *kind));
+    // SAFETY: see above.
+    let table = unsafe { &mut *table.cast::<SchemaTable>() };
+    table.columns = Vec::from_iter(named.chain([column(None, TEXT)])).leak().as_ptr();
+    table.fill = Some(fill);
+    0
+}
+
+unsafe extern "C" fn fill(session: *mut c_void, tables: *const u8, _condition: *const c_void) -> c_int {
+    if !has_known_layout() {
+        return fail(c"replica_host_status is not available with this release of MariaDB");
+    }
+    let Some(Value::Array(instances)) = instances() else {
+        return fail(c"The instance process has not reported the cluster's instances");
+    };
+    // SAFETY: the arguments are MariaDB's, and the layout is checked.
+    let is_stored = |instance| unsafe { store(session, member(tables, TABLE_AT), &row(session, instance)) };
+    c_int::from(!instances.iter().all(is_stored))
+}
+
+/// No interface fixes the offsets, so they must occur in a function of the server that fills such a table.
+fn has_known_layout() -> bool {
+    let model = find::<[u8; MODEL_CODE_BYTES]>(c"_Z20fill_schema_charsetsP3THDP10TABLE_LISTP4Item");
+    // SAFETY: the function lies amid readable code.
+    let code = unsafe { &*model };
+    let has = |bytes: &[u8]| code.windows(bytes.len()).any(|window| window == bytes);
+    // The last one is `call *STORE_AT(%rax)`.
+    has(&TABLE_AT.to_le_bytes()) && has(&FIELDS_AT.to_le_bytes()) && has(&[0xff, 0x50, STORE_AT])
+}
+
+fn instances() -> Option<Value> {
+    let topology = instance()?.ask(Question::Topology, |answer| match answer {
+        Answer::Topology(json) => serde_json::from_slice::<Value>(json).ok(),
+        _ => None,
+    });
+    Some(topology.ok()?.get_mut("participants")?.take())
+}
+
+/// # Safety
+/// `session` must be this thread's.
+unsafe fn row(session: *mut c_void, instance: &Value) -> [String; COLUMNS.len()] {
+    let number = |field: &str| instance[field].as_i64().unwrap_or(0);
+    let (session_id, lag_us) = match number("session") {
+        0 => ("MASTER_SESSION_ID".to_owned(), 0),
+        reader => (reader.to_string(), number("lag_us")),
+    };
+    [
+        instance["name"].as_str().unwrap_or_default().to_owned(),
+        session_id,
+        number("pages_read").to_string(),
+        format!("{}e-1", number("processor_permille")),
+        number("durable").to_string(),
+        // SAFETY: see above.
+        unsafe { local_time(session, number("heard_at_us")) },
+        format!("{lag_us}e-3"),
+        "1".to_owned(),
+        number("replayed").to_string(),
+    ]
+}
+
+/// Drivers compare the time with `NOW()`, so it is in the session's zone.
+///
+/// # Safety
+/// `session` must be this thread's.
+unsafe fn local_time(session: *mut c_void, unix_us: i64) -> String {
+    /// `MYSQL_TIME`.
+    #[repr(C)]
+    #[derive(Default)]
+    struct Time([c_uint; 6], [c_ulong; 2]);
+
+    let mut time = Time::default();
+    // SAFETY: the function has this type in service_thd_timezone.h.
+    unsafe {
+        let convert: unsafe extern "C" fn(*mut c_void, *mut Time, i64) = function(c"thd_gmt_sec_to_TIME");
+        convert(session, &raw mut time, unix_us / 1_000_000);
+    }
+    let [year, month, day, hour, minute, second] = time.0;
+    format!("{year}-{month}-{day} {hour}:{minute}:{second}.{:06}", unix_us % 1_000_000)
+}
+
+/// Returns whether the row was stored. Otherwise MariaDB has set the error.
+///
+/// # Safety
+/// `table` must be a `TABLE` of the known layout, with a field for each value.
+unsafe fn store(session: *mut c_void, table: *const u8, values: &[String]) -> bool {
+    type Store = unsafe extern "C" fn(*const u8, *const u8, usize, *const c_void) -> c_int;
+    // SAFETY: see above. The name of the last symbol encodes its type.
+    unsafe {
+        let fields: *const *const u8 = member(table, FIELDS_AT);
+        for (field, value) in std::slice::from_raw_parts(fields, values.len()).iter().zip(values) {
+            let store: Store = member(member(*field, 0), STORE_AT.into());
+            store(*field, value.as_ptr(), value.len(), find(c"my_charset_utf8mb3_general_ci"));
+        }
+        let write: unsafe extern "C" fn(*mut c_void, *const u8) -> bool =
+            function(c"_Z25schema_table_store_recordP3THDP5TABLE");
+        !write(session, table)
+    }
+}
+
+/// # Safety
+/// The object must have a member of this type at this offset.
+unsafe fn member<T>(object: *const u8, offset: u32) -> T {
+    // SAFETY: see above.
+    unsafe { object.add(offset as usize).cast::<T>().read() }
+}
+
+fn fail(message: &CStr) -> c_int {
+    // SAFETY: the function has this type in my_sys.h.
+    unsafe { function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(c"my_message")(FAILED, message.as_ptr(), 0) };
+    1
+}

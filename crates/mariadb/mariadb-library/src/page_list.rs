@@ -1,0 +1,68 @@
+//! Keeps `ib_buffer_pool`, InnoDB's list of cached pages, in the volume, so that the next server on any host preloads them.
+//!
+//! InnoDB opens the list as a stream, whose system calls would bypass the library.
+//!
+//! Source: buf0dump.cc of MariaDB 10.11.
+
+use std::ffi::{CStr, OsStr, c_char, c_int, c_void};
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::ptr::null_mut;
+
+use libc::FILE;
+use mariadb_messages::Need;
+
+use crate::calls::{self, errno_of, told};
+use crate::paths::within;
+
+const LIST: &[u8] = b"ib_buffer_pool";
+/// InnoDB writes this file, and then renames it.
+const NEXT_LIST: &[u8] = b"ib_buffer_pool.incomplete";
+
+/// `cookie_io_functions_t`.
+#[repr(C)]
+struct StreamFunctions {
+    read: usize,
+    write: unsafe extern "C" fn(*mut c_void, *const u8, usize) -> isize,
+    seek: usize,
+    close: unsafe extern "C" fn(*mut c_void) -> c_int,
+}
+
+unsafe extern "C" {
+    fn fopencookie(cookie: *mut c_void, mode: *const c_char, functions: StreamFunctions) -> *mut FILE;
+}
+
+/// Opens the list as `fopen` does. The result is `None` for any other file.
+///
+/// # Safety
+/// Both arguments must be C strings.
+pub(crate) unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*mut FILE> {
+    // SAFETY: see above. The stream owns the boxed file until it calls `close`.
+    unsafe {
+        let (instance, name) = within(libc::AT_FDCWD, path)?;
+        let opened = match (name.as_slice(), mode.read().cast_unsigned()) {
+            (LIST, b'r') => instance.prepare(LIST, Need::Bytes).map(|_| calls::fopen64(path, mode)),
+            (NEXT_LIST, b'w') => {
+                let file = File::create(OsStr::from_bytes(CStr::from_ptr(path).to_bytes()));
+                let functions = StreamFunctions { read: 0, write, seek: 0, close };
+                file.map(|file| fopencookie(Box::into_raw(Box::new(file)).cast(), mode, functions))
+                    .map_err(|error| errno_of(&error))
+            }
+            _ => return None,
+        };
+        Some(told(opened, null_mut()))
+    }
+}
+
+unsafe extern "C" fn write(file: *mut c_void, bytes: *const u8, count: usize) -> isize {
+    // SAFETY: the stream passes the file from `open`, and its own buffer.
+    let written = unsafe { (*file.cast::<File>()).write_all(std::slice::from_raw_parts(bytes, count)) };
+    told(written.map(|()| count.cast_signed()).map_err(|error| errno_of(&error)), 0)
+}
+
+unsafe extern "C" fn close(file: *mut c_void) -> c_int {
+    // SAFETY: the stream passes the file from `open`, for the last time.
+    drop(unsafe { Box::from_raw(file.cast::<File>()) });
+    0
+}
