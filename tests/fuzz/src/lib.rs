@@ -10,6 +10,7 @@
 
 mod audit;
 mod aws;
+mod dump;
 mod envelope;
 mod iam_token;
 mod imported_file;
@@ -77,6 +78,7 @@ pub const TARGETS: &[Target] = &[
     target_of("archive-object", objects::object),
     target_of("archive-encrypted", objects::encrypted),
     target_of("imported-file", imported_file::decode),
+    target_of("sql-dump", dump::read),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-messages", innodb::messages),

@@ -17,6 +17,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("encryption", &["units"]),
     ("pg-wal", &["units", "engine"]),
     ("pg-redo", &["units", "engine", "pg-wal"]),
+    ("sql-dump", &[]),
     ("innodb-log", &[]),
     ("innodb-redo", &["units", "engine", "innodb-log"]),
     ("mariadb-messages", &[]),
@@ -237,6 +238,7 @@ const SHELLS: &[(&str, &[&str])] = &[
     (
         "operations",
         &[
+            "sql-client",
             "global-state",
             "control-api",
             "planner",

@@ -61,6 +61,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "backup",
             "snapshot",
             "restore",
+            "import",
             "wal",
         ],
     ),

@@ -225,6 +225,8 @@ enum Command {
     Backup(command::backup::BackupArguments),
     /// Create a cluster from a backup or a snapshot (point-in-time restore).
     Restore(command::restore::RestoreArguments),
+    /// Load a dump of MySQL, Aurora MySQL or MariaDB into a MariaDB cluster.
+    Import(command::import::ImportArguments),
     /// Create, list, copy, share and export snapshots.
     #[command(after_help = command::snapshot::HELP)]
     Snapshot {
@@ -351,6 +353,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Cluster { what } => command::cluster::run(&session, what),
         Command::Backup(arguments) => command::backup::run(&session, arguments),
         Command::Restore(arguments) => command::restore::run(&session, arguments),
+        Command::Import(arguments) => command::import::run(&session, arguments),
         Command::Snapshot { what } => command::snapshot::run(&session, what),
         Command::Settings { what } => command::settings::run(&session, what),
         Command::Reader { what } => command::reader::run(&session, what),

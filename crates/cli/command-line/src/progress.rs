@@ -37,12 +37,23 @@ impl Progress {
             return String::new();
         }
         self.shown_at = Some(now);
-        let done_bytes = done_bytes.min(total_bytes);
-        let amounts = format!("{label} {} of {}", ByteCount(done_bytes), ByteCount(total_bytes));
+        let has_total = total_bytes != 0 || done_bytes == 0;
+        let done_bytes = if has_total {
+            done_bytes.min(total_bytes)
+        } else {
+            done_bytes
+        };
+        let mut amounts = format!("{label} {}", ByteCount(done_bytes));
+        if has_total {
+            amounts += &format!(" of {}", ByteCount(total_bytes));
+        }
         if !self.is_terminal {
             return format!("{amounts}\n");
         }
         self.is_bar_visible = true;
+        if !has_total {
+            return format!("{ERASE_LINE}{amounts}");
+        }
         let percent = (u128::from(done_bytes) * 100).checked_div(total_bytes.into());
         let percent = percent.and_then(|percent| usize::try_from(percent).ok()).unwrap_or(100);
         let bar = "#".repeat(percent * BAR_COLUMNS / 100);

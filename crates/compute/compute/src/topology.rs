@@ -150,7 +150,7 @@ impl Topology {
     }
 
     /// What an engine's SQL functions make their rows of.
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let row = |Participant {
                        name,
                        session,

@@ -25,6 +25,8 @@ pub enum Feature {
     SnapshotExport,
     /// A record of the settings with which the server last started.
     SettingsHistory,
+    /// The import of a dump of MySQL or MariaDB.
+    DumpImport,
 }
 
 /// The constant properties of an engine.
@@ -78,7 +80,11 @@ static POSTGRESQL: Facts = Facts {
     shuts_down_for_failover: false,
     promotes_readers: true,
     default_readers_count: 1,
-    lacks: &[],
+    lacks: &[(
+        Feature::DumpImport,
+        "which cannot import a dump of MySQL or MariaDB",
+        "load a dump of PostgreSQL with `borealis psql -f FILE` or pg_restore; `borealis cluster create NAME --engine mariadb` creates a MariaDB cluster",
+    )],
 };
 
 static MARIADB: Facts = Facts {

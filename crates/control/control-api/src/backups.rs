@@ -3,6 +3,7 @@
 mod continuous;
 mod default_store;
 mod exports;
+mod imports;
 mod report;
 mod snapshots;
 mod store;
@@ -10,6 +11,7 @@ mod store;
 pub use continuous::*;
 pub use default_store::*;
 pub use exports::*;
+pub use imports::*;
 pub use report::*;
 pub use snapshots::*;
 pub use store::*;
@@ -35,5 +37,7 @@ operations! {
         Change ShareSnapshot -> SnapshotShared;
         Change ExportSnapshot -> SnapshotExported;
         Change ExportWal -> WalExported;
+        Query InspectDump -> DumpReport;
+        Change ImportDump -> DumpReport;
     }
 }

@@ -18,7 +18,7 @@ pub enum Notice {
         label: String,
         /// The bytes that are done.
         done_bytes: u64,
-        /// The bytes of the whole step.
+        /// The bytes of the whole step, or zero for a stream of unknown length.
         total_bytes: u64,
     },
 }

@@ -2,6 +2,7 @@
 
 mod continuous;
 mod default_store;
+mod import;
 mod pruning;
 mod psql;
 mod repository;
@@ -39,5 +40,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: BackupRequest) -> Result<
         BackupRequest::ShareSnapshot(request) => context.change(*request),
         BackupRequest::ExportSnapshot(request) => context.change(*request),
         BackupRequest::ExportWal(request) => context.change(*request),
+        BackupRequest::InspectDump(request) => context.query(*request),
+        BackupRequest::ImportDump(request) => context.change(*request),
     })
 }

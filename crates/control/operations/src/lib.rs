@@ -1,6 +1,6 @@
 //! Carries out the typed operations of the control plane, in the process of the front end that calls them.
 //!
-//! Invariant: nothing here prints, prompts or reads standard input. Progress goes to the caller's observer.
+//! Invariant: nothing here prints or prompts, and only an import that asks for it reads standard input. Progress goes to the caller's observer.
 
 mod access;
 mod audit;

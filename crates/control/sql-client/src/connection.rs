@@ -34,8 +34,6 @@ struct CancellationState {
 impl Connection {
     /// Logs in. If that fails, the error is a [`SqlError`].
     pub fn open(layout: &Layout, login: &Login, cancellation: Cancellation) -> anyhow::Result<Connection> {
-        require!(Hosts::load(layout)?.is_none_or(|hosts| hosts.runs_proxies()), Unsupported, "this host serves no endpoints";
-            "send the request to a host with the role endpoint");
         require!(
             !login
                 .database
@@ -45,9 +43,7 @@ impl Connection {
             InvalidArgument,
             "the name of a user or a database cannot contain a null character"
         );
-        let Cluster { engine, port, .. } = Cluster::load(layout)?;
-        daemon::refuse_unknown_listener(layout, port)?;
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let (engine, address) = endpoint(layout)?;
         let driver: Box<dyn Driver> = match engine {
             EngineName::Postgresql => Box::new(postgresql::Session::open(address, login)?),
             EngineName::Mariadb => Box::new(mariadb::Session::open(address, login)?),
@@ -113,4 +109,14 @@ impl Cancellation {
     fn state(&self) -> MutexGuard<'_, CancellationState> {
         self.0.lock().expect("no holder of the lock has panicked")
     }
+}
+
+/// The cluster's engine, and its endpoint on this host, at which no other program listens.
+pub(crate) fn endpoint(layout: &Layout) -> anyhow::Result<(EngineName, SocketAddr)> {
+    require!(Hosts::load(layout)?.is_none_or(|hosts| hosts.runs_proxies()), Unsupported, "this host serves no endpoints";
+        "send the request to a host with the role endpoint");
+    let Cluster { engine, port, .. } = Cluster::load(layout)?;
+    daemon::refuse_unknown_listener(layout, port)?;
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    Ok((engine, address))
 }

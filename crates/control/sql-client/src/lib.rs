@@ -10,8 +10,10 @@ mod driver;
 mod mariadb;
 mod placeholders;
 mod postgresql;
+mod script;
 mod values;
 
 pub use connection::{Cancellation, Connection};
 pub use driver::{Login, ResultOptions, SqlError};
+pub use script::{Outcome, ScriptError, ScriptSession};
 pub use values::{Column, Parameter, ResultSet, SqlType, Value};

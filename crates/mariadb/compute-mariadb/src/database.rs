@@ -17,6 +17,7 @@ use compute::socket::listen;
 use compute::status::Role;
 use compute::system::now_us;
 use compute::task::Task;
+use compute::topology::Topology;
 use compute::{Ended, broken, lease};
 use innodb_log::LogFile;
 use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
@@ -57,6 +58,7 @@ const SETTINGS_POLL: Duration = Duration::from_millis(200);
 pub(crate) struct MariaDb {
     config: Config,
     limits: Limits,
+    topology: Rc<Topology>,
     /// The text of the settings that were checked last,
     checked: RefCell<Option<Result<Vec<u8>, String>>>,
     /// and what it says.
@@ -96,6 +98,7 @@ impl MariaDb {
             is_binlog_due: Rc::default(),
             config,
             limits: instance.limits.clone(),
+            topology: instance.topology.clone(),
             checked: RefCell::default(),
             settings: RefCell::default(),
             program: Cell::default(),
@@ -145,6 +148,7 @@ impl MariaDb {
         let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
         let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY))?);
         let answerer = Answerer {
+            topology: self.topology.clone(),
             source,
             local,
             changed,

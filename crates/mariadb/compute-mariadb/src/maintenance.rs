@@ -4,13 +4,13 @@ pub mod account;
 pub(crate) mod activity;
 pub(crate) mod buffer_pool;
 mod built_ins;
-mod procedures;
-mod retention;
-pub(crate) mod upkeep;
 mod live_settings;
 pub mod master_user;
+mod procedures;
+mod retention;
 pub mod rotation;
 mod session;
+pub(crate) mod upkeep;
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;

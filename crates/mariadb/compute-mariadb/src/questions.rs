@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use compute::pages::PageSource;
 use compute::socket::{QuietStream, accept};
+use compute::topology::Topology;
 use innodb_log::PageId;
 use innodb_redo::FileId;
 use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Question, split_frame};
@@ -24,6 +25,7 @@ use crate::reserve::Reserve;
 
 /// What the answers come from.
 pub(crate) struct Answerer {
+    pub(crate) topology: Rc<Topology>,
     pub(crate) source: Rc<PageSource>,
     pub(crate) local: Local,
     /// Set on a reader.
@@ -102,6 +104,7 @@ impl Answerer {
                 [page] => Answer::Pages(page).encode(out),
                 pages => Answer::Pages(&pages.iter().map(|page| page.bytes()).collect::<Vec<_>>().concat()).encode(out),
             },
+            (_, Question::Topology) => Answer::Topology(self.topology.to_json().as_bytes()).encode(out),
             (None, Question::Write { space, block, page }) => {
                 let made = read(space, block, 1).await?;
                 let made = made[0].bytes().try_into().map_err(io::Error::other)?;

@@ -3,20 +3,19 @@
 //! Source: include/mysql/plugin.h of MariaDB 10.11.
 
 mod replica_status;
+mod version;
 
 use std::ffi::{CStr, CString, c_char, c_int, c_ulong, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::null_mut;
 
-use mariadb_messages::Setup;
 use mariadb_messages::maintenance::RETENTION_VIEW;
+use mariadb_messages::{Role, Setup};
 
 use crate::plugins::{self, Plugin, Variable};
 use crate::protected_settings::innodb_variable;
 use crate::symbols::find;
 
-/// The version of Aurora MySQL that the AWS API reports by default.
-pub(crate) const VERSION: &CStr = c"3.08.2";
 /// `MYSQL_DAEMON_PLUGIN` and `MYSQL_INFORMATION_SCHEMA_PLUGIN`.
 const DAEMON: c_int = 3;
 const INFORMATION_SCHEMA: c_int = 4;
@@ -38,24 +37,40 @@ pub(crate) fn install(setup: &Setup) {
     let name = CString::new(setup.folder.file_name().unwrap_or_default().as_bytes()).expect("a path has no zero byte");
     let variables = vec![
         constant(c"server_id", c"The name of this instance", name.into_raw()),
-        constant(c"version", c"The version of Aurora MySQL that Borealis stands in for", VERSION.as_ptr()),
+        constant(
+            c"version",
+            c"The version of Aurora MySQL that Borealis stands in for",
+            version::VERSION.as_ptr(),
+        ),
         null_mut(),
     ];
-    // The descriptor of both kinds of plugins is the server's exact version.
+    // The interface version of these kinds of plugins, as of a storage engine, is that of the server.
     // SAFETY: the descriptors of built-in plugins are constants that begin with their interface's version.
     let version: &c_int = unsafe { &*(**plugins::csv_module()).info.cast() };
     let mut identity = Plugin::new(DAEMON, version, c"aurora", c"The system variables of Aurora MySQL");
     identity.variables = variables.leak().as_ptr();
-    let table = Plugin::new(INFORMATION_SCHEMA, version, c"REPLICA_HOST_STATUS", c"The instances of the cluster");
-    plugins::install(&[identity.with_init(suspend_binlog_expiry), table.with_init(replica_status::declare)]);
-    if setup.is_reader {
+    let table = Plugin::new(
+        INFORMATION_SCHEMA,
+        version,
+        c"REPLICA_HOST_STATUS",
+        c"The instances of the cluster",
+    );
+    plugins::install(&[
+        identity.with_init(suspend_binlog_expiry),
+        table.with_init(replica_status::declare),
+        version::plugin(*version),
+    ]);
+    if setup.role == Role::Reader {
         show_read_only();
     }
 }
 
 fn constant(name: &'static CStr, comment: &'static CStr, text: *const c_char) -> *mut Variable {
     let variable = BasicVariable {
-        header: Variable { flags: CONSTANT_TEXT, name: name.as_ptr() },
+        header: Variable {
+            flags: CONSTANT_TEXT,
+            name: name.as_ptr(),
+        },
         comment: comment.as_ptr(),
         check_and_update: [0; 2],
         value: Box::into_raw(Box::new(text)),

@@ -162,7 +162,7 @@ impl Instance {
             Answer::Plain => Some(Answer::Plain),
             Answer::Foreign => Some(Answer::Foreign),
             Answer::Log(end) => Some(Answer::Log(end)),
-            Answer::Pages(_) | Answer::Failed(_) => None,
+            Answer::Pages(_) | Answer::Topology(_) | Answer::Failed(_) => None,
         })
     }
 

@@ -15,8 +15,8 @@ unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut F
     // SAFETY: the arguments are the caller's, and both are strings.
     unsafe {
         if let Some(list) = page_list::open(path, mode) {
- return list;
-}
+            return list;
+        }
         let file = calls::fopen64(path, mode);
         let is_denied = file.is_null() && *libc::__errno_location() == libc::EACCES;
         match is_denied && [c"r", c"rb"].contains(&CStr::from_ptr(mode)) {

@@ -63,7 +63,9 @@ pub(crate) fn serve(listener: &UnixListener) {
 /// Runs the request that the instance has left in its folder. It needs a thread that is not MariaDB's.
 pub(crate) fn run_first_request(folder: &Path) {
     if let Err(error) = std::fs::read(folder.join(FIRST_REQUEST)).and_then(|request| run(&request)) {
-        calls::complain(format_args!("the administrator's account or a built-in object was not checked: {error}"));
+        calls::complain(format_args!(
+            "the administrator's account or a built-in object was not checked: {error}"
+        ));
     }
     // Both files contain the administrator's password.
     for path in [FIRST_REQUEST, INIT_FILE].map(|name| folder.join(name)) {

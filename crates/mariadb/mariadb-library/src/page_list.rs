@@ -45,7 +45,12 @@ pub(crate) unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*m
             (LIST, b'r') => instance.prepare(LIST, Need::Bytes).map(|_| calls::fopen64(path, mode)),
             (NEXT_LIST, b'w') => {
                 let file = File::create(OsStr::from_bytes(CStr::from_ptr(path).to_bytes()));
-                let functions = StreamFunctions { read: 0, write, seek: 0, close };
+                let functions = StreamFunctions {
+                    read: 0,
+                    write,
+                    seek: 0,
+                    close,
+                };
                 file.map(|file| fopencookie(Box::into_raw(Box::new(file)).cast(), mode, functions))
                     .map_err(|error| errno_of(&error))
             }
@@ -58,7 +63,10 @@ pub(crate) unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*m
 unsafe extern "C" fn write(file: *mut c_void, bytes: *const u8, count: usize) -> isize {
     // SAFETY: the stream passes the file from `open`, and its own buffer.
     let written = unsafe { (*file.cast::<File>()).write_all(std::slice::from_raw_parts(bytes, count)) };
-    told(written.map(|()| count.cast_signed()).map_err(|error| errno_of(&error)), 0)
+    told(
+        written.map(|()| count.cast_signed()).map_err(|error| errno_of(&error)),
+        0,
+    )
 }
 
 unsafe extern "C" fn close(file: *mut c_void) -> c_int {

@@ -140,7 +140,7 @@ pub(crate) fn install(plugins: &[Plugin]) {
 
 /// The place of the CSV engine's module.
 pub(crate) fn csv_module() -> *mut *mut Plugin {
-built_in(c"CSV").unwrap_or_else(|| calls::end("this MariaDB has no built-in CSV engine"))
+    built_in(c"CSV").unwrap_or_else(|| calls::end("this MariaDB has no built-in CSV engine"))
 }
 
 /// The place of the built-in module whose first plugin has this name.

@@ -31,7 +31,10 @@ pub(crate) fn innodb_variable(name: &CStr) -> *mut Variable {
     // C++ initializer has no name.
     let found = unsafe {
         let variables = built_in(c"InnoDB").map(|innodb| entries((**innodb).variables));
-        variables.into_iter().flatten().find(|variable| is_named((**variable).name, name))
+        variables
+            .into_iter()
+            .flatten()
+            .find(|variable| is_named((**variable).name, name))
     };
     found.unwrap_or_else(|| calls::end(format_args!("this MariaDB has no InnoDB setting {name:?}")))
 }

@@ -59,7 +59,9 @@ pub(crate) fn install() {
     // SAFETY: the process has one thread, and the symbol's name encodes the type `Find`.
     match unsafe { wrap_function::<Find>(c"_Z10my_tz_findP3THDPK6String", find_zone) } {
         Ok(stock) => _ = STOCK.get_or_init(|| stock),
-        Err(error) => calls::complain(format_args!("named time zones need the tables mysql.time_zone*: {error}")),
+        Err(error) => calls::complain(format_args!(
+            "named time zones need the tables mysql.time_zone*: {error}"
+        )),
     }
 }
 

@@ -47,10 +47,18 @@ impl Zone {
         let (mut ranges, mut covered) = (Vec::<LocalRange>::new(), i64::MIN);
         for (&(start, offset), end) in self.periods.iter().zip(ends.chain([LAST_SECOND + 1])) {
             if let Some(&before) = ranges.last().filter(|_| covered < start + offset) {
-                ranges.push(LocalRange { start: covered, is_gap: true, ..before });
+                ranges.push(LocalRange {
+                    start: covered,
+                    is_gap: true,
+                    ..before
+                });
             }
             if covered < end + offset {
-                ranges.push(LocalRange { start: covered.max(start + offset), offset, is_gap: false });
+                ranges.push(LocalRange {
+                    start: covered.max(start + offset),
+                    offset,
+                    is_gap: false,
+                });
                 covered = end + offset;
             }
         }
@@ -64,17 +72,31 @@ mod tests {
 
     #[test]
     fn skipped_times_are_a_gap_and_repeated_times_have_their_earlier_offset() {
-        let zone = Zone { name: String::new(), periods: vec![(0, 10), (100, 20), (200, 10)] };
+        let zone = Zone {
+            name: String::new(),
+            periods: vec![(0, 10), (100, 20), (200, 10)],
+        };
         let (ranges, last) = zone.local_ranges();
         let ranges = Vec::from_iter(ranges.iter().map(|range| (range.start, range.offset, range.is_gap)));
-        assert_eq!(ranges, [(10, 10, false), (110, 10, true), (120, 20, false), (220, 10, false)]);
+        assert_eq!(
+            ranges,
+            [(10, 10, false), (110, 10, true), (120, 20, false), (220, 10, false)]
+        );
         assert_eq!(last, LAST_SECOND + 10);
     }
 
     #[test]
     fn a_name_is_no_path() {
         assert_eq!(Zone::find("europe/berlin").unwrap().name, "Europe/Berlin");
-        for name in ["", "Europe", "../zoneinfo/UTC", "/usr/share/zoneinfo/UTC", "zone.tab", "right/UTC", "Etc/Unknown"] {
+        for name in [
+            "",
+            "Europe",
+            "../zoneinfo/UTC",
+            "/usr/share/zoneinfo/UTC",
+            "zone.tab",
+            "right/UTC",
+            "Etc/Unknown",
+        ] {
             assert!(Zone::find(name).is_none(), "{name}");
         }
     }

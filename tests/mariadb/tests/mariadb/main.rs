@@ -5,6 +5,7 @@ mod commands;
 mod encryption;
 mod faults;
 mod isolation;
+mod moving_in;
 mod operations;
 mod pages;
 mod password_rotation;

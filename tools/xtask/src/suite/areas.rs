@@ -25,7 +25,7 @@ const AREAS: &[Area] = &[
     Area::new("integrations", "model-gateway service-messages"),
     Area::new(
         "mariadb",
-        "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages",
+        "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages sql-dump",
     ),
     Area::new("network", "pg-session proxy"),
     Area::new("operations", "borealis command-line packaging pg-settings telemetry"),

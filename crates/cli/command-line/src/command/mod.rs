@@ -22,6 +22,7 @@ pub mod events;
 pub mod function;
 pub mod global;
 pub mod host;
+pub mod import;
 pub mod insights;
 pub mod join;
 pub mod key;

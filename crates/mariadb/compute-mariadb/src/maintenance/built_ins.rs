@@ -1,6 +1,6 @@
 //! What Borealis keeps in the database `mysql` of every server. A start, a reload and a password reset restore what is missing.
 //!
-//! Invariant: the statements write rows directly, only if they differ, and never to the binlog.
+//! Invariant: the statements write rows directly, and only if they are missing or outdated.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -28,8 +28,9 @@ pub(super) fn statements() -> Vec<String> {
 
 /// Runs them. A failure is only logged, because a damaged system table must not prevent a reload or a password reset.
 pub(super) fn restore(session: &Session) {
-    let restored = session.run(&Vec::from_iter(statements().iter().map(String::as_str)));
-    if let Err(error) = restored {
+    // A reader gets the writer's rows.
+    let on_writer = format!("IF NOT @@innodb_read_only THEN {}; END IF", statements().join("; "));
+    if let Err(error) = session.run(&[&on_writer]) {
         tracing::warn!(%error, "built_ins.restore: the procedures mysql.rds_* may be missing");
     }
 }

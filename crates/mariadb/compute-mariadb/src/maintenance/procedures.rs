@@ -34,13 +34,19 @@ impl Procedure {
     }
 
     fn on_writer(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
-        let guard = refusal("@@innodb_read_only", "This instance is a reader. Call the procedure on the writer.");
+        let guard = refusal(
+            "@@innodb_read_only",
+            "This instance is a reader. Call the procedure on the writer.",
+        );
         Procedure::new(name, parameters, &[&[guard.as_str()], statements].concat())
     }
 
     /// The caller's session must not direct it to a named connection, which the administrator has made.
     fn of_replication(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
-        let guard = refusal("LENGTH(@@default_master_connection)", "default_master_connection must be empty.");
+        let guard = refusal(
+            "LENGTH(@@default_master_connection)",
+            "default_master_connection must be empty.",
+        );
         Procedure::on_writer(name, parameters, &[&[guard.as_str()], statements].concat())
     }
 }
@@ -72,7 +78,11 @@ pub(super) fn all() -> Vec<Procedure> {
                 "'MASTER_USE_GTID = no, MASTER_LOG_FILE = ', QUOTE(log_file), ', MASTER_LOG_POS = ', log_position",
                 &[],
             ),
-            Procedure::of_replication(&format!("reset_external_{word}"), "", &["STOP SLAVE", "RESET SLAVE ALL"]),
+            Procedure::of_replication(
+                &format!("reset_external_{word}"),
+                "",
+                &["STOP SLAVE", "RESET SLAVE ALL"],
+            ),
         ]);
     }
     all
@@ -87,13 +97,19 @@ fn kill(name: &str, what: &str) -> Procedure {
         "EXISTS (SELECT 1 FROM information_schema.processlist WHERE id = thread_id \
          AND user IN ('system user', 'event_scheduler', '{RENAMED_ADMINISTRATOR}'))"
     );
-    let guard = refusal(&is_protected, "The threads of the server and of rdsadmin cannot be killed.");
+    let guard = refusal(
+        &is_protected,
+        "The threads of the server and of rdsadmin cannot be killed.",
+    );
     Procedure::new(name, "thread_id bigint", &[&guard, &format!("KILL {what} thread_id")])
 }
 
 fn set_configuration() -> Procedure {
     let statements: [&str; _] = [
-        &refusal(&format!("NOT (name <=> '{RETENTION}')"), &format!("The only setting is ''{RETENTION}''.")),
+        &refusal(
+            &format!("NOT (name <=> '{RETENTION}')"),
+            &format!("The only setting is ''{RETENTION}''."),
+        ),
         &refusal(
             &format!("value NOT BETWEEN 1 AND {RETENTION_HOURS_MAX}"),
             &format!("The value must be NULL, or from 1 to {RETENTION_HOURS_MAX}."),
@@ -117,7 +133,7 @@ fn show_configuration() -> Procedure {
     Procedure::new("show_configuration", "", &statements)
 }
 
-/// The caller's temporary tables would take the place of those with the same names. Replicas have their own logs.
+/// The caller's temporary tables would take the place of those with the same names.
 fn rotate(log: &str) -> Procedure {
     let (next, backup) = (format!("{log}_next"), format!("{log}_backup"));
     let statements = [
@@ -126,7 +142,7 @@ fn rotate(log: &str) -> Procedure {
         format!("DROP TABLE IF EXISTS {backup}"),
         format!("RENAME TABLE {log} TO {backup}, {next} TO {log}"),
     ];
-    let statements = statements.map(|statement| format!("SET STATEMENT sql_log_bin = 0, sql_notes = 0 FOR {statement}"));
+    let statements = statements.map(|statement| format!("SET STATEMENT sql_notes = 0 FOR {statement}"));
     Procedure::on_writer(&format!("rotate_{log}"), "", &statements.each_ref().map(String::as_str))
 }
 
@@ -137,7 +153,12 @@ fn skip_error() -> Procedure {
          WHERE command IN ('Slave_IO', 'Slave_SQL')) <=> 'Slave_IO')",
         "Replication has not stopped with an error, so nothing was skipped.",
     );
-    let statements = [&guard, "STOP SLAVE", "SET GLOBAL sql_slave_skip_counter = 1", "START SLAVE"];
+    let statements = [
+        &guard,
+        "STOP SLAVE",
+        "SET GLOBAL sql_slave_skip_counter = 1",
+        "START SLAVE",
+    ];
     Procedure::of_replication("skip_repl_error", "", &statements)
 }
 

@@ -17,7 +17,9 @@ pub(super) fn if_stored(statement: impl FnOnce(&str) -> String) -> String {
 
 /// A statement that applies the period. If that is null, it applies the expression `seconds`.
 pub(super) fn application(seconds: &str) -> String {
-    if_stored(|hours| format!("SET GLOBAL binlog_expire_logs_seconds = CAST(IFNULL(3600 * {hours}, {seconds}) AS UNSIGNED)"))
+    if_stored(|hours| {
+        format!("SET GLOBAL binlog_expire_logs_seconds = CAST(IFNULL(3600 * {hours}, {seconds}) AS UNSIGNED)")
+    })
 }
 
 /// The expiry that these lines `--name[=value]` set.
@@ -40,6 +42,9 @@ mod tests {
     #[test]
     fn the_last_of_both_options_is_the_configured_expiry() {
         assert_eq!(configured_seconds("--log_bin\n"), 0);
-        assert_eq!(configured_seconds("--binlog_expire_logs_seconds=9\n--expire-logs-days=0.5\n"), 43_200);
+        assert_eq!(
+            configured_seconds("--binlog_expire_logs_seconds=9\n--expire-logs-days=0.5\n"),
+            43_200
+        );
     }
 }

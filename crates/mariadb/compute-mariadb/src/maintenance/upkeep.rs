@@ -41,7 +41,12 @@ pub(crate) async fn run(folder: &Path) -> Infallible {
 fn attend(folder: &Path, mut saved_at_pages: u64) -> io::Result<u64> {
     let session = Session::of(folder);
     let rows = session.run(&[STATUS])?;
-    let text = |name: &str| rows.iter().find_map(|row| row.strip_prefix(name)).unwrap_or_default().trim();
+    let text = |name: &str| {
+        rows.iter()
+            .find_map(|row| row.strip_prefix(name))
+            .unwrap_or_default()
+            .trim()
+    };
     let count = |name| text(name).parse::<u64>().map_err(io::Error::other);
     let entered = count("Innodb_pages_read")?.saturating_add(count("Innodb_pages_created")?);
     // The counters of a new server start at zero.
@@ -55,6 +60,8 @@ fn attend(folder: &Path, mut saved_at_pages: u64) -> io::Result<u64> {
         saved_at_pages = entered;
     }
     let options = impersonate(|| std::fs::read_to_string(folder.join(APPLIED_OPTIONS)))?;
-    session.run(&[&retention::application(&retention::configured_seconds(&options).to_string())])?;
+    session.run(&[&retention::application(
+        &retention::configured_seconds(&options).to_string(),
+    )])?;
     Ok(saved_at_pages)
 }

@@ -149,7 +149,10 @@ unsafe fn local_time(session: *mut c_void, unix_us: i64) -> String {
         convert(session, &raw mut time, unix_us / 1_000_000);
     }
     let [year, month, day, hour, minute, second] = time.0;
-    format!("{year}-{month}-{day} {hour}:{minute}:{second}.{:06}", unix_us % 1_000_000)
+    format!(
+        "{year}-{month}-{day} {hour}:{minute}:{second}.{:06}",
+        unix_us % 1_000_000
+    )
 }
 
 /// Returns whether the row was stored. Otherwise MariaDB has set the error.
@@ -163,7 +166,12 @@ unsafe fn store(session: *mut c_void, table: *const u8, values: &[String]) -> bo
         let fields: *const *const u8 = member(table, FIELDS_AT);
         for (field, value) in std::slice::from_raw_parts(fields, values.len()).iter().zip(values) {
             let store: Store = member(member(*field, 0), STORE_AT.into());
-            store(*field, value.as_ptr(), value.len(), find(c"my_charset_utf8mb3_general_ci"));
+            store(
+                *field,
+                value.as_ptr(),
+                value.len(),
+                find(c"my_charset_utf8mb3_general_ci"),
+            );
         }
         let write: unsafe extern "C" fn(*mut c_void, *const u8) -> bool =
             function(c"_Z25schema_table_store_recordP3THDP5TABLE");
@@ -180,6 +188,8 @@ unsafe fn member<T>(object: *const u8, offset: u32) -> T {
 
 fn fail(message: &CStr) -> c_int {
     // SAFETY: the function has this type in my_sys.h.
-    unsafe { function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(c"my_message")(FAILED, message.as_ptr(), 0) };
+    unsafe {
+        function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(c"my_message")(FAILED, message.as_ptr(), 0)
+    };
     1
 }

@@ -1,0 +1,100 @@
+//! Loads a dump of MySQL or MariaDB. A regular file is checked to its end before its first statement runs.
+
+mod loader;
+mod source;
+
+use anyhow::Result;
+use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::layout::{Cluster, Layout};
+use control_api::backups::{DumpFinding, DumpReport, ImportDump, InspectDump};
+use control_api::{Error, ErrorCode, Plan};
+use sql_dump::config::STATEMENT_BYTES_MAX;
+use sql_dump::{Action, Dump, DumpError, Problem, Report, Step};
+
+use crate::context::{Change, Context, Query};
+use loader::Loader;
+use source::Source;
+
+impl Query for InspectDump {
+    fn run(self, context: &Context<'_>) -> Result<DumpReport> {
+        mariadb_cluster(context)?;
+        let source = Source::open(context, self.0.path.as_deref())?;
+        Ok(read(
+            Dump::new(source.stream("checked")?, self.0.database, STATEMENT_BYTES_MAX),
+            |_, _| Ok(()),
+        )?)
+    }
+}
+
+impl Change for ImportDump {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let action = format!("load a dump into the cluster {}", mariadb_cluster(context)?.name());
+        Ok(Plan::new(action).with_consequence(
+            "Its statements run as the administrator, and usually replace the tables that it contains.",
+        ))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<DumpReport> {
+        let layout = mariadb_cluster(context)?;
+        let source = Source::open(context, self.path.as_deref())?;
+        let (mut loader, bytes_max) = Loader::connect(&layout)?;
+        let dump = |label| {
+            source
+                .stream(label)
+                .map(|stream| Dump::new(stream, self.database.clone(), bytes_max))
+        };
+        if source.is_repeatable() {
+            read(dump("checked")?, |_, _| Ok(())).map_err(|error| loader.with_state(error))?;
+        }
+        let loaded = read(dump("loaded")?, |step, report| loader.run(step, report));
+        let finished = loaded.and_then(|report| {
+            Ok(DumpReport {
+                rows: Some(loader.finish()?),
+                ..report
+            })
+        });
+        Ok(finished.map_err(|error| loader.with_state(error))?)
+    }
+}
+
+fn mariadb_cluster(context: &Context<'_>) -> Result<Layout> {
+    let layout = context.layout()?;
+    Cluster::load(&layout)?.engine.require(Feature::DumpImport)?;
+    Ok(layout)
+}
+
+fn read(
+    dump: Dump<impl std::io::Read>,
+    mut run: impl FnMut(Step<'_>, &mut Report) -> Result<(), Error>,
+) -> Result<DumpReport, Error> {
+    let mut summary = DumpReport::default();
+    let report = dump.read(|step, report| {
+        summary.statements += 1;
+        summary.tables += u64::from(step.new_table.is_some());
+        anyhow::Ok(run(step, report)?)
+    });
+    let report = report.map_err(|error| error.downcast().map_or_else(Error::from, |error| refusal(&error)))?;
+    for finding in report.findings().iter().cloned() {
+        let list = match finding.action {
+            Action::Mapped => &mut summary.mapped,
+            Action::Skipped => &mut summary.skipped,
+            Action::Warned => &mut summary.warnings,
+        };
+        list.push(DumpFinding {
+            subject: finding.subject,
+            detail: finding.detail,
+            count: finding.count,
+            first_line: finding.first_line,
+        });
+    }
+    Ok(summary)
+}
+
+fn refusal(error: &DumpError) -> Error {
+    let code = match error.problem {
+        Problem::TooLong(_) | Problem::TooComplex => ErrorCode::LimitExceeded,
+        Problem::UniqueExpression(_) => ErrorCode::Unsupported,
+        _ => ErrorCode::InvalidArgument,
+    };
+    Error::new(code, error.to_string()).with_hint(error.problem.hint())
+}
