@@ -4,6 +4,7 @@
 
 use mariadb_messages::maintenance::RETENTION_VIEW;
 
+use crate::config::BINLOG_RETENTION;
 use crate::settings::{plain_name, size};
 
 /// A statement that runs another one if a period was ever set. That one gets an expression for the hours, which may be null.
@@ -32,7 +33,16 @@ pub(super) fn configured_seconds(options: &str) -> u64 {
             _ => None,
         }
     };
-    options.lines().rev().find_map(seconds).unwrap_or(0)
+    // Without `log_bin` in the settings, a binlog exists only for the readers.
+    let mut names = options
+        .lines()
+        .filter_map(|line| line.strip_prefix("--")?.split('=').next());
+    let default = if names.any(|name| plain_name(name).0 == "log_bin") {
+        0
+    } else {
+        BINLOG_RETENTION.as_secs()
+    };
+    options.lines().rev().find_map(seconds).unwrap_or(default)
 }
 
 #[cfg(test)]
