@@ -17,7 +17,7 @@ pub enum Feature {
     Initdb,
     /// A page cache on disk.
     CacheDisk,
-    /// Sessions that the proxy pools, lists and terminates.
+    /// Sessions that the proxy pools.
     ConnectionPooling,
     /// The export of WAL files.
     LogExport,
@@ -114,7 +114,7 @@ static MARIADB: Facts = Facts {
         (
             Feature::ConnectionPooling,
             "whose connections are not pooled",
-            "`borealis sql -e 'SHOW PROCESSLIST'` shows them",
+            "max_connections in mariadb.cnf limits them",
         ),
         (
             Feature::LogExport,

@@ -24,7 +24,7 @@ use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
 use mariadb_messages::{DATA, Role as ServerRole, Setup, Statement, socket};
 use server_user::impersonate;
 use telemetry::metrics::Scrape;
-use units::{EngineId, Lsn};
+use units::{EngineId, Lsn, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
 use wire_format::feed::StartingPoint;
 
@@ -81,6 +81,7 @@ pub(crate) struct Restored {
     log: LogFile,
     /// Of the writer epoch's first flush.
     end: Lsn,
+    volume: VolumeId,
     settings: Settings,
     reset: ReplicationReset,
     binlog: Option<BinlogSettings>,
@@ -167,6 +168,7 @@ impl MariaDb {
         settings: &Settings,
         reset: &ReplicationReset,
         role: ServerRole,
+        volume: VolumeId,
     ) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
@@ -184,6 +186,7 @@ impl MariaDb {
             log_file_bytes: log.file_bytes(),
             compares: settings.compares && role != ServerRole::Reader,
             role,
+            history: volume.to_string(),
             folder: folder.clone(),
         };
         server_user::share_settings()?;
@@ -331,6 +334,7 @@ impl Database for MariaDb {
             local,
             log,
             end: flush.end,
+            volume: opened.descriptor.volume,
             reset,
             settings,
             binlog,
@@ -369,7 +373,7 @@ impl Database for MariaDb {
             .as_ref()
             .map_or(ServerRole::Writer, |_| ServerRole::WriterWithReaders);
         let mut command = self
-            .command(restored.log, &restored.settings, &restored.reset, role)
+            .command(restored.log, &restored.settings, &restored.reset, role, restored.volume)
             .map_err(failed)?;
         command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
         Ok(Running {
@@ -415,7 +419,13 @@ impl Database for MariaDb {
             .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))
             .map_err(failed)?;
         let mut command = self
-            .command(log, &settings, &ReplicationReset::default(), ServerRole::Reader)
+            .command(
+                log,
+                &settings,
+                &ReplicationReset::default(),
+                ServerRole::Reader,
+                start.volume,
+            )
             .map_err(failed)?;
         command.args(binlog.arguments);
         let prepared = Prepared {

@@ -13,14 +13,16 @@ macro_rules! next {
         /// # Safety
         /// As for the function of this name in the C library.
         pub(crate) unsafe fn $name($($argument: $type),*) -> $returned {
-            static FOUND: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
-            let found = find(&FOUND, concat!(stringify!($name), "\0"));
+            static FOUND: std::sync::atomic::AtomicPtr<c_void> = std::sync::atomic::AtomicPtr::new(std::ptr::null_mut());
+            let found = $crate::calls::find(&FOUND, concat!(stringify!($name), "\0"));
             // SAFETY: the C library defines the symbol with this signature. On x86-64 the optional argument of `open` or `fcntl` travels as
             // a fixed one does.
             unsafe { std::mem::transmute::<*mut c_void, unsafe extern "C" fn($($type),*) -> $returned>(found)($($argument),*) }
         }
     )*};
 }
+
+pub(crate) use next;
 
 next! {
     fn openat64(folder: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int;
@@ -49,6 +51,9 @@ next! {
     fn posix_fadvise64(handle: c_int, offset: i64, length: i64, advice: c_int) -> c_int;
     fn mmap64(at: *mut c_void, length: usize, rights: c_int, flags: c_int, handle: c_int, offset: i64) -> *mut c_void;
     fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize;
+    fn recv(socket: c_int, into: *mut c_void, count: usize, flags: c_int) -> isize;
+    fn poll(watched: *mut libc::pollfd, count: libc::nfds_t, timeout_ms: c_int) -> c_int;
+    fn shutdown(socket: c_int, directions: c_int) -> c_int;
     fn listen(socket: c_int, backlog: c_int) -> c_int;
     fn getsockopt(socket: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut socklen_t) -> c_int;
     fn getpeername(socket: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int;
@@ -56,7 +61,7 @@ next! {
 }
 
 /// `name` ends with a zero.
-fn find(found: &AtomicPtr<c_void>, name: &str) -> *mut c_void {
+pub(crate) fn find(found: &AtomicPtr<c_void>, name: &str) -> *mut c_void {
     if found.load(Ordering::Relaxed).is_null() {
         // SAFETY: the name ends with a zero.
         found.store(

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
 use mariadb_messages::socket;
+use mariadb_session::layout::VERSION;
 use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt};
 
 use crate::calls::{self, errno_of, told};
@@ -22,6 +23,7 @@ use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
 use crate::logins;
 use crate::pages::WAS_READ;
+use crate::sessions::{self, Client, NEXT_CONNECTION_ID};
 use crate::symbols::find;
 use crate::{load, maintenance, memory};
 
@@ -36,6 +38,7 @@ struct Waiting {
     /// The connection to the endpoint.
     line: UnixStream,
     login: Login,
+    session: Option<Client>,
 }
 
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);
@@ -115,11 +118,20 @@ fn take_clients(lines: &UnixListener, port: SocketAddr) {
 
 /// Returns when MariaDB has the client.
 fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
-    line.write_all(&[0])?;
+    line.write_all(&[if sessions::are_supported() { VERSION } else { 0 }])?;
     let mut kind = [0];
-    let (_, mut files) = file_passing::receive(&line, &mut kind)?;
+    let mut files = file_passing::receive(&line, &mut kind)?.1.into_iter();
+    if kind == [socket::NEXT_ORPHAN] {
+        return sessions::bring_orphan(line);
+    }
     let login = logins::first_stage(kind[0]);
-    let client = TcpStream::from(files.pop().ok_or(io::ErrorKind::UnexpectedEof)?);
+    let client = TcpStream::from(files.next().ok_or(io::ErrorKind::UnexpectedEof)?);
+    let session = match files.next() {
+        Some(file) => Some(Client::new(client.as_raw_fd(), line.as_raw_fd(), file.into())?),
+        // The kernel drops a file for which there is no descriptor.
+        None if kind == [socket::RESUMED_CLIENT] => return Err(io::ErrorKind::UnexpectedEof.into()),
+        None => None,
+    };
     let family = if port.is_ipv4() {
         AddressFamily::INET
     } else {
@@ -136,6 +148,7 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
         client,
         line,
         login,
+        session,
     });
     if let Err(errno) = rustix::net::connect(&ringing, &port) {
         locked(&WAITING).take();
@@ -150,6 +163,7 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
 unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int {
     // SAFETY: the arguments are the caller's.
     let accepted = unsafe { calls::accept4(socket, address, length, flags) };
+    NEXT_CONNECTION_ID.take();
     if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) || !is_for_clients(socket) {
         return accepted;
     }
@@ -219,6 +233,7 @@ fn admit(
         client,
         mut line,
         login,
+        session,
         ..
     }: Waiting,
     flags: c_int,
@@ -227,6 +242,10 @@ fn admit(
     drop(line.write_all(&[1]));
     client.set_nonblocking(flags & libc::SOCK_NONBLOCK != 0)?;
     Handle::Client(line.as_raw_fd(), login).note(client.as_raw_fd())?;
+    if let Some(session) = session {
+        NEXT_CONNECTION_ID.set(Some(session.connection_id));
+        session.register();
+    }
     // It is closed with the client.
     std::mem::forget(line);
     Ok(client.into_raw_fd())

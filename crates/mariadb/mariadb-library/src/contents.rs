@@ -13,6 +13,7 @@ use crate::calls::{self, checked, told};
 use crate::handles::Handle;
 use crate::instance::{Instance, instance};
 use crate::logins;
+use crate::sessions;
 use crate::{log, maintenance, pages};
 
 /// Of a plain file in one message.
@@ -33,7 +34,8 @@ fn unsigned(offset: i64) -> Result<u64> {
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn close(handle: c_int) -> c_int {
-    maintenance::before_close(handle);
+    maintenance::before_close(handle, sessions::drain);
+    sessions::before_close(handle);
     // SAFETY: the one is the caller's, and the other one was kept for it alone.
     unsafe {
         if let Some(Handle::Client(line, _)) = Handle::forget(handle) {

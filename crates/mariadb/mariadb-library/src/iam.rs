@@ -16,6 +16,7 @@ use crate::calls;
 use crate::plugins::{
     self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED, Show, StatusVariable, bytes, is_named,
 };
+use crate::sessions;
 use crate::symbols::find;
 
 pub(crate) const PLUGIN: Plugin = Plugin::new(
@@ -52,7 +53,12 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginI
         let info = &*info;
         TokenLogin::new(user_name(info), bytes(info.client, info.client_bytes), password)
     };
-    match plugins::socket().and_then(|socket| login_messages::ask(&socket, &Request::VerifyToken(login))) {
+    // A token is checked only at the first login, because it expires long before its session.
+    let verified = match sessions::is_resuming() {
+        true => Ok(false),
+        false => plugins::socket().and_then(|socket| login_messages::ask(&socket, &Request::VerifyToken(login))),
+    };
+    match verified.map(|is_valid| sessions::admits("iam", &[], is_valid)) {
         Ok(true) => ACCEPTED,
         Ok(false) => REFUSED,
         Err(error) => {

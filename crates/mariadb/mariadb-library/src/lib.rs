@@ -8,6 +8,7 @@
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `sessions` | what lets those clients continue on the next server |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
 //! | `isolation` | TLS files and root's logins, for a server that runs as a user of its own |
 //! | `read_lease` | answers wait while the writer has no read lease |
@@ -50,6 +51,7 @@ mod read_lease;
 mod replication;
 mod restrictions;
 mod rotated_passwords;
+mod sessions;
 mod symbols;
 mod time_zones;
 
@@ -76,6 +78,7 @@ extern "C" fn begin() {
     accounting::install();
     restrictions::install();
     rotated_passwords::install();
+    sessions::install();
     replication::install(setup.role);
     aurora::install(&setup);
     time_zones::install();

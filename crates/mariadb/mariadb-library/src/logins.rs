@@ -10,11 +10,11 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::mem::transmute;
 
-use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT};
+use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, RESUMED_CLIENT};
 use rustix::io::{Errno, Result};
 
 use crate::audit;
-use crate::calls::{self, told};
+use crate::calls;
 use crate::handles::{Handle, Login};
 use crate::read_lease;
 use crate::symbols::find;
@@ -28,24 +28,19 @@ const ERROR_SEQUENCE: u8 = 2;
 /// The first stage of a client that came with this byte.
 pub(crate) fn first_stage(kind: u8) -> Login {
     match kind {
-        LOCAL_CLIENT => Login::Done,
+        LOCAL_CLIENT | RESUMED_CLIENT => Login::Done,
         REMOTE_CLIENT => Login::Pending,
         _ => Login::GreetingBeforeTls,
     }
 }
 
-#[unsafe(no_mangle)]
-unsafe extern "C" fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize {
-    let permitted = match Handle::of(socket) {
+/// MariaDB is about to send on this socket without TLS.
+pub(crate) fn before_plaintext(socket: c_int) -> Result<()> {
+    match Handle::of(socket) {
         Some(Handle::Client(line, Login::GreetingBeforeTls)) => Handle::Client(line, Login::PendingInTls).note(socket),
         Some(Handle::Client(_, Login::PendingInTls)) => Err(refuse(socket)),
         _ => before_output(socket),
-    };
-    // SAFETY: the arguments are the caller's.
-    told(
-        permitted.map(|()| unsafe { calls::send(socket, bytes, count, flags) }),
-        -1,
-    )
+    }
 }
 
 /// MariaDB is about to write to this descriptor. If that is its answer to a successful remote login, the endpoint is told.
@@ -56,7 +51,7 @@ pub(crate) fn before_output(handle: c_int) -> Result<()> {
             notify(line, &[0]);
             Handle::Client(line, Login::Done).note(handle)
         }
-        Some(Handle::Client(..) | Handle::DirectClient) => read_lease::wait(handle),
+        Some(Handle::Client(..) | Handle::DirectClient) => read_lease::wait(handle, || false),
         _ => Ok(()),
     }
 }

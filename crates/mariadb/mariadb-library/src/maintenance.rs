@@ -125,10 +125,11 @@ pub(crate) fn stop_with(socket: c_int) {
     SERVER_SOCKET.store(socket, Ordering::Relaxed);
 }
 
-/// Waits for the local sessions if MariaDB is about to close that socket.
-pub(crate) fn before_close(handle: c_int) {
+/// Waits for the clients and the local sessions if MariaDB is about to close that socket.
+pub(crate) fn before_close(handle: c_int, drain_clients: fn()) {
     if handle == SERVER_SOCKET.load(Ordering::Relaxed) && !is_open() {
         SERVER_SOCKET.store(c_int::MIN, Ordering::Relaxed);
+        drain_clients();
         drop(IN_USE.write());
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn install() -> io::Result<()> {
 }
 
 /// Precedes all output to a client.
-pub(crate) fn wait(socket: c_int) -> Result<()> {
+pub(crate) fn wait(socket: c_int, is_cancelled: fn() -> bool) -> Result<()> {
     while DEADLINE.get().is_some_and(|deadline| !deadline.is_ahead()) {
         let mut watched = libc::pollfd {
             fd: socket,
@@ -48,7 +48,7 @@ pub(crate) fn wait(socket: c_int) -> Result<()> {
             revents: 0,
         };
         // SAFETY: the pointer is to one entry, which outlives the call.
-        if 0 < unsafe { libc::poll(&raw mut watched, 1, POLL_INTERVAL.as_millis() as c_int) } {
+        if 0 < unsafe { libc::poll(&raw mut watched, 1, POLL_INTERVAL.as_millis() as c_int) } || is_cancelled() {
             return Err(Errno::PIPE);
         }
     }

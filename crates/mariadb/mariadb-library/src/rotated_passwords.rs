@@ -16,7 +16,7 @@ use mariadb_messages::accounts::{CURRENT_HASH, OTHER_PASSWORDS, OtherPasswords, 
 
 use crate::plugins::{self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED};
 use crate::symbols::find;
-use crate::{calls, maintenance};
+use crate::{calls, maintenance, sessions};
 
 const SETTINGS: &str = "SET sql_log_off = 1, slow_query_log = 0, sql_mode = '', sql_select_limit = 100000, sql_big_selects = 1, \
                         max_statement_time = 0, lock_wait_timeout = 5, NAMES utf8mb4";
@@ -54,7 +54,10 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, login: *mut Login
         (*connection).read_packet = read_and_keep;
         let mut outcome = stock(connection, login);
         let own = (*login).authentication_string;
-        if outcome == REFUSED && (*login).authentication_string_bytes as usize == size_of::<PasswordHash>() {
+        if outcome == REFUSED
+            && !sessions::is_resuming()
+            && (*login).authentication_string_bytes as usize == size_of::<PasswordHash>()
+        {
             let others = other_hashes(
                 plugins::bytes((*login).user, (*login).user_bytes),
                 PasswordHash(*own.cast()),
@@ -73,7 +76,15 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, login: *mut Login
             (*login).authentication_string = own;
         }
         ((*connection).read_packet, (*connection).write_packet) = (read, write);
-        outcome
+        if ![ACCEPTED, REFUSED].contains(&outcome) {
+            return outcome;
+        }
+        let hash = plugins::bytes(own, (*login).authentication_string_bytes as u32);
+        if sessions::admits("password", hash, outcome == ACCEPTED) {
+            ACCEPTED
+        } else {
+            REFUSED
+        }
     }
 }
 

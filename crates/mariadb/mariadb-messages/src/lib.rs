@@ -36,6 +36,8 @@ pub mod socket {
     pub const CATCH_UP: &str = "sockets/catch-up";
     /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends
     /// another byte when MariaDB has that. The connection ends when MariaDB is done with the client.
+    ///
+    /// The first byte is the version of `mariadb-session`, or zero. With the same version the proxy adds the client's shared file.
     pub const CLIENTS: &str = "sockets/clients";
     /// The byte that comes with the socket of a loopback client.
     pub const LOCAL_CLIENT: u8 = 0;
@@ -43,6 +45,11 @@ pub mod socket {
     pub const REMOTE_CLIENT: u8 = 1;
     /// The same for a remote client that must use TLS.
     pub const REMOTE_TLS_CLIENT: u8 = 2;
+    /// The byte for a client whose session is in the shared file.
+    pub const RESUMED_CLIENT: u8 = 3;
+    /// With this byte and an `i32`, a new proxy asks for the next client of its predecessor after that number. The library sends the
+    /// client's number, socket and shared file, or closes the connection.
+    pub const NEXT_ORPHAN: u8 = 4;
 }
 
 /// The log file of the server_audit plugin, in an instance's folder. It stays empty, because the library reports its lines instead.

@@ -24,6 +24,8 @@ pub struct Setup {
     pub compares: bool,
     /// What the server does.
     pub role: Role,
+    /// A word that changes whenever commits may disappear. A session moves only between servers that have the same one.
+    pub history: String,
     /// The instance's folder.
     pub folder: PathBuf,
 }
@@ -36,19 +38,20 @@ impl Setup {
     pub fn encode(&self) -> String {
         let folder = self.folder.display();
         format!(
-            "{} {} {} {} {folder}",
-            self.first_lsn, self.log_file_bytes, self.compares, self.role as u8
+            "{} {} {} {} {} {folder}",
+            self.first_lsn, self.log_file_bytes, self.compares, self.role as u8, self.history
         )
     }
 
     /// The setup in such a value.
     pub fn decode(value: &str) -> Option<Setup> {
-        let mut fields = value.splitn(5, ' ');
+        let mut fields = value.splitn(6, ' ');
         Some(Setup {
             first_lsn: fields.next()?.parse().ok()?,
             log_file_bytes: fields.next()?.parse().ok()?,
             compares: fields.next()?.parse().ok()?,
             role: *[Role::Writer, Role::WriterWithReaders, Role::Reader].get(fields.next()?.parse::<usize>().ok()?)?,
+            history: fields.next()?.to_owned(),
             folder: fields.next()?.into(),
         })
     }

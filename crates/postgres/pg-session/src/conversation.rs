@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use crate::fixed::{Fixed, fixed_fields, fixed_variants};
 use crate::layout::{self, Area, BOX_BYTES, CONVERSATION_AT, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SENT_AT};
 use crate::message::HEAD_BYTES;
 use crate::outlook::{Outlook, PinReason};
 use crate::patience::Patience;
 use crate::record::{Alert, KeyUpdateReader, Number};
+use session_codec::fixed::{Fixed, fixed_fields, fixed_variants};
 
 /// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
 const ATTEMPTS_MAX: u8 = 5;

@@ -6,10 +6,10 @@ use std::time::SystemTime;
 use crate::conversation::Conversation;
 use crate::detached_session::DetachedSession;
 use crate::fields;
-use crate::fixed::Fixed;
 use crate::heads::Heads;
 use crate::layout::Area;
 use crate::record::SECRETS_BYTES;
+use session_codec::fixed::Fixed;
 
 /// Changes with the fields of [`Conversation`] and with the layout.
 const VERSION: u8 = 1;

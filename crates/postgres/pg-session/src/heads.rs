@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use crate::conversation::{Conversation, Identity};
-use crate::fixed::Fixed;
 use crate::layout::{
     Area, CONVERSATION_AT, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SHARED_STATE_BYTES, head_at,
 };
 use crate::message::request;
 use crate::outlook::Outlook;
 use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
+use session_codec::fixed::Fixed;
 
 /// A goodbye is no longer than this, with TLS or without, unless the client pads it.
 pub const GOODBYE_BYTES_MAX: usize = 32;

@@ -15,8 +15,6 @@ mod checkpoint;
 mod conversation;
 mod detached_session;
 mod encoding;
-pub mod fields;
-mod fixed;
 mod heads;
 mod interruption;
 pub mod layout;
@@ -38,6 +36,7 @@ pub use outlook::{Outlook, PinReason};
 pub use patience::{Patience, Wait};
 pub use record::{Number, Secrets};
 pub use session::{Change, Session, Topic};
+pub use session_codec::{fields, handshake};
 pub use shared_state::{Answer, Channel, Loss, Resumption, SharedState, Verdict};
 
 #[cfg(test)]

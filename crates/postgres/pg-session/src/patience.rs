@@ -3,7 +3,7 @@
 //! That pays for a client that goes on at once, and is lost on one that thinks. One late request says little on a busy machine, where
 //! each needless change of clients makes the others later still. So patience ends by degrees.
 
-use crate::fixed::fixed_fields;
+use session_codec::fixed::fixed_fields;
 
 /// A client that is always late is waited for once, and then not in so many time slices.
 const SKIPPED_WAITS_MAX: u8 = 15;

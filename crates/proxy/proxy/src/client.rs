@@ -64,7 +64,7 @@ pub enum Protocol {
     /// They are attached to backends, and detached.
     #[default]
     Postgresql,
-    /// They are handed to the server for good.
+    /// They stay with a server until it exits or leaves the endpoint.
     Mysql,
 }
 
@@ -96,6 +96,7 @@ pub(crate) struct Endpoint {
     pub(crate) declines_until: std::sync::Mutex<Option<Instant>>,
     pub(crate) access: Arc<Access>,
     pub(crate) logins: Arc<Logins>,
+    pub(crate) connection_ids: Arc<crate::connection_ids::ConnectionIds>,
     pub(crate) doorway: Doorway,
     /// Clients that were held stand in line here: the first one tries again for all.
     pub(crate) line: Arc<Mutex<()>>,
@@ -148,7 +149,7 @@ impl Endpoint {
             return boxed(self.refuse_headless(client)).await;
         }
         if self.protocol == Protocol::Mysql {
-            return Ok(boxed(self.serve_mysql(client, has_place, relayed.map(Arc::as_ref))).await?);
+            return Ok(boxed(self.serve_mysql(client, has_place, relayed)).await?);
         }
         // A client that was let in keeps no memory of that.
         match boxed(self.begin(client, has_place, relayed)).await? {

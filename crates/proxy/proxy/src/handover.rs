@@ -386,7 +386,7 @@ impl Handovers {
             }
             (Call::List, _) => {
                 stream
-                    .write_all(&serde_json::to_vec(&self.pooled_sessions.list(false))?)
+                    .write_all(&serde_json::to_vec(&self.pooled_sessions.list())?)
                     .await
             }
             (Call::Sessions(server), _) => {

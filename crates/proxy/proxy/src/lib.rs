@@ -4,7 +4,7 @@
 //! one. What passes is not looked at beyond the first messages, so handshake and authentication are between the client and PostgreSQL. A client that is
 //! authenticated is attached to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
-//! proxy. Clients of MariaDB are held and cut, too, but never detached (`client/mysql.rs`).
+//! proxy. Clients of MariaDB survive their server, too, but are not pooled (`client/mysql.rs`).
 //!
 //! A client whose instance is on another host, or in another region, is forwarded to the proxy there (`hosts.rs`).
 
@@ -13,13 +13,16 @@ mod awake;
 mod backend;
 mod boxed;
 mod client;
+mod connection_ids;
 mod doorway;
 mod handover;
 mod hosts;
 mod lock;
 mod logins;
 pub mod metrics;
+mod mysql_file;
 mod origin;
+mod orphans;
 mod passage;
 mod polling;
 mod pool;
@@ -37,6 +40,7 @@ mod writer;
 
 pub use access::{Access, Admission, ListenError};
 pub use client::Protocol;
+pub use connection_ids::ConnectionIds;
 pub use hosts::keeper;
 pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
@@ -120,6 +124,9 @@ pub struct ProxyConfig {
     /// What clients speak. Not a setting.
     #[serde(skip)]
     pub protocol: Protocol,
+    /// The source of MariaDB's connection IDs. Not a setting.
+    #[serde(skip)]
+    pub connection_ids: Arc<ConnectionIds>,
     /// Connections at once.
     #[serde(default = "default_connections")]
     pub connections_max: usize,
@@ -218,6 +225,13 @@ async fn serve(
     let monitoring = tokio::spawn(peers.clone().monitor());
     let answering = tokio::spawn(peers.clone().serve(incoming));
     let collecting = tokio::spawn(collect_clients(peers.clone(), config.access.clone(), shutdown.clone()));
+    if config.protocol == Protocol::Mysql {
+        tokio::spawn(orphans::collect(
+            config.instances.clone(),
+            peers.clone(),
+            config.access.clone(),
+        ));
+    }
     let checking = tokio::spawn(health::serve(
         config.health_port,
         is_main,
@@ -269,6 +283,7 @@ async fn serve(
             declines_until: Default::default(),
             access: config.access.clone(),
             logins: logins.clone(),
+            connection_ids: config.connection_ids.clone(),
             doorway: Default::default(),
             line: Default::default(),
         };
@@ -278,11 +293,11 @@ async fn serve(
     tokio::select! {
         () = serve(listener, None) => {}
         () = serve_additional(additional, &config.access, &balancers, &serve) => {}
-        never = telemetry::metrics::serve(metrics, PROXY, |scrape| sample(&handovers.pooled_sessions, &peers, &balancers, scrape)) => match never {},
+        never = telemetry::metrics::serve(metrics, PROXY, |scrape| sample(config.protocol, &handovers.pooled_sessions, &peers, &balancers, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
     checking.abort();
-    if peers.have_keeper() && config.protocol == Protocol::Postgresql {
+    if peers.have_keeper() {
         shutdown.drain().await;
     }
     [following, handing, retiring, monitoring, answering, collecting]
@@ -320,13 +335,17 @@ async fn collect_clients(peers: Arc<Peers>, access: Arc<Access>, shutdown: Arc<S
     }
 }
 
-fn sample(pooled_sessions: &Sessions, peers: &Peers, balancers: &Balancers, scrape: &mut Scrape) {
+fn sample(protocol: Protocol, pooled_sessions: &Sessions, peers: &Peers, balancers: &Balancers, scrape: &mut Scrape) {
     balancers.sample(scrape);
     scrape.set(&READY, &[], u64::from(*peers.is_public.borrow()));
     scrape.set(&SILENT_PEERS, &[], peers.silent_count() as u64);
-    let clients = pooled_sessions.list(true);
-    for name in PinReason::NAMES {
-        let pinned = clients.iter().filter(|client| client.pin.as_deref() == Some(name));
+    let pins = pooled_sessions.pins();
+    let names: &[&str] = match protocol {
+        Protocol::Postgresql => &PinReason::NAMES,
+        Protocol::Mysql => &mariadb_session::PinReason::NAMES,
+    };
+    for &name in names {
+        let pinned = pins.iter().filter(|pin| **pin == name);
         scrape.set(&PINNED, &[name], pinned.count() as u64);
     }
 }
@@ -405,7 +424,7 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
             () = tokio::time::sleep(LISTEN_PAUSE), if bind_at.is_some() => continue,
             Some(arrival) = arrivals.recv() => {
                 // A client of another host has its place there.
-                let place = places.clone().try_acquire_owned().ok().filter(|_| matches!(arrival, Arrival::Kept(_)));
+                let place = places.clone().try_acquire_owned().ok().filter(|_| matches!(arrival, Arrival::Kept(_) | Arrival::Orphan { .. }));
                 attend(&endpoint, place, |endpoint| async move { endpoint.serve_arrival(arrival).await });
                 continue;
             }

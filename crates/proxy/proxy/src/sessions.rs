@@ -17,13 +17,14 @@ use wire_format::handover::{CancelKey, Server};
 
 use crate::lock::locked;
 use crate::metrics::TERMINATED;
+use crate::mysql_file::MysqlFile;
 use crate::shared_state_file::SharedStateFile;
 
 /// How long a request to cancel or terminate waits for its effect. It stays in force afterwards.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client as `borealis clients` shows it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ClientSession {
     /// Names the session until the proxy restarts or the session moves to another host, and never another one.
     #[serde(default)]
@@ -38,7 +39,7 @@ pub struct ClientSession {
     pub application: String,
     /// Where it has its backend, or had the last one.
     pub instance: String,
-    /// Of its backend, if it has one just now.
+    /// Of its backend, if it has one just now. For MariaDB it is the connection ID.
     pub pid: Option<i32>,
     /// What pins it to that, if anything does.
     #[serde(rename = "tie")]
@@ -83,6 +84,8 @@ pub(crate) enum Stay {
     Alone(SharedStateFile),
     /// A message here asks the multiplexed group to end.
     MultiplexedClient(mpsc::Sender<()>),
+    /// The client is MariaDB's, and only its file says who it is.
+    Mysql(MysqlFile),
 }
 
 /// What a session's task has to do.
@@ -114,6 +117,32 @@ impl Entry {
         (self.client.pid, self.stay) = (pid, stay);
         if self.cancel.is_some() || self.termination.is_some() {
             self.wake();
+        }
+    }
+
+    /// Takes the names from a MariaDB session.
+    pub(crate) fn describe(&mut self, session: &mariadb_session::DetachedSession) {
+        let (client, names) = (&mut self.client, session.description());
+        (client.role, client.database, client.application) = (names.user, names.database, names.program);
+        client.pid = Some(session.head().connection_id.cast_signed());
+    }
+
+    /// Brings the names of a MariaDB client up to date. `None`: it has not logged in, or has left.
+    fn refreshed(&mut self) -> Option<&mut Entry> {
+        if let Some(Stay::Mysql(file)) = &self.stay
+            && let Ok(session) = file.pack()
+        {
+            (session.fate() != mariadb_session::Fate::Over).then(|| self.describe(&session))?;
+        }
+        Some(self)
+    }
+
+    /// `None` unless it has a backend of its own, and is pinned to it.
+    fn pin(&self) -> Option<&'static str> {
+        match self.stay.as_ref()? {
+            Stay::Alone(shared_state) => shared_state.heads().ok()?.pin_reason(),
+            Stay::Mysql(file) => Some(file.head().ok()?.pin?.name()),
+            Stay::MultiplexedClient(_) => None,
         }
     }
 
@@ -150,7 +179,7 @@ impl Entry {
         match &self.stay {
             _ if !self.belongs_to(server) => None,
             Some(Stay::Alone(shared_state)) => shared_state.heads().map_or(self.identity, |heads| heads.identity()),
-            Some(Stay::MultiplexedClient(_)) | None => self.identity,
+            Some(Stay::MultiplexedClient(_) | Stay::Mysql(_)) | None => self.identity,
         }
     }
 }
@@ -235,6 +264,7 @@ impl Sessions {
     /// Terminates these sessions, and waits for their end.
     pub(crate) async fn terminate(&self, selection: &Selection) -> Termination {
         let asked: Vec<_> = (locked(&self.0).entries.values_mut())
+            .filter_map(Entry::refreshed)
             .filter(|entry| selection.matches(&entry.client))
             .map(|entry| (entry.client.clone(), entry.terminate()))
             .collect();
@@ -282,21 +312,23 @@ impl Sessions {
         locked(&self.0).entries.values().filter(counts).count()
     }
 
-    /// All of them, or those that have a backend of their own: only these can be pinned.
-    pub(crate) fn list(&self, alone_only: bool) -> Vec<ClientSession> {
-        let table = locked(&self.0);
-        let shared_states = table.entries.values().map(|entry| match &entry.stay {
-            Some(Stay::Alone(shared_state)) => (&entry.client, Some(shared_state)),
-            Some(Stay::MultiplexedClient(_)) | None => (&entry.client, None),
-        });
-        let wanted = shared_states.filter(|(_, shared_state)| shared_state.is_some() || !alone_only);
-        let listed = wanted.map(|(client, shared_state)| ClientSession {
-            pin: shared_state
-                .and_then(|shared_state| shared_state.heads().ok()?.pin_reason())
-                .map(str::to_owned),
-            ..client.clone()
-        });
-        listed.collect()
+    /// All of them.
+    pub(crate) fn list(&self) -> Vec<ClientSession> {
+        let shown = |entry: &mut Entry| ClientSession {
+            pin: entry.pin().map(str::to_owned),
+            ..entry.client.clone()
+        };
+        locked(&self.0)
+            .entries
+            .values_mut()
+            .filter_map(Entry::refreshed)
+            .map(shown)
+            .collect()
+    }
+
+    /// The reason of each pinned session.
+    pub(crate) fn pins(&self) -> Vec<&'static str> {
+        locked(&self.0).entries.values().filter_map(Entry::pin).collect()
     }
 }
 

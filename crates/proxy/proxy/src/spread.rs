@@ -75,8 +75,18 @@ impl Spread {
 
     /// Returns once an instance takes no new clients any more.
     pub(crate) async fn left(&self, instance: &Instance) {
+        self.wait_until(|available| !available.contains(instance)).await;
+    }
+
+    /// Returns once it has left, and another instance takes clients.
+    pub(crate) async fn superseded(&self, instance: &Instance) {
+        self.wait_until(|available| !available.is_empty() && !available.contains(instance))
+            .await;
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&[Instance]) -> bool) {
         let mut all = self.all.clone();
-        while self.available().contains(instance) {
+        while !condition(&self.available()) {
             if all.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }

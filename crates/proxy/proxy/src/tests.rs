@@ -87,6 +87,7 @@ impl Instances {
             declines_until: Default::default(),
             access: Arc::default(),
             logins: crate::logins::Logins::new(100),
+            connection_ids: Arc::default(),
             doorway: Default::default(),
             line: Default::default(),
         })

@@ -18,7 +18,7 @@ use compute::config::Readers;
 use compute::config::StorageAddress;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
 use metadata_store::ControlConfig;
-use proxy::ProxyConfig;
+use proxy::{ConnectionIds, ProxyConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -184,7 +184,11 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let network = layout.network()?;
     let access = network.access();
     access.admission.send_replace(crate::admission::of(&network, cluster));
+    let host_number =
+        crate::hosts::Hosts::load(layout)?.and_then(|hosts| hosts.own.strip_prefix("host-")?.parse().ok());
+    let connection_ids = ConnectionIds::new(layout.directory().join("run/connection-ids"), host_number.unwrap_or(1));
     Ok(ProxyConfig {
+        connection_ids: connection_ids.into(),
         listen: format!("127.0.0.1:{}", cluster.port),
         access: access.into(),
         control_socket: layout.control_socket(),

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::hosts::{Hosts, remote_socket};
 use cluster_config::layout::Cluster;
 use cluster_config::setup::configuration;
@@ -97,11 +96,10 @@ fn ask_proxies<T: DeserializeOwned + Send>(
 ) -> Result<Vec<T>> {
     let layout = context.layout()?;
     let cluster = Cluster::load(&layout)?;
-    cluster.engine.require(Feature::ConnectionPooling)?;
     let socket = configuration::of_proxy(&layout, &cluster)?.handover_socket;
     let socket = socket.ok_or_else(|| {
         error!(InvalidConfiguration, "the proxy does not track sessions: `handover_socket` is null in config/proxy.json";
-            "query pg_stat_activity instead")
+            "query pg_stat_activity or SHOW PROCESSLIST instead")
     })?;
     let exchange = |socket: PathBuf| -> Result<T> {
         let mut stream = UnixStream::connect(socket)?;

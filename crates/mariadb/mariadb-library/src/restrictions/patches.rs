@@ -49,6 +49,8 @@ fn prologue(code: &[u8]) -> Option<&[u8]> {
     let mut bytes = 0;
     while bytes < JUMP.len() + size_of::<usize>() {
         bytes += match code.get(bytes..)? {
+            // The function is wrapped already.
+            jump if jump.starts_with(&JUMP) => JUMP.len() + size_of::<usize>(),
             // `push` of a register.
             [0x50..=0x57, ..] => 1,
             [0x41, 0x50..=0x57, ..] => 2,

@@ -12,18 +12,12 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_long, c_void};
 use std::ptr::null_mut;
 
+use pg_session::handshake::Observer;
 use pg_session::{Number, Secrets};
 use pgrx::pg_sys;
 
 use crate::server::errors;
 use crate::session::client_socket::Port;
-
-/// Kinds of what OpenSSL shows (ssl3.h): the head of a record, and a message of the handshake.
-const RECORD_HEAD: c_int = 0x100;
-const HANDSHAKE: c_int = 22;
-/// Messages after which their sender has another key.
-const FINISHED: u8 = 20;
-const KEY_UPDATE: u8 = 24;
 
 /// Any of OpenSSL's own structures.
 pub type Opaque = *mut c_void;
@@ -54,18 +48,8 @@ unsafe extern "C" {
     fn d2i_X509(reused: *mut Opaque, from: *mut *const u8, bytes: c_long) -> Opaque;
 }
 
-/// What OpenSSL has told of one direction.
-#[derive(Default)]
-struct Direction {
-    secret: Vec<u8>,
-    /// Since its `Finished`.
-    records_count: u64,
-    has_updated_key: bool,
-}
-
 thread_local! {
-    /// From the client, and to it.
-    static DIRECTIONS: RefCell<[Direction; 2]> = RefCell::default();
+    static OBSERVER: RefCell<Observer> = RefCell::default();
 }
 
 /// Has OpenSSL report the secrets and records of every connection of this context.
@@ -80,23 +64,12 @@ pub unsafe fn observe(context: Opaque) {
     }
 }
 
-/// A line has a label, the client's random bytes and a secret, both in hexadecimal digits.
 unsafe extern "C" fn on_secret(_connection: Opaque, line: *const c_char) {
     // SAFETY: OpenSSL gives a text.
     let line = unsafe { CStr::from_ptr(line) }.to_string_lossy();
-    let (direction, digits) = match line.split(' ').collect::<Vec<_>>()[..] {
-        ["CLIENT_TRAFFIC_SECRET_0", _, digits] => (0, digits),
-        ["SERVER_TRAFFIC_SECRET_0", _, digits] => (1, digits),
-        _ => return,
-    };
-    let bytes = (0..digits.len()).step_by(2);
-    let secret: Option<_> = bytes
-        .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
-        .collect();
-    DIRECTIONS.with_borrow_mut(|both| both[direction].secret = secret.unwrap_or_default());
+    OBSERVER.with_borrow_mut(|observer| observer.note_secret(&line));
 }
 
-/// OpenSSL shows a message after the head of the record that ends it.
 unsafe extern "C" fn on_message(
     is_sent: c_int,
     _: c_int,
@@ -108,15 +81,7 @@ unsafe extern "C" fn on_message(
 ) {
     // SAFETY: OpenSSL shows so many bytes.
     let first = (bytes != 0).then(|| unsafe { *from });
-    DIRECTIONS.with_borrow_mut(|both| {
-        let direction = &mut both[usize::from(is_sent != 0)];
-        match (kind, first) {
-            (RECORD_HEAD, _) => direction.records_count += 1,
-            (HANDSHAKE, Some(FINISHED)) => direction.records_count = 0,
-            (HANDSHAKE, Some(KEY_UPDATE)) => direction.has_updated_key = true,
-            _ => {}
-        }
-    });
+    OBSERVER.with_borrow_mut(|observer| observer.note_message(is_sent != 0, kind, first));
 }
 
 /// The `Port` of this process, if its client has TLS.
@@ -155,14 +120,14 @@ pub fn secrets() -> Option<Secrets> {
     if let 1..=4 = unsafe { SSL_SESSION_get_max_fragment_length(SSL_get_session(port()?.ssl)) } {
         return None;
     }
-    DIRECTIONS.with_borrow(|[client, server]| Secrets::new(suite()?, &client.secret, &server.secret))
+    OBSERVER.with_borrow(|observer| observer.secrets(suite()?))
 }
 
 /// Whether OpenSSL has no bytes of the client that PostgreSQL has not read, and still has the first keys.
 pub fn is_settled() -> bool {
     // SAFETY: PostgreSQL's own connection.
     let has_pending = port().is_some_and(|port| unsafe { SSL_has_pending(port.ssl) } != 0);
-    !has_pending && DIRECTIONS.with_borrow(|both| both.iter().all(|direction| !direction.has_updated_key))
+    !has_pending && OBSERVER.with_borrow(Observer::has_first_keys)
 }
 
 /// Takes the connection from OpenSSL. Gives its secrets, and the numbers of the next record from the client and of the next one to it.
@@ -171,7 +136,7 @@ pub fn take() -> Option<(Secrets, [Number; 2])> {
     // SAFETY: PostgreSQL's own connection. Its last record would have a number that the shared state has used.
     unsafe { SSL_set_quiet_shutdown(port.ssl, 1) };
     let secrets = secrets().expect("the endpoint gives a shared state only for a client that was introduced");
-    let numbers = DIRECTIONS.with_borrow(|both| both.each_ref().map(|direction| Number(direction.records_count)));
+    let numbers = OBSERVER.with_borrow(Observer::numbers);
     Some((secrets, numbers))
 }
 

@@ -10,6 +10,7 @@ use metadata_store::message::Instance;
 use pg_session::{DetachedSession, fields};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use wire_format::handover::CancelKey;
 
 use super::attachment::Next;
 use super::detached::Detached;
@@ -21,6 +22,7 @@ use crate::hosts::peers::{Arrival, OPEN_TIMEOUT, Tunnel, becomes};
 use crate::hosts::relay::{Relay, Relayed};
 use crate::hosts::topology::Liveness;
 use crate::metrics::RELAYED;
+use crate::mysql_file::decode_key;
 use crate::pooled_session::Notes;
 use crate::shutdown::TRANSACTION_GRACE;
 use crate::startup::{Startup, StartupError};
@@ -28,6 +30,13 @@ use crate::startup::{Startup, StartupError};
 /// How long a client waits for this proxy to agree on its instance. The other proxy may have learnt of a change first.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 const AGREEMENT_PAUSE: Duration = Duration::from_millis(10);
+
+/// A session that another host has sent.
+#[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
+enum Arrived {
+    Postgresql((Notes, DetachedSession)),
+    Mysql(CancelKey, mariadb_session::DetachedSession),
+}
 
 impl Endpoint {
     pub(crate) async fn serve_arrival(&self, arrival: Arrival) -> Result<(), StartupError> {
@@ -46,6 +55,14 @@ impl Endpoint {
                 link.queue(&Frame::Accepted);
                 Ok(timeout(OPEN_TIMEOUT, link.flush()).await.map_err(io::Error::from)??)
             }
+            Arrival::Orphan {
+                client,
+                line,
+                file,
+                key,
+                instance,
+            } => Ok(boxed(self.adopt_mysql(client, line, file, key, instance)).await?),
+            Arrival::Kept(deposit) if self.protocol == Protocol::Mysql => Ok(boxed(self.collect_mysql(deposit)).await?),
             Arrival::Kept(Deposit { client, state }) => {
                 let [notes, session, input] = fields::take(&mut &state[..]).ok_or_else(unexpected)?;
                 let (notes, session) = decode(notes, session)?;
@@ -72,14 +89,18 @@ impl Endpoint {
             .await
             .map_err(io::Error::from)?;
         link.queue(&Frame::Accepted);
-        let (connection, session) = timeout(OPEN_TIMEOUT, beginning(&mut link))
+        let (connection, session) = timeout(OPEN_TIMEOUT, beginning(&mut link, self.protocol))
             .await
             .map_err(io::Error::from)??;
         let (mut relay, socket) = Relay::new(link, instance, as_presented(connection, host_address, self.protocol))?;
         let (client, _counted) = (relay.client.clone(), RELAYED.hold());
         let mut serving = pin!(async {
             match session {
-                Some((notes, session)) => self.resume(socket, &client, notes, session).await,
+                Some(Arrived::Postgresql((notes, session))) => self.resume(socket, &client, notes, session).await,
+                Some(Arrived::Mysql(key, session)) => {
+                    self.end_previous_copy(key).await?;
+                    Ok(boxed(self.resume_mysql(socket, &client, key, session)).await?)
+                }
                 None => self.serve_from(socket, true, Some(&client)).await,
             }
         });
@@ -119,6 +140,16 @@ impl Endpoint {
         }
     }
 
+    /// After a failed tunnel, this host may still have the previous copy of a session.
+    async fn end_previous_copy(&self, key: CancelKey) -> io::Result<()> {
+        let is_unique = async {
+            while self.handovers.pooled_sessions.abandon(key) {
+                sleep(AGREEMENT_PAUSE).await;
+            }
+        };
+        Ok(timeout(self.hold, is_unique).await?)
+    }
+
     async fn resume(
         &self,
         socket: TcpStream,
@@ -126,13 +157,7 @@ impl Endpoint {
         mut notes: Notes,
         session: DetachedSession,
     ) -> Result<(), StartupError> {
-        // After a failed tunnel, this host may still have the previous copy of the session.
-        let is_unique = async {
-            while self.handovers.pooled_sessions.abandon(notes.key) {
-                sleep(AGREEMENT_PAUSE).await;
-            }
-        };
-        timeout(self.hold, is_unique).await.map_err(io::Error::from)?;
+        self.end_previous_copy(notes.key).await?;
         (notes.instance, notes.relayed) = (client.instance.clone(), Some(client.clone()));
         let pooled = self.register(notes, None);
         pooled.announce(&session)?;
@@ -141,12 +166,16 @@ impl Endpoint {
     }
 }
 
-async fn beginning(link: &mut Link) -> io::Result<(Connection, Option<(Notes, DetachedSession)>)> {
+async fn beginning(link: &mut Link, protocol: Protocol) -> io::Result<(Connection, Option<Arrived>)> {
     match link.receive().await? {
         Frame::Begin { connection, .. } => Ok((connection, None)),
         Frame::Notes(notes) => match link.receive().await? {
             Frame::Begin { connection, session } => {
-                let decoded = decode(&notes, &session);
+                let decoded = match protocol {
+                    Protocol::Postgresql => decode(&notes, &session).map(Arrived::Postgresql),
+                    Protocol::Mysql => mariadb_session::DetachedSession::decode(&session)
+                        .and_then(|session| Ok(Arrived::Mysql(decode_key(&notes)?, session))),
+                };
                 if decoded.is_err() {
                     // Otherwise the other proxy would try again.
                     link.queue(&Frame::Closed);
@@ -193,6 +222,7 @@ mod tests {
                 client,
                 endpoint: client,
                 requires_tls: false,
+                keeps_mysql_sessions: true,
             };
             let seen = as_presented(connection, host.parse().unwrap(), protocol);
             format!("{} {}", seen.client.ip(), seen.endpoint.ip())

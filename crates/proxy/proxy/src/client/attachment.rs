@@ -282,14 +282,15 @@ impl Endpoint {
             return Ok(());
         }
         let state = fields::join(&[&pooled.notes.encode(), &session, &kept.backlog]);
+        self.deposit(&Deposit { client, state }).await
+    }
+
+    /// Leaves a client with the keeper.
+    pub(super) async fn deposit(&self, deposit: &Deposit) -> io::Result<()> {
         let _permit = self.shutdown.deposits.acquire().await;
-        keeper::deposit(
-            &self.peers.network.keeper_socket,
-            &self.shutdown.cluster,
-            &Deposit { client, state },
-        )
-        .await
-        .inspect_err(|error| tracing::warn!(%error, "proxy.stop: closing a client that the keeper does not take"))
+        keeper::deposit(&self.peers.network.keeper_socket, &self.shutdown.cluster, deposit)
+            .await
+            .inspect_err(|error| tracing::warn!(%error, "proxy.stop: closing a client that the keeper does not take"))
     }
 
     /// Returns when this instance was replaced, and none of its backends should have a client any more.

@@ -11,8 +11,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::Endpoint;
 use super::detached::report_termination;
+use super::{Endpoint, Protocol};
 use crate::boxed::boxed;
 use crate::hosts::link::{Connection, Frame, read_chunk, unexpected};
 use crate::hosts::mirror::{Effect, Mirror, Portable};
@@ -63,17 +63,13 @@ impl Endpoint {
             client: address,
             endpoint: client.local_addr()?,
             requires_tls: !address.ip().is_loopback() && !self.access.allows_plaintext,
+            keeps_mysql_sessions: true,
         };
-        let (session, input) = match &state {
-            Portable::New(message) => (Vec::new(), message),
-            Portable::Session { notes, session, input } => {
-                link.queue(&Frame::Notes(notes.clone()));
-                (session.encode(SystemTime::now())?, input)
-            }
-        };
-        link.queue(&Frame::Begin { connection, session });
-        link.queue(&Frame::Input(input.clone()));
         let (mut mirror, mut output) = (Mirror::new(state), Vec::new());
+        mirror
+            .opening(connection, SystemTime::now())?
+            .iter()
+            .for_each(|frame| link.queue(frame));
         let state = match self.exchange(client, remote, &mut mirror, &mut output).await? {
             End::Orderly(state) => state,
             End::Terminated => {
@@ -112,9 +108,10 @@ impl Endpoint {
         });
         let (mut from_client, mut to_client) = client.split();
         let (mut has_input_ended, mut is_recalled) = (false, false);
-        let (is_foreign, mut listed) = (foreign_region(&remote.instance.name).is_some(), None);
+        let is_listed_here = self.protocol == Protocol::Postgresql && foreign_region(&remote.instance.name).is_some();
+        let mut listed = None;
         loop {
-            if let Some(notes) = mirror.notes().filter(|_| is_foreign && listed.is_none()) {
+            if let Some(notes) = mirror.notes().filter(|_| is_listed_here && listed.is_none()) {
                 listed = Some(self.list_forwarded(notes, &remote.instance, from_client.peer_addr().ok())?);
             }
             // A request that stays in the client's socket can run on the next server.

@@ -2,47 +2,48 @@
 //! library in the writer (`mariadb_messages::socket::CLIENTS`). No byte of theirs reaches a port that another program may have,
 //! or passes through the proxy unless the instance is on another host.
 //!
-//! Invariant: a client is given to a second server only when the first one has dropped it unseen.
+//! Invariant: a client is given to a second server only when the first one is done with it.
+
+mod attachment;
+mod moves;
+mod servers;
 
 use std::io;
-use std::net::{Shutdown, TcpStream};
-use std::os::fd::AsFd;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use mariadb_messages::socket::{CLIENTS, LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
-use metadata_store::message::Instance;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
-use tokio::net::UnixStream;
+use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
+use mariadb_session::DetachedSession;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Endpoint;
-use super::forwarding::Remote;
-use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
-use crate::awake::AwakeLock;
+use super::routing::{RETRY_PAUSE_MIN, Refusal, gone};
 use crate::boxed::boxed;
+use crate::connection_ids::random;
 use crate::hosts::mirror::Portable;
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
-use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason};
+use crate::metrics::{HANDED_OVER, HELD, HOLD_SECONDS, Reason};
+use crate::mysql_file::MysqlFile;
 use crate::refusals;
+use attachment::Attachment;
+use moves::Moving;
+use servers::Ready;
 
 /// MySQL's errors: `ER_CON_COUNT_ERROR`, `ER_SERVER_SHUTDOWN` and `ER_HOST_NOT_PRIVILEGED`.
 const TOO_MANY_CONNECTIONS: u16 = 1040;
 const NO_SERVER: u16 = 1053;
 const HOST_NOT_ALLOWED: u16 = 1130;
 
-/// A server that takes a client.
-enum Ready {
-    Local(Instance, UnixStream, AwakeLock),
-    Remote(Box<Remote>),
-}
-
 impl Endpoint {
     /// Serves a client to its end.
     pub(super) async fn serve_mysql(
         &self,
-        client: tokio::net::TcpStream,
+        client: TcpStream,
         has_place: bool,
-        relayed: Option<&Relayed>,
+        relayed: Option<&Arc<Relayed>>,
     ) -> io::Result<()> {
         let (address, requires_tls) = match relayed {
             Some(relayed) => (relayed.connection.client.ip(), relayed.connection.requires_tls),
@@ -67,109 +68,74 @@ impl Endpoint {
             Some(_) if !requires_tls => REMOTE_CLIENT,
             Some(_) => REMOTE_TLS_CLIENT,
         };
-        let (came, mut client) = (Instant::now(), client);
+        let moving = boxed(self.serve_first_server(client, address, kind, login, relayed)).await?;
+        self.follow_mysql(moving).await
+    }
+
+    /// Serves a new client until its first server is done with it. `None`: it has no session to continue.
+    async fn serve_first_server(
+        &self,
+        mut client: TcpStream,
+        address: IpAddr,
+        kind: u8,
+        login: Option<PendingLogin>,
+        relayed: Option<&Arc<Relayed>>,
+    ) -> io::Result<Option<Moving>> {
+        let (came, key) = (Instant::now(), random());
         loop {
+            let counted = HELD.hold();
             let found = tokio::select! {
-                found = timeout_at(came + self.hold, self.ready_server(relayed)) => found,
-                () = self.must_return(relayed) => {
+                found = timeout_at(came + self.hold, self.ready_server(relayed.map(Arc::as_ref), None, false)) => found,
+                () = self.must_return(relayed.map(Arc::as_ref)) => {
                     relayed.expect("only such a client returns").give_back(Vec::new());
-                    return Ok(());
+                    return Ok(None);
                 }
-                () = gone(&client) => return Ok(()),
+                () = gone(&client) => return Ok(None),
             };
-            let (instance, mut line, _awake) = match found {
-                Ok(Ready::Local(instance, line, awake)) => (instance, line, awake),
+            drop(counted);
+            let mut server = match found {
+                Ok(Ready::Local(server)) => server,
                 Ok(Ready::Remote(remote)) => {
                     // The instance's proxy counts the login from here on.
                     login.iter().for_each(PendingLogin::finish);
                     match boxed(self.forward(&mut client, Portable::New(Vec::new()), *remote)).await? {
+                        Some(Portable::Mysql { key, session }) => {
+                            return Ok(Some(self.moving(client, key, session, None)));
+                        }
                         Some(_) => continue,
-                        None => return Ok(()),
+                        None => return Ok(None),
                     }
                 }
-                Err(_) => return refuse(client, address, self.without_server()).await,
+                Err(_) => return refuse(client, address, self.without_server()).await.map(|()| None),
             };
-            // What the client sends from now on wakes nobody here.
-            let handed = client.into_std()?;
-            let was_taken = tokio::select! {
-                was_taken = hand_over(&mut line, &handed, kind, login.as_ref(), came) => was_taken,
-                () = self.replaced(&instance) => {
-                    CUT.increment();
-                    true
+            server.keeps_sessions &= relayed.is_none_or(|relayed| relayed.connection.keeps_mysql_sessions);
+            let session = DetachedSession::new(self.connection_ids.next());
+            let file = MysqlFile::new(&session, key, &server.instance)?;
+            let mut attachment = Attachment {
+                client: client.into_std()?,
+                server,
+                file,
+            };
+            if self.hand_over(&mut attachment, kind).await? {
+                HANDED_OVER.increment();
+                HOLD_SECONDS.observe_duration(came.elapsed());
+                if let Some(relayed) = relayed.filter(|_| attachment.server.keeps_sessions) {
+                    relayed.begin_mysql(key, session.positions());
+                    relayed.set_mysql_file(attachment.file.clone());
                 }
-            };
-            if was_taken {
-                // A writer that sleeps still has the socket. One that the client has closed cannot be shut.
-                drop(handed.shutdown(Shutdown::Both));
-                return Ok(());
+                let listed = self.list_mysql(key, attachment.client.peer_addr(), relayed);
+                return self.take_from_server(attachment, listed, login.as_ref()).await;
             }
-            client = tokio::net::TcpStream::from_std(handed)?;
+            client = attachment.into_client()?;
             sleep(RETRY_PAUSE_MIN).await;
         }
     }
-
-    /// Waits until an instance of this endpoint says that it takes a client.
-    async fn ready_server(&self, relayed: Option<&Relayed>) -> Ready {
-        let (mut pause, _counted) = (RETRY_PAUSE_MIN, HELD.hold());
-        loop {
-            let named = match (relayed, &self.spread) {
-                (Some(relayed), _) => Some(relayed.instance.clone()),
-                (None, Some(spread)) => spread.next(),
-                (None, None) => self.writer.borrow().clone(),
-            };
-            if let Some(instance) = named {
-                let asking = async {
-                    if relayed.is_none() && self.peers.host_of(&instance).is_some() {
-                        return self.open_tunnel(&instance).await.map(Ready::Remote);
-                    }
-                    let awake = self.postmasters.keep_awake(&instance)?;
-                    let mut line = UnixStream::connect(self.postmasters.folder(&instance).join(CLIENTS)).await?;
-                    server_user::verify_peer(&line)?;
-                    line.read_u8()
-                        .await
-                        .map(|_| Ready::Local(instance.clone(), line, awake))
-                };
-                tokio::select! {
-                    ready = asking => match ready {
-                        Ok(ready) => return ready,
-                        Err(error) => tracing::debug!(%error, writer = %instance.name, "proxy.hold"),
-                    },
-                    () = self.unfit(&instance), if relayed.is_none() => continue,
-                }
-            }
-            self.demand.notify_one();
-            sleep(pause).await;
-            pause = (pause + pause / 32).min(RETRY_PAUSE_MAX);
-        }
-    }
-}
-
-/// Returns when the server is done with the client. `false`: it has never had it.
-async fn hand_over(
-    line: &mut UnixStream,
-    client: &TcpStream,
-    kind: u8,
-    login: Option<&PendingLogin>,
-    came: Instant,
-) -> bool {
-    let send = || Ok(file_passing::send(&*line, &[kind], &[client.as_fd()])?);
-    if line.async_io(Interest::WRITABLE, send).await.is_err() || line.read_u8().await.is_err() {
-        return false;
-    }
-    HANDED_OVER.increment();
-    HOLD_SECONDS.observe_duration(came.elapsed());
-    while line.read_u8().await.is_ok() {
-        if let Some(login) = login {
-            login.finish();
-        }
-    }
-    true
 }
 
 /// Sends an error in the place of the server's greeting.
 pub(super) async fn refuse(
-    mut client: tokio::net::TcpStream,
-    address: std::net::IpAddr,
+    mut client: TcpStream,
+    address: IpAddr,
     Refusal { reason, text }: Refusal,
 ) -> io::Result<()> {
     refusals::record_address(reason, address);

@@ -29,7 +29,7 @@ use crate::startup::{Startup, StartupError, fatal};
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A held client tries by itself after so long in line: the first one may be one that no server answers.
-const LINE_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const LINE_LIMIT: Duration = Duration::from_secs(1);
 /// The others stay in line for so long after the first has found a server: its backend writes the files from which theirs start.
 const HEAD_START: Duration = Duration::from_millis(15);
 

@@ -52,6 +52,9 @@ pub(crate) struct Connection {
     pub(crate) client: SocketAddr,
     pub(crate) endpoint: SocketAddr,
     pub(crate) requires_tls: bool,
+    /// Whether the endpoint's proxy understands the checkpoints of MariaDB's sessions.
+    #[serde(default)]
+    pub(crate) keeps_mysql_sessions: bool,
 }
 
 /// Positions count the bytes of all `Input` frames. There is no `Debug`, because frames hold secrets.

@@ -1,15 +1,17 @@
 //! What the endpoint's proxy keeps of a forwarded client, so that it can go on without the instance's proxy.
 //!
 //! Invariants:
-//! - Input is passed to a second server only if the first one has returned it unread.
+//! - Input is passed to a second server only if the first one has returned it unread, or with the mark that it may have been executed.
 //! - A checkpoint is used only if the client has received exactly the output before it.
 
 use std::io;
 use std::time::SystemTime;
 
 use pg_session::DetachedSession;
+use wire_format::handover::CancelKey;
 
-use super::link::{Frame, IDLE_BUFFER_BYTES, WINDOW_BYTES, unexpected};
+use super::link::{Connection, Frame, IDLE_BUFFER_BYTES, WINDOW_BYTES, unexpected};
+use crate::mysql_file::decode_key;
 
 /// A client that no server has.
 pub(crate) enum Portable {
@@ -20,6 +22,11 @@ pub(crate) enum Portable {
         notes: Vec<u8>,
         session: DetachedSession,
         input: Vec<u8>,
+    },
+    /// The same for a client of MariaDB. Its notes are its key, and its session holds the input.
+    Mysql {
+        key: CancelKey,
+        session: mariadb_session::DetachedSession,
     },
 }
 
@@ -36,6 +43,8 @@ pub(crate) struct Mirror {
     /// Known once the client has logged in.
     notes: Option<Vec<u8>>,
     checkpoint: DetachedSession,
+    /// It takes the place of that checkpoint for a client of MariaDB.
+    mysql: Option<Box<mariadb_session::DetachedSession>>,
     /// Output has followed the checkpoint, or input after it was dropped.
     is_stale: bool,
     /// The forwarded input from `position` on.
@@ -49,6 +58,7 @@ impl Mirror {
         match client {
             Portable::New(input) => Mirror {
                 first_message_bytes: input.len(),
+                mysql: input.is_empty().then(Box::default),
                 input,
                 ..Mirror::default()
             },
@@ -58,7 +68,24 @@ impl Mirror {
                 input,
                 ..Mirror::default()
             },
+            Portable::Mysql { key, mut session } => Mirror {
+                notes: Some(key.to_le_bytes().to_vec()),
+                input: session.take_input(),
+                mysql: Some(Box::new(session)),
+                ..Mirror::default()
+            },
         }
+    }
+
+    /// The frames with which the tunnel of a new mirror begins.
+    pub(crate) fn opening(&self, connection: Connection, now: SystemTime) -> io::Result<Vec<Frame>> {
+        let session = match (&self.notes, &self.mysql) {
+            (None, _) => Vec::new(),
+            (Some(_), Some(session)) => session.encode(),
+            (Some(_), None) => self.checkpoint.encode(now)?,
+        };
+        let frames = [Frame::Begin { connection, session }, Frame::Input(self.input.clone())];
+        Ok(self.notes.clone().map(Frame::Notes).into_iter().chain(frames).collect())
     }
 
     /// `None` until the client has logged in.
@@ -92,7 +119,10 @@ impl Mirror {
                 output,
                 session,
             } => {
-                self.checkpoint.apply(&session, now)?;
+                match &mut self.mysql {
+                    Some(checkpoint) => checkpoint.apply(&session)?,
+                    None => self.checkpoint.apply(&session, now)?,
+                }
                 // The kernel takes input from a socket just before it counts it in the shared state.
                 self.is_stale = position < self.position;
                 self.discard_before(position.max(self.position))?;
@@ -102,6 +132,14 @@ impl Mirror {
                 self.discard_before(position)?;
                 let input = std::mem::take(&mut self.input);
                 return Ok(Effect::End(match self.notes.take() {
+                    Some(notes) if self.mysql.is_some() => {
+                        let mut session = mariadb_session::DetachedSession::decode(&state)?;
+                        session.push_input(&input);
+                        Some(Portable::Mysql {
+                            key: decode_key(&notes)?,
+                            session,
+                        })
+                    }
                     Some(notes) => Some(Portable::Session {
                         notes,
                         session: DetachedSession::decode(&state, now)?,
@@ -120,6 +158,14 @@ impl Mirror {
     pub(crate) fn recover(self) -> Option<Portable> {
         match self.notes {
             _ if self.is_stale => None,
+            Some(notes) if self.mysql.is_some() => {
+                let mut session = *self.mysql?;
+                session.push_doubtful_input(&self.input);
+                Some(Portable::Mysql {
+                    key: decode_key(&notes).ok()?,
+                    session,
+                })
+            }
             Some(notes) => Some(Portable::Session {
                 notes,
                 session: self.checkpoint.interrupted(&self.input)?,

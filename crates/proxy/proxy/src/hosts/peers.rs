@@ -13,16 +13,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
+use wire_format::handover::CancelKey;
 
 use super::keeper::Deposit;
 use super::link::{CHUNK_BYTES, Frame, Link, Purpose, Stream, unexpected};
 use super::regions::{Regions, foreign_region, name_within_region};
 use super::topology::{Contact, HEARTBEAT_PAUSE, Liveness, Topology};
 use crate::lock::locked;
+use crate::mysql_file::MysqlFile;
 
 /// How long the other proxy may take for its first frames.
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,6 +79,14 @@ pub(crate) enum Arrival {
     Cancel(Link, Vec<u8>),
     /// A client of the previous proxy of this host.
     Kept(Deposit),
+    /// One that has stayed with its MariaDB server, and the new connection to that server's library.
+    Orphan {
+        client: std::net::TcpStream,
+        line: UnixStream,
+        file: MysqlFile,
+        key: CancelKey,
+        instance: Instance,
+    },
     /// A client that has connected at this endpoint's alias, with its place among the cluster endpoint's connections.
     Aliased(TcpStream, OwnedSemaphorePermit),
 }

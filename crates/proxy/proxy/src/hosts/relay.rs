@@ -7,6 +7,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use mariadb_session::Checkpoint;
 use metadata_store::message::Instance;
 use pg_session::{Capture, Checkpoints, DetachedSession};
 use rustix::io::ioctl_fionread;
@@ -18,6 +19,7 @@ use wire_format::handover::CancelKey;
 
 use super::link::{CHUNK_BYTES, Connection, Frame, IDLE_BUFFER_BYTES, Link, WINDOW_BYTES, read_chunk, unexpected};
 use crate::lock::locked;
+use crate::mysql_file::MysqlFile;
 use crate::shared_state_file::SharedStateFile;
 
 /// Input is confirmed in steps of this size. The local socket holds about as much, so the window never fills unnoticed.
@@ -57,6 +59,9 @@ struct State {
     unsent_notes: Option<Vec<u8>>,
     key: Option<CancelKey>,
     source: Option<Source>,
+    /// The source for a client of MariaDB, and what that client had been sent before it came.
+    mysql: Option<(MysqlFile, mariadb_session::Checkpoints)>,
+    output_offset: u64,
     returned: Option<Vec<u8>>,
 }
 
@@ -70,10 +75,21 @@ impl Relayed {
         Ok(())
     }
 
+    /// The same for a client of MariaDB. The tunnel has begun at these positions of its input and its output.
+    pub(crate) fn begin_mysql(&self, key: CancelKey, [input, output]: [u64; 2]) {
+        let mut state = locked(&self.state);
+        (state.input_offset, state.output_offset) = (input.wrapping_neg(), output);
+        (state.key, state.unsent_notes) = (Some(key), Some(key.to_le_bytes().to_vec()));
+    }
+
+    pub(crate) fn set_mysql_file(&self, file: MysqlFile) {
+        locked(&self.state).mysql = Some((file, Default::default()));
+    }
+
     /// The session is no longer on this host.
     pub(crate) fn end_session(&self) {
         let mut state = locked(&self.state);
-        (state.key, state.source) = (None, None);
+        (state.key, state.source, state.mysql) = (None, None, None);
     }
 
     pub(crate) fn key(&self) -> Option<CancelKey> {
@@ -272,7 +288,19 @@ impl Relay {
     }
 
     fn capture(&mut self) -> io::Result<Capture> {
-        let state = locked(&self.client.state);
+        let state = &mut *locked(&self.client.state);
+        if let Some((file, checkpoints)) = &mut state.mysql {
+            let position = state.output_offset + self.queued_bytes + self.output.len() as u64;
+            return Ok(match file.checkpoint(checkpoints, position)? {
+                Checkpoint::Taken(bytes, received_total) => Capture::Taken {
+                    bytes,
+                    received_total,
+                    has_sent_all: true,
+                },
+                Checkpoint::Busy => Capture::Busy,
+                Checkpoint::Changing => Capture::Changing,
+            });
+        }
         let Some(source) = &state.source else {
             return Ok(Capture::Busy);
         };

@@ -61,6 +61,7 @@ impl Handing {
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),
+            connection_ids: Arc::default(),
             doorway: Default::default(),
             line: Default::default(),
         })

@@ -2,7 +2,7 @@
 
 /// Appends a field.
 pub fn put(bytes: &mut Vec<u8>, field: &[u8]) {
-    let length = u32::try_from(field.len()).expect("PostgreSQL has nothing above a gigabyte");
+    let length = u32::try_from(field.len()).expect("no server has a value above a gigabyte");
     bytes.extend_from_slice(&length.to_le_bytes());
     bytes.extend_from_slice(field);
 }

@@ -1,16 +1,19 @@
-//! Values as a fixed number of bytes, in which a backend and the proxy exchange a conversation.
+//! Values as a fixed number of bytes, in which a server and the proxy exchange a conversation.
 //!
 //! Every offset is a constant, so writing a value costs about as much as copying it.
 
 /// A value that takes [`Fixed::BYTES`] bytes. Both functions get at least so many.
-pub(crate) trait Fixed: Copy {
+pub trait Fixed: Copy {
+    /// The size of every value.
     const BYTES: usize;
+    /// Writes the value at the start of the bytes.
     fn put(self, bytes: &mut [u8]);
     /// `None` if [`Fixed::put`] has not written these bytes.
     fn get(bytes: &[u8]) -> Option<Self>;
 }
 
 /// Implements [`Fixed`] for a struct. The compiler checks that the list of fields is complete.
+#[macro_export]
 macro_rules! fixed_fields {
     ($name:ident { $($field:tt: $type:ty),* $(,)? }) => {
         impl $crate::fixed::Fixed for $name {
@@ -31,6 +34,7 @@ macro_rules! fixed_fields {
 }
 
 /// Implements [`Fixed`] for an enum whose variants have one field at most.
+#[macro_export]
 macro_rules! fixed_variants {
     ($name:ident { $($tag:literal => $variant:ident $(($value:ident: $type:ty))?),* $(,)? }) => {
         impl $crate::fixed::Fixed for $name {
@@ -57,10 +61,11 @@ macro_rules! fixed_variants {
     };
 }
 
-pub(crate) use {fixed_fields, fixed_variants};
+pub use {fixed_fields, fixed_variants};
 
+/// Writes a value, and advances past it.
 #[inline]
-pub(crate) fn put_next<T: Fixed>(value: T, bytes: &mut &mut [u8]) {
+pub fn put_next<T: Fixed>(value: T, bytes: &mut &mut [u8]) {
     value.put(
         bytes
             .split_off_mut(..T::BYTES)
@@ -68,8 +73,9 @@ pub(crate) fn put_next<T: Fixed>(value: T, bytes: &mut &mut [u8]) {
     );
 }
 
+/// Reads a value, and advances past it.
 #[inline]
-pub(crate) fn get_next<T: Fixed>(bytes: &mut &[u8]) -> Option<T> {
+pub fn get_next<T: Fixed>(bytes: &mut &[u8]) -> Option<T> {
     T::get(bytes.split_off(..T::BYTES)?)
 }
 

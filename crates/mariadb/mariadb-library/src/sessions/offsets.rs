@@ -1,0 +1,77 @@
+//! Finds the fields of MariaDB's `THD` for which it exports no accessor. Their places differ between builds, so none is assumed.
+//!
+//! Source: sql_class.h, item_func.cc and include/hash.h of MariaDB 10.11.
+
+use std::ffi::{CStr, c_void};
+use std::ptr::null_mut;
+
+use crate::symbols::{find, function};
+
+/// More than a `THD` has.
+const PROBE_WORDS: usize = 16 << 10;
+/// Each word of the probe is this plus its index.
+const MARK: u64 = 0x5a5a << 48;
+/// The size of a `HASH`, and the places of `records` and `get_key` in it.
+const HASH_WORDS: usize = 16;
+const RECORDS: usize = 3;
+const KEY_FUNCTION: usize = 12;
+
+/// MariaDB's `THD`, as an array of words.
+pub(super) type Thd = *mut u64;
+
+/// Indexes of words.
+pub(super) struct Offsets {
+    /// In the order of [`mariadb_session::Results`].
+    pub(super) results: [usize; 5],
+    /// These count the entries of hash tables.
+    pub(super) user_variables: usize,
+    pub(super) sequences: usize,
+    pub(super) named_statements: usize,
+}
+
+impl Offsets {
+    /// # Safety
+    /// `session` must be this thread's. `last_insert_id` must follow no pointer of the session that it gets.
+    pub(super) unsafe fn find(session: Thd, last_insert_id: impl Fn(Thd) -> u64) -> Option<Offsets> {
+        let mut probe = Vec::from_iter((0..PROBE_WORDS as u64).map(|index| MARK + index));
+        // SAFETY: the symbols have these types. The getters read one field of the current session, and not their item. Without session
+        // tracking the setter writes one field. The search stays before that field, so it stays in the session.
+        unsafe {
+            let set_current = function::<unsafe extern "C" fn(Thd)>(c"_Z15set_current_thdP3THD");
+            let get = |name: &CStr| function::<unsafe extern "C" fn(*mut c_void) -> u64>(name)(null_mut());
+            set_current(probe.as_mut_ptr());
+            let [found_rows, row_count] = [
+                c"_ZN20Item_func_found_rows7val_intEv",
+                c"_ZN19Item_func_row_count7val_intEv",
+            ]
+            .map(get);
+            set_current(session);
+            let insert_id = last_insert_id(probe.as_mut_ptr());
+
+            probe.fill(0);
+            function::<unsafe extern "C" fn(Thd, &[u64; 2])>(c"_ZN3THD20set_last_commit_gtidER8rpl_gtid")(
+                probe.as_mut_ptr(),
+                &[MARK, 0],
+            );
+            let gtid = probe.iter().position(|word| *word == MARK)?;
+
+            // A `Statement_map` begins with its table by ID and its table by name.
+            function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapC1Ev")(probe.as_mut_ptr());
+            let name_function = probe[HASH_WORDS + KEY_FUNCTION];
+            function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapD1Ev")(probe.as_mut_ptr());
+
+            let index = |word: u64| Some(word.checked_sub(MARK)? as usize).filter(|index| *index < gtid);
+            let table = |key_function: u64| {
+                let found =
+                    Vec::from_iter((KEY_FUNCTION..gtid).filter(|at| session.add(*at).read_volatile() == key_function));
+                (found.len() == 1).then(|| found[0] - KEY_FUNCTION + RECORDS)
+            };
+            Some(Offsets {
+                results: [index(insert_id)?, index(found_rows)?, index(row_count)?, gtid, gtid + 1],
+                user_variables: table(find::<()>(c"get_var_key").addr() as u64)?,
+                sequences: table(find::<()>(c"get_sequence_last_key").addr() as u64)?,
+                named_statements: table(name_function)?,
+            })
+        }
+    }
+}

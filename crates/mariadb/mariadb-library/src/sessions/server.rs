@@ -1,0 +1,302 @@
+//! Reads the state of this thread's session from MariaDB, without running a statement.
+//!
+//! Source: sql_class.h, set_var.h, sql_string.h and mdl.h of MariaDB 10.11.
+
+use std::cell::RefCell;
+use std::ffi::{CStr, c_char, c_int, c_ulong, c_void};
+use std::ptr::null_mut;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{LazyLock, OnceLock};
+
+use mariadb_session::{Account, Facts, PinReason, Results, Server};
+
+use super::offsets::{Offsets, Thd};
+use crate::calls;
+use crate::instance::instance;
+use crate::plugins::bytes;
+use crate::symbols::{find, function};
+
+/// `SHOW_OPT_SESSION`.
+const SESSION_SCOPE: c_int = 1;
+/// `OPTION_NOT_AUTOCOMMIT`.
+const NOT_AUTOCOMMIT: u64 = 1 << 19;
+/// `MAX_HOSTNAME`. In a `Security_context` the role follows the account's host.
+const HOST_BYTES: usize = 256;
+const ISOLATION_LEVELS: [&CStr; 4] = [
+    c"READ-UNCOMMITTED",
+    c"READ-COMMITTED",
+    c"REPEATABLE-READ",
+    c"SERIALIZABLE",
+];
+/// The XIDs of ordinary transactions begin with one of these.
+const INTERNAL_XIDS: [&[u8]; 2] = [b"MySQLXid", b"WSREPXi"];
+
+/// The address of a `sys_var`.
+type Variable = usize;
+
+/// `LEX_CSTRING`.
+#[repr(C)]
+pub(super) struct Text(*const u8, usize);
+
+/// MariaDB's `String`.
+#[repr(C)]
+struct Buffer {
+    character_set: usize,
+    start: *mut u8,
+    length: u32,
+    capacities: [u32; 2],
+    is_allocated: bool,
+    is_thread_specific: bool,
+}
+
+/// `MYSQL_XID`.
+#[repr(C)]
+struct Xid {
+    format: i64,
+    lengths: [i64; 2],
+    data: [u8; 128],
+}
+
+struct Symbols {
+    is_shutting_down: &'static AtomicBool,
+    current: extern "C" fn() -> Thd,
+    kill_level: unsafe extern "C" fn(Thd) -> c_int,
+    database: unsafe extern "C" fn(Thd) -> *const Text,
+    account_user: unsafe extern "C" fn(Thd, &mut usize) -> *const c_char,
+    account_host: unsafe extern "C" fn(Thd, &mut usize) -> *const c_char,
+    options: unsafe extern "C" fn(Thd, u64) -> u64,
+    isolation: unsafe extern "C" fn(Thd) -> c_int,
+    is_read_only: unsafe extern "C" fn(Thd) -> c_int,
+    xid: unsafe extern "C" fn(Thd, &mut Xid),
+    has_temporary_tables: unsafe extern "C" fn(Thd) -> bool,
+    locks: unsafe extern "C" fn(Thd) -> *mut c_void,
+    has_explicit_locks: unsafe extern "C" fn(*mut c_void) -> bool,
+    find_variable: unsafe extern "C" fn(Thd, *const u8, usize, bool) -> Variable,
+    value: unsafe extern "C" fn(Variable, Thd, c_int, &Text) -> *const c_void,
+    text: unsafe extern "C" fn(Variable, *mut Buffer, Thd, c_int, &Text) -> *const Buffer,
+    free: unsafe extern "C" fn(*mut u8),
+}
+
+// SAFETY: the symbols have these types.
+static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| unsafe {
+    Symbols {
+        is_shutting_down: AtomicBool::from_ptr(find(c"abort_loop")),
+        current: function(c"_current_thd"),
+        kill_level: function(c"thd_kill_level"),
+        database: function(c"thd_current_db"),
+        account_user: function(c"thd_priv_user"),
+        account_host: function(c"thd_priv_host"),
+        options: function(c"thd_test_options"),
+        isolation: function(c"thd_tx_isolation"),
+        is_read_only: function(c"thd_tx_is_read_only"),
+        xid: function(c"thd_get_xid"),
+        has_temporary_tables: function(c"_ZN3THD24has_thd_temporary_tablesEv"),
+        locks: function(c"thd_mdl_context"),
+        has_explicit_locks: function(c"_ZN11MDL_context18has_explicit_locksEv"),
+        find_variable: function(c"_Z12find_sys_varP3THDPKcmb"),
+        value: function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string"),
+        text: function(c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mysql_const_lex_string"),
+        free: function(c"my_free"),
+    }
+});
+
+/// The variables that are read after each request. They exist only once MariaDB has started.
+static VARIABLES: LazyLock<[Variable; 4]> =
+    LazyLock::new(|| ["in_transaction", "warning_count", "tx_isolation", "tx_read_only"].map(built_in));
+static OFFSETS: OnceLock<Option<Offsets>> = OnceLock::new();
+
+thread_local! {
+    /// The system variables that this thread's client has assigned during its request.
+    pub(super) static ASSIGNED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// See [`Account::fingerprint`].
+    pub(super) static FINGERPRINT: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
+}
+
+impl Text {
+    const NONE: Text = Text(std::ptr::null(), 0);
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        // SAFETY: all other values are MariaDB's.
+        unsafe { bytes(self.0, self.1 as u32) }
+    }
+}
+
+/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
+pub(super) fn install() {
+    LazyLock::force(&SYMBOLS);
+}
+
+/// Whether each connection has a thread. A thread pool would wait on a socket whose input the session has already read.
+pub(crate) fn are_supported() -> bool {
+    if !instance().is_some_and(|instance| instance.setup.folder.join("../../keep-sessions").exists()) {
+        return false;
+    }
+    // SAFETY: the symbol has this type in mysqld.h, and is constant. `SCHEDULER_ONE_THREAD_PER_CONNECTION` is zero.
+    unsafe { *find::<c_ulong>(c"thread_handling") == 0 }
+}
+
+pub(super) fn is_shutting_down() -> bool {
+    SYMBOLS.is_shutting_down.load(Ordering::Relaxed)
+}
+
+/// Whether a shutdown has killed this thread's session.
+pub(super) fn is_stopping() -> bool {
+    // SAFETY: the function takes null for the current session, and accepts a thread without one.
+    is_shutting_down() && unsafe { (SYMBOLS.kill_level)(null_mut()) } != 0
+}
+
+fn variable(name: &str) -> Option<Variable> {
+    // SAFETY: the length is not zero, which would mean a C string. The last argument suppresses the error for an unknown name.
+    let find = || unsafe { (SYMBOLS.find_variable)((SYMBOLS.current)(), name.as_ptr(), name.len(), true) };
+    (!name.is_empty()).then(find).filter(|variable| *variable != 0)
+}
+
+fn built_in(name: &str) -> Variable {
+    variable(name).unwrap_or_else(|| calls::end(format_args!("this MariaDB has no system variable {name}")))
+}
+
+/// # Safety
+/// `T` must be the type that the variable shows. It must not belong to a plugin, because then it needs a lock.
+unsafe fn value<T>(variable: Variable, session: Thd) -> *const T {
+    // SAFETY: see above.
+    unsafe { (SYMBOLS.value)(variable, session, SESSION_SCOPE, &Text::NONE).cast() }
+}
+
+/// This thread's session. MariaDB has one whenever it reads from a client or writes to it.
+fn session() -> Thd {
+    let session = (SYMBOLS.current)();
+    assert!(!session.is_null());
+    session
+}
+
+/// The `net_write_timeout` of this thread's session.
+pub(super) fn write_timeout_seconds() -> u64 {
+    // SAFETY: the variable has this type.
+    unsafe { *value::<c_ulong>(built_in("net_write_timeout"), session()) }
+}
+
+fn offsets() -> Option<&'static Offsets> {
+    let find = || {
+        // SAFETY: the session is this thread's, and the variable copies one of its fields.
+        let found = unsafe { Offsets::find(session(), |probe| *value(built_in("last_insert_id"), probe)) };
+        if found.is_none() {
+            calls::complain("this MariaDB's sessions have an unknown layout, so its clients end with it");
+        }
+        found
+    };
+    OFFSETS.get_or_init(find).as_ref()
+}
+
+/// This thread's session, and whether the proxy has asked for it.
+pub(super) struct Current {
+    pub(super) is_recalled: bool,
+}
+
+impl Server for Current {
+    fn history(&self) -> &[u8] {
+        instance().map_or(&[], |instance| instance.setup.history.as_bytes())
+    }
+
+    fn account(&self) -> Option<Account> {
+        // Without an account no session begins or is restored, so the other methods have the offsets.
+        offsets()?;
+        // SAFETY: both functions return a C string of this thread's session.
+        let parts =
+            [SYMBOLS.account_user, SYMBOLS.account_host].map(|part| unsafe { CStr::from_ptr(part(session(), &mut 0)) });
+        Some(Account {
+            name: parts.map(CStr::to_bytes).join(&b'@'),
+            fingerprint: FINGERPRINT.with_borrow(Clone::clone)?,
+        })
+    }
+
+    fn database(&self) -> &[u8] {
+        // SAFETY: only this thread changes it, and not during a call of the library.
+        unsafe { (*(SYMBOLS.database)(session())).bytes() }
+    }
+
+    fn role(&self) -> &[u8] {
+        // SAFETY: as for the database.
+        unsafe { CStr::from_ptr((SYMBOLS.account_host)(session(), &mut 0).add(HOST_BYTES)).to_bytes() }
+    }
+
+    fn setting(&self, name: &str) -> Option<Vec<u8>> {
+        // SAFETY: zeros are an empty string, to which the function gives a character set and a copy of the value.
+        unsafe {
+            let mut buffer: Buffer = std::mem::zeroed();
+            let text = (SYMBOLS.text)(variable(name)?, &raw mut buffer, session(), SESSION_SCOPE, &Text::NONE);
+            let text = text.as_ref().map(|text| bytes(text.start, text.length).to_vec());
+            if buffer.is_allocated {
+                (SYMBOLS.free)(buffer.start);
+            }
+            text
+        }
+    }
+
+    fn take_assigned_settings(&self) -> Vec<String> {
+        ASSIGNED.take()
+    }
+
+    fn facts(&self) -> Facts {
+        let (session, offsets) = (session(), offsets().expect("the session has an account"));
+        let [in_transaction, warning_count, isolation, read_only] = *VARIABLES;
+        // SAFETY: the session is this thread's, the variables have these types, and the offsets lie in it.
+        unsafe {
+            let is_in_transaction = *value::<u64>(in_transaction, session) != 0;
+            let (level, is_read_only) = ((SYMBOLS.isolation)(session) as u8, (SYMBOLS.is_read_only)(session) != 0);
+            let has_usual_level =
+                ISOLATION_LEVELS.get(usize::from(level)) == Some(&CStr::from_ptr(value(isolation, session)));
+            let has_usual_access = is_read_only == (*value::<u8>(read_only, session) != 0);
+            Facts {
+                is_in_transaction,
+                autocommits: (SYMBOLS.options)(session, NOT_AUTOCOMMIT) == 0,
+                next_isolation: (!is_in_transaction && !has_usual_level).then_some(level),
+                is_next_read_only: (!is_in_transaction && !has_usual_access).then_some(is_read_only),
+                has_warnings: *value::<u64>(warning_count, session) != 0,
+                has_sequence_values: *session.add(offsets.sequences) != 0,
+                results: offsets.results.map(|at| *session.add(at)),
+            }
+        }
+    }
+
+    fn pin(&self) -> Option<PinReason> {
+        let (session, offsets) = (session(), offsets().expect("the session has an account"));
+        // SAFETY: the session is this thread's, and the offsets lie in it.
+        let conditions = unsafe {
+            let mut xid: Xid = std::mem::zeroed();
+            (SYMBOLS.xid)(session, &mut xid);
+            [
+                (
+                    PinReason::Xa,
+                    xid.format != -1 && !INTERNAL_XIDS.iter().any(|prefix| xid.data.starts_with(prefix)),
+                ),
+                (PinReason::Lock, (SYMBOLS.has_explicit_locks)((SYMBOLS.locks)(session))),
+                (PinReason::TemporaryTable, (SYMBOLS.has_temporary_tables)(session)),
+                (PinReason::UserVariable, *session.add(offsets.user_variables) != 0),
+                (PinReason::NamedStatement, *session.add(offsets.named_statements) != 0),
+            ]
+        };
+        conditions
+            .into_iter()
+            .find_map(|(reason, holds)| holds.then_some(reason))
+    }
+
+    fn restore_results(&self, results: Results) {
+        for (at, word) in offsets()
+            .expect("the session has an account")
+            .results
+            .into_iter()
+            .zip(results)
+        {
+            // SAFETY: these are plain numbers of this thread's session.
+            unsafe { *session().add(at) = word };
+        }
+    }
+
+    fn is_recalled(&self) -> bool {
+        self.is_recalled || is_shutting_down()
+    }
+
+    fn is_stopping(&self) -> bool {
+        is_stopping()
+    }
+}
