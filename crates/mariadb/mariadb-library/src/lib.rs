@@ -10,6 +10,7 @@
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
 //! | `sessions` | what lets those clients continue on the next server |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
+//! | `functions` | the SQL functions that call models and Lambda |
 //! | `isolation` | TLS files and root's logins, for a server that runs as a user of its own |
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
@@ -32,6 +33,7 @@ mod aurora;
 mod calls;
 mod clients;
 mod contents;
+mod functions;
 mod handles;
 mod iam;
 mod instance;
@@ -75,6 +77,7 @@ extern "C" fn begin() {
     }
     protected_settings::install();
     plugins::install(&[iam::PLUGIN, audit::PLUGIN]);
+    functions::install();
     accounting::install();
     restrictions::install();
     rotated_passwords::install();

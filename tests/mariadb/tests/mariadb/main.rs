@@ -4,6 +4,7 @@ mod audit;
 mod commands;
 mod encryption;
 mod faults;
+mod functions;
 mod isolation;
 mod moving_in;
 mod operations;

@@ -1,0 +1,101 @@
+//! MariaDB's strings, and their conversion from and to UTF-8.
+//!
+//! Source: sql_string.h of MariaDB 10.11.
+
+use std::ffi::{c_uint, c_void};
+use std::sync::LazyLock;
+
+use service_messages::{Class, Failure};
+
+use crate::plugins;
+use crate::symbols::{find, function};
+
+/// The address of a `CHARSET_INFO`.
+pub(super) type Charset = usize;
+
+pub(super) static BINARY: LazyLock<Charset> = LazyLock::new(|| find::<()>(c"my_charset_bin") as Charset);
+pub(super) static UTF8: LazyLock<Charset> = LazyLock::new(|| find::<()>(c"my_charset_utf8mb4_general_ci") as Charset);
+
+struct Server {
+    copy: unsafe extern "C" fn(*mut Text, *const u8, usize, Charset, Charset, *mut c_uint) -> bool,
+    free: unsafe extern "C" fn(*mut c_void),
+}
+
+// SAFETY: the symbols have these types in sql_string.h and my_sys.h.
+static SERVER: LazyLock<Server> = LazyLock::new(|| unsafe {
+    Server {
+        copy: function(c"_ZN6String4copyEPKcmPK15charset_info_stS4_Pj"),
+        free: function(c"my_free"),
+    }
+});
+
+/// `String`.
+#[repr(C)]
+pub(super) struct Text {
+    charset: Charset,
+    start: *mut u8,
+    length: u32,
+    capacities: [u32; 2],
+    is_allocated: bool,
+    is_thread_specific: bool,
+}
+
+/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
+pub(super) fn install() {
+    LazyLock::force(&SERVER);
+    LazyLock::force(&BINARY);
+    LazyLock::force(&UTF8);
+}
+
+impl Text {
+    pub(super) fn new() -> Text {
+        Text {
+            charset: *BINARY,
+            start: std::ptr::null_mut(),
+            length: 0,
+            capacities: [0; 2],
+            is_allocated: false,
+            is_thread_specific: false,
+        }
+    }
+
+    /// Converts from the string's own character set. A binary string must already be UTF-8.
+    pub(super) fn to_utf8(&self) -> Result<String, Failure> {
+        let mut converted = Text::new();
+        converted.convert(self.bytes(), self.charset)?;
+        String::from_utf8(converted.bytes().to_vec()).map_err(|_| not_text())
+    }
+
+    /// Replaces the content.
+    pub(super) fn set(&mut self, text: &str) -> Result<(), Failure> {
+        self.convert(text.as_bytes(), *UTF8)
+    }
+
+    fn convert(&mut self, bytes: &[u8], charset: Charset) -> Result<(), Failure> {
+        let mut errors_count = 0;
+        // SAFETY: the string and both character sets are valid, and the bytes are not the string's own.
+        if unsafe { (SERVER.copy)(self, bytes.as_ptr(), bytes.len(), charset, *UTF8, &mut errors_count) } {
+            return Err(Failure::new(Class::TooLarge, "the server has no memory for a value"));
+        }
+        if errors_count == 0 { Ok(()) } else { Err(not_text()) }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        // SAFETY: a string has this many bytes.
+        unsafe { plugins::bytes(self.start, self.length) }
+    }
+}
+
+impl Drop for Text {
+    fn drop(&mut self) {
+        if self.is_allocated {
+            // SAFETY: the string owns this memory, which MariaDB has allocated.
+            unsafe { (SERVER.free)(self.start.cast()) }
+        }
+    }
+}
+
+fn not_text() -> Failure {
+    Failure::new(Class::InvalidInput, "an argument cannot be converted to UTF-8")
+        .hint("Name its character set with CONVERT(... USING ...), or encode it with TO_BASE64().")
+}
