@@ -111,7 +111,7 @@ impl Server {
 }
 
 /// The program that `cargo xtask` has installed, or else the one on `PATH`.
-fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../target/s3-server/bin")
         .join(name);

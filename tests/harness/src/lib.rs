@@ -16,6 +16,7 @@ mod load;
 mod logs;
 pub mod marker;
 mod model_server;
+pub mod models;
 mod ports;
 mod programs;
 pub mod regions;

@@ -3,3 +3,4 @@
 mod aws_ml;
 mod aws_s3;
 mod gateway;
+mod local_models;

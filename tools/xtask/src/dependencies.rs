@@ -48,6 +48,12 @@ pub fn install_for_tpch() -> Result<()> {
     install_python_packages("tests/harness/tpch/requirements.txt")
 }
 
+/// The reference implementations for the local models.
+pub fn install_for_models() -> Result<()> {
+    install_all(&[PYTHON])?;
+    install_python_packages("tests/harness/models/requirements.txt")
+}
+
 /// What MariaDB's long tests and its bench need.
 pub fn install_for_mariadb_tests() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH])
@@ -75,11 +81,15 @@ fn install_packages() -> Result<()> {
     install_console_linters()
 }
 
-/// The same, with Redis and TPC-H's tools, and with MinIO if it can be installed.
+/// The same, with Redis and the tools for TPC-H and for models, and with MinIO and llama.cpp if they can be installed.
 pub fn install_for_long_tests() -> Result<()> {
     install()?;
     install_for_tpch()?;
     install_all(&[EXAMPLES])?;
+    install_for_models()?;
+    if let Err(error) = install_from_conda("llama-server", "llama.cpp=*=cpu*") {
+        println!("{error:#}; the test of text generation is skipped");
+    }
     if let Err(error) = install_minio() {
         println!("{error:#}; the tests use s3s-fs instead");
     }
@@ -136,16 +146,20 @@ fn install_s3_server() -> Result<()> {
     steps::run(&[], "cargo", &arguments)
 }
 
-/// Installs conda-forge's build of MinIO.
 fn install_minio() -> Result<()> {
-    let link = format!("{S3_SERVER_FOLDER}/bin/minio");
-    if version_of("minio").or_else(|| version_of(&link)).is_some() {
+    install_from_conda("minio", "minio-server")
+}
+
+/// Installs conda-forge's build of a server beside `s3s-fs`.
+fn install_from_conda(program: &str, package: &str) -> Result<()> {
+    let link = format!("{S3_SERVER_FOLDER}/bin/{program}");
+    if version_of(program).or_else(|| version_of(&link)).is_some() {
         return Ok(());
     }
-    version_of("micromamba").context("neither `minio` nor `micromamba` is on PATH")?;
+    version_of("micromamba").with_context(|| format!("neither `{program}` nor `micromamba` is on PATH"))?;
     // micromamba needs a folder of its own.
-    let folder = format!("{S3_SERVER_FOLDER}/minio");
-    println!("installing MinIO into {folder}");
+    let folder = format!("{S3_SERVER_FOLDER}/{program}");
+    println!("installing {program} into {folder}");
     let status = Command::new("micromamba")
         .args([
             "create",
@@ -154,17 +168,17 @@ fn install_minio() -> Result<()> {
             "--override-channels",
             "--channel",
             "conda-forge",
-            "minio-server",
+            package,
             "--prefix",
         ])
         .arg(std::path::absolute(folder)?)
         .status()
         .context("run micromamba")?;
     if !status.success() {
-        bail!("micromamba could not install MinIO ({status})");
+        bail!("micromamba could not install {program} ({status})");
     }
     std::fs::create_dir_all(format!("{S3_SERVER_FOLDER}/bin"))?;
-    std::os::unix::fs::symlink("../minio/bin/minio", &link).with_context(|| format!("create {link}"))
+    std::os::unix::fs::symlink(format!("../{program}/bin/{program}"), &link).with_context(|| format!("create {link}"))
 }
 
 /// What the program and the examples need.

@@ -106,6 +106,11 @@ impl Layout {
         self.home().directory.join("hosts.json")
     }
 
+    /// The local models, which the clusters of this host share.
+    pub fn models_folder(&self) -> PathBuf {
+        self.home().directory().join("models")
+    }
+
     /// The folder that has a folder for each instance.
     pub fn instances_folder(&self) -> PathBuf {
         self.directory.join("instances")

@@ -10,6 +10,7 @@ operations! {
     IntegrationRequest {
         Query ListModels -> Vec<RegisteredService>;
         Change AddModel -> RegisteredService;
+        Change PullModel -> PulledModel;
         Change RemoveModel -> Named;
         Query ListFunctions -> Vec<RegisteredService>;
         Change AddFunction -> RegisteredService;
@@ -35,6 +36,32 @@ pub struct AddModel {
     pub service: ServiceOptions,
     /// Whether it may replace a model of that name.
     pub replace: bool,
+}
+
+/// Installs a local model on this host, and lets SQL call it. It uses the environment's `HF_ENDPOINT`, proxy and certificates.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PullModel {
+    /// `embeddings` or `sentiment`.
+    pub model: String,
+    /// The name that SQL uses, if it is another one.
+    pub name: Option<String>,
+    /// A folder with the files, in place of a download.
+    pub from: Option<std::path::PathBuf>,
+    /// A library of ONNX Runtime, in place of the pinned one.
+    pub runtime: Option<std::path::PathBuf>,
+    /// Whether it may replace another model of that name.
+    pub replace: bool,
+}
+
+/// A local model that runs on this host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PulledModel {
+    /// The name that SQL uses.
+    pub name: String,
+    /// Its repository on Hugging Face.
+    pub repository: String,
+    /// The other hosts that can run instances. Each needs its own copy.
+    pub other_hosts: Vec<String>,
 }
 
 /// Removes a model's registration and its credentials.
@@ -117,16 +144,16 @@ pub struct RegisteredService {
     pub protocol: String,
     /// Its server.
     pub url: Option<String>,
-    /// The name that the server knows, if that was given.
+    /// The name that the server knows, if that was given, or a local model's repository.
     pub remote_name: Option<String>,
     /// Its region, if it has one.
     pub region: Option<String>,
     /// What authenticates its requests.
     pub credentials: CredentialKind,
-    /// The time for one request with its retries.
-    pub timeout_seconds: u64,
-    /// The simultaneous requests of one instance.
-    pub concurrency: usize,
+    /// The time for one request with its retries. A local model has none.
+    pub timeout_seconds: Option<u64>,
+    /// The simultaneous requests of one instance, unless the model is local.
+    pub concurrency: Option<usize>,
 }
 
 /// A bucket, without its credentials.

@@ -40,7 +40,7 @@ pub fn run_gateway(layout: &Layout) -> Result<()> {
     }
     let config = Config {
         registry_file: layout.directory().join(INTEGRATIONS),
-        models_folder: layout.home().directory().join("models"),
+        models_folder: layout.models_folder(),
         idle_timeout: IDLE_TIMEOUT,
     };
     let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);

@@ -4,6 +4,7 @@
 
 mod buckets;
 mod functions;
+mod local;
 mod models;
 mod registry;
 mod services;
@@ -18,6 +19,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: IntegrationRequest) -> Re
     match request {
         IntegrationRequest::ListModels(request) => context.query(*request),
         IntegrationRequest::AddModel(request) => context.change(*request),
+        IntegrationRequest::PullModel(request) => context.change(*request),
         IntegrationRequest::RemoveModel(request) => context.change(*request),
         IntegrationRequest::ListFunctions(request) => context.query(*request),
         IntegrationRequest::AddFunction(request) => context.change(*request),

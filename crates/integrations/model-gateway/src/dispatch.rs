@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use local_models::Models;
 use service_messages::config::BATCH_ROWS_MAX;
 use service_messages::{Class, Failure, Request, Rows};
 
@@ -16,12 +17,13 @@ use crate::lambda::{self, FunctionName};
 use crate::peer::Peer;
 use crate::registry::{Protocol, Registry, SENTIMENT_MODEL, Service};
 use crate::report::{self, CallKind, CallReport};
-use crate::{bedrock, comprehend, openai, s3, sagemaker};
+use crate::{bedrock, comprehend, local, openai, s3, sagemaker};
 
 /// What all calls share.
 pub(crate) struct Dispatcher {
     registry_file: PathBuf,
     latest: Mutex<Arc<Snapshot>>,
+    local: Models,
 }
 
 /// One version of the registry, with the connections that were opened for it.
@@ -37,6 +39,7 @@ impl Dispatcher {
         Dispatcher {
             registry_file: config.registry_file.clone(),
             latest: Mutex::default(),
+            local: Models::new(config.models_folder.clone()),
         }
     }
 
@@ -73,6 +76,7 @@ impl Dispatcher {
         let rows: Rows<Vec<u8>> = match request {
             Request::Sentiment(rows) => match snapshot.protocol(SENTIMENT_MODEL)? {
                 Protocol::Comprehend => comprehend::detect(call, &*snapshot.model(SENTIMENT_MODEL)?, rows),
+                Protocol::LocalSentiment => local::detect(call, &self.local, &rows)?,
                 _ => return Err(mismatch(SENTIMENT_MODEL, "detect_sentiment", "comprehend")),
             },
             Request::SageMaker { endpoint, rows } => match snapshot.protocol(&endpoint)? {
@@ -82,11 +86,13 @@ impl Dispatcher {
             Request::Bedrock { model, rows } => match snapshot.protocol(&model)? {
                 Protocol::Bedrock => bedrock::invoke(call, &*snapshot.model(&model)?, rows),
                 Protocol::OpenAi => openai::invoke(call, &*snapshot.model(&model)?, rows),
+                Protocol::LocalEmbeddings => local::invoke(call, &self.local, &rows)?,
                 _ => return Err(mismatch(&model, "invoke_model", "bedrock or openai")),
             },
             Request::Embeddings { model, rows } => match snapshot.protocol(&model)? {
                 Protocol::Bedrock => bedrock::embed(call, &*snapshot.model(&model)?, rows),
                 Protocol::OpenAi => openai::embed(call, &*snapshot.model(&model)?, &rows),
+                Protocol::LocalEmbeddings => local::embed(call, &self.local, &rows)?,
                 _ => return Err(mismatch(&model, "invoke_model_get_embeddings", "bedrock or openai")),
             },
             Request::S3(request) => return s3::serve(peer, &snapshot.registry.buckets, &request).map(|()| None),
@@ -124,7 +130,7 @@ impl Snapshot {
         self.endpoint(
             "model",
             name,
-            self.registry.models.get(name).map(|model| &model.service),
+            self.registry.models.get(name).and_then(|model| model.service.as_ref()),
         )
     }
 

@@ -17,6 +17,7 @@ pub mod config;
 mod dispatch;
 mod endpoint;
 mod lambda;
+mod local;
 mod openai;
 mod peer;
 mod refusal;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use local_models::Kind;
 use object_store::{Access, Location};
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +28,9 @@ pub struct Registry {
 pub struct Model {
     /// What its server speaks.
     pub protocol: Protocol,
-    /// How that is reached.
-    pub service: Service,
+    /// How that is reached. A local model has no server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<Service>,
 }
 
 /// The protocol of a model's server.
@@ -43,6 +45,12 @@ pub enum Protocol {
     Comprehend,
     /// OpenAI's embeddings and chat completions.
     OpenAi,
+    /// The embedding model that the gateway runs itself.
+    #[serde(rename = "local-embeddings")]
+    LocalEmbeddings,
+    /// The sentiment model that the gateway runs itself.
+    #[serde(rename = "local-sentiment")]
+    LocalSentiment,
 }
 
 /// The server of a model or a function.
@@ -96,7 +104,16 @@ impl Protocol {
             Protocol::SageMaker => Some("runtime.sagemaker"),
             Protocol::Bedrock => Some("bedrock-runtime"),
             Protocol::Comprehend => Some("comprehend"),
-            Protocol::OpenAi => None,
+            Protocol::OpenAi | Protocol::LocalEmbeddings | Protocol::LocalSentiment => None,
+        }
+    }
+
+    /// The model, if it is a local one.
+    pub fn local_kind(self) -> Option<Kind> {
+        match self {
+            Protocol::LocalEmbeddings => Some(Kind::Embeddings),
+            Protocol::LocalSentiment => Some(Kind::Sentiment),
+            _ => None,
         }
     }
 }

@@ -22,7 +22,7 @@ const AREAS: &[Area] = &[
     Area::new("failover", "compute metadata-store node-link supervision"),
     Area::new("global", "global-state"),
     Area::new("hosts", "gateway host-link"),
-    Area::new("integrations", "model-gateway service-messages"),
+    Area::new("integrations", "local-models model-gateway service-messages"),
     Area::new(
         "mariadb",
         "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages sql-dump",

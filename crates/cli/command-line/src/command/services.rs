@@ -96,8 +96,8 @@ pub fn print(noun: &str, services: &[RegisteredService]) {
             word(&one.remote_name),
             word(&one.region),
             word(&one.credentials),
-            format!("{}s", one.timeout_seconds),
-            one.concurrency.to_string(),
+            word(&one.timeout_seconds.map(|seconds| format!("{seconds}s"))),
+            word(&one.concurrency),
         ]
     };
     print!("{}", output::table(heading, services.iter().map(row)));

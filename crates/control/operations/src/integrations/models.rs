@@ -2,20 +2,18 @@
 
 use anyhow::Result;
 use control_api::instances::Named;
-use control_api::integrations::{AddModel, ListModels, RegisteredService, RemoveModel};
+use control_api::integrations::{AddModel, CredentialKind, ListModels, RegisteredService, RemoveModel};
 use control_api::{Plan, error, require, word};
 use model_gateway::registry::{Model, Protocol, SENTIMENT_MODEL};
 
-use super::{registry, services};
+use super::{local, registry, services};
 use crate::context::{Change, Context, Query};
 
 impl Query for ListModels {
     fn run(self, context: &Context<'_>) -> Result<Vec<RegisteredService>> {
-        Ok(registry::load(context)?
-            .models
-            .iter()
-            .map(|(name, model)| shown(name, model))
-            .collect())
+        let registry = registry::load(context)?;
+        local::warn_if_missing(context, &registry);
+        Ok(registry.models.iter().map(|(name, model)| shown(name, model)).collect())
     }
 }
 
@@ -45,12 +43,13 @@ fn add(context: &Context<'_>, request: &AddModel) -> Result<RegisteredService> {
     services::check_name("the model's name", name)?;
     let protocol: Protocol = serde_json::from_value(request.protocol.to_lowercase().into())
         .map_err(|_| error!(InvalidArgument, "{:?} is not a protocol", request.protocol; "use sagemaker, bedrock, comprehend or openai"))?;
+    require!(protocol.local_kind().is_none(), InvalidArgument, "a local model has no server"; "use `borealis model pull`");
     if protocol == Protocol::Comprehend {
         require!(name == SENTIMENT_MODEL, InvalidArgument, "detect_sentiment uses only the model named {SENTIMENT_MODEL}";
             "register Comprehend under that name");
         require!(request.service.remote_name.is_none(), InvalidArgument, "--remote-name does not apply to Comprehend"; "omit it");
     }
-    let service = services::resolve(context, &request.service, protocol.amazon_prefix())?;
+    let service = Some(services::resolve(context, &request.service, protocol.amazon_prefix())?);
     let model = Model { protocol, service };
     registry::change(context, |registry| {
         let exists = registry.models.insert(name.clone(), model.clone()).is_some();
@@ -66,5 +65,18 @@ fn remove(context: &Context<'_>, name: &str) -> Result<Plan> {
 }
 
 fn shown(name: &str, model: &Model) -> RegisteredService {
-    services::shown(name, &word(&model.protocol), &model.service)
+    let protocol = word(&model.protocol);
+    match &model.service {
+        Some(service) => services::shown(name, &protocol, service),
+        None => RegisteredService {
+            name: name.to_owned(),
+            protocol,
+            url: None,
+            remote_name: model.protocol.local_kind().map(|kind| kind.repository().to_owned()),
+            region: None,
+            credentials: CredentialKind::None,
+            timeout_seconds: None,
+            concurrency: None,
+        },
+    }
 }

@@ -77,8 +77,8 @@ pub(super) fn shown(name: &str, protocol: &str, service: &Service) -> Registered
             Some(_) => CredentialKind::ApiKey,
             None => credential_kind(&service.access),
         },
-        timeout_seconds: service.timeout_seconds,
-        concurrency: service.concurrency,
+        timeout_seconds: Some(service.timeout_seconds),
+        concurrency: Some(service.concurrency),
     }
 }
 
