@@ -19,6 +19,7 @@ mod latency;
 mod machine;
 mod mariadb;
 mod memory;
+mod models;
 mod opening;
 mod peers;
 mod plan;
@@ -120,6 +121,8 @@ enum Command {
     Security(security::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
     Serverless(serverless::Sizes),
+    /// Batched model calls, local embeddings and imports from S3. It downloads a model.
+    Models(models::Sizes),
     /// Parallel query on the 22 queries derived from TPC-H, beside stock PostgreSQL and DuckDB.
     Tpch(tpch::Sizes),
 }
@@ -149,6 +152,7 @@ fn main() -> Result<()> {
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),
+        Some(Command::Models(sizes)) => return models::run(sizes),
         Some(Command::Tpch(sizes)) => return tpch::run(sizes),
         None => {}
     }
