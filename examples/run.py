@@ -17,7 +17,12 @@ from pathlib import Path
 from typing import Any
 
 EXAMPLES = Path(__file__).resolve().parent
-CHECKS = {"shop": "check_shop.py", "cache-aside": "check_prices.py", "functions": "check_burst.py"}
+CHECKS = {
+    "shop": "check_shop.py",
+    "cache-aside": "check_prices.py",
+    "reviews": "check_reviews.py",
+    "functions": "check_burst.py",
+}
 STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
 TIMEOUT_SECONDS = 900
 
@@ -96,15 +101,22 @@ def writer() -> str:
     return next(str(one["name"]) for one in borealis("status")["instances"] if one["role"] == "writer")
 
 
+def run_to_end(what: str, *command: str | Path) -> None:
+    with running(*command) as process:
+        wait_until(f"{what} has ended", lambda: process.poll() is not None)
+    if process.returncode != 0:
+        sys.exit(f"{what} has failed")
+
+
 def run_example(name: str, failover: list[str]) -> None:
     old_writer = writer()
     print(f"\n== {name}", flush=True)
     if name == "functions":
         borealis("capacity", "0.5-2", "--pause-after", "2s")
-    with running(sys.executable, EXAMPLES / name / CHECKS[name], "borealis", *failover) as check:
-        wait_until(f"{name} has ended", lambda: check.poll() is not None)
-    if check.returncode != 0:
-        sys.exit(f"{name} has failed")
+    if name == "reviews":
+        for model in ("embeddings", "sentiment"):
+            run_to_end(f"the download of {model}", "borealis", "model", "pull", model)
+    run_to_end(name, sys.executable, EXAMPLES / name / CHECKS[name], "borealis", *failover)
     if writer() == old_writer:
         sys.exit(f"{name} ran without a failover")
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 #[test]
-#[ignore = "takes two minutes, and needs redis-server"]
+#[ignore = "takes minutes, downloads models, and needs redis-server"]
 fn the_examples_pass_their_checks_through_failovers_and_crashes() -> Result<()> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for option in [None, Some("--crash")] {
