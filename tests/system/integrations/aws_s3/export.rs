@@ -37,7 +37,7 @@ pub fn every_format_and_key_survives_a_round_trip(site: &Site) -> Result<()> {
     assert_eq!(site.get("small")?.as_deref(), Some(""));
     assert_eq!(site.get("outer")?.as_deref(), Some("(0,1,0)\n"));
     let after_error = format!(
-        "DO $$ BEGIN PERFORM FROM ({}) e; EXCEPTION WHEN division_by_zero THEN END $$",
+        "DO $body$ BEGIN PERFORM FROM ({}) e; EXCEPTION WHEN division_by_zero THEN END $body$",
         export("SELECT 1 / 0", "", "no")
     );
     assert_eq!(

@@ -106,9 +106,9 @@ pub fn triggers_and_constraints_apply(site: &Site) -> Result<()> {
     site.sql(&format!(
         "CREATE TABLE child (id int REFERENCES t, name text, twice int GENERATED ALWAYS AS (2 * id) STORED) PARTITION BY LIST (id);
          CREATE TABLE children PARTITION OF child DEFAULT;
-         CREATE FUNCTION load_parents() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+         CREATE FUNCTION load_parents() RETURNS trigger LANGUAGE plpgsql AS $body$ BEGIN
            PERFORM ({}); RETURN NEW;
-         EXCEPTION WHEN unique_violation THEN NEW.name = 'caught'; RETURN NEW; END $$",
+         EXCEPTION WHEN unique_violation THEN NEW.name = 'caught'; RETURN NEW; END $body$",
         import("t", "", CSV, "two")
     ))?;
     site.refuses(&import("child", "", CSV, "two"), "23503")?;
