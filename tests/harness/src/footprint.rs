@@ -47,6 +47,11 @@ pub fn resident(pid: u64) -> Result<(u64, u64)> {
     Ok((kibibytes(&status, "VmRSS:")?, kibibytes(&status, "VmHWM:")?))
 }
 
+/// `RssAnon`, which excludes shared memory and mapped files.
+pub fn private_bytes(pid: u64) -> Result<u64> {
+    kibibytes(&read(pid, "status")?, "RssAnon:")
+}
+
 /// What a postmaster and its children hold together.
 pub fn resident_with_children(postmaster: u64) -> Result<u64> {
     let share = |pid| kibibytes(&read(pid, "smaps_rollup")?, "Pss:");

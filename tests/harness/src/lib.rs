@@ -38,7 +38,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-pub use footprint::{Footprint, resident, resident_with_children};
+pub use footprint::{Footprint, private_bytes, resident, resident_with_children};
 pub use held_wal::HeldWal;
 pub use ledger::{Ledger, Troubles};
 pub use load::Load;

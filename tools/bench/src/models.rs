@@ -1,5 +1,7 @@
 //! Models from SQL: batches beside single calls, and local embeddings beside Python's onnxruntime.
 
+mod s3;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -26,6 +28,9 @@ pub struct Sizes {
     /// The texts that each round embeds.
     #[arg(long, default_value_t = 600)]
     texts: u32,
+    /// The rows of the file that each round imports from S3.
+    #[arg(long, default_value_t = 1_000_000)]
+    imported_rows: u32,
 }
 
 /// Measures, and publishes the report.
@@ -34,12 +39,18 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let cluster = Cluster::up_without_reader("models", &[])?;
     let session = Session::open(cluster.url())?;
     session.sql("CREATE EXTENSION aws_ml CASCADE")?;
+    // This comes first, so that the gateway's memory includes no model.
+    let imports = s3::measure(&cluster, sizes.imported_rows, sizes.rounds)?;
+    let import = format!("Import of {} CSV rows from MinIO on the same host", sizes.imported_rows);
     let report = format!(
         "Medians of {} alternating rounds.\n\n\
-         | Measurement | Rows/s | Baseline | Its rows/s | Relative throughput |\n|---|---:|---|---:|---|\n{}{}",
+         | Measurement | Rows/s | Baseline | Its rows/s | Relative throughput |\n|---|---:|---|---:|---|\n{}{}{}{}\n{}",
         sizes.rounds,
         batching(&cluster, &session, sizes)?,
         embeddings(&cluster, &session, sizes)?,
+        row(&import, "`\\copy` from a local file", &imports.plain)?,
+        row("The same import with gzip", "`\\copy` from `zcat`", &imports.gzip)?,
+        imports.memory,
     );
     machine.publish("Models and S3 from SQL", &report)
 }
