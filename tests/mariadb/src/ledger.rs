@@ -33,13 +33,18 @@ struct Shared {
 impl Ledger {
     /// Makes the database `ledger`, and begins.
     pub fn start(address: &Address) -> Result<Ledger> {
+        Ledger::spread(address, std::slice::from_ref(address))
+    }
+
+    /// The same, with clients that are spread over these endpoints.
+    pub fn spread(address: &Address, endpoints: &[Address]) -> Result<Ledger> {
         address.sql(&format!(
             "CREATE DATABASE ledger; USE ledger; CREATE TABLE line (n BIGINT PRIMARY KEY, filler VARCHAR(300), KEY (filler(20)));
              CREATE TABLE total (client INT PRIMARY KEY, count BIGINT) AS SELECT seq AS client, 0 AS count FROM seq_0_to_{CLIENTS_COUNT}"
         ))?;
         let shared = Arc::<Shared>::default();
-        let client = |number| {
-            let (address, shared) = (address.clone(), shared.clone());
+        let client = |number: u64| {
+            let (address, shared) = (endpoints[number as usize % endpoints.len()].clone(), shared.clone());
             std::thread::spawn(move || write(&address, number, &shared))
         };
         Ok(Ledger {

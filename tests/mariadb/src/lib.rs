@@ -9,6 +9,7 @@ pub mod regression;
 mod session;
 mod stock;
 pub mod sysbench;
+pub mod writers;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;

@@ -53,6 +53,14 @@ impl Sysbench {
         }
     }
 
+    /// The same tables, at another writer.
+    pub fn at_writer(&self, address: &Address) -> Sysbench {
+        Sysbench {
+            address: address.clone(),
+            rows_count: self.rows_count,
+        }
+    }
+
     fn command(&self, script: &str, clients_count: u32) -> Command {
         let mut command = connected_to(&self.address);
         command.args([script, TABLES, "--rand-type=uniform"]).args([

@@ -18,6 +18,7 @@ mod large;
 mod latency;
 mod machine;
 mod mariadb;
+mod mariadb_writers;
 mod memory;
 mod models;
 mod opening;
@@ -117,6 +118,8 @@ enum Command {
     Restore(time::restore::Size),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
+    /// Several MariaDB writers beside one: throughput, disk space, and the others' stall when one dies.
+    MariadbWriters(mariadb_writers::Sizes),
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
     Security(security::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
@@ -150,6 +153,7 @@ fn main() -> Result<()> {
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Restore(size)) => return time::restore::run(size),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
+        Some(Command::MariadbWriters(sizes)) => return mariadb_writers::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),
         Some(Command::Models(sizes)) => return models::run(sizes),

@@ -236,6 +236,7 @@ const SHELLS: &[(&str, &[&str])] = &[
         &[
             "global-state",
             "control-api",
+            "planner",
             "cluster-config",
             "backup-service",
             "gateway",

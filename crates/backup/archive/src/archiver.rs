@@ -298,7 +298,18 @@ impl Archiver {
         }
         // The first increment of a volume reaches that volume's own log: the times begin anew there.
         let beyond = if is_other_volume { start } else { Lsn::ZERO };
-        if let Some(mut transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond, &self.limits)? {
+        let parallel_since_us = match &last {
+            Some(last) if is_other_volume && source.is_parallel_since(last.until_us)? => Some(last.until_us),
+            _ => None,
+        };
+        if let Some(mut transfer) = Transfer::begin(
+            source,
+            (look.clone(), seen_us),
+            after,
+            beyond,
+            parallel_since_us,
+            &self.limits,
+        )? {
             transfer.is_at_seam = seam == Some(after.lsn);
             return Ok(Some(transfer));
         }

@@ -116,10 +116,36 @@ impl Catalog {
         })
     }
 
+    /// The increments around a time in which later cuts have higher positions. With one writer, those are all. The volume of another
+    /// writer, on which a backup has continued, may have a lower epoch.
+    fn ordered_places(&self, at_us: u64) -> std::ops::Range<usize> {
+        let (mut first, mut before) = (0, None::<&Increment>);
+        for (place, next) in self.increments().iter().enumerate().filter(|(_, one)| !one.is_beside()) {
+            let Some(before) = before.replace(next).filter(|before| before.volume != next.volume) else {
+                continue;
+            };
+            let lowest = match next.begins_us == Some(before.until_us) {
+                true => next.path.position_of(next.lowest.max(next.after.lsn.advanced_by(1))),
+                false => next.through.position,
+            };
+            if lowest.epoch < before.through.position.epoch {
+                if at_us <= before.until_us {
+                    return first..place;
+                }
+                first = place;
+            }
+        }
+        first..self.increments().len()
+    }
+
     /// All cuts of the increments in which the clock has passed a time, and the ends of the others, lowest first.
     fn cuts_around(&self, store: &dyn Store, ancestry: &Ancestry, at_us: u64) -> Result<Vec<Cut>, ArchiveError> {
-        let mut cuts = Vec::new();
-        for increment in ancestry.whole().map(|place| &self.increments()[place]) {
+        let (mut cuts, places) = (Vec::new(), self.ordered_places(at_us));
+        for increment in ancestry
+            .whole()
+            .filter(|place| places.contains(place))
+            .map(|place| &self.increments()[place])
+        {
             if (increment.earliest_us..increment.until_us).contains(&at_us) {
                 cuts.extend(cuts_of(store, increment)?);
                 continue;

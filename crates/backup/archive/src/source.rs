@@ -54,6 +54,12 @@ pub trait Source {
     /// In the order in which the cluster had them.
     fn left(&mut self) -> Result<Vec<Left>, ArchiveError>;
 
+    /// Whether the present volume has had the same commits, from this time on, as the one that was read then. That holds for the
+    /// volumes of several writers, unless the cluster was backtracked since.
+    fn is_parallel_since(&mut self, _at_us: u64) -> Result<bool, ArchiveError> {
+        Ok(false)
+    }
+
     /// How one of them stands; it is never quiet. The questions that follow are about that one.
     fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError>;
 

@@ -29,6 +29,8 @@ pub(crate) struct Transfer {
     pub(crate) through: Cut,
     /// It begins with its volume's own log, and the increment before it ends with that of the volume before.
     pub(crate) is_at_seam: bool,
+    /// Its volume is that of another writer, and takes over from the one before at this time.
+    parallel_since_us: Option<u64>,
     cuts: Vec<(Lsn, u64)>,
     /// The highest floor that a copy has told.
     floor: Lsn,
@@ -47,6 +49,7 @@ impl Transfer {
         (look, seen_us): (Look, u64),
         after: Position,
         beyond: Lsn,
+        parallel_since_us: Option<u64>,
         limits: &Limits,
     ) -> Result<Option<Transfer>, ArchiveError> {
         // A base has one cut, its end. The first flushes of a volume, its import, are no database.
@@ -69,7 +72,12 @@ impl Transfer {
                 open.extend(groups.map(|group| (*group, flush.end)));
                 if flush.boundary == flush.end {
                     ends.append(&mut open);
-                    cuts.push((flush.end, flush.written_at_us));
+                    // The archive has the earlier times from the other volume.
+                    let taken_over_us = parallel_since_us.filter(|since_us| flush.written_at_us <= *since_us);
+                    if taken_over_us.is_some() {
+                        cuts.clear();
+                    }
+                    cuts.push((flush.end, taken_over_us.unwrap_or(flush.written_at_us)));
                 }
             }
         }
@@ -82,7 +90,7 @@ impl Transfer {
         }
         let position = look.path.position_of(end);
         let mut transfer = Transfer::of(look, seen_us, after, Cut { position, at_us }, ends);
-        transfer.cuts = cuts;
+        (transfer.cuts, transfer.parallel_since_us) = (cuts, parallel_since_us);
         transfer.note_floor(source, floor)?;
         Ok(Some(transfer))
     }
@@ -103,6 +111,7 @@ impl Transfer {
             after,
             through,
             is_at_seam: false,
+            parallel_since_us: None,
             cuts: Vec::new(),
             floor: Lsn::ZERO,
             ends,
@@ -231,6 +240,9 @@ impl Transfer {
         let is_same_volume = before.is_none_or(|before| before.volume == look.volume);
         let is_own = |cut: &&(Lsn, u64)| is_same_volume || look.path.position_of(cut.0).epoch == through.position.epoch;
         let follows = is_exact && is_same_volume && before.is_some_and(|before| before.through.position == *after);
+        let takes_over = cuts
+            .first()
+            .is_some_and(|(_, at_us)| Some(*at_us) == self.parallel_since_us);
         let has_all = look.is_quiet && look.durable == end;
         let mut increment = Increment {
             number: manifest,
@@ -245,7 +257,7 @@ impl Transfer {
                 false => cuts.first().map_or(end, |(cut, _)| *cut),
             },
             earliest_us: times().min().unwrap_or(through.at_us),
-            begins_us: match before.filter(|_| is_exact && self.is_at_seam) {
+            begins_us: match before.filter(|_| takes_over || (is_exact && self.is_at_seam)) {
                 Some(before) => Some(before.until_us),
                 None => cuts.iter().find(is_own).map(|(_, at_us)| *at_us).filter(|_| !follows),
             },

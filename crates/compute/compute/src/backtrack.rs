@@ -22,9 +22,35 @@ use crate::system::now_us;
 const ORDER_POLL: Duration = Duration::from_millis(500);
 
 impl<D: Database> Process<'_, D> {
-    /// Ends the reign if a backtrack is ordered.
+    /// Settles which volume the next epoch opens. One of several writers disturbs no other unless it passes the `check`.
+    pub(crate) async fn choose_volume(&self, check: impl Fn() -> Result<(), Ended>) -> Result<(), Ended> {
+        let is_named = self.instance.group.as_ref().is_none_or(|group| group.is_first());
+        if is_named {
+            crate::epoch::claim(self.instance, &self.control, &self.status).await?;
+            self.settle_backtrack().await?;
+        }
+        let Some(group) = &self.instance.group else {
+            return Ok(());
+        };
+        check()?;
+        if is_named
+            && patiently(&self.status, async || self.control.read().await)
+                .await?
+                .descriptor
+                .is_none()
+        {
+            // The group begins with the volume that this creates.
+            Box::pin(self.open()).await?;
+        }
+        self.status.borrow_mut().failure = None;
+        self.watch.control.replace(group.enter(&self.status).await?);
+        Ok(())
+    }
+
+    /// Ends the reign if a backtrack is ordered, or if the group of several writers requires that.
     pub(crate) fn yield_to_backtrack(&self, feed: &Feed) -> Result<(), Ended> {
         self.watch.note_pins(feed.pins_count());
+        self.instance.group.iter().try_for_each(|group| group.check())?;
         if self.is_backtrack_ordered() {
             Err(Ended::Backtracked)
         } else {
@@ -34,6 +60,9 @@ impl<D: Database> Process<'_, D> {
 
     /// Returns when a backtrack is ordered, which may repair a server that does not start.
     pub(crate) async fn backtrack_ordered(&self) {
+        if let Some(group) = &self.instance.group {
+            return group.wakeup().await;
+        }
         loop {
             tokio::time::sleep(ORDER_POLL).await;
             if self.is_backtrack_ordered() {
@@ -47,7 +76,7 @@ impl<D: Database> Process<'_, D> {
     }
 
     /// Carries out the order for a backtrack, or refuses it, if there is one.
-    pub(crate) async fn settle_backtrack(&self) -> Result<(), Ended> {
+    async fn settle_backtrack(&self) -> Result<(), Ended> {
         let stored = patiently(&self.status, async || self.control.read().await).await?;
         let Some(order) = stored.backtrack else {
             // The report may be of an order that another writer has settled.

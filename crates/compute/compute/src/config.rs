@@ -17,6 +17,7 @@ use volume::{SegmentKinds, ShipperLimits};
 use crate::latency::Hedge;
 use crate::saved_volume::SavedVolume;
 use crate::topology::Topology;
+use crate::writer_group::WriterGroup;
 
 /// Readers of one volume.
 pub const READERS_MAX: usize = 15;
@@ -164,6 +165,8 @@ pub struct Instance {
     pub pause_policy: PausePolicy,
     /// Its directory, unless it runs without one.
     pub site: Option<Arc<dyn Site>>,
+    /// The other writers, if its cluster has several.
+    pub group: Option<Box<dyn WriterGroup>>,
     /// The folder with its server's files.
     pub folder: PathBuf,
     /// Where it tells its status.

@@ -24,6 +24,22 @@ pub enum Ended {
     Unusable(String),
 }
 
+impl std::fmt::Display for Ended {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Ended::Stopped => "the instance was stopped",
+            Ended::Backtracked => "the cluster is being backtracked",
+            Ended::Reassigned => "the region has another duty",
+            Ended::Broken(why)
+            | Ended::QuorumLost(why)
+            | Ended::Refused(why)
+            | Ended::Renewed(why)
+            | Ended::Replaced(why)
+            | Ended::Unusable(why) => why,
+        })
+    }
+}
+
 /// A reign that broke, and over what.
 pub fn broken(what: &str, error: &dyn std::fmt::Display) -> Ended {
     Ended::Broken(format!("{what}: {error}"))

@@ -50,7 +50,8 @@ impl Dormancy {
 
 /// Keeps a [`Fleet`] up to date until it is dropped.
 pub(crate) struct FleetWatch {
-    control: Client,
+    /// For the volume that the instance opens. Only that of one of several writers ever changes.
+    pub(crate) control: RefCell<Client>,
     caller: Caller,
     began: Instant,
     watched: RefCell<BTreeMap<String, Watched>>,
@@ -76,7 +77,7 @@ pub(crate) struct FleetWatch {
 impl FleetWatch {
     pub(crate) fn start(control: &Client, caller: &Caller) -> Rc<FleetWatch> {
         let watch = Rc::new(FleetWatch {
-            control: control.clone(),
+            control: RefCell::new(control.clone()),
             caller: caller.clone(),
             began: Instant::now(),
             watched: RefCell::default(),
@@ -173,7 +174,7 @@ impl FleetWatch {
             }
             DesiredState::Drain => DesiredNodeState::Drain,
         };
-        let control = self.control.clone();
+        let control = self.control.borrow().clone();
         tokio::task::spawn_local(async move {
             if let Err(error) = control.wish(node, wish).await {
                 // The holder's next look finds it again.
@@ -192,7 +193,7 @@ impl FleetWatch {
 
     fn ask_control(self: &Rc<FleetWatch>) {
         if !self.is_control_asked.replace(true) {
-            let (control, weak) = (self.control.clone(), Rc::downgrade(self));
+            let (control, weak) = (self.control.borrow().clone(), Rc::downgrade(self));
             tokio::task::spawn_local(async move {
                 let told = control.storage().await;
                 if let Some(watch) = weak.upgrade() {

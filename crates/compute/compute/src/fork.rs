@@ -122,6 +122,21 @@ impl<'a> Forking<'a> {
         self.adopt(fork, leaving).await
     }
 
+    /// The same for one of several writers, on the nodes of `source`. Its server continues the same database, and the fork gets an
+    /// epoch of its own, because the holder may have recovered the volume that it replaces.
+    pub async fn share_between_writers(
+        &mut self,
+        source: &VolumeDescriptor,
+        cut: Position,
+        leaving: Option<Abandonment>,
+    ) -> Result<VolumeDescriptor, ForkingError> {
+        let ((volume, mut identities), epoch) = (identities()?, Epoch::from_raw(self.control.reserve_epoch().await?));
+        let mut fork = Fork::of(source, source, cut, (volume, epoch), &mut identities)?;
+        self.first_start = None;
+        self.inherit(&mut fork).await?;
+        self.adopt(fork, leaving).await
+    }
+
     /// Plans a fork that the caller fills (see [`Fork::plan`]), and makes its unborn segments.
     pub async fn prepare(&mut self, like: &VolumeDescriptor, cut: Position) -> Result<Fork, ForkingError> {
         let (volume, mut identities) = identities()?;

@@ -7,7 +7,6 @@ use volume::stripes::Stripes;
 
 use crate::database::Database;
 use crate::ended::{Ended, broken};
-use crate::epoch;
 use crate::feed::Feed;
 use crate::holding::Growth;
 use crate::pauses::Stage;
@@ -29,8 +28,7 @@ impl<D: Database> Process<'_, D> {
     }
 
     async fn hold_without_server(&self) -> Result<std::convert::Infallible, Ended> {
-        epoch::claim(self.instance, &self.control, &self.status).await?;
-        self.settle_backtrack().await?;
+        self.choose_volume(|| Ok(())).await?;
         let (opened, copies, mut holding) = self.open_as_primary(|| Ok(())).await?;
         // Empty ones: they want no other group.
         let mut stripes = Stripes::new(opened.descriptor.geometry(), opened.descriptor.groups.len());

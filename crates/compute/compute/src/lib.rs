@@ -12,6 +12,7 @@
 //! | `maintenance` | what an epoch does for its volume at every tick, with or without a server |
 //! | [`lease`] | the read lease, on several hosts |
 //! | [`pausing`], [`activity`] | stops the servers of an idle cluster, and starts them again for the next client |
+//! | [`writer_group`], [`fencing`] | an instance that is one of several writers, and how it fences another one |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
@@ -50,6 +51,7 @@ mod epoch;
 #[cfg(test)]
 mod fake_node;
 mod feed;
+pub mod fencing;
 pub mod files;
 pub mod fleet;
 mod following;
@@ -98,6 +100,7 @@ pub mod target_search;
 pub mod task;
 pub mod topology;
 mod writer_epoch;
+pub mod writer_group;
 
 use std::cell::{LazyCell, RefCell};
 use std::net::SocketAddr;
@@ -210,6 +213,11 @@ async fn reigns<D: Database>(
             true => process.keep(stop.clone()).await,
             false => process.run_writer_epoch(promoted.take(), stop.clone()).await,
         };
+        let ended = process
+            .instance
+            .group
+            .iter()
+            .fold(ended, |ended, group| group.leave(ended));
         process.status.borrow_mut().holds_lease = None;
         process.pausing.end();
         process.mesh.note_end_of_epoch();

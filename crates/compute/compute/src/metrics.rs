@@ -47,6 +47,12 @@ telemetry::metrics! {
     pub(crate) WRITER_EPOCHS: Counter = Counter::new("instance_reigns_total");
     /// Writer epochs that ended with a failure. The next epoch starts automatically.
     pub(crate) WRITER_EPOCHS_BROKEN: Counter = Counter::new("instance_reigns_broken_total");
+    /// Times that one of several writers has forked the volume of another one in order to join.
+    pub GROUP_JOINS: Counter = Counter::new("instance_writer_joins_total");
+    /// Times that one of several writers has fenced all others and begun a new term, which includes a start of the cluster.
+    pub GROUP_RECOVERIES: Counter = Counter::new("instance_writer_recoveries_total");
+    /// Volumes that one of several writers has fenced, including its own earlier ones.
+    pub GROUP_FENCES: Counter = Counter::new("instance_writer_fences_total");
     /// Compressed page versions that a secondary region has downloaded for seeding and catch-ups.
     pub(crate) TRANSFERRED_BYTES: Counter = Counter::new("instance_global_transferred_bytes_total");
     /// Times that seeding or a catch-up began again, usually because the primary's GC horizon had passed it.

@@ -99,11 +99,11 @@ impl<'a, D: Database> Process<'a, D> {
     pub(crate) async fn open(&self) -> Result<OpenVolume, Ended> {
         let Process {
             instance,
-            control,
             status,
             watch,
             ..
         } = self;
+        let control = &watch.control.borrow().clone();
         let began = Instant::now();
         let mut taken = epoch::take(instance, control, status).await?;
         if taken.descriptor.is_none() {
@@ -147,6 +147,9 @@ impl<'a, D: Database> Process<'a, D> {
         self.stage.set(Stage::Recovered);
         OPEN_SECONDS.observe_duration(began.elapsed());
         tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
+        if let Some(group) = &instance.group {
+            group.confirm(opened.descriptor.volume, epoch, status).await?;
+        }
         let identities = Identities::from_seed(random_bytes()?);
         let holder = Holder::new(epoch, opened.descriptor.clone(), Pace::default(), identities);
         Ok((opened, copies, Holding::new(holder, watch.clone(), metadata, lease)))

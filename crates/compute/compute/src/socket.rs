@@ -40,7 +40,7 @@ pub async fn accept(listener: &UnixListener) -> UnixStream {
 }
 
 /// Answers each connection in a task of its own, until it is dropped. Beyond `connections_max`, further ones wait.
-pub(crate) async fn serve<F: Future<Output = io::Result<()>> + 'static>(
+pub async fn serve<F: Future<Output = io::Result<()>> + 'static>(
     listener: UnixListener,
     connections_max: usize,
     answer: impl Fn(UnixStream) -> F,

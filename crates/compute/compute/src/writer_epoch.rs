@@ -15,7 +15,6 @@ use wire_format::feed::{Drain, StartingPoint};
 use crate::activity::Hold;
 use crate::database::{Database, Received, Server, VolumeEnd};
 use crate::ended::Ended;
-use crate::epoch;
 use crate::global::switchover::Draining;
 use crate::group_commit::GroupCommit;
 use crate::holding::Growth;
@@ -75,8 +74,7 @@ impl<D: Database> Process<'_, D> {
 
     /// Everything up to the moment at which the server is started.
     async fn begin(&self) -> Result<(Held, D::Server), Ended> {
-        epoch::claim(self.instance, &self.control, &self.status).await?;
-        self.settle_backtrack().await?;
+        self.choose_volume(|| self.database.check_settings()).await?;
         let volume = self.open_as_primary(|| self.database.check_settings()).await?;
         let restore = async |end: VolumeEnd<'_>| {
             self.status.borrow_mut().activity = "creating the data directory".to_owned();
@@ -351,7 +349,16 @@ impl<D: Database> WriterEpoch<'_, D> {
             self.process.mesh.note_state(State::Writing, None);
             self.paused_readers.clear();
             let status = &mut *self.process.status.borrow_mut();
-            (status.state, status.activity, status.failure) = (InstanceState::Available, String::new(), None);
+            (status.activity, status.failure) = (String::new(), None);
+            if self
+                .process
+                .instance
+                .group
+                .as_ref()
+                .is_none_or(|group| group.note_start())
+            {
+                status.state = InstanceState::Available;
+            }
             tracing::info!("instance.available");
         }
     }

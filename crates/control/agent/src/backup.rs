@@ -49,7 +49,7 @@ pub(super) async fn end(agent: &Shared) -> Result<()> {
     }
     // First the process, which would set the hold again.
     end_process(agent).await?;
-    let released = layout.control().set_backup_hold(None).await;
+    let released = cluster_config::writers::set_backup_hold(&layout, None).await;
     let released = released
         .context(error!(
             Unavailable,

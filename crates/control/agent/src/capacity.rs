@@ -79,6 +79,9 @@ pub(super) async fn run(first: Shared) {
 pub(super) fn set_range(first: &Shared, agent: &Shared, range: Option<CapacityRange>) -> Result<()> {
     range.iter().try_for_each(CapacityRange::check)?;
     agent.borrow_mut().change(|cluster| {
+        range
+            .iter()
+            .try_for_each(|_| cluster.require_single_writer("cannot be serverless"))?;
         cluster.scaling.capacity = range;
         Ok(())
     })?;

@@ -247,6 +247,7 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
     );
     let is_at_rest = agent.borrow().own_processes().next().is_none();
     require!(is_at_rest, Busy, "the daemons of {} are still ending", layout.name());
+    super::writers::collect(agent).await?;
     layout.control().remove_cluster().await?;
     // Another task may have finished it meanwhile, and its folder may be another cluster's by now.
     let is_it = |agent: &Shared| agent.borrow().cluster.exists() && agent.borrow().cluster.identity.id == id;

@@ -58,7 +58,11 @@ pub(super) async fn run(first: Shared) {
                 Stage::Removed => finish_removal(&first, &agent).await,
                 Stage::Ready if is_coordinator => {
                     let seen = previous.remove(&layout.key()).unwrap_or_default();
-                    discard_left(&layout, abandoned.entry(layout.key()).or_insert(seen)).await
+                    let seen = abandoned.entry(layout.key()).or_insert(seen);
+                    match super::writers::collect(&agent).await {
+                        Ok(false) => discard_left(&layout, seen).await,
+                        is_backtracking => is_backtracking.map(drop),
+                    }
                 }
                 Stage::Ready | Stage::Unfinished | Stage::Newborn => Ok(()),
             };
@@ -143,14 +147,15 @@ async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
     Ok(())
 }
 
-/// Discards a volume that a secondary region has replaced, once the backup has continued on a later one.
+/// Discards a volume that a secondary region or the first of several writers has replaced, once the backup has continued on a later one.
 async fn discard_superseded(layout: &Layout, left: &AbandonedVolume, age: Duration) -> Result<()> {
     let (control, descriptor) = (layout.control(), VolumeDescriptor::parse(&left.descriptor)?);
     let (roster, path) = (control.storage().await?, descriptor.path()?);
     let is_held = roster
         .backup_hold
         .is_some_and(|hold| path.visible_end(Epoch::from_raw(hold.epoch)).is_some());
-    let kept_for = if is_held {
+    // The backup of several writers continues on another writer's volume.
+    let kept_for = if is_held && !Cluster::load(layout)?.has_several_writers() {
         SUPERSEDED_AGE_MAX
     } else {
         SUPERSEDED_AGE_MIN

@@ -33,6 +33,9 @@ const READER_START_POLL: Duration = Duration::from_millis(200);
 
 /// `borealis failover`.
 pub(super) async fn on_request(agent: &Shared, target: Option<String>) -> Result<FailedOver> {
+    if target.is_some() {
+        agent.borrow().cluster.require_single_writer("has no readers")?;
+    }
     // Only a running reader can be promoted. A writer that cannot resume may be the reason for the request.
     let layout = agent.borrow().layout.clone();
     if let Err(error) = resume(&layout).await {

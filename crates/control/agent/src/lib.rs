@@ -42,6 +42,7 @@ mod surplus;
 mod upgrade;
 mod watchdog;
 mod write_quorum;
+mod writers;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

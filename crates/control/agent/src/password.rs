@@ -14,13 +14,14 @@ use tokio::sync::Mutex;
 use super::auto_pause::Rounds;
 use super::requests::Shared;
 use super::{blocking, settings};
+use cluster_config::global;
 use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::passwords::{self, Schedule};
 use cluster_config::probe::instance_status;
 use cluster_config::shared_files::{ADMINISTRATOR, PASSWORD_ROTATION, PENDING_PASSWORD};
-use cluster_config::{global, validation};
-use control_api::{Error, error, require};
+use cluster_config::writers::Source;
+use control_api::{Error, require};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -58,10 +59,8 @@ pub(super) async fn complete_interrupted(first: Shared) {
 
 /// Records the name that the administrator has in the database.
 pub(super) async fn record_administrator(agent: &Shared) -> Result<()> {
-    let (layout, writer) = (
-        agent.borrow().layout.clone(),
-        validation::writer(&agent.borrow().cluster)?.name.clone(),
-    );
+    let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
+    let writer = Source::of(&layout, &cluster).await?.name;
     let name: String = maintenance::ask(&layout, &writer, Request::Administrator).await?;
     if name != layout.administrator()? {
         write(&layout, ADMINISTRATOR, name).await?;
@@ -88,9 +87,9 @@ pub(super) async fn write(layout: &Layout, name: &'static str, line: String) -> 
 }
 
 pub(super) async fn available_writer(agent: &Shared) -> Result<String> {
-    let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
+    let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
     global::refuse_secondary(&layout)?;
-    let writer = writer.context(error!(InvalidState, "no instance is the writer"))?.name;
+    let writer = Source::of(&layout, &cluster).await?.name;
     let status = instance_status(&layout, &writer).await.unwrap_or_default();
     require!(status.accepts_clients() && !status.is_receiver, Unavailable, "the writer is not available";
         "`borealis status` shows why");
@@ -114,6 +113,7 @@ pub(super) async fn apply(agent: &Shared, writer: &str) -> Result<()> {
     })
     .await?;
     maintenance::ask::<()>(layout, writer, Request::RestoreAccount(password.trim().to_owned())).await?;
+    cluster_config::writers::catch_up_all(layout).await?;
     // A backtrack may have changed the name. During an upgrade, the instance may not know this request yet.
     if let Err(error) = record_administrator(agent).await {
         tracing::warn!(

@@ -178,11 +178,16 @@ async fn take_step(agent: &Shared, request: RotateMasterPassword, grace_seconds:
     let layout = agent.borrow().layout.clone();
     let lsn: Option<String> =
         maintenance::ask(&layout, &writer, Request::RotatePassword { request, grace_seconds }).await?;
+    cluster_config::writers::catch_up_all(&layout).await?;
     let (Some(lsn), cluster) = (lsn, agent.borrow().cluster.clone()) else {
         return Ok(());
     };
     let deadline = Instant::now() + READERS_TIMEOUT;
-    for reader in cluster.readers().map(|reader| &reader.name) {
+    for reader in cluster
+        .readers()
+        .filter(|one| cluster.is_reader(one))
+        .map(|reader| &reader.name)
+    {
         while let Err(error) = require_replay(&layout, reader, &lsn).await {
             if deadline < Instant::now() {
                 return Err(error.context(error!(Unavailable, "{reader} has not confirmed the new password")));

@@ -33,6 +33,7 @@ pub(super) fn add(agent: &mut Agent, tier: Option<u8>, host: Option<&str>) -> Re
 pub(super) fn require_removable(agent: &Agent, name: &str) -> Result<()> {
     require!(!agent.failing_over, Busy, "a failover is under way";
         "try again when `borealis status` shows the next writer");
+    agent.cluster.require_single_writer("has no readers")?;
     validation::reader(&agent.cluster, name).map(drop)
 }
 

@@ -100,7 +100,9 @@ async fn settings_change(layout: &Layout, in_use: &[u8], desk: &Desk) -> Result<
 async fn watch_writer(layout: &Layout, note: watch::Sender<WriterState>) {
     let ask = async || {
         let cluster = Cluster::load(layout).ok()?;
-        let status = instance_status(layout, &cluster.writer()?.name).await.ok()?;
+        let status = instance_status(layout, &cluster_config::writers::leading(layout, &cluster).await?)
+            .await
+            .ok()?;
         Some(WriterState {
             durable: status.durable_lsn?.parse().ok(),
             is_paused: status.is_paused,

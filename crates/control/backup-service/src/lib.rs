@@ -17,6 +17,7 @@ pub mod restore;
 mod restore_files;
 pub mod shared_folder;
 pub mod sources;
+mod volumes;
 mod worker;
 
 pub use error::{error_code, explain};

@@ -6,11 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Keys, Left, Look, Ownership, Settings, Shape, Source};
-use compute::async_commits::NOT_DURABLE;
-use compute::pin::Pin;
 use compute::state::said;
-use compute::status::InstanceState;
-use metadata_store::message::{BackupHold, Histories};
+use metadata_store::message::BackupHold;
 use node_link::Caller;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -20,17 +17,17 @@ use wire_format::log::Flushes;
 use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
-use super::{config, envelopes, metrics, sources};
-use cluster_config::auto_pause::is_instance_paused;
+use super::{config, envelopes, metrics, sources, volumes};
 use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::keys::{self, KeyState};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::links::Role;
-use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor, instance_status_blocking};
+use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
 use cluster_config::settings_bundle::Purpose;
 use cluster_config::shared_files;
+use cluster_config::writers::set_backup_hold;
 use control_api::backups::OmittedFile;
 
 /// Bytes of versions that are asked for at once.
@@ -47,6 +44,8 @@ const FIRST_HOLD_PAUSE: Duration = Duration::from_millis(1200);
 
 pub(super) struct Nodes {
     layout: Layout,
+    /// The layout of the volume that is read.
+    source: Layout,
     engine: &'static dyn Engine,
     settings: BackupSettings,
     caller: Caller,
@@ -71,6 +70,7 @@ impl Nodes {
         let cluster = Cluster::load(layout)?;
         let mut nodes = Nodes {
             layout: layout.clone(),
+            source: layout.clone(),
             engine: engines::of(cluster.engine),
             settings: settings.clone(),
             caller: caller_as(layout, Role::Backup)?,
@@ -94,7 +94,7 @@ impl Nodes {
 
     /// The writer keeps nothing for the backup any more.
     pub(super) fn release(&self) -> Result<()> {
-        Ok(self.runtime.block_on(self.layout.control().set_backup_hold(None))?)
+        self.runtime.block_on(set_backup_hold(&self.layout, None))
     }
 
     /// Whether a restore in this directory may still read from the store. In doubt it does.
@@ -137,62 +137,16 @@ impl Nodes {
     }
 
     fn read_descriptor(&self) -> Result<VolumeDescriptor> {
-        let read = self.runtime.block_on(descriptor(&self.layout.control()))?;
+        let read = self.runtime.block_on(descriptor(&self.source.control()))?;
         read.context("there is no volume yet")
     }
 
-    /// The volumes that backtracks have left, oldest first.
-    fn read_left(&self) -> Result<Vec<Left>> {
-        let left = self.runtime.block_on(self.layout.control().histories())?.left;
-        let left = left.iter().map(|left| {
-            Ok(Left {
-                volume: VolumeDescriptor::parse(&left.descriptor)?.volume,
-                end: Lsn::from_raw(left.leaving.end),
-                next_from: Lsn::from_raw(left.leaving.to),
-            })
-        });
-        left.collect()
-    }
-
     fn read_descriptor_of(&self, volume: VolumeId) -> Result<VolumeDescriptor> {
-        let Histories { present, left, .. } = self.runtime.block_on(self.layout.control().histories())?;
-        for text in present
-            .descriptor
-            .into_iter()
-            .chain(left.into_iter().map(|left| left.descriptor))
-        {
-            let descriptor = VolumeDescriptor::parse(&text)?;
-            if descriptor.volume == volume {
-                return Ok(descriptor);
-            }
-        }
-        bail!("the timeline that a backtrack abandoned is no longer kept")
+        self.runtime.block_on(volumes::descriptor_of(&self.layout, volume))
     }
 
     fn known(&self) -> Result<&VolumeDescriptor> {
         self.descriptor.as_ref().context("the volume was not looked at")
-    }
-
-    /// Every commit that was acknowledged by now lies at or below this; `None`: no writer tells.
-    fn acknowledged(&self) -> Result<Option<Lsn>> {
-        let cluster = Cluster::load(&self.layout)?;
-        let Some(writer) = cluster.writer() else {
-            return Ok(None);
-        };
-        // A pin would make a paused writer contact its segments again. Without commits, its status is just as recent.
-        if is_instance_paused(&self.layout, &writer.name)
-            && let Ok(status) = instance_status_blocking(&self.layout, &writer.name)
-            && status.state == InstanceState::Stopped
-            && let Some(durable) = status.durable_lsn.and_then(|lsn| lsn.parse().ok())
-        {
-            return Ok(Some(durable));
-        }
-        let pin = self.runtime.block_on(Pin::take(&self.layout.feed_socket(&writer.name)));
-        Ok(match pin {
-            Ok(pin) => Some(pin.durable),
-            // The backup continues with what is durable, but must not claim to be complete up to now.
-            Err(error) => (error.kind() == NOT_DURABLE).then_some(Lsn::MAX),
-        })
     }
 
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.
@@ -287,7 +241,8 @@ impl Nodes {
 
     fn look_well(&mut self) -> Result<Look> {
         self.ask_all_again()?;
-        let acknowledged = self.acknowledged()?;
+        let acknowledged;
+        (self.source, acknowledged) = self.runtime.block_on(volumes::choose(&self.layout))?;
         for _ in 1..ANNOUNCEMENT_LOOKS {
             let look = self.look_once(acknowledged)?;
             if look.is_quiet {
@@ -398,7 +353,13 @@ impl Source for Nodes {
     }
 
     fn left(&mut self) -> Result<Vec<Left>, ArchiveError> {
-        self.read_left().map_err(of_source)
+        self.runtime.block_on(volumes::left(&self.layout)).map_err(of_source)
+    }
+
+    fn is_parallel_since(&mut self, at_us: u64) -> Result<bool, ArchiveError> {
+        self.runtime
+            .block_on(volumes::is_parallel_since(&self.layout, at_us))
+            .map_err(of_source)
     }
 
     fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError> {
@@ -454,10 +415,10 @@ impl Source for Nodes {
             lsn: position.lsn.raw(),
             backlog_bytes: self.settings.backlog_bytes,
         };
-        let (control, runtime) = (self.layout.control(), &self.runtime);
+        let (control, runtime) = (self.source.control(), &self.runtime);
         let told = || {
             let is_first = runtime.block_on(control.storage())?.backup_hold.is_none();
-            runtime.block_on(control.set_backup_hold(Some(hold)))?;
+            runtime.block_on(set_backup_hold(&self.layout, Some((&self.source, hold))))?;
             if is_first {
                 std::thread::sleep(FIRST_HOLD_PAUSE);
             }

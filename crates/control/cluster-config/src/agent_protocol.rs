@@ -150,6 +150,9 @@ pub struct NewCluster {
     pub with_jobs: bool,
     /// The port of its cluster endpoint, if the user named one.
     pub port: Option<u16>,
+    /// The number of its writers, if the user named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writers_count: Option<usize>,
 }
 
 /// Where a new cluster's settings and data come from.

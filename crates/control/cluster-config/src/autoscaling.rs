@@ -13,6 +13,7 @@ const _: () = assert!(READERS_MAX as usize == compute::config::READERS_MAX);
 /// Checks a policy and makes it the cluster's. A dry run calls this with a copy.
 pub fn set_policy(layout: &Layout, cluster: &mut Cluster, policy: Option<AutoscalingPolicy>) -> Result<()> {
     if let Some(policy) = policy {
+        cluster.require_single_writer("has no readers")?;
         policy.check()?;
         require!(0 < policy.min_readers || falls_back(layout, cluster)?,
             InvalidArgument, "a minimum of 0 readers would leave the reader endpoint without an instance, because reader-fallback is off";

@@ -24,7 +24,7 @@ use supervision::Process;
 
 use crate::crash_points::{MIGRATION, crash_point};
 use crate::identity::Identity;
-use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry};
+use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry, WriterMode};
 use crate::network::AllowList;
 use crate::records;
 pub use shared::update;
@@ -51,6 +51,8 @@ pub struct Head {
     /// How it follows its load.
     #[serde(default, skip_serializing_if = "ScalingSettings::is_default")]
     pub scaling: ScalingSettings,
+    #[serde(default, skip_serializing_if = "WriterMode::is_single")]
+    writers: WriterMode,
     port: u16,
     reader_port: Option<u16>,
     #[serde(default, skip_serializing_if = "AllowList::is_default")]
@@ -198,6 +200,7 @@ impl Stored {
             has_deletion_protection: cluster.has_deletion_protection,
             identity: cluster.identity.clone(),
             engine: cluster.engine,
+            writers: cluster.writers,
             is_stopped: cluster.is_stopped,
             scaling: cluster.scaling,
             port: cluster.port,
@@ -249,6 +252,7 @@ impl Desired {
             identity: self.head.identity,
             is_stopped: self.head.is_stopped,
             scaling: self.head.scaling,
+            writers: self.head.writers,
             further: self.head.additional,
             reader_port: cluster.reader_port.or(self.head.reader_port),
             endpoints: self.endpoints,

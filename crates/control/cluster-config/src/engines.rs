@@ -28,6 +28,7 @@ use crate::network::Network;
 pub use crate::settings_bundle::Files;
 use crate::settings_bundle::syntax::{DATA_DIRECTORY, Roots};
 use crate::settings_bundle::{Bundle, Purpose};
+pub use mariadb::config as mariadb_config;
 
 /// An instance process, to its end.
 pub type Running = Daemon<InstanceError>;

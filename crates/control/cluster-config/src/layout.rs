@@ -2,6 +2,7 @@
 
 mod additional;
 mod cluster;
+mod writers;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,9 @@ use control_api::{fail, require};
 use crate::network::Network;
 pub use additional::CLUSTERS_MAX;
 pub use additional::{Additional, FIRST_NAME, Stage};
-pub use cluster::{Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Ports, Selection, StorageEntry, USUAL_TIER};
+pub use cluster::{
+    Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Ports, Selection, StorageEntry, USUAL_TIER, WriterMode,
+};
 
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
@@ -91,7 +94,11 @@ impl Layout {
     pub fn readers(&self) -> Readers {
         let layout = self.clone();
         Readers::known_to(move || match Cluster::load(&layout) {
-            Ok(cluster) => Ok(cluster.readers().map(|reader| reader.name.clone()).collect()),
+            Ok(cluster) => Ok(cluster
+                .readers()
+                .filter(|one| cluster.is_reader(one))
+                .map(|reader| reader.name.clone())
+                .collect()),
             Err(error) => Err(std::io::Error::other(format!("{error:#}"))),
         })
     }

@@ -56,3 +56,5 @@ pub mod upgrade;
 mod urls;
 pub mod validation;
 mod wrapped_keys;
+pub mod writer_slots;
+pub mod writers;

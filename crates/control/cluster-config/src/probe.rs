@@ -185,16 +185,18 @@ pub async fn descriptor(control: &Client) -> Result<Option<VolumeDescriptor>> {
     descriptor.context("the volume's descriptor")
 }
 
-/// The clusters that have a volume, each with it.
+/// The clusters that have a volume, each with it. A cluster with several writers is listed for the volume of each.
 pub async fn volumes(layout: &Layout) -> Result<Vec<(Layout, VolumeDescriptor)>> {
     let mut volumes = Vec::new();
     for (layout, cluster) in layout.clusters()? {
-        let descriptor = match descriptor(&layout.control()).await {
-            // The control process may not know it yet, or not any more.
-            Err(_) if matches!(cluster.stage(), Stage::Unfinished | Stage::Removed) => None,
-            read => read?,
-        };
-        volumes.extend(descriptor.map(|descriptor| (layout, descriptor)));
+        for layout in crate::writer_slots::layouts(&layout, &cluster).await? {
+            let descriptor = match descriptor(&layout.control()).await {
+                // The control process may not know it yet, or not any more.
+                Err(_) if matches!(cluster.stage(), Stage::Unfinished | Stage::Removed) => None,
+                read => read?,
+            };
+            volumes.extend(descriptor.map(|descriptor| (layout, descriptor)));
+        }
     }
     Ok(volumes)
 }

@@ -7,6 +7,7 @@ pub mod configuration;
 pub mod joining;
 pub mod ports;
 pub mod region;
+pub mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -101,6 +102,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         generation: 0,
         is_vacant: false,
         has_deletion_protection: false,
+        writers: Default::default(),
         scaling: Default::default(),
         engine: EngineName::default(),
         port,

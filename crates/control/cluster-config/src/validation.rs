@@ -35,6 +35,7 @@ pub fn custom_endpoint<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Endpo
 
 /// Fails unless the cluster can have another reader in this promotion tier.
 pub fn check_new_reader(cluster: &Cluster, tier: Option<u8>) -> Result<()> {
+    cluster.require_single_writer("has no readers")?;
     require!(
         tier <= Some(TIER_MAX),
         InvalidArgument,
@@ -74,7 +75,8 @@ pub fn check_changed_endpoint(cluster: &Cluster, name: &str, members: &Selection
 fn check_members(cluster: &Cluster, members: &Selection, kind: EndpointKind) -> Result<()> {
     let is_single = matches!(members, Selection::Only(names) if names.len() == 1);
     match kind {
-        EndpointKind::Any | EndpointKind::Reader => {}
+        EndpointKind::Any => {}
+        EndpointKind::Reader => cluster.require_single_writer("has no readers")?,
         EndpointKind::Instance => require!(
             is_single,
             InvalidArgument,

@@ -18,7 +18,7 @@ pub use endpoints::{AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEnd
 pub use master_user::{MasterPrivileges, SetMasterUser};
 pub use readers::{
     AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
-    TIER_MAX,
+    TIER_MAX, WRITERS_MAX,
 };
 pub use rotation::{
     GRACE_SECONDS_MAX, GetPasswordSchedule, PREVIOUS_PASSWORDS_MAX, PasswordRotated, PasswordSchedule,

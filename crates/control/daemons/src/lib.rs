@@ -2,6 +2,7 @@
 
 mod etcd;
 mod heartbeat;
+mod leading_writer;
 mod logins;
 pub mod members;
 pub mod models;
@@ -13,6 +14,7 @@ mod server_audit;
 mod server_socket;
 mod site;
 mod statuses;
+mod writers;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -194,7 +196,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 models::serve(layout, &config.instance_directory(), name)?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
-                match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {
+                match apart(writers::run(layout, &cluster, config, metrics, stop)?).await {
                     Ok(()) => {}
                     Err(compute::InstanceError::Replaced(why)) => {
                         eprintln!("error: {why}");

@@ -1,6 +1,6 @@
 //! Who takes the clients of the reader endpoint and of the custom ones just now, and on which hosts the instances are.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
@@ -10,6 +10,7 @@ use proxy::{Activity, Members, Polling, ProxyConfig, Topology};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use crate::leading_writer::LeadingWriter;
 use crate::primary_region::PrimaryRegion;
 use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
@@ -44,6 +45,7 @@ pub(crate) async fn follow(
 ) {
     let (admitted, polling) = (&config.access.admission, &config.polling);
     let mut statuses = Statuses::new(polling.clone());
+    let mut leading = LeadingWriter::default();
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
@@ -61,6 +63,17 @@ pub(crate) async fn follow(
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let available = eligible(&answers, primary.is_remote());
+                if let Some(told) = &config.leading_writer {
+                    let serving = answers
+                        .iter()
+                        .filter(|(entry, _)| available.iter().any(|one| one.name == entry.name));
+                    let epochs = Vec::from_iter(serving.filter_map(|(_, status)| status.epoch));
+                    let epoch = leading.choose(&epochs, Instant::now());
+                    let chosen = answers
+                        .iter()
+                        .find(|(_, status)| epoch.is_some() && status.epoch == epoch);
+                    told.send_replace(chosen.map(|(entry, _)| instance(entry, hosts.as_ref())));
+                }
                 let now = of(&cluster, hosts.as_ref(), &answers, &available, config.readers_fall_back);
                 told.send_if_modified(|known| std::mem::replace(known, now) != *known);
             }
@@ -102,7 +115,7 @@ fn are_all_healthy(cluster: &Cluster, answers: &[Answer<'_>]) -> bool {
 
 /// The instances whose status the proxy of a single host needs.
 fn polled(cluster: &Cluster) -> impl Iterator<Item = &InstanceEntry> {
-    let has_members = cluster.reader_port.is_some() || !cluster.endpoints.is_empty();
+    let has_members = cluster.reader_port.is_some() || !cluster.endpoints.is_empty() || cluster.has_several_writers();
     cluster
         .instances
         .iter()
@@ -119,7 +132,8 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
     let peers = hosts.others().filter(|(_, host)| host.runs_proxies());
     let remote = cluster.instances.iter().filter(|entry| !is_local(entry));
     let writers = answers.iter().filter(|(_, status)| status.role == Some(Role::Writer));
-    let latest = writers.max_by_key(|(_, status)| status.epoch);
+    let latest = writers.clone().max_by_key(|(_, status)| status.epoch);
+    let mut working = writers.filter(|_| cluster.has_several_writers()).chain(latest);
     Topology {
         has_endpoint_role: hosts.has_role(HostRole::Endpoint),
         peers: peers.map(|(name, _)| name.clone()).collect(),
@@ -127,7 +141,7 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
             .map(|entry| (entry.name.clone(), hosts::name_of(&entry.host).to_owned()))
             .collect(),
         latest_writer: latest.and_then(|(entry, status)| Some((status.epoch?, instance(entry, Some(hosts))))),
-        has_working_writer: latest.is_some_and(|(entry, status)| {
+        has_working_writer: working.any(|(entry, status)| {
             is_local(entry) && status.quorum.write == Quorum::Ok && status.holds_lease != Some(false)
         }),
     }

@@ -88,7 +88,14 @@ impl Routes {
             .insert(Service::Proxy { cluster: layout.key() }, direct_socket(layout, "proxy"));
         self.add_on_every_host(hosts, layout, "endpoint", layout.directory().join(ENDPOINT_SOCKET));
         for instance in &cluster.instances {
-            for kind in ["status", "feed", "maintenance", "pause", SOCKET_EXTENSION] {
+            for kind in [
+                "status",
+                "feed",
+                "maintenance",
+                "pause",
+                SOCKET_EXTENSION,
+                cluster_config::writers::SOCKET_EXTENSION,
+            ] {
                 let path = layout.status_socket(&instance.name).with_extension(kind);
                 self.add(
                     hosts,

@@ -9,7 +9,14 @@ const CATEGORIES: &[(Category, &[&str])] = &[
     (Category::Notification, &["alarm", "job-"]),
     (
         Category::Failover,
-        &["fail-over", "failover", "switch-over", "switchover", "writer-changed"],
+        &[
+            "fail-over",
+            "failover",
+            "switch-over",
+            "switchover",
+            "writer-changed",
+            "writers-recovered",
+        ],
     ),
     (Category::Backtrack, &["backtrack"]),
     (
@@ -30,7 +37,10 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "password",
         ],
     ),
-    (Category::Availability, &["start", "stop", "reboot", "daemon", "zone"]),
+    (
+        Category::Availability,
+        &["start", "stop", "reboot", "daemon", "zone", "writer-"],
+    ),
     (Category::Deletion, &["deleted"]),
     (Category::Restoration, &["restor", "clone"]),
     (Category::Backup, &["snapshot", "backup", "back-up", "export"]),

@@ -5,6 +5,7 @@ pub(crate) mod backup_state;
 mod creation;
 mod description;
 pub(crate) mod first_restore;
+mod group_backtrack;
 pub mod jobs;
 mod lifecycle;
 pub(crate) mod surplus;

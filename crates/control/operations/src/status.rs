@@ -198,8 +198,12 @@ async fn collect(survey: &Survey) -> Result<Topology> {
 async fn descriptor(survey: &Survey) -> Result<Option<VolumeDescriptor>> {
     let control = survey.layout.control();
     let answer = async {
-        match survey.cluster {
-            Some(_) => probe::descriptor(&control).await,
+        match &survey.cluster {
+            Some(cluster) => {
+                // The states of several writers show why none of them is the source.
+                let source = cluster_config::writers::Source::of(&survey.layout, cluster).await;
+                probe::descriptor(&source.map_or(control.clone(), |source| source.layout.control())).await
+            }
             None => Ok(control.storage().await.map(|_| None)?),
         }
     };

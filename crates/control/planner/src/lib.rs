@@ -8,6 +8,7 @@
 //! - [`hosts`] places instances on hosts, and [`silence`] decides when the writer of a silent host is replaced.
 //! - [`relocation`] moves a serverless writer whose host has too little memory.
 //! - [`upgrade`] orders the steps of a rolling upgrade and of its rollback.
+//! - [`writers`] keeps every commit of a cluster with several writers.
 //! - [`detector`] decides whether a daemon that is still alive has failed.
 //!
 //! The placement of segments is not decided here: only the holder of a volume's epoch may change it (`volume::placement`).
@@ -30,6 +31,7 @@ pub mod restart;
 pub mod silence;
 pub mod storage;
 pub mod upgrade;
+pub mod writers;
 
 pub mod detector;
 mod refusal;

@@ -9,6 +9,7 @@ use compute::capacity::{CapacityFile, RangeMax};
 use compute::config::Readers;
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
 
+use crate::galera::NextStart;
 use crate::settings::InstanceSource;
 
 /// Where in the cluster's directory the library is that MariaDB loads.
@@ -57,6 +58,8 @@ pub struct Config {
     pub certificate_file: PathBuf,
     /// and its key.
     pub certificate_key_file: PathBuf,
+    /// Present if the instance is one of several writers.
+    pub galera: Option<NextStart>,
 }
 
 /// What the buffer pool of an instance without a fixed class is sized from.

@@ -49,7 +49,7 @@ use crate::reserve::Reserve;
 use crate::resizer::Resizer;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
-use crate::{import, programs};
+use crate::{galera, import, programs};
 
 /// How often the settings files are looked at while MariaDB does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -181,12 +181,16 @@ impl MariaDb {
                 .write_all(account::creation_request(password.trim()).as_bytes())?,
             Err(error) => tracing::warn!(%error, "password.read: `borealis password reset` makes a new one"),
         }
+        let galera = config.galera.as_ref().filter(|_| self.repairs.borrow().due().is_none());
+        let galera = galera.map(|start| start.borrow().clone().expect("a writer enters its group first"));
         let setup = Setup {
             first_lsn: log.first_lsn(),
             log_file_bytes: log.file_bytes(),
             compares: settings.compares && role != ServerRole::Reader,
-            role,
-            history: volume.to_string(),
+            role: galera.as_ref().map_or(role, |_| ServerRole::OneOfSeveralWriters),
+            history: galera
+                .as_ref()
+                .map_or(volume.to_string(), |start| start.history.clone()),
             folder: folder.clone(),
         };
         server_user::share_settings()?;
@@ -216,6 +220,9 @@ impl MariaDb {
             command.arg(path_argument("ssl-cert", &config.certificate_file));
             command.arg(path_argument("ssl-key", &config.certificate_key_file));
         }
+        galera
+            .iter()
+            .try_for_each(|start| start.apply(&mut command, &temporary, settings))?;
         if let Some(repair) = self.repairs.borrow().due() {
             repair.apply(&mut command, &temporary)?;
         } else if role != ServerRole::Reader
@@ -281,6 +288,11 @@ impl Database for MariaDb {
         programs::check_series(&self.program).map_err(Ended::Refused)?;
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
+        if self.config.galera.is_some() {
+            galera::check_installed()
+                .and(galera::check_settings(&settings))
+                .map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
+        }
         self.settings.replace(Some(settings));
         server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
         // The loader would only warn, and InnoDB would call its files damaged.

@@ -13,6 +13,7 @@
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
 //! | `binlog_settings`, `binlog_state`, `reader_starts` | what the writer does for readers |
 //! | `reader`, [`binlog`], `changed_pages` | one run of a reader, the events that it applies, and its own pages |
+//! | [`galera`], `galera_settings` | a server that is one of several writers |
 //! | `resizer` | the buffer pool follows the capacity |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
@@ -29,6 +30,8 @@ mod database;
 mod directory;
 mod first_start;
 mod flush;
+pub mod galera;
+mod galera_settings;
 mod import;
 mod local;
 pub mod maintenance;

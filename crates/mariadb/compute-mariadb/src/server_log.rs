@@ -38,6 +38,11 @@ fn forward_lines(log: impl BufRead, mut line: impl FnMut(Level, &str)) -> io::Re
         let text = String::from_utf8_lossy(bytes).trim_end().replace(char::is_control, " ");
         let message = after_timestamp(&text);
         let shown = message.unwrap_or(&text);
+        // A statement that has failed on all writers may contain a password, and its client has got the error.
+        let shown = shown
+            .split_once(". Query: '")
+            .filter(|(start, _)| start.contains("Slave SQL: "))
+            .map_or(shown, |(start, _)| start);
         level = labelled_level(shown).or(message.map(|_| Level::INFO)).unwrap_or(level);
         line(level, shown);
     })

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use mariadb_messages::AUDIT_FILE;
+use mariadb_messages::galera::FREE_SETTINGS;
 
 use crate::programs::SETTINGS_READER;
 
@@ -98,7 +99,7 @@ const OWNED: &[(&str, &str, &str)] = &[
     ("port", ENDPOINT, ""),
     ("bind_address", ENDPOINT, ""),
     ("networking", ENDPOINT, ""),
-    ("wsrep_", "a volume has one writer", ""),
+    ("wsrep_", "`borealis up --writers` sets Galera up", ""),
 ];
 /// Settings that name files which the volume has to have.
 const KEPT_FILES: [&str; 4] = ["log_bin", "log_bin_index", "relay_log", "relay_log_index"];
@@ -127,7 +128,7 @@ pub fn refusal(spelled: &str) -> Option<&'static str> {
     let is_it = |owned: &str| name == owned || owned.ends_with('_') && name.starts_with(owned);
     OWNED
         .iter()
-        .find(|(owned, ..)| is_it(owned))
+        .find(|(owned, ..)| is_it(owned) && !FREE_SETTINGS.contains(&name.as_str()))
         .map(|(_, reason, _)| *reason)
 }
 

@@ -62,6 +62,11 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
                 "InnoDB has started without a call of the library: this MariaDB reaches its files in another way",
             );
         }
+        if crate::galera::is_on()
+            && let Err(error) = crate::galera::begin(&instance.setup.folder).and_then(without_signals)
+        {
+            calls::end(format_args!("this server cannot be one of several writers: {error}"));
+        }
         let begun = UnixListener::bind(instance.setup.folder.join(socket::CLIENTS));
         if let Err(error) = begun.and_then(|lines| without_signals(move || take_clients(&lines, port))) {
             calls::end(format_args!("the endpoint's clients cannot be taken: {error}"));

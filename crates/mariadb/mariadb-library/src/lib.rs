@@ -19,6 +19,7 @@
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
+//! | `galera` | a server that is one of several writers |
 //! | `audit` | logins and statements for the audit log |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
@@ -34,6 +35,7 @@ mod calls;
 mod clients;
 mod contents;
 mod functions;
+mod galera;
 mod handles;
 mod iam;
 mod instance;

@@ -102,7 +102,8 @@ fn other_hashes(user: &[u8], own: PasswordHash) -> io::Result<Vec<PasswordHash>>
     let rows = thread
         .join()
         .map_err(|_| io::Error::other("the query's thread has failed"))??;
-    if rows.is_empty() {
+    // Another writer may rotate a password.
+    if rows.is_empty() && !crate::galera::is_on() {
         NONE_AFTER.store(requests_count, Ordering::SeqCst);
     }
     let (now, mut hashes) = (UNIX_EPOCH.elapsed().map_err(io::Error::other)?.as_secs(), Vec::new());

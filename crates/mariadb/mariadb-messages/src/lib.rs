@@ -7,6 +7,7 @@
 
 pub mod accounts;
 mod frame;
+pub mod galera;
 pub mod maintenance;
 pub mod memory;
 pub mod read_ahead;

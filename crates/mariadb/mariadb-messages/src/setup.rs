@@ -11,6 +11,8 @@ pub enum Role {
     WriterWithReaders = 1,
     /// It applies that binlog, and what it writes stays on its host.
     Reader = 2,
+    /// It writes a volume of its own, and Galera keeps it equal to the other writers.
+    OneOfSeveralWriters = 3,
 }
 
 /// It stands in one variable of MariaDB's environment.
@@ -50,7 +52,13 @@ impl Setup {
             first_lsn: fields.next()?.parse().ok()?,
             log_file_bytes: fields.next()?.parse().ok()?,
             compares: fields.next()?.parse().ok()?,
-            role: *[Role::Writer, Role::WriterWithReaders, Role::Reader].get(fields.next()?.parse::<usize>().ok()?)?,
+            role: *[
+                Role::Writer,
+                Role::WriterWithReaders,
+                Role::Reader,
+                Role::OneOfSeveralWriters,
+            ]
+            .get(fields.next()?.parse::<usize>().ok()?)?,
             history: fields.next()?.to_owned(),
             folder: fields.next()?.into(),
         })

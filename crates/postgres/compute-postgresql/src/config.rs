@@ -188,6 +188,7 @@ impl InstanceConfig {
         };
         let addresses = self.addresses.clone();
         Ok(Instance {
+            group: None,
             name: self.name.clone(),
             address: format!("{}:{}", self.listen_address, self.port),
             caller: Caller { credentials, addresses },

@@ -109,6 +109,9 @@ pub struct ProxyConfig {
     /// The rate of the periodic tasks. Not a setting.
     #[serde(skip)]
     pub polling: Polling,
+    /// Which of several writers the cluster endpoint leads to. Not a setting.
+    #[serde(skip)]
+    pub leading_writer: Option<watch::Sender<Option<metadata_store::message::Instance>>>,
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
@@ -240,6 +243,7 @@ async fn serve(
     ));
     let following = tokio::spawn(follow_writer(
         control,
+        config.leading_writer,
         told,
         config.writer_file,
         asking.clone(),

@@ -75,6 +75,7 @@ pub(crate) fn across_regions(
 /// Keeps asking who the writer is. While nobody can tell, the last answer stands.
 pub(crate) async fn follow_writer(
     control: Client,
+    leading: Option<watch::Sender<Option<Instance>>>,
     told: watch::Sender<Option<Instance>>,
     file: Option<PathBuf>,
     asking: Arc<Notify>,
@@ -83,7 +84,13 @@ pub(crate) async fn follow_writer(
 ) {
     let mut known_epoch = 0;
     loop {
-        match ask(&control, &peers, &mut known_epoch).await {
+        // Even with several writers, a host needs to know whether the store answers.
+        let named = if leading.is_none() || peers.exist() {
+            ask(&control, &peers, &mut known_epoch).await
+        } else {
+            Ok(None)
+        };
+        match leading.as_ref().map_or(named, |leading| Ok(leading.borrow().clone())) {
             Ok(writer) if *told.borrow() != writer => {
                 let name = writer.as_ref().map_or("none", |writer| writer.name.as_str());
                 tracing::info!(writer = %name, "proxy.route");

@@ -14,6 +14,7 @@ mod referenced_files;
 mod replication;
 mod starts;
 mod time;
+mod writers;
 
 use anyhow::Result;
 use harness::Cluster;

@@ -159,11 +159,18 @@ pub const FRESH: &[Need] = &[
 ];
 
 /// What `bench` measures with beside, and goes on without; the tests of MariaDB need it.
-pub const BENCH: &[Need] = &[Need {
-    what: "sysbench, whose transactions are measured beside those of pgbench",
-    files: &["/usr/bin/sysbench"],
-    package: "sysbench",
-}];
+pub const BENCH: &[Need] = &[
+    Need {
+        what: "sysbench, whose transactions are measured beside those of pgbench",
+        files: &["/usr/bin/sysbench"],
+        package: "sysbench",
+    },
+    Need {
+        what: "Galera, for several writers",
+        files: &["/usr/lib/galera/libgalera_smm.so"],
+        package: "galera-4",
+    },
+];
 
 /// What `bench hosts` needs in addition.
 pub const HOSTS_BENCH: &[Need] = &[

@@ -52,6 +52,7 @@ fn register(call: &Call<'_>) -> Result<Value> {
 
 /// Absent parameters keep the values of a target that is already registered.
 fn configure(input: Input<'_>, cluster: &mut DbCluster) -> Result<AutoscalingPolicy> {
+    cluster.require_single_writer("has no readers")?;
     let (present, record) = (cluster.scaling().readers, &mut cluster.record.scalable_target);
     if present.is_none() {
         if !input.has("MinCapacity") || !input.has("MaxCapacity") {

@@ -224,6 +224,7 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
         }
         let mut to = None;
         if let Some(reference) = call.input.text("TargetDBInstanceIdentifier") {
+            cluster.require_single_writer("fails over to the writer that has served longest, and takes no target")?;
             let (owner, target) = inventory.instance(call.host, reference)?;
             if owner.name != cluster.name || !cluster.require_entry(target)?.reader {
                 refuse!(

@@ -64,7 +64,7 @@ fn cluster_members(host: &Host, hosts: Option<&Hosts>, cluster: &DbCluster, stat
         json!({
             "DBInstanceIdentifier": instance.identifier,
             "IsClusterWriter": !cluster.is_secondary()
-                && cluster.entry(instance).map_or(record.is_dormant && index == 0, |entry| !entry.reader),
+                && cluster.entry(instance).map_or(record.is_dormant && index == 0, |entry| !entry.reader || cluster.has_several_writers()),
             "PromotionTier": cluster.tier(instance),
         })
     };
@@ -75,7 +75,7 @@ fn cluster_members(host: &Host, hosts: Option<&Hosts>, cluster: &DbCluster, stat
         "DbClusterResourceId": record.resource_id,
         "Status": status,
         "ClusterCreateTime": record.created_at,
-        "EngineMode": "provisioned",
+        "EngineMode": if cluster.has_several_writers() { "multimaster" } else { "provisioned" },
         "DatabaseName": record.database_name,
         "Port": cluster.port(),
         "AvailabilityZones": zones::all(host),

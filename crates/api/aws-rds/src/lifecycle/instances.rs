@@ -101,6 +101,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
 }
 
 fn check_capacity(cluster: &DbCluster) -> Result<()> {
+    cluster.require_single_writer("changes its instances only with `borealis up --writers`")?;
     cluster.require_active()?;
     let is_receiver =
         |instance: &&InstanceRecord| cluster.entry(instance).is_some_and(|entry| cluster.is_receiver(entry));
@@ -171,6 +172,7 @@ fn delete(call: &Call<'_>) -> Result<Value> {
                 instance.identifier
             );
         }
+        cluster.require_single_writer("changes its instances only with `borealis up --writers`")?;
         // Deleting the writer may need a failover.
         if cluster.status() != Status::Failed {
             cluster.require_active()?;

@@ -262,6 +262,18 @@ impl DbCluster {
         !entry.reader && self.is_secondary()
     }
 
+    pub(crate) fn has_several_writers(&self) -> bool {
+        self.actual.as_ref().is_some_and(Cluster::has_several_writers)
+    }
+
+    /// Refuses a cluster with several writers. `restriction` continues the sentence "A multimaster cluster".
+    pub(crate) fn require_single_writer(&self, restriction: &str) -> Result<()> {
+        if self.has_several_writers() {
+            api_service::refuse!("InvalidParameterCombination", "A multimaster cluster {restriction}.");
+        }
+        Ok(())
+    }
+
     /// Whether it runs although no DB instance, task or global cluster needs it.
     pub(crate) fn runs_without_instances(&self) -> bool {
         self.record.is_dormant && self.record.queue.is_empty() && self.serves() && self.global.is_none()

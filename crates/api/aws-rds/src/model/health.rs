@@ -14,8 +14,10 @@ const THREADS_MAX: usize = 8;
 
 pub(crate) fn of_cluster(cluster: &DbCluster) -> Status {
     let writer = cluster.actual.as_ref().and_then(|actual| actual.writer());
+    let mut others = cluster.actual.iter().flat_map(|actual| actual.readers());
+    let is_served = cluster.has_several_writers() && others.any(|other| probe(cluster, other) == Status::Available);
     match cluster.status() {
-        Status::Available if !cluster.record.is_dormant => {
+        Status::Available if !cluster.record.is_dormant && !is_served => {
             writer.map_or(Status::FailingOver, |writer| probe(cluster, writer))
         }
         status => status,

@@ -152,7 +152,7 @@ fn targets(host: &Host, cluster: &DbCluster) -> Result<Vec<Value>> {
             "TrackedClusterId": cluster.name,
             "Endpoint": endpoint["Address"],
             "Port": endpoint["Port"],
-            "Role": entry.map_or("UNKNOWN", |entry| if entry.reader { "READ_ONLY" } else { "READ_WRITE" }),
+            "Role": entry.map_or("UNKNOWN", |entry| if entry.reader && !cluster.has_several_writers() { "READ_ONLY" } else { "READ_WRITE" }),
             "TargetHealth": target_health(status),
         }));
     }

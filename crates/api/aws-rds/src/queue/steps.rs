@@ -79,6 +79,7 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
         options: step.cluster.requested_options(),
         engine: step.cluster.record.engine,
         readers_count: Some(0),
+        writers_count: None,
     };
     step.create_with(|| step.host.run(None, request))
 }

@@ -47,6 +47,9 @@ pub enum ClusterCommand {
         /// The number of readers [default: 1 with PostgreSQL]
         #[arg(long, value_name = "N")]
         readers: Option<usize>,
+        /// The number of writers; MariaDB can have up to 4 [default: 1]
+        #[arg(long, value_name = "N")]
+        writers: Option<usize>,
     },
     /// Stop a cluster's servers and endpoints, and keep its data.
     Stop {
@@ -111,11 +114,17 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
     match what {
         ClusterCommand::List => session.run(ListClusters, |listed| print_list(listed)),
         ClusterCommand::Describe { name } => session.run(DescribeCluster { name }, print_description),
-        ClusterCommand::Create { new, engine, readers } => {
+        ClusterCommand::Create {
+            new,
+            engine,
+            readers,
+            writers,
+        } => {
             let request = CreateCluster {
                 options: new.options(),
                 engine,
                 readers_count: readers,
+                writers_count: writers,
             };
             session.run(request, print_created)
         }

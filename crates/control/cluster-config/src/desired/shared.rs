@@ -189,6 +189,7 @@ impl Desired {
             engine: self.head.engine,
             is_stopped: self.head.is_stopped,
             scaling: self.head.scaling,
+            writers: self.head.writers,
             further: self.head.additional.clone(),
             port: self.head.port,
             reader_port: self.head.reader_port,

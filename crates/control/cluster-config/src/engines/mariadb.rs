@@ -127,30 +127,7 @@ impl Engine for MariaDb {
         metrics: Option<SocketAddr>,
         stop: watch::Receiver<bool>,
     ) -> Running {
-        let (instance, certificates) = (config.instance(), config.directory.join(CERTIFICATES_FOLDER));
-        let layout = cluster.layout.clone();
-        let autoscales = move || {
-            let cluster = layout
-                .as_ref()
-                .map(Cluster::load)
-                .transpose()
-                .map_err(std::io::Error::other)?;
-            Ok(cluster.is_some_and(|cluster| cluster.scaling.readers.is_some()))
-        };
-        let config = Config {
-            autoscales: std::sync::Arc::new(autoscales),
-            settings: parameters::source(&config),
-            memory: parameters::memory(&config),
-            name: config.name,
-            directory: config.directory,
-            listen_address: config.listen_address,
-            port: config.port,
-            password_file: config.password_file,
-            renews_password: cluster.stage() == Stage::Newborn,
-            is_remote: config.is_remote,
-            certificate_file: certificates.join(CERTIFICATE_FILE),
-            certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
-        };
+        let (instance, config) = (config.instance(), self::config(cluster, config));
         Box::pin(
             async move { compute_mariadb::run(instance.map_err(InstanceError::Fatal)?, config, metrics, stop).await },
         )
@@ -191,6 +168,35 @@ impl Engine for MariaDb {
     /// The client ends with the same code for a wrong statement as without a connection.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
         Ok((code != 0 && TcpStream::connect(("127.0.0.1", port)).is_err()).then_some(NO_SERVER))
+    }
+}
+
+/// MariaDB's part of an instance's configuration.
+pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
+    let certificates = config.directory.join(CERTIFICATES_FOLDER);
+    let layout = cluster.layout.clone();
+    let autoscales = move || {
+        let cluster = layout
+            .as_ref()
+            .map(Cluster::load)
+            .transpose()
+            .map_err(std::io::Error::other)?;
+        Ok(cluster.is_some_and(|cluster| cluster.scaling.readers.is_some()))
+    };
+    Config {
+        galera: None,
+        autoscales: std::sync::Arc::new(autoscales),
+        settings: parameters::source(&config),
+        memory: parameters::memory(&config),
+        name: config.name,
+        directory: config.directory,
+        listen_address: config.listen_address,
+        port: config.port,
+        password_file: config.password_file,
+        renews_password: cluster.stage() == Stage::Newborn,
+        is_remote: config.is_remote,
+        certificate_file: certificates.join(CERTIFICATE_FILE),
+        certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
     }
 }
 

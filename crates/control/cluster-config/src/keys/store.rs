@@ -117,7 +117,7 @@ fn note_volumes(file: &mut KeyFile, listed: &BTreeMap<String, Option<String>>, m
         listed.contains_key(volume) || !(discarded.contains(volume) || removed.contains(owner.as_str()))
     });
     for (volume, cluster) in listed {
-        if let Some(cluster) = cluster {
+        if let Some(cluster) = cluster.as_deref().map(crate::writer_slots::owner) {
             let owner = if cluster == MAIN_CLUSTER { main } else { cluster };
             file.volumes.entry(volume.clone()).or_insert_with(|| owner.to_owned());
         } else {

@@ -149,6 +149,14 @@ impl Layout {
         Client::new(&self.control_socket()).of_cluster(self.key())
     }
 
+    /// The same cluster under another key of the control process.
+    pub(crate) fn with_key(&self, key: String) -> Layout {
+        Layout {
+            directory: self.directory.clone(),
+            further: Some((self.home().directory, self.name().to_owned(), key)),
+        }
+    }
+
     /// The arguments that name this cluster to the program.
     pub fn arguments(&self) -> Vec<std::ffi::OsString> {
         let cluster = self

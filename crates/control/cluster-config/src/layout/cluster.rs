@@ -39,6 +39,9 @@ pub struct Cluster {
     /// What it runs.
     #[serde(default, skip_serializing_if = "EngineName::is_usual")]
     pub engine: EngineName,
+    /// Whether several of its instances write.
+    #[serde(default, skip_serializing_if = "WriterMode::is_single")]
+    pub writers: WriterMode,
     /// Port of the cluster endpoint.
     pub port: u16,
     /// The storage nodes.
@@ -82,6 +85,25 @@ pub struct Cluster {
     pub layout: Option<Layout>,
 }
 
+/// How many volumes have a cluster's commits.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WriterMode {
+    /// It has one writer and one volume.
+    #[default]
+    Single,
+    /// All instances write, each to a volume of its own.
+    Several,
+    /// It has one writer again, which may not have the commits of the other volumes yet.
+    Merging,
+}
+
+impl WriterMode {
+    pub(crate) fn is_single(&self) -> bool {
+        *self == WriterMode::Single
+    }
+}
+
 /// A range of ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -123,7 +145,7 @@ pub struct InstanceEntry {
     pub port: u16,
     /// Another instance is the writer now: it is not started again.
     pub retired: bool,
-    /// It follows the writer.
+    /// It follows the writer. With several writers, it is one but the first ([`Cluster::is_reader`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reader: bool,
     /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
@@ -252,7 +274,7 @@ impl Cluster {
         3 <= self.format_version
     }
 
-    /// The writer.
+    /// The writer, or the first of several.
     pub fn writer(&self) -> Option<&InstanceEntry> {
         self.instances
             .iter()
@@ -260,7 +282,7 @@ impl Cluster {
             .find(|instance| !instance.retired && !instance.reader)
     }
 
-    /// The readers.
+    /// The readers, or with several writers all but the first, which are placed and supervised in the same way.
     pub fn readers(&self) -> impl Iterator<Item = &InstanceEntry> {
         self.instances.iter().filter(|instance| instance.reader)
     }

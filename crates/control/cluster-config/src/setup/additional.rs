@@ -141,6 +141,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
         }
     };
     configure_daemons(layout, cluster, &like)?;
+    super::writers::set_count(layout, cluster, new.writers_count.unwrap_or(1))?;
     if let Template::Secondary(settings) = &new.template {
         warnings = super::region::inherit(layout, cluster, settings)?;
     }
@@ -207,6 +208,7 @@ pub fn vacate(home: &Layout, cluster: &Cluster) -> Result<Cluster> {
         reader_port: None,
         allow: Default::default(),
         scaling: Default::default(),
+        writers: Default::default(),
         endpoints: Vec::new(),
         ..host
     };

@@ -16,7 +16,8 @@ use anyhow::{Context, Result};
 use compute::capacity::RangeMax;
 use compute::config::Readers;
 use compute::config::StorageAddress;
-use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
+pub use compute_postgresql::config::InstanceConfig;
+use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use metadata_store::ControlConfig;
 use proxy::{ConnectionIds, ProxyConfig};
 use serde::Serialize;
@@ -195,6 +196,7 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),
         protocol: cluster.engine.facts().protocol,
+        leading_writer: cluster.has_several_writers().then(Default::default),
         writer_file: within(settings.writer_file),
         handover_socket: within(settings.handover_socket),
         ..settings

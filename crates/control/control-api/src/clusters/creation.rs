@@ -30,6 +30,9 @@ pub struct CreateCluster {
     pub engine: EngineName,
     /// How many readers it has; one by default if the engine has readers.
     pub readers_count: Option<usize>,
+    /// How many writers it has; one by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writers_count: Option<usize>,
 }
 
 /// Creates a copy-on-write clone.

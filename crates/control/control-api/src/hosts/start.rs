@@ -28,6 +28,9 @@ pub struct StartHost {
     pub ports: Option<PortRange>,
     /// Readers are added until the first cluster has this many.
     pub readers: Option<usize>,
+    /// The first cluster gets this many writers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writers: Option<usize>,
     /// Settings to store.
     pub settings: Vec<Setting>,
     /// The availability zone of this host.

@@ -8,6 +8,8 @@ use super::daemons::State;
 
 /// The last promotion tier.
 pub const TIER_MAX: u8 = 15;
+/// The writers of one MariaDB cluster.
+pub const WRITERS_MAX: usize = 4;
 
 /// Lists the readers of a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::passwords;
 use cluster_config::probe::instance_status;
+use cluster_config::writers::Source;
 use compute::pin::Pin;
 use compute::status::{InstanceState, InstanceStatus};
 use control_api::clusters::{
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use units::{ByteCount, Lsn};
 use volume::VolumeDescriptor;
 
+use super::group_backtrack;
 use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::absent_daemons;
 use super::timelines::{ForkPoint, Target, Timelines, explain};
@@ -68,7 +70,7 @@ impl Change for Backtrack {
             let timelines = Timelines::of(&layout).await?;
             let target = find_target(context, &self, &layout, &timelines).await?;
             announce(context, &timelines, &target);
-            let status = instance_status(&layout, &writer_of(&Cluster::load(&layout)?)?).await;
+            let status = instance_status(&layout, &Source::of(&layout, &Cluster::load(&layout)?).await?.name).await;
             let task = BacktrackTask {
                 cluster: layout.name().to_owned(),
                 to: target.fork_point(),
@@ -180,18 +182,31 @@ impl BacktrackTask {
     /// Carries out the job's present step.
     pub(super) async fn attempt(&self, context: &Context<'_>, job: &OwnedJob) -> Result<Progress> {
         let layout = context.named(&self.cluster)?;
+        let cluster = Cluster::load(&layout)?;
         if job.job().step == JobStep::Requesting {
-            self.request(&layout, job.job().resumptions_count == 0).await?;
+            let is_first_owner = job.job().resumptions_count == 0;
+            match cluster.has_several_writers() {
+                true => group_backtrack::request(&layout, &cluster, &job.job().id, &self.to, is_first_owner).await?,
+                false => self.request(&layout, is_first_owner).await?,
+            }
             return Ok(Progress::Next(JobStep::Backtracking));
         }
-        let cluster = Cluster::load(&layout)?;
-        let writer = writer_of(&cluster)?;
-        let is_pending = absent_daemons(&layout, &cluster)?.contains(&writer);
+        let (mut writers, absent) = (vec![writer_of(&cluster)?], absent_daemons(&layout, &cluster)?);
+        let others = cluster
+            .readers()
+            .filter(|one| !cluster.is_reader(one) && !cluster.is_stopped);
+        writers.extend(others.map(|other| other.name.clone()));
+        writers.retain(|writer| !absent.contains(writer));
+        let is_pending = writers.is_empty();
         let mut notices = vec![pending_changes(cluster.engine)];
         if !is_pending {
-            // The writer looks for the request at once while this lives. One that does not answer looks within a second.
-            let _alert = Pin::take(&layout.feed_socket(&writer)).await.ok();
-            let status = wait_for_instances(&layout, self.wait_for_fork(&layout).await?).await?;
+            let status = if cluster.has_several_writers() {
+                group_backtrack::wait(&layout, &cluster, &writers).await?
+            } else {
+                // The writer looks for the request at once while this lives. One that does not answer looks within a second.
+                let _alert = Pin::take(&layout.feed_socket(&writers[0])).await.ok();
+                wait_for_instances(&layout, self.wait_for_fork(&layout).await?).await?
+            };
             match status.failure {
                 Some(failure) if self.was_available => {
                     let text = format!(

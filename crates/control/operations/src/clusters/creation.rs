@@ -10,7 +10,7 @@ use cluster_config::identity::new_id;
 use cluster_config::keys::{self, ClusterKeys, KeySource};
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::probe::caller;
-use cluster_config::setup::additional;
+use cluster_config::setup::{additional, writers};
 use compute::config::READERS_MAX;
 use compute::fork::Forking;
 use control_api::clusters::{
@@ -52,6 +52,8 @@ pub(super) struct Creation {
     /// The master key that the request has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<KeySource>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    writers_count: Option<usize>,
 }
 
 /// Where its data comes from.
@@ -162,7 +164,12 @@ fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creat
     );
     engines::of(*engine).check_programs()?;
     let content = Content::Empty { readers_count };
-    Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)
+    let writers_count = request.writers_count;
+    writers::check_count(*engine, writers_count.unwrap_or(1), request.readers_count)?;
+    Ok(Creation {
+        writers_count,
+        ..Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)?
+    })
 }
 
 pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
@@ -234,6 +241,7 @@ impl Creation {
             with_jobs,
             origin,
             content,
+            writers_count: None,
             key: key_options::verified(context, options.encryption.as_ref())?,
         })
     }
@@ -306,6 +314,7 @@ impl Creation {
             origin: self.origin.clone(),
             with_jobs: self.with_jobs,
             port: self.port,
+            writers_count: self.writers_count,
         });
         let name = self.name.clone();
         let warnings: Vec<String> = ask(context.home, AgentRequest::ClusterAdd { name, new })?;
@@ -352,7 +361,8 @@ impl Creation {
                     Some(Source::Timelines(timelines)) => *timelines,
                     _ => Timelines::of(&context.named(of)?).await?,
                 };
-                let (original, placed_like) = (&timelines.containing(at)?.descriptor, &timelines.present.descriptor);
+                let original = &timelines.containing(at)?.descriptor;
+                let placed_like = timelines.placement_for(original);
                 let original_keys = || {
                     keys::refresh(context.home)?;
                     keys::require(&context.named(of)?)

@@ -122,7 +122,9 @@ pub(crate) async fn listed(layout: &Layout) -> Result<Vec<ListedCluster>> {
 }
 
 async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
-    let writer = cluster.writer().map_or("", |writer| &writer.name);
+    let writer = &cluster_config::writers::leading(&layout, &cluster)
+        .await
+        .unwrap_or_default();
     // `status` of that cluster says why its writer does not answer.
     let status = instance_status(&layout, writer).await.ok();
     let quorum = status.as_ref().map(|status| &status.quorum);

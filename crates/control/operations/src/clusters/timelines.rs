@@ -3,6 +3,8 @@
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::caller;
+use cluster_config::writers::Source;
+use cluster_config::{global, writer_slots};
 use compute::pin::Pin;
 use compute::target_search::{Flush, TargetError, TargetSearch};
 use control_api::storage::describe_retention;
@@ -88,7 +90,9 @@ impl Timelines {
         if cluster.stage() != Stage::Ready {
             fail!(InvalidState, "{name} is being created or removed"; "`borealis cluster list` shows the clusters");
         }
-        let control = layout.control();
+        let source = Source::of(layout, &cluster).await?;
+        source.catch_up().await?;
+        let (control, writer) = (source.layout.control(), &source.name);
         let hint = "`borealis status` shows what is missing, `borealis up` starts everything";
         let ask = async || {
             control
@@ -97,10 +101,6 @@ impl Timelines {
                 .map_err(|error| error!(Unavailable, "{error}"; "{hint}"))
         };
         let before = ask().await?;
-        let writer = &cluster
-            .writer()
-            .context(error!(InvalidState, "no instance is the writer"))?
-            .name;
         let feed_socket = layout.feed_socket(writer);
         let pin = Pin::take(&feed_socket).await;
         let pin = pin.map_err(
@@ -113,19 +113,30 @@ impl Timelines {
             .context(error!(InvalidState, "there is no volume yet"))?;
         let descriptor = VolumeDescriptor::parse(&text)?;
         let epoch = descriptor.last().map(|timeline| timeline.epoch.raw());
+        let group = writer_slots::group(layout, &cluster).await?;
         // Otherwise the pin may be of another timeline.
         if pin.is_ok() && [Some(before.present.epoch), Some(histories.present.epoch)] != [epoch; 2]
             || histories.present.backtrack.is_some()
+            || group.is_some_and(|group| group.backtrack.is_some() || !cluster.has_several_writers())
         {
             fail!(Busy, "{name} is getting another writer, or is being backtracked"; "try again in a moment");
         }
-        let left = histories.left.iter().map(|left| {
-            Ok(Timeline {
-                descriptor: VolumeDescriptor::parse(&left.descriptor)?,
-                end: Lsn::from_raw(left.leaving.end),
-                leaving: Some(left.leaving),
-            })
-        });
+        let left = match cluster.has_several_writers() {
+            true => layout.control().histories().await?.left,
+            false => histories.left,
+        };
+        // Only a region's superseded volume has states that its successor lacks.
+        let is_regional = global::file(layout).exists();
+        let left = left
+            .iter()
+            .filter(|left| is_regional || !left.leaving.is_superseded)
+            .map(|left| {
+                Ok(Timeline {
+                    descriptor: VolumeDescriptor::parse(&left.descriptor)?,
+                    end: Lsn::from_raw(left.leaving.end),
+                    leaving: Some(left.leaving),
+                })
+            });
         let caller = caller(layout)?;
         let end = match &pin {
             Ok(pin) => pin.durable,
@@ -166,6 +177,11 @@ impl Timelines {
         let mut all = std::iter::once(&self.present).chain(&self.abandoned);
         let found = all.find(|timeline| timeline.descriptor.volume.to_string() == point.volume);
         found.context(error!(NotRestorable, "the chosen state is no longer kept"; "{LONGER}"))
+    }
+
+    /// The volume on whose nodes a fork of `original` is placed. One writer's volume may have fewer groups than another's.
+    pub(super) fn placement_for<'a>(&'a self, original: &'a VolumeDescriptor) -> &'a VolumeDescriptor {
+        std::cmp::max_by_key(original, &self.present.descriptor, |volume| volume.groups.len())
     }
 
     /// The end of a timeline.

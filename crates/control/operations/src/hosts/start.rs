@@ -16,6 +16,7 @@ mod owner;
 mod region;
 mod signals;
 mod systemd;
+mod writers;
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
@@ -159,6 +160,7 @@ impl Change for StartHost {
             checks::note_cluster_options(context, &self);
         }
         configure(context, &self, &cluster, &checked.network)?;
+        writers::apply(home, &mut cluster, &self)?;
         let default_readers = if is_new {
             engine.facts().default_readers_count
         } else {
@@ -244,7 +246,11 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
         return wait_for_endpoints(context);
     }
     context.step("an earlier `up` has begun to start the cluster: waiting for it");
-    if !request.settings.is_empty() || request.port.is_some() || request.ports.is_some() || request.readers.is_some() {
+    if !request.settings.is_empty()
+        || request.port.is_some()
+        || request.ports.is_some()
+        || request.readers.or(request.writers).is_some()
+    {
         context.note("that start keeps its own options; `borealis config set` changes a setting afterwards");
     }
     environment::keep(home, engines::of(checked.engine).environment()?)?;

@@ -97,7 +97,7 @@ pub(super) fn hand_over_writers(context: &Context<'_>) {
 
 fn hand_over_writer(layout: &Layout, cluster: &Cluster, hosts: &Hosts) -> Result<Option<String>> {
     let is_local = |instance: &InstanceEntry| hosts::is_local(Some(hosts), &instance.host);
-    if !cluster.serves() || !cluster.writer().is_some_and(is_local) {
+    if !cluster.serves() || cluster.has_several_writers() || !cluster.writer().is_some_and(is_local) {
         return Ok(None);
     }
     let mut readers: Vec<&InstanceEntry> = cluster.readers().filter(|reader| !is_local(reader)).collect();

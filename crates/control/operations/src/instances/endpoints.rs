@@ -5,18 +5,21 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
-use cluster_config::{daemon, validation};
+use cluster_config::{daemon, validation, writers};
 use control_api::Plan;
 use control_api::instances::{AddEndpoint, ChangeEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
 
 use super::waiting::PROXY_DELAY;
-use crate::context::{Change, Context, Query};
+use crate::context::{Change, Context, Query, block_on};
 
 impl Query for ListEndpoints {
     fn run(self, context: &Context<'_>) -> Result<Vec<Endpoint>> {
         let layout = context.layout()?;
         let cluster = Cluster::load(&layout)?;
         let mut endpoints = vec![built_in(&layout, "cluster", cluster.port, cluster.writer())?];
+        if cluster.has_several_writers() {
+            endpoints[0].instances = block_on(async { Ok(Vec::from_iter(writers::leading(&layout, &cluster).await)) })?;
+        }
         if let Some(primary) = cluster_config::global::other_primary(&layout)? {
             endpoints[0].instances = vec![format!("{primary}/writer")];
         }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::engine_name::EngineFacts;
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::writers::Source;
 use cluster_config::{daemon, probe, validation};
 use compute::status::{InstanceState, Role};
 use control_api::instances::{FailOver, FailedOver};
@@ -13,7 +14,7 @@ use control_api::{Plan, error, require};
 use daemons::members;
 
 use super::waiting::wait_for;
-use crate::context::{Change, Context};
+use crate::context::{Change, Context, block_on};
 
 /// How long the operation waits for the old writer to return as a reader.
 const FOLLOWING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,6 +23,12 @@ impl Change for FailOver {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let layout = context.layout()?;
         let (cluster, daemons) = (Cluster::load(&layout)?, daemon::list(&layout)?);
+        if cluster.has_several_writers() {
+            let leading = leading_writer(&layout, &cluster, self)?;
+            return Ok(Plan::new(format!(
+                "restart {leading}, so that the cluster endpoint moves to another writer"
+            )));
+        }
         let is_enabled = |name: &str| daemons.iter().any(|daemon| daemon.name == name && daemon.is_enabled());
         let successor = match &self.to {
             Some(name) => {
@@ -45,9 +52,20 @@ impl Change for FailOver {
 
     fn apply(self, context: &Context<'_>) -> Result<FailedOver> {
         let layout = context.layout()?;
-        Cluster::load(&layout)?;
-        let agent_protocol::FailedOver { writer, previous, held } =
-            agent_protocol::ask(&layout, AgentRequest::Failover { to: self.to })?;
+        let cluster = Cluster::load(&layout)?;
+        let agent_protocol::FailedOver { writer, previous, held } = if cluster.has_several_writers() {
+            let name = leading_writer(&layout, &cluster, &self)?;
+            let previous: String = agent_protocol::ask(&layout, AgentRequest::Restart { name })?;
+            wait_for(&layout, &previous, Role::Writer)?;
+            let writer = block_on(Source::of(&layout, &cluster))?.name;
+            agent_protocol::FailedOver {
+                writer,
+                previous,
+                held: None,
+            }
+        } else {
+            agent_protocol::ask(&layout, AgentRequest::Failover { to: self.to })?
+        };
         let (mut writes_paused_ms, mut readers_following) = (None, None);
         if let Some(held) = held {
             let promoted_at = Instant::now();
@@ -67,6 +85,18 @@ impl Change for FailOver {
             readers_following,
         })
     }
+}
+
+/// The one of several writers to which the cluster endpoint leads, if another one can take its clients.
+fn leading_writer(layout: &Layout, cluster: &Cluster, request: &FailOver) -> Result<String> {
+    require!(request.to.is_none(), Unsupported, "with several writers, the cluster endpoint moves to the one that has served longest";
+    "leave out --to; `borealis endpoint list` shows the endpoint of each writer");
+    let leading = block_on(Source::of(layout, cluster))?.name;
+    let serves =
+        |name: &str| probe::instance_status_blocking(layout, name).is_ok_and(|status| status.accepts_clients());
+    require!(cluster.instances.iter().any(|other| other.name != leading && serves(&other.name)),
+    Unavailable, "no other writer is available"; "`borealis status` shows their states");
+    Ok(leading)
 }
 
 /// Counts the readers that receive the writer's log, once all running readers do or the timeout has passed.

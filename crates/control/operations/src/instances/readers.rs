@@ -23,7 +23,11 @@ impl Query for ListReaders {
             let listed = daemons.iter().find(|daemon| daemon.name == entry.name);
             describe(&layout, entry, listed.filter(|_| !cluster.is_stopped))
         };
-        cluster.readers().map(describe).collect()
+        cluster
+            .readers()
+            .filter(|one| cluster.is_reader(one))
+            .map(describe)
+            .collect()
     }
 }
 
@@ -77,6 +81,7 @@ impl Change for SetPromotionTier {
 impl Change for RemoveReader {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let (layout, cluster) = load(context)?;
+        cluster.require_single_writer("has no readers")?;
         let name = &validation::reader(&cluster, &self.name)?.name;
         daemon::list(&layout)?;
         let mut consequence = "Its sessions are closed, and its own settings are deleted.".to_owned();

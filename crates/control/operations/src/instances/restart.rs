@@ -177,7 +177,7 @@ async fn check(layout: &Layout, cluster: &Cluster, kind: Kind, names: &[String])
     }
     if kind == Kind::Instance {
         let writer = &validation::writer(cluster)?.name;
-        require!(names[0] == *writer || is_available(layout, writer).await,
+        require!(names[0] == *writer || cluster.has_several_writers() || is_available(layout, writer).await,
             Unavailable, "no reader can start without the writer"; "`borealis status` shows what is missing");
         maintenance::ask::<()>(layout, &names[0], Request::CheckSettings).await?;
     }

@@ -22,7 +22,12 @@ pub(crate) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
 pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Item = &'a str>) -> Result<()> {
     let mut names = names.into_iter().peekable();
     if names.peek().is_some() {
-        names.try_for_each(|name| wait_for(layout, name, Role::Reader))?;
+        let role = if Cluster::load(layout)?.has_several_writers() {
+            Role::Writer
+        } else {
+            Role::Reader
+        };
+        names.try_for_each(|name| wait_for(layout, name, role))?;
         std::thread::sleep(PROXY_DELAY);
     }
     Ok(())

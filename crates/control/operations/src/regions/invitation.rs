@@ -105,6 +105,7 @@ fn prepare(context: &Context<'_>, request: &CreateGlobalDatabase) -> Result<Data
     require!(cluster.serves(), InvalidState, "{name} is not running"; "`borealis cluster start {name}` starts it");
     require!(!Programs::of(home).previous.try_exists()?, Busy, "an upgrade is unfinished"; "`borealis upgrade` completes it");
     global::refuse_secondary(&layout)?;
+    cluster.require_single_writer("cannot be part of a global database")?;
     let store = home.store()?;
     let region = match Regions::read(&store)?
         .map(|regions| regions.own.name)

@@ -41,8 +41,8 @@ impl Query for GetCapacity {
                 .range_of(class.as_deref())
                 .and(reports.capacity_of(&entry.identity.id, status.as_ref()));
             InstanceCapacity {
+                is_writer: !cluster.is_reader(&entry),
                 name: entry.name,
-                is_writer: !entry.reader,
                 class,
                 ..capacity.unwrap_or_default()
             }
@@ -73,6 +73,12 @@ impl Change for SetCapacity {
             }
             return Ok(Plan::new("size the instances from their hosts' memory"));
         };
+        // Without a name this may be the API's check, which does not concern `main`. The agent checks every change.
+        if let Ok(layout) = context.layout()
+            && context.cluster.is_some()
+        {
+            Cluster::load(&layout)?.require_single_writer("cannot be serverless")?;
+        }
         if range.pause_after_seconds.is_some() {
             require_standalone(&context.layout()?, "cannot pause; pass --pause-after never")?;
         }

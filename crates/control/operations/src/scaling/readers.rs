@@ -21,7 +21,7 @@ impl Query for GetAutoscaling {
         let name = |reader: &InstanceEntry| reader.name.clone();
         Ok(Autoscaling {
             policy: cluster.scaling.readers,
-            readers: cluster.readers().count(),
+            readers: cluster.readers().filter(|one| cluster.is_reader(one)).count(),
             added_readers: cluster
                 .readers()
                 .filter(|one| autoscaling::is_added(one))

@@ -46,11 +46,7 @@ fn outages(status: &Status) -> Vec<String> {
     let Some(volume) = &status.volume else {
         return Vec::new();
     };
-    let writer = match status
-        .instances
-        .iter()
-        .find(|instance| instance.role == Some(Role::Writer))
-    {
+    let writer = match best_writer(status) {
         Some(one) if one.is_receiver => instance_problem(&format!("the receiver {}", one.name), one),
         Some(writer) => instance_problem(&format!("the writer {}", writer.name), writer),
         None => Some("no instance is the writer".to_owned()),
@@ -63,6 +59,15 @@ fn outages(status: &Status) -> Vec<String> {
     let rpo = status.global.as_ref().filter(|global| global.is_rpo_exceeded);
     let rpo = rpo.map(|_| "commits wait, because every secondary region is further behind than the RPO".to_owned());
     [quorum, writer, proxy, rpo].into_iter().flatten().collect()
+}
+
+/// The writer. Of several, it is one that is available, if any is.
+fn best_writer(status: &Status) -> Option<&Instance> {
+    let writers = status
+        .instances
+        .iter()
+        .filter(|instance| instance.role == Some(Role::Writer));
+    writers.min_by_key(|writer| writer.state != State::Available)
 }
 
 /// What reduces redundancy or needs attention, while commits may still succeed.
@@ -89,11 +94,12 @@ fn impairments(status: &Status) -> Vec<String> {
             .filter(|node| is_present(&node.host))
             .filter_map(|node| storage_problem(node, is_missing(node))),
     );
-    let readers = status
+    let writer = best_writer(status).map(|writer| &writer.name);
+    let others = status
         .instances
         .iter()
-        .filter(|instance| instance.role == Some(Role::Reader) && is_present(&instance.host));
-    reasons.extend(readers.filter_map(|reader| instance_problem(&reader.name, reader)));
+        .filter(|instance| instance.role.is_some() && Some(&instance.name) != writer && is_present(&instance.host));
+    reasons.extend(others.filter_map(|other| instance_problem(&other.name, other)));
     let control = &status.control;
     reasons.extend(state_problem(
         "the control process",

@@ -1,5 +1,6 @@
 //! The status of a cluster's instances.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -18,7 +19,7 @@ use super::survey::Survey;
 /// How long an instance may take to list the settings that wait for a restart.
 const PENDING_RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The instances, and the writer's whole answer.
+/// The instances, and the whole answer of the writer that has served longest.
 pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<InstanceStatus>)> {
     let (mut instances, mut of_writer) = (Vec::new(), None);
     let Some(cluster) = &survey.cluster else {
@@ -52,7 +53,13 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
             },
         };
         let is_writer = cluster.writer().is_some_and(|writer| writer.name == entry.name);
-        if is_writer {
+        let rank = |status: &Option<InstanceStatus>| {
+            status
+                .as_ref()
+                .map(|status| (status.accepts_clients(), Reverse(status.epoch)))
+        };
+        let is_writer = is_writer || (cluster.has_several_writers() && !entry.retired);
+        if is_writer && rank(&of_writer) < rank(&answer) {
             of_writer.clone_from(&answer);
         }
         let role = is_writer

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe;
+use cluster_config::{probe, writer_slots, writers};
 use compute::pin::Pin;
 use compute::status::Role;
 use control_api::storage::{GetRetention, Retention, SetRetention, describe_retention};
@@ -57,9 +57,17 @@ impl Change for SetRetention {
 /// Stores a retention period, and waits until the writer has applied it to the volume.
 pub(crate) fn set_retention(layout: &Layout, seconds: u64) -> Result<()> {
     check(seconds)?;
-    let control = layout.control();
-    block_on(async { control.set_retention(seconds).await.with_context(control_unavailable) })?;
-    if let Some(writer) = Cluster::load(layout)?.writer()
+    let cluster = Cluster::load(layout)?;
+    let store = async {
+        // This comes first, because a writer that joins later copies it.
+        layout.control().set_retention(seconds).await?;
+        for slot in writer_slots::layouts(layout, &cluster).await?.iter().skip(1) {
+            slot.control().set_retention(seconds).await?;
+        }
+        Ok(())
+    };
+    block_on(store).with_context(control_unavailable)?;
+    if let Some(writer) = cluster.writer()
         && probe::instance_status_blocking(layout, &writer.name).is_ok_and(|status| status.is_paused)
     {
         // A paused writer rarely reads the metadata store, but does so after a request for a pin.
@@ -95,9 +103,8 @@ fn stored_seconds(layout: &Layout) -> Result<Option<u64>> {
 /// The period that the writer applies, if one answers and has recovered the volume.
 fn applied_seconds(layout: &Layout) -> Result<Option<u64>> {
     let cluster = Cluster::load(layout)?;
-    let status = cluster
-        .writer()
-        .and_then(|writer| probe::instance_status_blocking(layout, &writer.name).ok());
+    let writer = block_on(async { Ok(writers::leading(layout, &cluster).await) })?;
+    let status = writer.and_then(|writer| probe::instance_status_blocking(layout, &writer).ok());
     Ok(status
         .filter(|status| status.role == Some(Role::Writer) || (cluster.is_stopped && status.epoch.is_some()))
         .map(|status| status.retention_seconds))

@@ -69,7 +69,12 @@ impl LiveSettings {
 
     /// Fails if MariaDB would not start with the files. A server that is down has nothing to lose, and reports errors by itself.
     pub fn check(&self) -> io::Result<()> {
-        let checked = self.read().and_then(|settings| self.values(&settings));
+        let checked = self.read().and_then(|settings| {
+            if self.folder.join(mariadb_messages::galera::SOCKET).try_exists()? {
+                crate::galera_settings::check_settings(&settings).map_err(io::Error::other)?;
+            }
+            self.values(&settings)
+        });
         match checked.and_then(|values| self.check_references(&values)) {
             Err(error) if error.kind() != io::ErrorKind::NotConnected => Err(io::Error::other(format!(
                 "MariaDB does not start with these settings:\n{error}\nhint:  correct {}",

@@ -14,10 +14,15 @@ const SETTINGS: &str = "SET sql_log_off = 1, sql_log_bin = 0, binlog_annotate_ro
                         tx_read_only = 0, sql_safe_updates = 0, sql_big_selects = 1, sql_select_limit = 100000, \
                         max_statement_time = 0, lock_wait_timeout = 10, NAMES utf8mb4";
 
+/// Galera is on already. Only the global form also registers a local session with it.
+const REPLICATE: &str = "SET GLOBAL wsrep_on = ON";
+
 /// The way to an instance's MariaDB.
 #[derive(Clone)]
 pub struct Session {
     socket: PathBuf,
+    /// If this file exists, the server has other writers, and they get the statements, too.
+    galera_socket: Option<PathBuf>,
 }
 
 impl Session {
@@ -25,6 +30,15 @@ impl Session {
     pub fn of(folder: &Path) -> Session {
         Session {
             socket: folder.join(SOCKET),
+            galera_socket: None,
+        }
+    }
+
+    /// The same for changes of accounts, which all writers of a cluster need.
+    pub fn replicated(folder: &Path) -> Session {
+        Session {
+            galera_socket: Some(folder.join(mariadb_messages::galera::SOCKET)),
+            ..Session::of(folder)
         }
     }
 
@@ -38,7 +52,12 @@ impl Session {
         let mut stream = UnixStream::connect(&self.socket)
             .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, format!("connect to MariaDB: {error}")))?;
         server_user::verify_peer(&stream)?;
-        stream.write_all(request(statements).as_bytes())?;
+        let is_replicated = self
+            .galera_socket
+            .as_ref()
+            .map_or(Ok(false), |socket| socket.try_exists())?;
+        let statements = [is_replicated.then_some(REPLICATE).as_slice(), statements].concat();
+        stream.write_all(request(&statements).as_bytes())?;
         stream.shutdown(Shutdown::Write)?;
         let mut reply = String::new();
         stream.read_to_string(&mut reply)?;

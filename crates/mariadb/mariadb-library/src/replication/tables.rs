@@ -48,9 +48,9 @@ pub(super) enum Kind {
 /// # Safety
 /// The handler must be open, and the session must be this thread's.
 pub(super) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind {
-    // SAFETY: see above. A class's `type_info` precedes its methods, and has its name in the second word.
+    // SAFETY: see above.
     unsafe {
-        let class = CStr::from_ptr((**(*handler).methods.sub(1))[1]);
+        let class = class(handler);
         match (*(*handler).share).category {
             USER | SYSTEM if class == INNODB || WITHOUT_OWN_ROWS.contains(&class) => Kind::Transactional,
             USER | SYSTEM if [c"mysql", c"sys"].contains(&names(handler, session)[0]) => Kind::System,
@@ -59,6 +59,15 @@ pub(super) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind
             _ => Kind::Local,
         }
     }
+}
+
+/// The mangled name of the handler's class.
+///
+/// # Safety
+/// The handler must be open.
+pub(super) unsafe fn class(handler: *const Handler) -> &'static CStr {
+    // SAFETY: see above. A class's `type_info` precedes its methods, and has its name in the second word.
+    unsafe { CStr::from_ptr((**(*handler).methods.sub(1))[1]) }
 }
 
 /// The names of the database and of the table.

@@ -81,11 +81,8 @@ impl Restricted {
 
     /// The text of its statement.
     pub(super) fn statement(&self) -> String {
-        // SAFETY: only this thread changes the session's statement.
-        unsafe {
-            let text = &*(SERVER.query)(self.session);
-            String::from_utf8_lossy(crate::plugins::bytes(text.iov_base.cast(), text.iov_len as c_uint)).into_owned()
-        }
+        // SAFETY: the session is this thread's own.
+        unsafe { statement_of(self.session) }
     }
 
     /// Sets the statement's error. The caller must also make it fail.
@@ -118,4 +115,16 @@ pub(crate) fn command_number(kind: &CStr) -> c_int {
     };
     // The counters are an array that the command indexes, and `SELECT` is command 0.
     ((offset(kind) - offset(c"select")) / size_of::<c_ulong>()) as c_int
+}
+
+/// The text of a session's statement.
+///
+/// # Safety
+/// The session must be this thread's.
+pub(crate) unsafe fn statement_of(session: *mut c_void) -> String {
+    // SAFETY: only this thread changes the session's statement.
+    unsafe {
+        let text = &*(SERVER.query)(session);
+        String::from_utf8_lossy(crate::plugins::bytes(text.iov_base.cast(), text.iov_len as c_uint)).into_owned()
+    }
 }

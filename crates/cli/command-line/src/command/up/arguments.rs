@@ -54,6 +54,9 @@ pub struct HostArguments {
     /// Add readers (read replicas) until there are N, at most 15 [default: 1 for PostgreSQL]
     #[arg(long, value_name = "N")]
     readers: Option<usize>,
+    /// The number of writers; MariaDB can have up to 4 [default: 1]
+    #[arg(long, value_name = "N")]
+    writers: Option<usize>,
     /// Rebuild a storage node's segments after it has been unreachable this long [default: 10m]
     #[arg(long, value_name = "TIME|never", value_parser = values::timeout)]
     replace_after: Option<Timeout>,
@@ -154,6 +157,7 @@ impl HostArguments {
             port: self.port,
             ports: self.ports,
             readers: self.readers,
+            writers: self.writers,
             settings: settings.into_iter().flatten().collect(),
             zone: network.zone,
             gateway_port: network.gateway_port,

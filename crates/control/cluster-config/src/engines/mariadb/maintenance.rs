@@ -21,7 +21,7 @@ impl Instance {
         let folder = config.instance_directory();
         Instance {
             folder: folder.clone(),
-            session: Session::of(&folder),
+            session: Session::replicated(&folder),
             settings: LiveSettings::new(
                 config.directory.clone(),
                 folder,
@@ -46,7 +46,7 @@ impl Maintenance for Instance {
     }
 
     fn drain(&mut self) -> Result<()> {
-        Ok(maintenance::drain(&self.session)?)
+        Ok(maintenance::drain(&Session::of(&self.folder))?)
     }
 
     fn set_password(&mut self, password: &str) -> Result<bool> {

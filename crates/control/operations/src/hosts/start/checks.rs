@@ -50,7 +50,20 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     // The member that admits a new host compares the versions of its engines.
     let runs_instances = hosts.map_or(!is_join, |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
-    let engine = engine(request, cluster.map(|cluster| cluster.engine))?;
+    let engine = engine(request, cluster.as_ref().map(|cluster| cluster.engine))?;
+    require!(
+        !is_join || request.writers.is_none(),
+        Unsupported,
+        "--writers does not apply to a host or a region that joins"
+    );
+    if let Some(count) = request.writers {
+        // The backup decides the engine.
+        let engine = if is_restore { EngineName::Mariadb } else { engine };
+        cluster_config::setup::writers::check_count(engine, count, request.readers)?;
+    }
+    if let Some(cluster) = cluster.filter(Cluster::exists) {
+        super::writers::check(home, &cluster, request)?;
+    }
     let network = wanted_network(home, request, exists)?;
     if first_restore::make_way(home, is_restore)? && !context.is_dry_run {
         stop::stop_all(home)?;
@@ -92,6 +105,9 @@ pub(super) fn engine(request: &StartHost, existing: Option<EngineName>) -> Resul
         fail!(InvalidArgument, "the cluster runs {}, not {}", engine.facts().title, wanted.facts().title;
             "leave out --engine; `borealis cluster create NAME --engine ENGINE` adds a cluster with another engine");
     }
+    if let Some((count, engine)) = request.writers.zip(existing) {
+        cluster_config::setup::writers::check_count(engine, count, request.readers)?;
+    }
     if !request.creation.initdb_arguments.is_empty() {
         engine.require(Feature::Initdb)?;
     }
@@ -111,8 +127,9 @@ pub(super) fn require_unprivileged() -> Result<()> {
 /// Reports options for `main` after its removal. They are accepted, because a service repeats its command line.
 pub(super) fn note_cluster_options(context: &Context<'_>, request: &StartHost) {
     let mut scopes = request.settings.iter().map(|setting| setting.key().definition().scope);
-    if Some(0) < request.readers || scopes.any(|scope| scope == Scope::Cluster) {
-        context.note("the cluster main was removed, so --readers, --retention and --cache-disk do not apply");
+    if Some(0) < request.readers || Some(1) < request.writers || scopes.any(|scope| scope == Scope::Cluster) {
+        context
+            .note("the cluster main was removed, so --readers, --writers, --retention and --cache-disk do not apply");
     }
 }
 

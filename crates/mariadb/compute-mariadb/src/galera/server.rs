@@ -1,0 +1,51 @@
+//! The requests to a running server. None has a timeout of its own.
+
+use std::io;
+use std::path::PathBuf;
+
+use mariadb_messages::galera::{self, CATCH_UP, HOLD, IS_READY, SOCKET};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+use super::position::Position;
+use crate::maintenance::Session;
+
+/// The server of the instance with this folder.
+pub struct Server(pub PathBuf);
+
+impl Server {
+    /// Whether it is part of the majority, and has caught up.
+    pub async fn is_ready(&self) -> io::Result<bool> {
+        Ok(self.send(IS_READY).await?.read_u8().await? != 0)
+    }
+
+    /// Returns when its volume has every commit that any writer had acknowledged before the call.
+    pub async fn catch_up(&self) -> io::Result<()> {
+        self.send(CATCH_UP).await?.read_u8().await.map(drop)
+    }
+
+    /// Keeps its volume at exactly the returned position until the connection is dropped. Commits wait meanwhile.
+    pub async fn hold(&self) -> io::Result<(Position, UnixStream)> {
+        let (mut stream, mut position) = (self.send(HOLD).await?, galera::Position::default());
+        stream.read_exact(&mut position).await?;
+        Ok((Position::decode(&position).ok_or(io::ErrorKind::InvalidData)?, stream))
+    }
+
+    /// Makes it the majority. All other writers must be fenced.
+    pub async fn continue_alone(&self) -> io::Result<()> {
+        let session = Session::of(&self.0);
+        tokio::task::spawn_blocking(move || {
+            session
+                .run(&["SET GLOBAL wsrep_provider_options = 'pc.bootstrap=yes'"])
+                .map(drop)
+        })
+        .await?
+    }
+
+    async fn send(&self, request: u8) -> io::Result<UnixStream> {
+        let mut stream = UnixStream::connect(self.0.join(SOCKET)).await?;
+        server_user::verify_peer(&stream)?;
+        stream.write_u8(request).await?;
+        Ok(stream)
+    }
+}
