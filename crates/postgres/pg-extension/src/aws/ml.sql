@@ -2,8 +2,7 @@ CREATE SCHEMA aws_comprehend;
 CREATE SCHEMA aws_sagemaker;
 CREATE SCHEMA aws_bedrock;
 
--- ml/support.rs explains these two. They are in the schema that only superusers can change.
-CREATE DOMAIN aws_commons._at_execution AS varchar CHECK (true);
+-- ml/support.rs explains this function. It is in the schema that only superusers can change.
 CREATE FUNCTION aws_commons._ml_support(internal) RETURNS internal LANGUAGE C STRICT AS 'borealis', 'borealis_aws_ml_support';
 REVOKE ALL ON FUNCTION aws_commons._ml_support FROM PUBLIC;
 

@@ -1,15 +1,16 @@
 //! The planner support function of the model functions, which PostgreSQL calls for every call that it plans.
 //!
 //! It tells the planner hook which statements to examine, so that all others cost nothing. It also keeps the planner from calling a
-//! model. The planner evaluates a stable function with constant arguments for its estimates, but it never takes a cast to a domain with
-//! a constraint for a constant. So the first argument of a call without columns gets such a cast.
+//! model. The planner evaluates a stable function with constant arguments for its estimates, but it never evaluates a comparison of rows.
+//! So the first argument of a call without columns is made to depend on such a comparison.
 //!
 //! Source: clauses.c (`simplify_function`, `eval_const_expressions_mutator`) of PostgreSQL 15.
 
 use std::cell::Cell;
+use std::ptr::null_mut;
 
 use pgrx::pg_guard;
-use pgrx::pg_sys::{self, CoerceToDomain, Datum, FuncExpr, FunctionCallInfo, Node, NodeTag, Oid, Pg_finfo_record};
+use pgrx::pg_sys::{self, Datum, FuncExpr, FunctionCallInfo, Node, NodeTag, Oid, Pg_finfo_record};
 
 use super::expressions;
 use crate::query::node::allocate;
@@ -30,7 +31,7 @@ export!(pg_finfo_borealis_aws_ml_support);
 #[unsafe(no_mangle)]
 #[pg_guard]
 unsafe extern "C-unwind" fn borealis_aws_ml_support(information: FunctionCallInfo) -> Datum {
-    // SAFETY: the argument is a request, which is cast to the type of its tag. Each model function takes a `varchar` first.
+    // SAFETY: the argument is a request, which is cast to the type of its tag. Each model function has arguments.
     unsafe {
         let request = (*(*information).args.as_ptr()).value.cast_mut_ptr::<Node>();
         if (*request).type_ != NodeTag::T_SupportRequestSimplify {
@@ -39,39 +40,62 @@ unsafe extern "C-unwind" fn borealis_aws_ml_support(information: FunctionCallInf
         PLANNED_CALLS.set(PLANNED_CALLS.get() + 1);
         let call = *(*request.cast::<pg_sys::SupportRequestSimplify>()).fcall;
         let mut arguments = lists::pointers::<Node>(call.args);
-        // A column in a branch does not count, because an estimate may drop the branch.
-        let is_variable = |node: *mut Node| matches!((*node).type_, NodeTag::T_Var | NodeTag::T_CoerceToDomain);
-        if expressions::always_evaluates(call.args.cast(), &is_variable) {
+        // A column in a branch does not count, because an estimate may drop the branch. A record is never estimated.
+        let is_variable = |node: *mut Node| matches!((*node).type_, NodeTag::T_Var | NodeTag::T_RowCompareExpr);
+        if call.funcresulttype == pg_sys::RECORDOID || expressions::always_evaluates(call.args.cast(), &is_variable) {
             return Datum::null();
         }
-        let cast = CoerceToDomain {
-            xpr: pg_sys::Expr {
-                type_: NodeTag::T_CoerceToDomain,
-            },
-            arg: arguments[0].cast(),
-            resulttype: domain_beside((*(*information).flinfo).fn_oid),
-            resulttypmod: -1,
-            resultcollid: pg_sys::exprCollation(arguments[0]),
-            coercionformat: pg_sys::CoercionForm::COERCE_IMPLICIT_CAST,
-            location: -1,
-        };
-        arguments[0] = allocate(cast).cast();
+        arguments[0] = unfoldable(arguments[0]);
         let args = lists::from_pointers(arguments);
         allocate(FuncExpr { args, ..call }).into()
     }
 }
 
-/// The domain of `ml.sql`. Unlike a lookup by name, this needs no privilege on the schema.
-fn domain_beside(function: Oid) -> Oid {
-    // SAFETY: the planner runs in a transaction, and the keys of this cache are a name and a schema.
+/// `CASE WHEN ROW(0) < ROW(1) THEN value END`.
+///
+/// # Safety
+/// `value` must be an expression.
+unsafe fn unfoldable(value: *mut Node) -> *mut Node {
+    // SAFETY: see above. The operator belongs to the family, and compares values of the constants' type.
     unsafe {
-        pg_sys::GetSysCacheOid(
-            pg_sys::SysCacheIdentifier::TYPENAMENSP as i32,
-            pg_sys::Anum_pg_type_oid as i16,
-            c"_at_execution".as_ptr().into(),
-            pg_sys::get_func_namespace(function).into(),
-            Datum::null(),
-            Datum::null(),
-        )
+        let oid_list = |oid| pg_sys::lappend_oid(null_mut(), oid);
+        let row = |number: i32| {
+            lists::from_pointers([pg_sys::makeConst(
+                pg_sys::INT4OID,
+                -1,
+                Oid::INVALID,
+                4,
+                number.into(),
+                false,
+                true,
+            )])
+        };
+        let tagged = |type_| pg_sys::Expr { type_ };
+        let comparison = allocate(pg_sys::RowCompareExpr {
+            xpr: tagged(NodeTag::T_RowCompareExpr),
+            rctype: pg_sys::RowCompareType::ROWCOMPARE_LT,
+            opnos: oid_list(Oid::from_u32(pg_sys::Int4LessOperator)),
+            opfamilies: oid_list(pg_sys::INTEGER_BTREE_FAM_OID),
+            inputcollids: oid_list(Oid::INVALID),
+            largs: row(0),
+            rargs: row(1),
+        });
+        let branch = allocate(pg_sys::CaseWhen {
+            xpr: tagged(NodeTag::T_CaseWhen),
+            expr: comparison.cast(),
+            result: value.cast(),
+            location: -1,
+        });
+        let (casetype, casecollid) = (pg_sys::exprType(value), pg_sys::exprCollation(value));
+        let case = pg_sys::CaseExpr {
+            xpr: tagged(NodeTag::T_CaseExpr),
+            casetype,
+            casecollid,
+            arg: null_mut(),
+            args: lists::from_pointers([branch]),
+            defresult: pg_sys::makeNullConst(casetype, -1, casecollid).cast(),
+            location: -1,
+        };
+        allocate(case).cast()
     }
 }
