@@ -49,7 +49,9 @@ impl Error {
             }
             Error::UnsupportedLanguage(_) => &format!("Use one of {}.", LANGUAGES.join(", ")),
             Error::Cancelled => "Run the statement again.",
-            Error::Runtime(_) => "Name a working libonnxruntime.so with `borealis model pull --runtime FILE`.",
+            Error::Runtime(_) => {
+                "Let `borealis model pull` download it, or name a working library with --runtime FILE."
+            }
             Error::Inference(_) => "Check the host's free memory, and run `borealis model pull` to repair the files.",
             Error::Busy => "Wait until that command has ended.",
             Error::Download(..) => "Check HF_ENDPOINT, HTTPS_PROXY and SSL_CERT_FILE, or use --from FOLDER.",

@@ -89,7 +89,7 @@ const REFUSALS: &[(&str, u16)] = &[
     ("SELECT lambda_sync('f', NULL), lambda_sync('f', '{}')", 1210),
     ("SELECT aws_sagemaker_invoke_endpoint('echo', x'ff')", 1210),
     ("SELECT aws_comprehend_detect_sentiment('good', 'en', 0)", 1210),
-    ("SELECT lambda_sync('f', (1, 2))", 4079),
+    ("SELECT lambda_sync('f', (1, 2))", 1241),
     ("SELECT lambda_sync('f', JSON_ARRAY((SELECT id FROM t)))", 1242),
     ("SELECT lambda_sync('unknown', '{}')", 1431),
     ("CREATE TABLE g (a int, b text AS (lambda_sync('f', a)))", 1901),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use local_models::config as local;
 use model_gateway::config as gateway;
 use service_messages::config as messages;
 
@@ -13,7 +14,7 @@ const FAILS: &str = "The call fails.";
 const DIVIDED: &str = "The rows are sent in several requests.";
 
 pub fn rows() -> Vec<Row> {
-    [registrations(), calls()].concat()
+    [registrations(), calls(), local_models()].concat()
 }
 
 fn registrations() -> Vec<Row> {
@@ -84,6 +85,28 @@ fn calls() -> Vec<Row> {
             "Idle time of a model gateway",
             time(gateway::IDLE_TIMEOUT),
             "It exits, and the next call starts another one.",
+        ),
+    ]
+}
+
+fn local_models() -> Vec<Row> {
+    let ignored = "The model ignores the rest of the text.";
+    vec![
+        (
+            "Tokens of a text for local embeddings",
+            local::EMBEDDING_TOKENS_MAX.to_string(),
+            ignored,
+        ),
+        (
+            "Tokens of a text for local sentiment",
+            local::SENTIMENT_TOKENS_MAX.to_string(),
+            ignored,
+        ),
+        ("Text for a local model", size(local::TEXT_BYTES_MAX as u64), ignored),
+        (
+            "Threads of a local model in an instance",
+            local::THREADS_MAX.to_string(),
+            "Further calls wait.",
         ),
     ]
 }
