@@ -66,23 +66,26 @@ pub(crate) fn map(statement: &mut Statement<'_>, at: usize, report: &mut Report)
 /// MySQL 8 omits its default collation from the results of functions and conversions. MariaDB's default could not be compared with
 /// the mapped columns.
 pub(crate) fn complete_defaults(statement: &mut Statement<'_>, report: &mut Report) {
-    for at in statement.all() {
-        let last_two = |function| {
-            let arguments = statement.enclosed(at + 1).filter(|_| statement.is(at, function))?;
-            Some(arguments.end - 2)
-        };
-        let result_type = statement
-            .is(at, "RETURNS")
-            .then(|| statement.enclosed(at + 2).map_or(at + 2, |length| length.end + 1));
-        if let Some(clause) = result_type.or(last_two("cast|convert"))
-            && statement.is(clause, "CHARSET|USING utf8mb4")
-            && !statement.is(clause + 2, "COLLATE")
-            && let Some(counterpart) = counterpart(MYSQL_DEFAULT, report)
-        {
-            if statement.is(clause, "USING") {
-                statement.replace(clause, ", CHAR CHARSET");
-            }
-            statement.replace(clause + 1, format!("utf8mb4 COLLATE {counterpart}"));
-        }
+    // MariaDB does not store the collation of a conversion, and an explicit `COLLATE` would override that of a column.
+    for _ in statement
+        .all()
+        .filter(|at| statement.is(*at, "CHARSET|USING utf8mb4 )"))
+    {
+        report.map(
+            "default collation of CAST or CONVERT",
+            "utf8mb4_general_ci; to compare the result with a column, add COLLATE",
+        );
+    }
+    let Some(returns) = statement.find(statement.all(), "RETURNS") else {
+        return;
+    };
+    let at = statement
+        .enclosed(returns + 2)
+        .map_or(returns + 2, |length| length.end + 1);
+    if statement.is(at, "CHARSET utf8mb4")
+        && !statement.is(at + 2, "COLLATE")
+        && let Some(counterpart) = counterpart(MYSQL_DEFAULT, report)
+    {
+        statement.replace(at + 1, format!("utf8mb4 COLLATE {counterpart}"));
     }
 }

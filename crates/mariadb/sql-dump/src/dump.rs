@@ -162,8 +162,10 @@ impl Session {
                     new_table = Some(excerpt(statement.value(name).as_bytes()));
                 }
                 (true, false) => table.adapt_alteration()?,
-                _ if is_mysql_8 => collations::complete_defaults(&mut statement, &mut self.report),
                 _ => {}
+            }
+            if is_mysql_8 {
+                collations::complete_defaults(&mut statement, &mut self.report);
             }
         }
         for clause in statement.all().filter_map(|at| statement.mysql_clause(at)) {

@@ -36,6 +36,8 @@ pub enum Problem {
     SystemDatabase(String),
     #[error("MariaDB cannot enforce the unique index {0}, which is on an expression")]
     UniqueExpression(String),
+    #[error("MariaDB would change a string in an expression of the table {0}")]
+    Literal(String),
 }
 
 impl Problem {
@@ -53,6 +55,7 @@ impl Problem {
             Problem::ClientCommand(_) | Problem::Delimiter => "correct or remove this line",
             Problem::OtherDatabase(_) => "leave out --database, or make the dump without --databases",
             Problem::SystemDatabase(_) => "name another database",
+            Problem::Literal(_) => "in the dump, write strings such as _utf8mb4'é' as CONVERT(x'C3A9' USING utf8mb4)",
             Problem::UniqueExpression(_) => {
                 "in the dump, add a column `AS (expression) VIRTUAL INVISIBLE`, and make the index on that column"
             }

@@ -6,7 +6,7 @@ use crate::statement::Statement;
 
 const BINARY_UUID: &str = "unhex(replace(uuid(),'-',''))";
 /// The replacement is `\3\2\1\4`, written so that it does not depend on `NO_BACKSLASH_ESCAPES`.
-const SWAPPED_UUID: &str = "unhex(regexp_replace(uuid(),'^(.{8})-(.{4})-(.{4})-(.{4})-',_ascii x'5c335c325c315c34'))";
+const SWAPPED_UUID: &str = "unhex(regexp_replace(concat(uuid()),'^(.{8})-(.{4})-(.{4})-(.{4})-',x'5c335c325c315c34'))";
 
 pub(crate) fn adapt(statement: &mut Statement<'_>, report: &mut Report) {
     for at in 1..statement.all().end {

@@ -5,7 +5,7 @@
 //! | `dump` | Decides which statements run, and notices a truncated dump. |
 //! | `splitter`, `lexer`, `statement` | Cut the stream into statements, and those into tokens. |
 //! | `variables` | Follows and filters `SET`. |
-//! | `tables`, `expressions`, `collations` | Map the clauses that MariaDB or Borealis lacks. |
+//! | `tables`, `expressions`, `collations`, `literals` | Map the clauses that MariaDB or Borealis lacks. |
 //! | `report`, `error` | What the user is told. |
 //!
 //! Invariants:
@@ -19,6 +19,7 @@ mod dump;
 mod error;
 mod expressions;
 mod lexer;
+mod literals;
 mod report;
 mod splitter;
 mod statement;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::error::Problem;
+use crate::literals;
 use crate::report::{Report, excerpt};
 use crate::statement::{Statement, is_one_of, quoted_name};
 
@@ -101,7 +102,7 @@ impl Table<'_, '_> {
                 let subject = format!("constraint {}", self.qualified(first + 1));
                 self.report
                     .skip(&subject, "it is NOT ENFORCED, and MariaDB would enforce it");
-                self.statement.remove(item);
+                self.statement.remove(item.clone());
             }
         } else if statement.is(first, INDEX_WORDS) {
             if let Some(at) = invisible {
@@ -115,9 +116,9 @@ impl Table<'_, '_> {
         } else if !siblings.is_empty()
             && let Some(at) = statement.find(item.clone(), "VIRTUAL|STORED NOT NULL")
         {
-            self.map_generated_not_null(item, at + 1);
+            self.map_generated_not_null(item.clone(), at + 1);
         }
-        Ok(())
+        literals::adapt(self.statement, item, self.name, self.report)
     }
 
     /// MariaDB has no `NOT NULL` for a generated column.

@@ -99,6 +99,10 @@ fn a_refusal_names_its_line() {
         ("DELIMITER", "DELIMITER needs"),
         ("INSERT INTO t VALUES (1)", "truncated"),
         ("CREATE TABLE t (a int, UNIQUE KEY k ((a + 1)));", "t.k"),
+        (
+            "CREATE TABLE t (a text DEFAULT (_utf8mb4'ő')) CHARSET=latin1;",
+            "would change a string",
+        ),
         (&long, "max_allowed_packet"),
     ] {
         let error = read(format!("DO '\n';\n{statement}").as_bytes(), None).unwrap_err();

@@ -76,6 +76,11 @@ fn a_dump_of_mysql_loads(cluster: &Cluster) -> Result<()> {
         )
     };
     insert("'a  ', 'c@x'")?;
+    let token = "SELECT HEX(token) LIKE CONCAT('1%', UPPER(RIGHT(UUID(), 12))) FROM shop.customers WHERE mail = 'c@x'";
+    assert_eq!(sql(cluster, token)?, "1");
+    let generated = r"CREATE TABLE g (n int, t text AS (concat(_utf8mb4'ö🍣\'\\', n))); INSERT INTO g (n) VALUES (1);";
+    import(cluster, generated.as_bytes(), &["--database", "shop"])?;
+    assert_eq!(sql(cluster, "SELECT HEX(t) FROM shop.g")?, "C3B6F09F8DA3275C31");
     for (values, reason) in [
         ("'A', NULL", "Duplicate"),
         ("'d', 'B@X'", "folded"),

@@ -93,7 +93,7 @@ fn read(
 fn refusal(error: &DumpError) -> Error {
     let code = match error.problem {
         Problem::TooLong(_) | Problem::TooComplex => ErrorCode::LimitExceeded,
-        Problem::UniqueExpression(_) => ErrorCode::Unsupported,
+        Problem::UniqueExpression(_) | Problem::Literal(_) => ErrorCode::Unsupported,
         _ => ErrorCode::InvalidArgument,
     };
     Error::new(code, error.to_string()).with_hint(error.problem.hint())

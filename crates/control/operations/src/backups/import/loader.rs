@@ -152,6 +152,9 @@ impl Loader {
             ScriptError::Server { code: 1449, .. } => {
                 error!(InvalidArgument, "line {line}: {error}"; "create the account, and import the dump again")
             }
+            ScriptError::Server { code: 1267, .. } => {
+                error!(InvalidArgument, "line {line}: {error}"; "add COLLATE to this comparison, and import the dump again")
+            }
             // The server has shut down, or a failover has interrupted the statement.
             ScriptError::Connection(_)
             | ScriptError::Server {
