@@ -5,6 +5,7 @@
 pub mod kills;
 mod ledger;
 pub mod oracle;
+pub mod readers;
 pub mod regression;
 mod session;
 mod stock;

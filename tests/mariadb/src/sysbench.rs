@@ -72,9 +72,16 @@ impl Sysbench {
 
     /// Runs one of its scripts. Any error but a deadlock ends it.
     pub fn run(&self, script: &str, clients_count: u32, seconds: u32) -> Result<Measured> {
-        let said = run(self
-            .command(script, clients_count)
-            .args([&format!("--time={seconds}"), "run"]))?;
+        self.run_at(script, clients_count, seconds, 0)
+    }
+
+    /// The same at this many transactions a second. With 0 the rate is not limited.
+    pub fn run_at(&self, script: &str, clients_count: u32, seconds: u32, rate: u32) -> Result<Measured> {
+        let said = run(self.command(script, clients_count).args([
+            &format!("--time={seconds}"),
+            &format!("--rate={rate}"),
+            "run",
+        ]))?;
         let number = |start: &str, word: usize| {
             let line = said.lines().find_map(|line| line.trim().strip_prefix(start));
             let number = line.and_then(|line| line.split_whitespace().nth(word)?.trim_start_matches('(').parse().ok());

@@ -177,9 +177,6 @@ def test_a_single_instance_keeps_its_identity(borealis, rds, engine):
     port = free_port()
     create_cluster(rds, "single", Engine=engine, Port=port)
     created = create_instance(rds, "single", "only", Engine=engine, PromotionTier=4, Tags=tag_list(a="1"))
-    if engine != ENGINE:
-        with refused("InvalidParameterCombination"):
-            create_instance(rds, "single", "another", Engine=engine)
     settle(rds, "single")
     rds.failover_db_cluster(DBClusterIdentifier="single")
     settle(rds, "single")

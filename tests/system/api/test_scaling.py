@@ -1,10 +1,11 @@
 """Serverless capacity and Application Auto Scaling."""
 
 import json
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from installation import refused, until
+from installation import checked, refused, until
 from test_audit import wait_for_entry
 
 RANGE = "ServerlessV2ScalingConfiguration"
@@ -235,9 +236,6 @@ def test_classes_change_and_restores_get_a_range(borealis, rds, engine):
         assert (classes_of(rds, name), scaled()) == (["db.serverless", "db.t4g.medium"], [True, False])
         rds.restore_db_cluster_to_point_in_time(**copy, SourceDBClusterIdentifier=name, RestoreType="copy-on-write")
     else:
-        with refused("ValidationException", "MariaDB"):
-            scaling = borealis.client("application-autoscaling")
-            scaling.register_scalable_target(**target(name), MinCapacity=0, MaxCapacity=1)
         rds.create_db_cluster_snapshot(DBClusterIdentifier=name, DBClusterSnapshotIdentifier=name)
         borealis.wait("db_cluster_snapshot_available", DBClusterSnapshotIdentifier=name)
         rds.restore_db_cluster_from_snapshot(**copy, SnapshotIdentifier=name, Engine=engine)
@@ -247,6 +245,39 @@ def test_classes_change_and_restores_get_a_range(borealis, rds, engine):
         delete(borealis, cluster, DeleteDBInstances=True)
     if engine == "aurora-mysql":
         rds.delete_db_cluster_snapshot(DBClusterSnapshotIdentifier=name)
+
+
+@pytest.mark.long
+def test_mariadb_has_serverless_readers_that_take_over_scale_and_pause(borealis, rds):
+    def members():
+        [described] = rds.describe_db_clusters(**name)["DBClusters"]
+        return {one["DBInstanceIdentifier"]: one["IsClusterWriter"] for one in described["DBClusterMembers"]}
+
+    def capacity():
+        return borealis.json("capacity", "--cluster", "maria")
+
+    def read():
+        [described] = rds.describe_db_clusters(**name)["DBClusters"]
+        address = ["-h", described["ReaderEndpoint"], "-P", str(described["Port"]), "-u", LOGIN["MasterUsername"]]
+        command = ["mariadb", "--no-defaults", "-BN", *address, "-e", "SELECT @@read_only"]
+        return checked(command, env=os.environ | {"MYSQL_PWD": LOGIN["MasterUserPassword"]}).strip()
+
+    name = {"DBClusterIdentifier": "maria"}
+    rds.create_db_cluster(**name, Engine="aurora-mysql", **LOGIN, **{RANGE: {"MinCapacity": 0.5, "MaxCapacity": 2}})
+    for number in 1, 2:
+        add_instance(borealis, "maria", number, "db.serverless", "aurora-mysql")
+    until("the reader endpoint has the reader", lambda: read() == "1")
+    until("both instances scale", lambda: all(one["acu"] for one in capacity()["instances"]))
+    rds.failover_db_cluster(**name, TargetDBInstanceIdentifier="maria-2")
+    until("the roles change", lambda: members() == {"maria-1": False, "maria-2": True})
+
+    scaling = borealis.client("application-autoscaling")
+    scaling.register_scalable_target(**target("maria"), MinCapacity=2, MaxCapacity=2)
+    until("a reader is added", lambda: len(members()) == 3)
+    borealis.run("capacity", "0-2", "--pause-after", "2s", "--cluster", "maria")
+    until("the cluster pauses", lambda: capacity()["is_paused"])
+    assert read() == "1"
+    delete(borealis, "maria", DeleteDBInstances=True)
 
 
 @pytest.mark.long

@@ -14,9 +14,9 @@ fn both_engines_live_side_by_side_and_main_can_be_removed_and_created_again() ->
     assert_eq!(
         code(
             &cluster,
-            &["cluster", "create", "shop", "--engine", "mariadb", "--readers", "1"]
+            &["cluster", "create", "shop", "--engine", "mariadb", "--readers", "16"]
         )?,
-        "unsupported"
+        "limit-exceeded"
     );
     cluster.borealis(&["cluster", "create", "shop", "--engine", "mariadb"])?;
     let shop = |cluster: &Cluster, statements| {

@@ -120,6 +120,8 @@ enum Command {
     Mariadb(mariadb::Sizes),
     /// Several MariaDB writers beside one: throughput, disk space, and the others' stall when one dies.
     MariadbWriters(mariadb_writers::Sizes),
+    /// MariaDB's readers: the cost of the binlog, start time, lag and failover time.
+    MariadbReaders(mariadb::readers::Sizes),
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
     Security(security::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
@@ -154,6 +156,7 @@ fn main() -> Result<()> {
         Some(Command::Restore(size)) => return time::restore::run(size),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::MariadbWriters(sizes)) => return mariadb_writers::run(sizes),
+        Some(Command::MariadbReaders(sizes)) => return mariadb::readers::run(sizes),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),
         Some(Command::Models(sizes)) => return models::run(sizes),

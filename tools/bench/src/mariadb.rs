@@ -1,5 +1,6 @@
 //! MariaDB on a cluster beside stock MariaDB: (a) alone, (b) with one semi-synchronous replica, (c) with six.
 
+pub mod readers;
 mod redo;
 pub mod replication;
 mod starts;

@@ -360,7 +360,7 @@ fn with_json_an_error_has_a_code() {
         (&["down", "--json"], 1, "not-found"),
         (&["up", "--json", "--readers", "16"], 1, "limit-exceeded"),
         (
-            &["up", "--json", "--engine", "mariadb", "--readers", "1"],
+            &["up", "--json", "--engine", "mariadb", "--initdb-arg=-k"],
             1,
             "unsupported",
         ),

@@ -31,9 +31,6 @@ fn commands_know_the_engine_and_refuse_what_it_lacks() -> Result<()> {
     assert!(cluster.borealis(&["logs", "writer"])?.contains("ready for connections"));
     for (command, said) in [
         (&["psql"][..], "`borealis sql`"),
-        (&["reader", "add"], "has no readers"),
-        (&["reader", "autoscale", "0-3"], "has no readers"),
-        (&["up", "--readers", "1"], "has no readers"),
         (&["up", "--engine", "postgresql"], "runs MariaDB, not PostgreSQL"),
         (&["clients"], "SHOW PROCESSLIST"),
         (&["settings"], "mariadb.cnf"),

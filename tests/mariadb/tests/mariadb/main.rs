@@ -10,6 +10,7 @@ mod moving_in;
 mod operations;
 mod pages;
 mod password_rotation;
+mod readers;
 mod referenced_files;
 mod replication;
 mod starts;

@@ -149,6 +149,21 @@ fn only_a_requested_failover_creates_an_instance() {
 }
 
 #[test]
+fn a_reader_that_cannot_be_promoted_takes_over_only_if_it_is_named() {
+    let run = |cause| {
+        let mut script = Script::new(&["a"]);
+        (script.desired.promotes_readers, script.desired.shuts_down_for_failover) = (false, true);
+        script.run(cause)
+    };
+    assert_eq!(run(CHOSEN), r#"shut down w, name new: [ReplaceWriter("new")]"#);
+    let target = Some("a".to_owned());
+    assert_eq!(
+        run(Cause::Requested { target }),
+        r#"ask a, shut down w, name a: [Promote("a")]"#
+    );
+}
+
+#[test]
 fn a_stopped_writer_is_replaced_by_a_new_instance_and_a_paused_one_is_not_drained() {
     let mut script = Script::new(&["a"]);
     stop(&mut script.desired, "w");

@@ -1,0 +1,50 @@
+//! The readers of a cluster on one host.
+
+use anyhow::{Context, Result};
+use harness::{Cluster, SOON};
+use serde_json::Value;
+
+use crate::session::Address;
+
+/// The reader endpoint.
+pub fn endpoint(cluster: &Cluster) -> Result<Address> {
+    let status = cluster.status()?;
+    at(cluster, &status["endpoints"]["reader"])
+}
+
+/// The own port of each reader.
+pub fn instances(cluster: &Cluster) -> Result<Vec<Address>> {
+    let listed: Value = serde_json::from_str(&cluster.borealis(&["reader", "list", "--json"])?)?;
+    let readers = listed.as_array().context("a list of readers")?;
+    readers.iter().map(|reader| at(cluster, &reader["address"])).collect()
+}
+
+/// Waits until every reader gives the writer's answer.
+pub fn wait_until_equal(cluster: &Cluster, query: &str) -> Result<()> {
+    let expected = Address::of(cluster.url())?.sql(query)?;
+    instances(cluster)?.iter().try_for_each(|reader| {
+        cluster.wait_for(&format!("a reader to answer {query} with {expected}"), SOON, |_| {
+            Ok(reader.sql(query)? == expected)
+        })
+    })
+}
+
+/// The reasons for which a reader was renewed, oldest first.
+pub fn renewals(cluster: &Cluster, name: &str) -> Result<Vec<String>> {
+    let log = cluster.log(name)?;
+    Ok(log
+        .lines()
+        .filter(|line| line.contains("reader.renew"))
+        .map(str::to_owned)
+        .collect())
+}
+
+fn at(cluster: &Cluster, address: &Value) -> Result<Address> {
+    let port = address
+        .as_str()
+        .and_then(|address| address.trim_end_matches('/').rsplit(':').next());
+    Ok(Address {
+        port: port.context("an address")?.parse()?,
+        ..Address::of(cluster.url())?
+    })
+}
