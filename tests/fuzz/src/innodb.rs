@@ -1,5 +1,6 @@
 //! MariaDB: InnoDB's log and its redo, and the messages of the library.
 
+use compute_mariadb::binlog::Splitter;
 use engine::Engine;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{BLOCK_BYTES, LogFile, MiniTransaction, RECORDS_OFFSET, Tail, number};
@@ -106,6 +107,36 @@ pub(crate) fn redo_seeds() -> Vec<Vec<u8>> {
         ),
         [undo.concat(), record(0x50, &[400, 9, 199], &[])].concat(),
     ]
+}
+
+/// The groups of a binlog do not depend on how its bytes are divided.
+pub(crate) fn binlog(data: &[u8]) {
+    let mut splitter = Splitter::default();
+    let parts = Result::<Vec<_>, _>::from_iter(data.chunks(7).map(|part| splitter.push(part)));
+    assert_eq!(parts.map(|groups| groups.concat()), Splitter::default().push(data));
+}
+
+pub(crate) fn binlog_seed() -> Vec<u8> {
+    let event = |kind, body: &[u8]| {
+        [
+            &[0; 4][..],
+            &[kind, 0, 0, 0, 0, 23 + body.len() as u8],
+            &[0; 9],
+            body,
+            &[0; 4],
+        ]
+        .concat()
+    };
+    let ddl = [&[0; 14][..], b"ALTER TABLE t ADD n INT DEFAULT 1"].concat();
+    let events = [
+        event(15, &[1]),
+        event(162, &[1; 13]),
+        event(2, &ddl),
+        event(162, &[0; 13]),
+        event(23, b"row"),
+        event(16, &[0; 8]),
+    ];
+    [b"\xfebin".to_vec(), events.concat()].concat()
 }
 
 pub(crate) fn tail_seed() -> Vec<u8> {

@@ -81,6 +81,7 @@ pub const TARGETS: &[Target] = &[
     target_of("sql-dump", dump::read),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),
+    target_of("mariadb-binlog", innodb::binlog),
     target_of("mariadb-messages", innodb::messages),
     target_of("audit-log", audit::log),
     target_of("replication", protocol::replication),

@@ -55,6 +55,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "archive-encrypted" => crate::objects::encrypted_seeds(),
         "innodb-redo" => crate::innodb::redo_seeds(),
         "innodb-tail" => vec![crate::innodb::tail_seed()],
+        "mariadb-binlog" => vec![crate::innodb::binlog_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "audit-log" => crate::audit::seeds(),
         "replication" => vec![messages::walsender()],

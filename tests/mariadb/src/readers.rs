@@ -23,9 +23,11 @@ pub fn instances(cluster: &Cluster) -> Result<Vec<Address>> {
 pub fn wait_until_equal(cluster: &Cluster, query: &str) -> Result<()> {
     let expected = Address::of(cluster.url())?.sql(query)?;
     instances(cluster)?.iter().try_for_each(|reader| {
-        cluster.wait_for(&format!("a reader to answer {query} with {expected}"), SOON, |_| {
-            Ok(reader.sql(query)? == expected)
-        })
+        cluster
+            .wait_for(&format!("a reader to answer {query} with {expected}"), SOON, |_| {
+                Ok(reader.sql(query)? == expected)
+            })
+            .map(drop)
     })
 }
 

@@ -81,8 +81,8 @@ export const failOver = (cluster, readers) => ({
     `${writer} is the writer now${pause === null ? "" : `; writes were paused for ${pause} ms`}.`,
 });
 
-/** @type {(cluster: string) => Action} */
-export const addReader = (cluster) => ({
+/** @type {(cluster: string, engine: string) => Action} */
+export const addReader = (cluster, engine) => ({
   title: "Add reader",
   cluster,
   fields: [
@@ -93,7 +93,9 @@ export const addReader = (cluster) => ({
       attributes: { type: "number", min: 0, max: 15 },
     },
   ],
-  effect: "It shares the cluster's volume, so no data is copied. It joins the reader endpoint.",
+  effect:
+    "It shares the cluster's volume, so no data is copied. It joins the reader endpoint." +
+    (engine === "mariadb" ? " The first reader restarts the writer to turn on the binlog. No failover promotes it." : ""),
   request: ({ tier }) => ({ operation: "AddReader", input: { tier: Number(tier) }, command: ["reader", "add", "--tier", tier] }),
 });
 

@@ -206,6 +206,10 @@ fn statement(event: &[u8]) -> Option<String> {
 /// takes them from an engine that readers do not follow. Words in comments and strings count too, which only costs a renewal.
 fn is_deterministic(text: &str) -> bool {
     let has = |word| following(text, word).next().is_some();
+    // Readers follow every table of the system databases, but have not followed one that moves there.
+    if has("rename") && (has("mysql") || has("sys")) {
+        return false;
+    }
     let is_constant = |rest: &str| {
         rest.chars().next().is_none_or(|first| first.is_ascii_digit())
             || (!rest.starts_with("--") && CONSTANT_DEFAULTS.iter().any(|start| rest.starts_with(start)))

@@ -111,7 +111,7 @@ impl Reader {
     pub(crate) fn start(config: &Config, start: ReaderStart<'_>, mut prepared: Prepared) -> Result<Reader, Ended> {
         let (folder, failed) = (config.folder(), |error| broken("start MariaDB", &error));
         let listener = server_user::impersonate(|| listen(&folder.join(socket::CATCH_UP))).map_err(failed)?;
-        let user = format!("{:032x}", u128::from_le_bytes(compute::system::random_bytes()?));
+        let password = format!("{:032x}", u128::from_le_bytes(compute::system::random_bytes()?));
         prepared.command.args(replica::arguments(config));
         let (held, writer) = (start.source.durable(), start.writer);
         let shared = Rc::new(Shared {
@@ -127,7 +127,7 @@ impl Reader {
         let background = Task::spawn(async move {
             let error = tokio::select! {
                 Err(error) = discard(prepared.changes) => error,
-                Err(error) = own.replicate(user) => error,
+                Err(error) = own.replicate(password) => error,
                 () = own.progress.serve(listener, writer) => return,
             };
             own.failure.get_or_init(|| error);
@@ -212,14 +212,14 @@ impl Reader {
 
 impl Shared {
     /// Starts replication when the server is ready, and notices when it stops.
-    async fn replicate(&self, user: String) -> io::Result<Infallible> {
+    async fn replicate(&self, password: String) -> io::Result<Infallible> {
         let states = self.mariadbd.borrow().states();
         while states.next().await? != State::Ready {}
         // The port stays taken, so that the server cannot reconnect to another program.
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (port, name) = (listener.local_addr()?.port(), user.clone());
-        self.ask(move |session| replica::start(session, port, &name)).await?;
-        let source = timeout(CONNECT_TIMEOUT, Source::accept(&listener, &user)).await??;
+        let (port, copy) = (listener.local_addr()?.port(), password.clone());
+        self.ask(move |session| replica::start(session, port, &copy)).await?;
+        let source = timeout(CONNECT_TIMEOUT, Source::accept(&listener, &password)).await??;
         let position = AppliedPosition::open(&self.folder)?;
         self.progress.position.get_or_init(|| position);
         self.source.get_or_init(|| Mutex::new(source));

@@ -65,11 +65,13 @@ fn under_load(cluster: &Cluster, sysbench: &Sysbench, faults: impl FnOnce() -> R
 fn renew(cluster: &Cluster, statements: &str, reason: &str) -> Result<()> {
     let before = renewals(cluster, "reader-1")?.len();
     sql(cluster, statements)?;
-    cluster.wait_for(&format!("a renewal after {statements}"), SOON, |cluster| {
-        Ok(renewals(cluster, "reader-1")?[before..]
-            .iter()
-            .any(|line| line.contains(reason)))
-    })
+    cluster
+        .wait_for(&format!("a renewal after {statements}"), SOON, |cluster| {
+            Ok(renewals(cluster, "reader-1")?[before..]
+                .iter()
+                .any(|line| line.contains(reason)))
+        })
+        .map(drop)
 }
 
 /// Waits until every reader has applied a new commit.
@@ -184,8 +186,18 @@ fn no_account_makes_a_reader_differ() -> Result<()> {
     cluster.wait_for("the previous password", SOON, |_| Ok(reader.sql("SELECT 1")? == "1"))?;
     assert!(renewals(&cluster, "reader-1")?.iter().all(|why| why.contains("lags")));
 
+    sql(
+        &cluster,
+        "USE shop;\nDELIMITER //
+         CREATE FUNCTION add_row() RETURNS INT BEGIN INSERT INTO t (n) VALUES (100 + NEXTVAL(s)); RETURN 1; END //
+         CREATE PROCEDURE fail_to_copy() BEGIN
+             DECLARE CONTINUE HANDLER FOR 1062 DO 0;
+             CREATE TABLE copy (n INT PRIMARY KEY) AS SELECT add_row() AS n FROM seq_1_to_2;
+         END //\nDELIMITER ;\nDO 0",
+    )?;
     let detected = [
         ("ALTER TABLE t ADD u CHAR(36) DEFAULT UUID()", "another result"),
+        ("CALL fail_to_copy()", "not in the binlog"),
         ("RESET MASTER", "was reset"),
         (
             "CREATE SERVER other FOREIGN DATA WRAPPER mysql OPTIONS (HOST '127.0.0.1')",

@@ -74,8 +74,8 @@ function controls({ name, engine, state, status, global }) {
     .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
     .map(({ name }) => name);
   return [
-    engine === "postgresql" && actionButton(addReader(name)),
-    global?.role !== "secondary" && actionButton(failOver(name, readers)),
+    actionButton(addReader(name, engine)),
+    global?.role !== "secondary" && actionButton(failOver(name, engine === "postgresql" ? readers : [])),
     actionButton(clone(name)),
     actionButton(stopCluster(name), {
       text: "Stop",

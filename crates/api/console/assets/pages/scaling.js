@@ -20,14 +20,14 @@ const OPTIONAL = { type: "number", min: 1, required: false };
 const percent = withUnit("%");
 
 /** @param {Cluster} cluster */
-export async function scalingPage({ name, engine }) {
+export async function scalingPage({ name }) {
   // A paused instance has too few samples for a shorter range.
   const range = timeRange(["15m", "1h", "6h", "24h", "7d", "15d"]);
   const queries = ROLES.map((role) => ({ metric: "ServerlessDatabaseCapacity", ...role }));
   const [capacity, history, autoscaling] = await Promise.all([
     attempt(query("GetCapacity", name)),
     attempt(readMetrics(name, range, queries)),
-    engine === "postgresql" && attempt(query("GetAutoscaling", name)),
+    attempt(query("GetAutoscaling", name)),
   ]);
   const chart = orFailure(history, (read) => {
     const lines = read.series.map((series, index) => ({ ...series, ...queries[index] }));
@@ -36,7 +36,7 @@ export async function scalingPage({ name, engine }) {
   return () => [
     orFailure(capacity, (described) => capacityCard(name, described)),
     card("Capacity in ACU", range.chooser, chart),
-    autoscaling && orFailure(autoscaling, (described) => autoscalingCard(name, described)),
+    orFailure(autoscaling, (described) => autoscalingCard(name, described)),
   ];
 }
 

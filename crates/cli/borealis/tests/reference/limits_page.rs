@@ -6,6 +6,7 @@
 
 mod fixed;
 mod integrations;
+mod mariadb_readers;
 mod parallel_query;
 mod quantities;
 
@@ -317,6 +318,7 @@ fn the_pages_list_every_limit_and_every_owned_setting() {
         ("the library", library()),
         ("what is fixed", fixed::table(&fixed::rows(&storage()))),
         ("integrations", fixed::table(&integrations::rows())),
+        ("MariaDB readers", fixed::table(&mariadb_readers::rows())),
         ("parallel query", fixed::table(&parallel_query::rows(&storage()))),
     ];
     let settings = [("owned settings", owned())];

@@ -19,6 +19,8 @@ pub const HELP: &str = "\
 A reader is a read replica on the writer's volume. It copies no data, and it is promoted if the writer fails. The reader endpoint
 distributes new connections among the readers. A cluster can have up to 15 readers.
 
+MariaDB's readers are not promoted. They need the binlog, so the first one restarts the writer.
+
 Examples:
   borealis reader list
   borealis reader add --tier 0
@@ -30,6 +32,7 @@ Examples:
 pub const FAILOVER_HELP: &str = "\
 This is a planned failover, also known as a switchover. A reader is promoted with its sessions and its cache, and the old writer
 returns as a reader. If there is no reader, a new instance starts. The storage nodes reject the old writer from then on.
+With MariaDB a new server always starts: in a new instance, or in the place of the reader that --to names.
 
 Clients of the endpoints stay connected, and keep their settings and prepared statements. Pinned sessions, such as those with
 temporary tables, are closed and can reconnect immediately.

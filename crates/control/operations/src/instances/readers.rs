@@ -38,7 +38,10 @@ impl Change for AddReader {
         self.host.iter().try_for_each(|name| check_host(&layout, name))?;
         daemon::list(&layout)?;
         let tier = self.tier.unwrap_or(USUAL_TIER);
-        Ok(Plan::new(format!("add a reader in promotion tier {tier}")))
+        Ok(Plan::new(match cluster.engine.facts().promotes_readers {
+            true => format!("add a reader in promotion tier {tier}"),
+            false => "add a reader, and restart the writer unless it has a binlog for readers".to_owned(),
+        }))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<ReaderAdded> {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
-use super::source::FIRST_POSITION;
+use super::source::{FIRST_POSITION, USER};
 use crate::config::Config;
 use crate::local::TEMPORARY;
 use crate::maintenance::Session;
@@ -71,9 +71,10 @@ pub(super) fn arguments(config: &Config) -> Vec<OsString> {
 }
 
 /// Makes the server replicate from this loopback port. It blocks. From then on the library refuses to change replication.
-pub(super) fn start(session: &Session, port: u16, user: &str) -> io::Result<()> {
+pub(super) fn start(session: &Session, port: u16, password: &str) -> io::Result<()> {
     let source = format!(
-        "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {port}, MASTER_USER = '{user}', MASTER_SSL = 0, MASTER_CONNECT_RETRY = 1, \
+        "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {port}, MASTER_USER = '{USER}', MASTER_PASSWORD = '{password}', \
+         MASTER_SSL = 0, MASTER_CONNECT_RETRY = 1, \
          MASTER_HEARTBEAT_PERIOD = 0, MASTER_USE_GTID = no, MASTER_LOG_FILE = 'volume', MASTER_LOG_POS = {FIRST_POSITION}"
     );
     session

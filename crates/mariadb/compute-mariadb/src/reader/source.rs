@@ -1,12 +1,13 @@
 //! The replication source of a reader's own server: as much of the protocol as a replica needs to receive events.
 //!
-//! Invariant: events go to one connection, which has presented a secret that only the server was told.
+//! Invariant: events go to one connection, which knows a password that only the server was told.
 //!
 //! Source: slave.cc (`get_master_version_and_clock`, `request_dump`) of MariaDB 10.11.
 
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -18,9 +19,11 @@ pub(super) const FIRST_POSITION: u32 = 4;
 /// A longer payload continues in the next packet.
 const PAYLOAD_BYTES_MAX: usize = 0xff_ffff;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Protocol 10 with the capabilities `PROTOCOL_41` and `SECURE_CONNECTION`. No password is checked, so the scramble is constant.
+/// Protocol 10 with the capabilities `PROTOCOL_41` and `SECURE_CONNECTION`. A password is used once, so the scramble is constant.
 const GREETING: &[u8] =
     b"\x0a10.11.0-MariaDB\0\x01\0\0\0scramble\0\x01\x82\x21\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0scramblerest\0";
+const SCRAMBLE: &[u8] = b"scramblescramblerest";
+pub(super) const USER: &str = "reader";
 /// Where the answer to the greeting has the user's name.
 const USER_AT: usize = 32;
 const OK: &[u8] = b"\0\0\0\x02\0\0\0";
@@ -40,8 +43,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Returns when the replica with this user name waits for events.
-    pub(super) async fn accept(listener: &TcpListener, user: &str) -> io::Result<Source> {
+    /// Returns when the replica with this password waits for events.
+    pub(super) async fn accept(listener: &TcpListener, password: &str) -> io::Result<Source> {
         loop {
             let (stream, _) = listener.accept().await?;
             let mut source = Source {
@@ -50,7 +53,7 @@ impl Source {
                 output: Vec::new(),
                 position: FIRST_POSITION,
             };
-            match timeout(LOGIN_TIMEOUT, source.log_in(user))
+            match timeout(LOGIN_TIMEOUT, source.log_in(password))
                 .await
                 .map_err(io::Error::from)
                 .flatten()
@@ -70,10 +73,11 @@ impl Source {
         self.flush().await.map(|()| self.position)
     }
 
-    async fn log_in(&mut self, user: &str) -> io::Result<()> {
+    async fn log_in(&mut self, password: &str) -> io::Result<()> {
         self.stream.set_nodelay(true)?;
         self.put(GREETING);
-        if self.exchange().await?.get(USER_AT..USER_AT + user.len()) != Some(user.as_bytes()) {
+        let expected = credentials(password);
+        if self.exchange().await?.get(USER_AT..USER_AT + expected.len()) != Some(&expected) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         self.put(OK);
@@ -126,4 +130,13 @@ impl Source {
         self.stream.read_exact(&mut payload).await?;
         Ok(payload)
     }
+}
+
+/// The user's name, and the answer of `mysql_native_password` with its length.
+fn credentials(password: &str) -> Vec<u8> {
+    let sha1 = |bytes: &[u8]| digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().to_vec();
+    let hash = sha1(password.as_bytes());
+    let mask = sha1(&[SCRAMBLE, &sha1(&hash)].concat());
+    let answer = hash.iter().zip(mask).map(|(byte, mask)| byte ^ mask);
+    USER.bytes().chain([0, hash.len() as u8]).chain(answer).collect()
 }

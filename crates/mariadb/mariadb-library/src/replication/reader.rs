@@ -44,7 +44,7 @@ type MapTable = unsafe extern "C" fn(usize, u64, *const *const Share) -> c_int;
 
 struct Server {
     map_table: MapTable,
-    is_replication: unsafe extern "C" fn(Session) -> c_int,
+    is_replication: unsafe extern "C" fn(Session) -> bool,
     account: unsafe extern "C" fn(Session, *mut usize) -> *mut u64,
     /// The distance in words from the account's name to its global privileges.
     privileges_offset: usize,
@@ -108,7 +108,7 @@ fn server() -> &'static Server {
 unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's. The session is this thread's, and has a security context while it runs a statement.
     unsafe {
-        if (server().is_replication)(session) != 0 {
+        if (server().is_replication)(session) {
             return (stock().execute)(session, is_prepared);
         }
         if audit::IS_INTERNAL.get() && !IS_REPLICATING.fetch_or(START.has_statement_of(session), Ordering::Relaxed) {
@@ -132,7 +132,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
     unsafe {
         let kind = tables::kind(handler, session);
         match (kind, mode) {
-            (Kind::WriterOnly, _) if (server().is_replication)(session) != 0 => SKIPPED.with_borrow_mut(|skipped| {
+            (Kind::WriterOnly, _) if (server().is_replication)(session) => SKIPPED.with_borrow_mut(|skipped| {
                 skipped.retain(|share| *share != (*handler).share);
                 skipped.extend((mode != libc::F_UNLCK).then_some((*handler).share));
             }),
@@ -152,7 +152,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
             _ => {}
         }
         let error = (stock().lock)(handler, session, mode);
-        if kind == Kind::System && (server().is_replication)(session) != 0 {
+        if kind == Kind::System && (server().is_replication)(session) {
             maintenance::note_replicated_request();
         }
         error

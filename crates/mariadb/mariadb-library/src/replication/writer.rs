@@ -31,6 +31,7 @@ const IMPLICIT_COMMIT: c_uint = 1 << 6;
 /// These have that flag too, but change no data.
 static HARMLESS: Commands =
     Commands::named(&[c"set_option", c"analyze", c"check", c"flush", c"backup", c"backup_lock"]);
+static CREATE_TABLE: Commands = Commands::named(&[c"create_table"]);
 static XA_STEPS: Commands = Commands::named(&[c"xa_prepare", c"xa_commit", c"xa_rollback"]);
 static NEVER_LOGGED: Commands = Commands::named(&[
     c"install_plugin",
@@ -49,6 +50,8 @@ static LOCKED: Mutex<BTreeMap<usize, NonAtomic>> = Mutex::new(BTreeMap::new());
 thread_local! {
     /// This thread's statement has changed something that the binlog may lack.
     static IS_UNLOGGED: Cell<bool> = const { Cell::new(false) };
+    /// How many tables of InnoDB this thread has locked for writing.
+    static WRITTEN_COUNT: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Marks a statement that changes the data and the binlog in separate steps, until it is dropped.
@@ -81,8 +84,11 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         let is_ddl = COMMITS_IMPLICITLY(session, IMPLICIT_COMMIT) && !HARMLESS.has_statement_of(session);
         let is_never_logged = is_ddl && NEVER_LOGGED.has_statement_of(session);
         let _open = (is_ddl || XA_STEPS.has_statement_of(session)).then(NonAtomic::begin);
+        let (is_creation, written_count) = (is_ddl && CREATE_TABLE.has_statement_of(session), WRITTEN_COUNT.get());
         let error = (stock().execute)(session, is_prepared);
-        if (IS_UNLOGGED.take() || (is_never_logged && error == 0))
+        // A `CREATE TABLE ... SELECT` that fails commits what its stored functions have written to other tables, but does not log it.
+        let has_lost_rows = is_creation && error != 0 && written_count + 1 < WRITTEN_COUNT.get();
+        if (IS_UNLOGGED.take() || has_lost_rows || (is_never_logged && error == 0))
             && let Some(instance) = instance()
         {
             instance.order().tell(Change::Statement(Statement::Unlogged));
@@ -100,6 +106,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
             locked(&LOCKED).extend(NonAtomic::begin().map(|open| (handler.addr(), open)))
         }
         (Kind::System, libc::F_UNLCK) => drop(locked(&LOCKED).remove(&handler.addr())),
+        (Kind::Transactional, libc::F_WRLCK) => WRITTEN_COUNT.set(WRITTEN_COUNT.get() + 1),
         (Kind::Registry, libc::F_WRLCK) => IS_UNLOGGED.set(true),
         _ => {}
     }
