@@ -118,7 +118,9 @@ def test_create_fail_over_under_load_find_the_slow_query_and_backtrack(borealis,
 def test_every_page_fits_a_phone_and_shows_markup_as_text(console):
     page = console.page
     page.set_viewport_size({"width": 360, "height": 740})
+    console.borealis.run("function", "add", "listed", "--url", "http://127.0.0.1:1")
     console.visit("clusters/main/settings")
+    expect(console.card("Models, functions and buckets")).to_contain_text("listed")
     console.act("Set tag", {"Key": "console", "Value": f"it's {MARKUP}"})
     console.visit("clusters")
     expect(console.card("All clusters")).to_contain_text(MARKUP)
@@ -128,6 +130,7 @@ def test_every_page_fits_a_phone_and_shows_markup_as_text(console):
         assert page.get_by_role("alert").filter(has_text="Error:").all_inner_texts() == [], path
         assert page.evaluate("() => document.documentElement.scrollWidth") == 360, path
     console.act("Remove tag", within=page.get_by_role("row").filter(has_text=MARKUP))
+    console.borealis.run("function", "remove", "listed")
 
 
 @pytest.mark.long

@@ -44,12 +44,14 @@ class Service:
     def __init__(self, server, name, operation):
         self.server, self.model = server, botocore.session.get_session().get_service_model(name)
         self.operation = self.model.operation_model(operation)
+        # Comprehend also has a CBOR protocol.
+        [self.protocol] = {"json", "rest-json"} & set(self.model.metadata["protocols"])
         server.requests.clear()
 
     def respond(self, body, headers=(), status=200):
         """Sets the next response, and returns what botocore reads from it."""
         self.server.response = {"status_code": status, "headers": HeadersDict(headers), "body": body.encode()}
-        parsed = create_parser(self.model.protocol).parse(self.server.response, self.operation.output_shape)
+        parsed = create_parser(self.protocol).parse(self.server.response, self.operation.output_shape)
         del parsed["ResponseMetadata"]
         if status < 300:
             validate_parameters(parsed, self.operation.output_shape)
@@ -57,10 +59,10 @@ class Service:
 
     def check_request(self, **parameters):
         [request] = self.server.requests
-        expected = create_serializer(self.model.protocol).serialize_to_request(parameters, self.operation)
+        expected = create_serializer(self.protocol).serialize_to_request(parameters, self.operation)
         assert request.path == f"{expected['url_path']}?{urlencode(expected['query_string'])}".rstrip("?")
         assert {name: request.headers[name] for name in expected["headers"]} == dict(expected["headers"])
-        decode = json.loads if self.model.protocol == "json" else bytes
+        decode = json.loads if self.protocol == "json" else bytes
         assert decode(request.body) == decode(expected["body"])
         self.check_signature(request)
 

@@ -127,13 +127,7 @@ impl Setup {
     }
 
     fn gateway(&self) -> Option<Pid> {
-        let line = |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let pid = self
-            .cluster
-            .processes()
-            .into_iter()
-            .find(|pid| line(pid).contains("role\0model-gateway"))?;
-        Pid::from_raw(pid as i32)
+        Pid::from_raw(self.cluster.model_gateways().pop()? as i32)
     }
 
     fn registrations_are_checked(&self) -> Result<()> {

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::backups::StoreOptions;
 use crate::instances::Named;
 
+/// The size of a file with a bearer token.
+pub const API_KEY_BYTES_MAX: usize = 8192;
+
 operations! {
     /// An operation on registered models, functions and buckets.
     IntegrationRequest {
@@ -127,8 +130,8 @@ pub struct ServiceOptions {
     pub remote_name: Option<String>,
     /// The endpoint, the region, the AWS credentials, the trusted certificates and the proxy.
     pub access: StoreOptions,
-    /// A file with a bearer token.
-    pub api_key_file: Option<std::path::PathBuf>,
+    /// The content of a file with a bearer token, of at most [`API_KEY_BYTES_MAX`] bytes.
+    pub api_key: Option<Vec<u8>>,
     /// The time for one request with its retries.
     pub timeout_seconds: Option<u64>,
     /// The simultaneous requests of one instance.

@@ -30,11 +30,12 @@ use crate::server_socket;
 
 /// The argument of `borealis role` that runs a model gateway.
 pub const ROLE: &str = "model-gateway";
-/// The pause after a gateway has failed.
+/// The pause after a gateway has failed to start.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the gateway of the instance process that has started this one, until it is idle.
 pub fn run_gateway(layout: &Layout) -> Result<()> {
+    rustix::thread::set_name(c"borealis")?;
     if namespace::is_entered() {
         namespace::keep_only(CapabilitySet::empty())?;
     }
@@ -55,12 +56,9 @@ pub(crate) fn serve(layout: &Layout, folder: &Path, instance: &str) -> Result<()
     let (layout, instance) = (layout.clone(), instance.to_owned());
     let supervise = move || {
         loop {
-            let mut has_served = false;
-            if let Err(error) = supervise_one(&layout, &instance, &listener, &mut has_served) {
-                tracing::warn!("model_gateway.end: {error:#}");
-                if !has_served {
-                    model_gateway::refuse_waiting(&listener);
-                }
+            if let Err(error) = supervise_one(&layout, &instance, &listener) {
+                tracing::warn!("model_gateway.start: {error:#}");
+                model_gateway::refuse_waiting(&listener);
                 std::thread::sleep(RESTART_PAUSE);
             }
         }
@@ -69,8 +67,8 @@ pub(crate) fn serve(layout: &Layout, folder: &Path, instance: &str) -> Result<()
     Ok(())
 }
 
-/// Waits for a connection, starts a gateway, and returns when that has exited.
-fn supervise_one(layout: &Layout, instance: &str, listener: &UnixListener, has_served: &mut bool) -> Result<()> {
+/// Waits for a connection, starts a gateway, and returns when that has exited. It is an error if it served nothing.
+fn supervise_one(layout: &Layout, instance: &str, listener: &UnixListener) -> Result<()> {
     retry_on_intr(|| poll(&mut [PollFd::new(listener, PollFlags::IN)], None))?;
     let (reports, output) = io::pipe()?;
     // This path names the instance's own version, even after an upgrade has replaced the file.
@@ -85,19 +83,21 @@ fn supervise_one(layout: &Layout, instance: &str, listener: &UnixListener, has_s
         .context("start the process")?;
     tracing::info!(pid = gateway.id(), "model_gateway.start");
     metrics::GATEWAY_STARTS.increment();
+    let mut has_served = false;
     for line in BufReader::new(reports).split(b'\n').map_while(Result::ok) {
         match serde_json::from_slice(&line) {
-            Ok(Report::Serving) => *has_served = true,
+            Ok(Report::Serving) => has_served = true,
             Ok(Report::Call(call)) => record(call),
             Err(_) => tracing::warn!(text = &*String::from_utf8_lossy(&line), "model_gateway.output"),
         }
     }
-    match gateway.wait() {
-        Ok(status) => ensure!(status.success(), "{status}"),
-        // When PostgreSQL ends, the instance process kills and collects all its descendants.
-        Err(error) => ensure!(Errno::from_io_error(&error) == Some(Errno::CHILD), error),
-    }
-    tracing::info!("model_gateway.end");
+    // When PostgreSQL ends, the instance process kills and collects all its descendants, so a signal need not be a fault.
+    let status = match gateway.wait() {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::CHILD) => "ended with the server".to_owned(),
+        status => status?.to_string(),
+    };
+    ensure!(has_served, "it accepted no connection ({status})");
+    tracing::info!(status, "model_gateway.end");
     Ok(())
 }
 

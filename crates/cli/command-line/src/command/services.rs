@@ -1,12 +1,13 @@
 //! The options and the output that models and Lambda functions share. No option takes a secret.
 
+use std::io::Read;
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
 use control_api::backups::{SourceKind, StoreOptions};
-use control_api::integrations::{RegisteredService, ServiceOptions};
-use control_api::word;
+use control_api::integrations::{API_KEY_BYTES_MAX, RegisteredService, ServiceOptions};
+use control_api::{error, word};
 
 use super::stores::{AccessArguments, source_kind};
 use super::values;
@@ -66,7 +67,7 @@ impl ServiceArguments {
                 proxy: self.proxy,
                 ..AccessArguments::default().options()?
             },
-            api_key_file: self.api_key_file.map(std::path::absolute).transpose()?,
+            api_key: self.api_key_file.map(read_api_key).transpose()?,
             timeout_seconds: self.timeout,
             concurrency: self.concurrency,
         })
@@ -101,4 +102,15 @@ pub fn print(noun: &str, services: &[RegisteredService]) {
         ]
     };
     print!("{}", output::table(heading, services.iter().map(row)));
+}
+
+/// The file is read once, because it may be a pipe. The error does not quote the path, because a user may pass the key in its place.
+fn read_api_key(path: PathBuf) -> Result<Vec<u8>> {
+    let mut content = Vec::new();
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(API_KEY_BYTES_MAX as u64 + 1).read_to_end(&mut content));
+    read.map_err(
+        |why| error!(InvalidArgument, "--api-key-file cannot be read: {why}"; "name a file that contains the key"),
+    )?;
+    Ok(content)
 }

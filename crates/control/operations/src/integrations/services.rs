@@ -1,11 +1,8 @@
 //! Turns the options of a model or a function into its stored settings.
 
-use std::io::Read;
-use std::path::Path;
-
 use anyhow::{Context as _, Result};
 use cluster_config::audit::as_owner;
-use control_api::integrations::{CredentialKind, RegisteredService, ServiceOptions};
+use control_api::integrations::{API_KEY_BYTES_MAX, CredentialKind, RegisteredService, ServiceOptions};
 use control_api::{error, require};
 use model_gateway::config::{
     BODY_BYTES_MAX, CONCURRENCY_DEFAULT, CONCURRENCY_MAX, NAME_BYTES_MAX, TIMEOUT_SECONDS_DEFAULT, TIMEOUT_SECONDS_MAX,
@@ -16,8 +13,6 @@ use object_store::ServiceClient;
 use super::registry::credential_kind;
 use crate::context::Context;
 use crate::stores;
-
-const API_KEY_BYTES_MAX: usize = 8192;
 
 /// Admits Bedrock's model IDs, ARNs and Hugging Face's names. The error does not quote the name, which may be a URL with a password.
 pub(super) fn check_name(what: &str, name: &str) -> Result<()> {
@@ -32,7 +27,7 @@ pub(super) fn check_name(what: &str, name: &str) -> Result<()> {
 pub(super) fn resolve(context: &Context<'_>, options: &ServiceOptions, amazon_prefix: Option<&str>) -> Result<Service> {
     let mut service = Service {
         access: stores::for_service(context, &options.access)?,
-        api_key: options.api_key_file.as_deref().map(read_api_key).transpose()?,
+        api_key: options.api_key.as_deref().map(decode_api_key).transpose()?,
         remote_name: options.remote_name.clone(),
         timeout_seconds: options.timeout_seconds.unwrap_or(TIMEOUT_SECONDS_DEFAULT),
         concurrency: options.concurrency.unwrap_or(CONCURRENCY_DEFAULT),
@@ -102,15 +97,8 @@ fn check_values(service: &Service) -> Result<()> {
         .try_for_each(|name| check_name("--remote-name", name))
 }
 
-/// The error does not quote the path, because a user may pass the key in its place.
-fn read_api_key(path: &Path) -> Result<String> {
-    let mut content = Vec::new();
-    let read =
-        std::fs::File::open(path).and_then(|file| file.take(API_KEY_BYTES_MAX as u64 + 1).read_to_end(&mut content));
-    read.map_err(
-        |why| error!(InvalidArgument, "--api-key-file cannot be read: {why}"; "name a file that contains the key"),
-    )?;
-    let key = object_store::decode_text(&content).trim().to_owned();
+fn decode_api_key(content: &[u8]) -> Result<String> {
+    let key = object_store::decode_text(content).trim().to_owned();
     require!(content.len() <= API_KEY_BYTES_MAX && !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic()),
         InvalidArgument, "--api-key-file does not contain a key"; "the file has only the key, of at most {API_KEY_BYTES_MAX} bytes");
     Ok(key)
