@@ -130,7 +130,7 @@ fn explain(error: StoreError) -> Failure {
         ),
         Trouble::NoPlace => (
             Class::NotFound,
-            "Check the bucket and the file path, which is case-sensitive.",
+            "Check the bucket, the case-sensitive file path and any KMS key.",
         ),
         Trouble::Full => (Class::Failed, "Free space in the bucket."),
         Trouble::Access => (

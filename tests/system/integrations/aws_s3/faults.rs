@@ -63,7 +63,7 @@ pub fn an_interrupted_transfer_leaves_nothing(site: &Site) -> Result<()> {
         site.cluster
             .model_gateways()
             .iter()
-            .try_for_each(|pid| signal("KILL", &pid.to_string()))
+            .try_for_each(|pid| signal("-KILL", &pid.to_string()))
     };
 
     site.refuses(&unload("WHERE 0 <= 1 / (90 - n)", "two"), "division by zero")?;

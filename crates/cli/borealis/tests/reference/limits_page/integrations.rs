@@ -14,7 +14,7 @@ const FAILS: &str = "The call fails.";
 const DIVIDED: &str = "The rows are sent in several requests.";
 
 pub fn rows() -> Vec<Row> {
-    [registrations(), calls(), local_models()].concat()
+    [registrations(), calls(), local_models(), transfers()].concat()
 }
 
 fn registrations() -> Vec<Row> {
@@ -108,5 +108,16 @@ fn local_models() -> Vec<Row> {
             local::THREADS_MAX.to_string(),
             "Further calls wait.",
         ),
+    ]
+}
+
+fn transfers() -> Vec<Row> {
+    vec![
+        (
+            "Retries of a request of an S3 import or export",
+            time(gateway::S3_RETRY_TIMEOUT),
+            FAILS,
+        ),
+        ("Files of an export to S3", gateway::EXPORT_FILES_MAX.to_string(), FAILS),
     ]
 }
