@@ -17,6 +17,7 @@ mod imported_file;
 mod innodb;
 mod input;
 mod log;
+mod mariadb_session;
 pub mod mutation;
 mod objects;
 mod pages;
@@ -83,6 +84,7 @@ pub const TARGETS: &[Target] = &[
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-binlog", innodb::binlog),
     target_of("mariadb-messages", innodb::messages),
+    target_of("mariadb-session", mariadb_session::converse),
     target_of("audit-log", audit::log),
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),

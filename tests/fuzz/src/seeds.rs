@@ -59,6 +59,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "audit-log" => crate::audit::seeds(),
         "replication" => vec![messages::walsender()],
+        "mariadb-session" => crate::mariadb_session::seeds(),
         "tls-records" => crate::tls::seeds(),
         "server-request" => crate::server_request::seeds(),
         "service-messages" => crate::services::seeds(),

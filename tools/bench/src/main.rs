@@ -122,6 +122,12 @@ enum Command {
     MariadbWriters(mariadb_writers::Sizes),
     /// MariaDB's readers: the cost of the binlog, start time, lag and failover time.
     MariadbReaders(mariadb::readers::Sizes),
+    /// MariaDB's point selects at the endpoint beside a direct connection, and an idle session's wait in a failover.
+    MariadbSessions {
+        /// Of one second for each side.
+        #[arg(long, default_value_t = 10)]
+        rounds: usize,
+    },
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
     Security(security::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
@@ -157,6 +163,7 @@ fn main() -> Result<()> {
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::MariadbWriters(sizes)) => return mariadb_writers::run(sizes),
         Some(Command::MariadbReaders(sizes)) => return mariadb::readers::run(sizes),
+        Some(Command::MariadbSessions { rounds }) => return mariadb::sessions::run(*rounds),
         Some(Command::Security(sizes)) => return security::run(sizes),
         Some(Command::Serverless(sizes)) => return serverless::run(sizes),
         Some(Command::Models(sizes)) => return models::run(sizes),

@@ -3,6 +3,7 @@
 pub mod readers;
 mod redo;
 pub mod replication;
+pub mod sessions;
 mod starts;
 
 use std::fmt::Write;

@@ -85,7 +85,7 @@ fn install_packages() -> Result<()> {
 pub fn install_for_long_tests() -> Result<()> {
     install()?;
     install_for_tpch()?;
-    install_all(&[EXAMPLES])?;
+    install_all(&[EXAMPLES, CONNECTOR_J])?;
     install_for_models()?;
     if let Err(error) = install_from_conda("llama-server", "llama.cpp=*=cpu*") {
         println!("{error:#}; the test of text generation is skipped");

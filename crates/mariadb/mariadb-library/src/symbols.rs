@@ -1,20 +1,35 @@
 //! What `mariadbd` exports to its plugins.
 
 use std::ffi::CStr;
+use std::io;
 
 use crate::calls;
 
 /// The address of a symbol. A server that lacks it is ended.
 pub(crate) fn find<T>(name: &CStr) -> *mut T {
+    try_find(name).unwrap_or_else(|error| calls::end(error))
+}
+
+/// The address of a symbol that only an optional feature needs.
+pub(crate) fn try_find<T>(name: &CStr) -> io::Result<*mut T> {
     // SAFETY: the name is a C string.
     let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
-    if address.is_null() {
-        calls::end(format_args!("this MariaDB does not export {name:?}"));
+    match address.is_null() {
+        true => Err(io::Error::other(format!("this MariaDB does not export {name:?}"))),
+        false => Ok(address.cast()),
     }
-    address.cast()
 }
 
 /// The same for a function.
+///
+/// # Safety
+/// As for [`function`].
+pub(crate) unsafe fn try_function<F: Copy>(name: &CStr) -> io::Result<F> {
+    // SAFETY: see above.
+    try_find::<()>(name).map(|address| unsafe { std::mem::transmute_copy(&address) })
+}
+
+/// As [`find`], for a function.
 ///
 /// # Safety
 /// `F` must be the type of a pointer to that function.

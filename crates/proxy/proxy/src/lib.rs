@@ -227,9 +227,13 @@ async fn serve(
     let shutdown = Shutdown::new(config.cluster_key.unwrap_or_default());
     let monitoring = tokio::spawn(peers.clone().monitor());
     let answering = tokio::spawn(peers.clone().serve(incoming));
-    let collecting = tokio::spawn(collect_clients(peers.clone(), config.access.clone(), shutdown.clone()));
+    let collecting = tokio::spawn(orphans::collect_from_keeper(
+        peers.clone(),
+        config.access.clone(),
+        shutdown.clone(),
+    ));
     if config.protocol == Protocol::Mysql {
-        tokio::spawn(orphans::collect(
+        tokio::spawn(orphans::collect_from_servers(
             config.instances.clone(),
             peers.clone(),
             config.access.clone(),
@@ -308,35 +312,6 @@ async fn serve(
         .iter()
         .for_each(JoinHandle::abort);
     Ok(())
-}
-
-/// Goes on with the clients that the previous proxy has left with the keeper.
-async fn collect_clients(peers: Arc<Peers>, access: Arc<Access>, shutdown: Arc<Shutdown>) {
-    if !peers.have_keeper() {
-        return;
-    }
-    let mut deliveries = JoinSet::new();
-    let take = |deposit: keeper::Deposit| {
-        let (peers, access) = (peers.clone(), access.clone());
-        deliveries.spawn(async move {
-            peers
-                .deliver(
-                    access.endpoint_at(deposit.client.local_addr()?)?,
-                    Arrival::Kept(deposit),
-                )
-                .await
-        });
-    };
-    let collected = keeper::collect(&peers.network.keeper_socket, &shutdown.cluster, take).await;
-    if let Some(error) = deliveries
-        .join_all()
-        .await
-        .into_iter()
-        .chain([collected])
-        .find_map(Result::err)
-    {
-        tracing::warn!(%error, "proxy.start: some clients of the previous proxy are lost");
-    }
 }
 
 fn sample(protocol: Protocol, pooled_sessions: &Sessions, peers: &Peers, balancers: &Balancers, scrape: &mut Scrape) {

@@ -1,4 +1,4 @@
-//! Collects the clients that an earlier proxy has left with the MariaDB servers of this host.
+//! Collects the clients that an earlier proxy has left with the keeper, or with the MariaDB servers of this host.
 
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;
@@ -13,8 +13,10 @@ use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use crate::access::Access;
+use crate::hosts::keeper;
 use crate::hosts::peers::{Arrival, Peers};
 use crate::mysql_file::MysqlFile;
+use crate::shutdown::Shutdown;
 
 /// Returns when the library in an instance's folder is ready, and whether it takes a shared file.
 pub(crate) async fn call_library(folder: &Path) -> io::Result<(UnixStream, bool)> {
@@ -24,7 +26,36 @@ pub(crate) async fn call_library(folder: &Path) -> io::Result<(UnixStream, bool)
     Ok((line, version == VERSION))
 }
 
-pub(crate) async fn collect(instances: PathBuf, peers: Arc<Peers>, access: Arc<Access>) {
+/// Goes on with the clients that the previous proxy has left with the keeper.
+pub(crate) async fn collect_from_keeper(peers: Arc<Peers>, access: Arc<Access>, shutdown: Arc<Shutdown>) {
+    if !peers.have_keeper() {
+        return;
+    }
+    let mut deliveries = JoinSet::new();
+    let take = |deposit: keeper::Deposit| {
+        let (peers, access) = (peers.clone(), access.clone());
+        deliveries.spawn(async move {
+            peers
+                .deliver(
+                    access.endpoint_at(deposit.client.local_addr()?)?,
+                    Arrival::Kept(deposit),
+                )
+                .await
+        });
+    };
+    let collected = keeper::collect(&peers.network.keeper_socket, &shutdown.cluster, take).await;
+    if let Some(error) = deliveries
+        .join_all()
+        .await
+        .into_iter()
+        .chain([collected])
+        .find_map(Result::err)
+    {
+        tracing::warn!(%error, "proxy.start: some clients of the previous proxy are lost");
+    }
+}
+
+pub(crate) async fn collect_from_servers(instances: PathBuf, peers: Arc<Peers>, access: Arc<Access>) {
     // A host without instances has no such folder.
     let folders = std::fs::read_dir(instances).into_iter().flatten().flatten();
     let mut tasks =

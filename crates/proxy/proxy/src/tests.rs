@@ -263,6 +263,8 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     let (stop, stopping) = watch::channel(false);
     let instances = Instances::new("remembered-instances");
     let config = super::ProxyConfig {
+        connection_ids: Arc::default(),
+        leading_writer: None,
         access: Arc::default(),
         demand: Arc::default(),
         polling: crate::Polling::default(),

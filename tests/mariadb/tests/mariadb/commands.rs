@@ -32,7 +32,6 @@ fn commands_know_the_engine_and_refuse_what_it_lacks() -> Result<()> {
     for (command, said) in [
         (&["psql"][..], "`borealis sql`"),
         (&["up", "--engine", "postgresql"], "runs MariaDB, not PostgreSQL"),
-        (&["clients"], "SHOW PROCESSLIST"),
         (&["settings"], "mariadb.cnf"),
     ] {
         let refusal = error_of(cluster.borealis(command));

@@ -13,6 +13,7 @@ mod password_rotation;
 mod readers;
 mod referenced_files;
 mod replication;
+mod sessions;
 mod starts;
 mod time;
 mod writers;

@@ -28,7 +28,7 @@ fn file_position(source: &Address) -> Result<String> {
     ))
 }
 
-fn now(cluster: &Cluster) -> Result<String> {
+pub(crate) fn now(cluster: &Cluster) -> Result<String> {
     sql(cluster, "SELECT CONCAT(UTC_TIMESTAMP(6), 'Z')")
 }
 

@@ -64,6 +64,11 @@ pub const TESTS: &[Need] = &[
         package: "postgresql-15-pgaudit",
     },
     Need {
+        what: "PyMySQL, for the tests of MariaDB's sessions",
+        files: &["/usr/lib/python3/dist-packages/pymysql"],
+        package: "python3-pymysql",
+    },
+    Need {
         what: "a C++ compiler, for libFuzzer",
         files: &["/usr/bin/c++"],
         package: "g++",
@@ -233,12 +238,24 @@ pub const DRIVERS: &[Need] = &[
         files: &["/usr/share/java/postgresql.jar"],
         package: "libpostgresql-jdbc-java",
     },
-    Need {
-        what: "Java's compiler",
-        files: &["/usr/bin/javac"],
-        package: "default-jdk-headless",
-    },
+    JAVA,
 ];
+
+/// What the long test of MariaDB's drivers needs.
+pub const CONNECTOR_J: &[Need] = &[
+    Need {
+        what: "MariaDB Connector/J",
+        files: &["/usr/share/java/mariadb-java-client.jar"],
+        package: "libmariadb-java",
+    },
+    JAVA,
+];
+
+const JAVA: Need = Need {
+    what: "Java's compiler",
+    files: &["/usr/bin/javac"],
+    package: "default-jdk-headless",
+};
 
 /// What `extensions` needs beside: extensions that are packages of their own.
 pub const EXTENSIONS: &[Need] = &[

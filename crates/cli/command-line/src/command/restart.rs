@@ -10,8 +10,8 @@ use crate::session::Session;
 /// The help of `restart`.
 pub const RESTART_HELP: &str = "\
 Invalid settings are refused before anything stops. The writer restarts first and keeps its role and its unlogged tables; the
-readers follow one at a time. Running transactions get 3 seconds to finish. PostgreSQL clients of the endpoints stay connected;
-MariaDB clients have to reconnect.
+readers follow one at a time. Running transactions get 3 seconds to finish. Clients of the endpoints stay connected unless
+their sessions are pinned.
 
 Examples:
   borealis restart            every instance, for example after ALTER SYSTEM SET max_connections

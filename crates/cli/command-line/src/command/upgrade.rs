@@ -11,7 +11,7 @@ use crate::session::Session;
 pub const HELP: &str = "\
 First install the new version of Borealis, or a minor release of the engine, on every host. Then run this command on one host,
 with the new program. It restarts outdated daemons one at a time: the control plane, the storage nodes, the readers, the writer
-(by a planned failover if there is a reader) and the proxies. PostgreSQL clients stay connected; MariaDB clients must reconnect.
+(by a planned failover if there is a reader) and the proxies. Clients stay connected unless their sessions are pinned.
 
 The first failure stops the upgrade and restores the previous version of Borealis. If the command is interrupted, run it again.
 

@@ -3,7 +3,7 @@
 use std::ffi::{CStr, c_int};
 use std::io;
 
-use crate::symbols::find;
+use crate::symbols::try_find;
 
 /// The size of a memory page on x86-64.
 const PAGE_BYTES: usize = 4 << 10;
@@ -19,7 +19,7 @@ const METHODS_MAX: usize = 256;
 pub(super) unsafe fn replace_function(name: &CStr, ours: *const ()) -> io::Result<()> {
     let jump = [&JUMP[..], &ours.addr().to_ne_bytes()].concat();
     // SAFETY: see above.
-    unsafe { overwrite(find(name), &jump, libc::PROT_READ | libc::PROT_EXEC) }
+    unsafe { overwrite(try_find(name)?, &jump, libc::PROT_READ | libc::PROT_EXEC) }
 }
 
 /// Makes a function jump to `ours`, and returns a function that does what the original did. After an error the original is unchanged.
@@ -27,7 +27,7 @@ pub(super) unsafe fn replace_function(name: &CStr, ours: *const ()) -> io::Resul
 /// # Safety
 /// The process must have one thread, and `F` must be the type of a pointer to the function.
 pub(crate) unsafe fn wrap_function<F: Copy>(name: &CStr, ours: F) -> io::Result<F> {
-    let start = find::<[u8; 32]>(name);
+    let start = try_find::<[u8; 32]>(name)?;
     // SAFETY: see above. The function lies amid readable code, no jump leads into a prologue, and the new mapping is never removed.
     unsafe {
         let code = start.read();
@@ -73,7 +73,7 @@ fn prologue(code: &[u8]) -> Option<&[u8]> {
 /// # Safety
 /// The process must have one thread, and `ours` the method's type.
 pub(crate) unsafe fn replace_method(table: &CStr, stock: *const (), ours: *const ()) -> io::Result<()> {
-    let first = find::<*const ()>(table);
+    let first = try_find::<*const ()>(table)?;
     // SAFETY: see above. The table lies amid data that the loader has made read-only.
     unsafe {
         let slot = (0..METHODS_MAX)

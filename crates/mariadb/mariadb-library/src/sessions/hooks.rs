@@ -15,7 +15,7 @@ use super::client::Client;
 use super::openssl::Evp;
 use super::server::{self, ASSIGNED, FINGERPRINT, Text};
 use crate::restrictions::patches::{replace_method, wrap_function};
-use crate::symbols::{find, function};
+use crate::symbols::{function, try_find};
 use crate::{audit, calls};
 
 /// `SHOW_OPT_GLOBAL`.
@@ -51,66 +51,80 @@ struct Table {
 type NextId = unsafe extern "C" fn() -> u64;
 type Assign = unsafe extern "C" fn(*const Variable, Opaque, *const Assignment) -> bool;
 type LockTable = unsafe extern "C" fn(*const Table, Opaque, c_int) -> c_int;
+type SetNames = unsafe extern "C" fn(Opaque, Opaque) -> c_int;
+type PackageVariables = unsafe extern "C" fn(Opaque, Opaque) -> Opaque;
+type PreviousValue = unsafe extern "C" fn(Opaque) -> i64;
 
-struct Stock {
-    next_id: NextId,
-    assign: Assign,
-    lock_table: LockTable,
-    set_names: unsafe extern "C" fn(Opaque, Opaque) -> c_int,
-    package_variables: unsafe extern "C" fn(Opaque, Opaque) -> Opaque,
-    previous_value: unsafe extern "C" fn(Opaque) -> i64,
-}
+/// A function of the server that one of this module stands in for.
+struct Stock<F>(OnceLock<F>);
 
-static STOCK: OnceLock<Stock> = OnceLock::new();
+static NEXT_ID: Stock<NextId> = Stock(OnceLock::new());
+static ASSIGN: Stock<Assign> = Stock(OnceLock::new());
+static LOCK_TABLE: Stock<LockTable> = Stock(OnceLock::new());
+static SET_NAMES: Stock<SetNames> = Stock(OnceLock::new());
+static PACKAGE_VARIABLES: Stock<PackageVariables> = Stock(OnceLock::new());
+static PREVIOUS_VALUE: Stock<PreviousValue> = Stock(OnceLock::new());
 
 thread_local! {
     /// The ID for the connection that this thread has just accepted.
     pub(crate) static NEXT_CONNECTION_ID: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
-/// Must run before MariaDB's `main`.
+/// Must run before MariaDB's `main`. After a failure no client has a session, and the hooks only pass their calls on.
 pub(crate) fn install() {
-    server::install();
-    STOCK.get_or_init(|| {
-        wrap_all().unwrap_or_else(|error| calls::end(format_args!("sessions cannot be followed: {error}")))
-    });
-}
-
-fn wrap_all() -> io::Result<Stock> {
-    // SAFETY: the process has one thread, and each replacement has the type of its original.
-    unsafe {
-        Ok(Stock {
-            next_id: wrap_function(c"_Z14next_thread_idv", next_id as NextId)?,
-            assign: wrap_function(c"_ZN7sys_var6updateEP3THDP7set_var", assign as Assign)?,
-            lock_table: wrap_function(c"_ZN7handler16ha_external_lockEP3THDi", lock_table as LockTable)?,
-            set_names: wrap_method(
-                c"_ZTV24set_var_collation_client",
-                c"_ZN24set_var_collation_client6updateEP3THD",
-                set_names as _,
-            )?,
-            package_variables: wrap_method(
-                c"_ZTV32Sp_rcontext_handler_package_body",
-                c"_ZNK32Sp_rcontext_handler_package_body12get_rcontextEP11sp_rcontext",
-                package_variables as _,
-            )?,
-            previous_value: wrap_method(
-                c"_ZTV17Item_func_lastval",
-                c"_ZN17Item_func_lastval7val_intEv",
-                previous_value as _,
-            )?,
-        })
+    if let Err(error) = wrap_all().and_then(|()| server::install()) {
+        calls::complain(format_args!("clients will not survive this server: {error}"));
     }
 }
 
-/// # Safety
-/// As for [`replace_method`]. `F` must be the type of a pointer to the method.
-unsafe fn wrap_method<F: Copy>(table: &CStr, name: &CStr, ours: *const ()) -> io::Result<F> {
-    // SAFETY: see above.
-    unsafe { replace_method(table, find::<()>(name), ours).map(|()| function(name)) }
+fn wrap_all() -> io::Result<()> {
+    // SAFETY: the process has one thread, and each replacement has the type of its original.
+    unsafe {
+        NEXT_ID.wrap(c"_Z14next_thread_idv", next_id)?;
+        ASSIGN.wrap(c"_ZN7sys_var6updateEP3THDP7set_var", assign)?;
+        LOCK_TABLE.wrap(c"_ZN7handler16ha_external_lockEP3THDi", lock_table)?;
+        SET_NAMES.wrap_method(
+            c"_ZTV24set_var_collation_client",
+            c"_ZN24set_var_collation_client6updateEP3THD",
+            set_names,
+        )?;
+        PACKAGE_VARIABLES.wrap_method(
+            c"_ZTV32Sp_rcontext_handler_package_body",
+            c"_ZNK32Sp_rcontext_handler_package_body12get_rcontextEP11sp_rcontext",
+            package_variables,
+        )?;
+        PREVIOUS_VALUE.wrap_method(
+            c"_ZTV17Item_func_lastval",
+            c"_ZN17Item_func_lastval7val_intEv",
+            previous_value,
+        )
+    }
 }
 
-fn stock() -> &'static Stock {
-    STOCK.get().expect("set before MariaDB runs")
+impl<F: Copy> Stock<F> {
+    /// # Safety
+    /// As for [`wrap_function`].
+    unsafe fn wrap(&self, name: &CStr, ours: F) -> io::Result<()> {
+        // SAFETY: see above.
+        let stock = unsafe { wrap_function(name, ours)? };
+        self.0.get_or_init(|| stock);
+        Ok(())
+    }
+
+    /// # Safety
+    /// As for [`replace_method`]. `F` must be the type of a pointer to the method.
+    unsafe fn wrap_method(&self, table: &CStr, name: &CStr, ours: F) -> io::Result<()> {
+        let stock = try_find::<()>(name)?;
+        // SAFETY: see above.
+        unsafe {
+            self.0.get_or_init(|| std::mem::transmute_copy(&stock));
+            replace_method(table, stock, std::mem::transmute_copy(&ours))
+        }
+    }
+
+    fn get(&self) -> F {
+        *self.0.get().expect("set before MariaDB runs")
+    }
 }
 
 fn with_session<R>(action: impl FnOnce(&mut Session<SocketChannel>) -> R) -> Option<R> {
@@ -124,6 +138,9 @@ pub(crate) fn is_resuming() -> bool {
 
 /// Decides a login whose account has this method and stored hash. A resumed session needs only the same ones as before.
 pub(crate) fn admits(method: &str, stored_hash: &[u8], is_authenticated: bool) -> bool {
+    if Client::own().is_none() {
+        return is_authenticated;
+    }
     let fingerprint = Evp::hmac(Suite::Aes128Gcm, method.as_bytes(), stored_hash);
     let is_unchanged = with_session(|session| Some(session.resumed_account()?.fingerprint == fingerprint)).flatten();
     if is_unchanged.is_some() {
@@ -138,7 +155,7 @@ unsafe extern "C" fn next_id() -> u64 {
     // SAFETY: the function takes its own lock.
     NEXT_CONNECTION_ID
         .take()
-        .map_or_else(|| unsafe { (stock().next_id)() }, u64::from)
+        .map_or_else(|| unsafe { NEXT_ID.get()() }, u64::from)
 }
 
 fn note_assigned(name: &[u8]) {
@@ -155,14 +172,14 @@ unsafe extern "C" fn assign(variable: *const Variable, session: Opaque, assignme
         if (*assignment).scope != GLOBAL_SCOPE {
             note_assigned((*variable).name.bytes());
         }
-        (stock().assign)(variable, session, assignment)
+        ASSIGN.get()(variable, session, assignment)
     }
 }
 
 unsafe extern "C" fn set_names(assignment: Opaque, session: Opaque) -> c_int {
     note_assigned(b"character_set_client");
     // SAFETY: the arguments are the caller's.
-    unsafe { (stock().set_names)(assignment, session) }
+    unsafe { SET_NAMES.get()(assignment, session) }
 }
 
 /// A statement locks its tables, and those of its triggers and functions, before it changes any.
@@ -172,21 +189,21 @@ unsafe extern "C" fn lock_table(table: *const Table, session: Opaque, kind: c_in
         if kind == libc::F_WRLCK {
             with_session(|session| session.note_write((*table).flags & NO_TRANSACTIONS == 0));
         }
-        (stock().lock_table)(table, session, kind)
+        LOCK_TABLE.get()(table, session, kind)
     }
 }
 
 unsafe extern "C" fn package_variables(handler: Opaque, context: Opaque) -> Opaque {
     with_session(|session| session.pin(PinReason::Package));
     // SAFETY: the arguments are the caller's.
-    unsafe { (stock().package_variables)(handler, context) }
+    unsafe { PACKAGE_VARIABLES.get()(handler, context) }
 }
 
 /// `PREVIOUS VALUE FOR` would return `NULL`, as a zero, for a sequence that the session has used on another server.
 unsafe extern "C" fn previous_value(item: Opaque) -> i64 {
     // SAFETY: the argument is the caller's. `my_message` has this type in my_sys.h.
     unsafe {
-        let value = (stock().previous_value)(item);
+        let value = PREVIOUS_VALUE.get()(item);
         if value == 0 && with_session(|session| session.has_lost_sequence_values()) == Some(true) {
             let text = c"borealis: the previous value of the sequence was lost with the previous server";
             function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(c"my_message")(

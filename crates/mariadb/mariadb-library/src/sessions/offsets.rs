@@ -5,7 +5,7 @@
 use std::ffi::{CStr, c_void};
 use std::ptr::null_mut;
 
-use crate::symbols::{find, function};
+use crate::symbols::{try_find, try_function};
 
 /// More than a `THD` has.
 const PROBE_WORDS: usize = 16 << 10;
@@ -37,8 +37,12 @@ impl Offsets {
         // SAFETY: the symbols have these types. The getters read one field of the current session, and not their item. Without session
         // tracking the setter writes one field. The search stays before that field, so it stays in the session.
         unsafe {
-            let set_current = function::<unsafe extern "C" fn(Thd)>(c"_Z15set_current_thdP3THD");
-            let get = |name: &CStr| function::<unsafe extern "C" fn(*mut c_void) -> u64>(name)(null_mut());
+            let set_current = try_function::<unsafe extern "C" fn(Thd)>(c"_Z15set_current_thdP3THD").ok()?;
+            let get = |name: &CStr| {
+                Some(try_function::<unsafe extern "C" fn(*mut c_void) -> u64>(name).ok()?(
+                    null_mut(),
+                ))
+            };
             set_current(probe.as_mut_ptr());
             let [found_rows, row_count] = [
                 c"_ZN20Item_func_found_rows7val_intEv",
@@ -49,16 +53,16 @@ impl Offsets {
             let insert_id = last_insert_id(probe.as_mut_ptr());
 
             probe.fill(0);
-            function::<unsafe extern "C" fn(Thd, &[u64; 2])>(c"_ZN3THD20set_last_commit_gtidER8rpl_gtid")(
+            try_function::<unsafe extern "C" fn(Thd, &[u64; 2])>(c"_ZN3THD20set_last_commit_gtidER8rpl_gtid").ok()?(
                 probe.as_mut_ptr(),
                 &[MARK, 0],
             );
             let gtid = probe.iter().position(|word| *word == MARK)?;
 
             // A `Statement_map` begins with its table by ID and its table by name.
-            function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapC1Ev")(probe.as_mut_ptr());
+            try_function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapC1Ev").ok()?(probe.as_mut_ptr());
             let name_function = probe[HASH_WORDS + KEY_FUNCTION];
-            function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapD1Ev")(probe.as_mut_ptr());
+            try_function::<unsafe extern "C" fn(Thd)>(c"_ZN13Statement_mapD1Ev").ok()?(probe.as_mut_ptr());
 
             let index = |word: u64| Some(word.checked_sub(MARK)? as usize).filter(|index| *index < gtid);
             let table = |key_function: u64| {
@@ -67,9 +71,15 @@ impl Offsets {
                 (found.len() == 1).then(|| found[0] - KEY_FUNCTION + RECORDS)
             };
             Some(Offsets {
-                results: [index(insert_id)?, index(found_rows)?, index(row_count)?, gtid, gtid + 1],
-                user_variables: table(find::<()>(c"get_var_key").addr() as u64)?,
-                sequences: table(find::<()>(c"get_sequence_last_key").addr() as u64)?,
+                results: [
+                    index(insert_id)?,
+                    index(found_rows?)?,
+                    index(row_count?)?,
+                    gtid,
+                    gtid + 1,
+                ],
+                user_variables: table(try_find::<()>(c"get_var_key").ok()?.addr() as u64)?,
+                sequences: table(try_find::<()>(c"get_sequence_last_key").ok()?.addr() as u64)?,
                 named_statements: table(name_function)?,
             })
         }

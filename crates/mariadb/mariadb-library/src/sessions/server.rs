@@ -4,8 +4,9 @@
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_ulong, c_void};
+use std::io;
 use std::ptr::null_mut;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
 
 use mariadb_session::{Account, Facts, PinReason, Results, Server};
@@ -14,7 +15,7 @@ use super::offsets::{Offsets, Thd};
 use crate::calls;
 use crate::instance::instance;
 use crate::plugins::bytes;
-use crate::symbols::{find, function};
+use crate::symbols::{try_find, try_function};
 
 /// `SHOW_OPT_SESSION`.
 const SESSION_SCOPE: c_int = 1;
@@ -58,6 +59,7 @@ struct Xid {
 }
 
 struct Symbols {
+    thread_handling: &'static AtomicU64,
     is_shutting_down: &'static AtomicBool,
     current: extern "C" fn() -> Thd,
     kill_level: unsafe extern "C" fn(Thd) -> c_int,
@@ -77,29 +79,7 @@ struct Symbols {
     free: unsafe extern "C" fn(*mut u8),
 }
 
-// SAFETY: the symbols have these types.
-static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| unsafe {
-    Symbols {
-        is_shutting_down: AtomicBool::from_ptr(find(c"abort_loop")),
-        current: function(c"_current_thd"),
-        kill_level: function(c"thd_kill_level"),
-        database: function(c"thd_current_db"),
-        account_user: function(c"thd_priv_user"),
-        account_host: function(c"thd_priv_host"),
-        options: function(c"thd_test_options"),
-        isolation: function(c"thd_tx_isolation"),
-        is_read_only: function(c"thd_tx_is_read_only"),
-        xid: function(c"thd_get_xid"),
-        has_temporary_tables: function(c"_ZN3THD24has_thd_temporary_tablesEv"),
-        locks: function(c"thd_mdl_context"),
-        has_explicit_locks: function(c"_ZN11MDL_context18has_explicit_locksEv"),
-        find_variable: function(c"_Z12find_sys_varP3THDPKcmb"),
-        value: function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string"),
-        text: function(c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mysql_const_lex_string"),
-        free: function(c"my_free"),
-    }
-});
-
+static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
 /// The variables that are read after each request. They exist only once MariaDB has started.
 static VARIABLES: LazyLock<[Variable; 4]> =
     LazyLock::new(|| ["in_transaction", "warning_count", "tx_isolation", "tx_read_only"].map(built_in));
@@ -121,33 +101,60 @@ impl Text {
     }
 }
 
-/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
-pub(super) fn install() {
-    LazyLock::force(&SYMBOLS);
+/// Looks up the server's symbols.
+pub(super) fn install() -> io::Result<()> {
+    // SAFETY: the symbols have these types.
+    let symbols = unsafe {
+        Symbols {
+            thread_handling: AtomicU64::from_ptr(try_find(c"thread_handling")?),
+            is_shutting_down: AtomicBool::from_ptr(try_find(c"abort_loop")?),
+            current: try_function(c"_current_thd")?,
+            kill_level: try_function(c"thd_kill_level")?,
+            database: try_function(c"thd_current_db")?,
+            account_user: try_function(c"thd_priv_user")?,
+            account_host: try_function(c"thd_priv_host")?,
+            options: try_function(c"thd_test_options")?,
+            isolation: try_function(c"thd_tx_isolation")?,
+            is_read_only: try_function(c"thd_tx_is_read_only")?,
+            xid: try_function(c"thd_get_xid")?,
+            has_temporary_tables: try_function(c"_ZN3THD24has_thd_temporary_tablesEv")?,
+            locks: try_function(c"thd_mdl_context")?,
+            has_explicit_locks: try_function(c"_ZN11MDL_context18has_explicit_locksEv")?,
+            find_variable: try_function(c"_Z12find_sys_varP3THDPKcmb")?,
+            value: try_function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
+            text: try_function(c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
+            free: try_function(c"my_free")?,
+        }
+    };
+    SYMBOLS.get_or_init(|| symbols);
+    Ok(())
 }
 
-/// Whether each connection has a thread. A thread pool would wait on a socket whose input the session has already read.
+fn symbols() -> &'static Symbols {
+    SYMBOLS.get().expect("without them the proxy sends no shared file")
+}
+
+/// Sessions need the symbols, and a thread for each connection. A thread pool would wait on a socket whose input was read ahead.
 pub(crate) fn are_supported() -> bool {
-    if !instance().is_some_and(|instance| instance.setup.folder.join("../../keep-sessions").exists()) {
-        return false;
-    }
-    // SAFETY: the symbol has this type in mysqld.h, and is constant. `SCHEDULER_ONE_THREAD_PER_CONNECTION` is zero.
-    unsafe { *find::<c_ulong>(c"thread_handling") == 0 }
+    // `SCHEDULER_ONE_THREAD_PER_CONNECTION` is zero.
+    SYMBOLS
+        .get()
+        .is_some_and(|symbols| symbols.thread_handling.load(Ordering::Relaxed) == 0)
 }
 
 pub(super) fn is_shutting_down() -> bool {
-    SYMBOLS.is_shutting_down.load(Ordering::Relaxed)
+    symbols().is_shutting_down.load(Ordering::Relaxed)
 }
 
 /// Whether a shutdown has killed this thread's session.
 pub(super) fn is_stopping() -> bool {
     // SAFETY: the function takes null for the current session, and accepts a thread without one.
-    is_shutting_down() && unsafe { (SYMBOLS.kill_level)(null_mut()) } != 0
+    is_shutting_down() && unsafe { (symbols().kill_level)(null_mut()) } != 0
 }
 
 fn variable(name: &str) -> Option<Variable> {
     // SAFETY: the length is not zero, which would mean a C string. The last argument suppresses the error for an unknown name.
-    let find = || unsafe { (SYMBOLS.find_variable)((SYMBOLS.current)(), name.as_ptr(), name.len(), true) };
+    let find = || unsafe { (symbols().find_variable)((symbols().current)(), name.as_ptr(), name.len(), true) };
     (!name.is_empty()).then(find).filter(|variable| *variable != 0)
 }
 
@@ -159,12 +166,12 @@ fn built_in(name: &str) -> Variable {
 /// `T` must be the type that the variable shows. It must not belong to a plugin, because then it needs a lock.
 unsafe fn value<T>(variable: Variable, session: Thd) -> *const T {
     // SAFETY: see above.
-    unsafe { (SYMBOLS.value)(variable, session, SESSION_SCOPE, &Text::NONE).cast() }
+    unsafe { (symbols().value)(variable, session, SESSION_SCOPE, &Text::NONE).cast() }
 }
 
 /// This thread's session. MariaDB has one whenever it reads from a client or writes to it.
 fn session() -> Thd {
-    let session = (SYMBOLS.current)();
+    let session = (symbols().current)();
     assert!(!session.is_null());
     session
 }
@@ -201,8 +208,8 @@ impl Server for Current {
         // Without an account no session begins or is restored, so the other methods have the offsets.
         offsets()?;
         // SAFETY: both functions return a C string of this thread's session.
-        let parts =
-            [SYMBOLS.account_user, SYMBOLS.account_host].map(|part| unsafe { CStr::from_ptr(part(session(), &mut 0)) });
+        let parts = [symbols().account_user, symbols().account_host]
+            .map(|part| unsafe { CStr::from_ptr(part(session(), &mut 0)) });
         Some(Account {
             name: parts.map(CStr::to_bytes).join(&b'@'),
             fingerprint: FINGERPRINT.with_borrow(Clone::clone)?,
@@ -211,22 +218,22 @@ impl Server for Current {
 
     fn database(&self) -> &[u8] {
         // SAFETY: only this thread changes it, and not during a call of the library.
-        unsafe { (*(SYMBOLS.database)(session())).bytes() }
+        unsafe { (*(symbols().database)(session())).bytes() }
     }
 
     fn role(&self) -> &[u8] {
         // SAFETY: as for the database.
-        unsafe { CStr::from_ptr((SYMBOLS.account_host)(session(), &mut 0).add(HOST_BYTES)).to_bytes() }
+        unsafe { CStr::from_ptr((symbols().account_host)(session(), &mut 0).add(HOST_BYTES)).to_bytes() }
     }
 
     fn setting(&self, name: &str) -> Option<Vec<u8>> {
         // SAFETY: zeros are an empty string, to which the function gives a character set and a copy of the value.
         unsafe {
             let mut buffer: Buffer = std::mem::zeroed();
-            let text = (SYMBOLS.text)(variable(name)?, &raw mut buffer, session(), SESSION_SCOPE, &Text::NONE);
+            let text = (symbols().text)(variable(name)?, &raw mut buffer, session(), SESSION_SCOPE, &Text::NONE);
             let text = text.as_ref().map(|text| bytes(text.start, text.length).to_vec());
             if buffer.is_allocated {
-                (SYMBOLS.free)(buffer.start);
+                (symbols().free)(buffer.start);
             }
             text
         }
@@ -242,13 +249,16 @@ impl Server for Current {
         // SAFETY: the session is this thread's, the variables have these types, and the offsets lie in it.
         unsafe {
             let is_in_transaction = *value::<u64>(in_transaction, session) != 0;
-            let (level, is_read_only) = ((SYMBOLS.isolation)(session) as u8, (SYMBOLS.is_read_only)(session) != 0);
+            let (level, is_read_only) = (
+                (symbols().isolation)(session) as u8,
+                (symbols().is_read_only)(session) != 0,
+            );
             let has_usual_level =
                 ISOLATION_LEVELS.get(usize::from(level)) == Some(&CStr::from_ptr(value(isolation, session)));
             let has_usual_access = is_read_only == (*value::<u8>(read_only, session) != 0);
             Facts {
                 is_in_transaction,
-                autocommits: (SYMBOLS.options)(session, NOT_AUTOCOMMIT) == 0,
+                autocommits: (symbols().options)(session, NOT_AUTOCOMMIT) == 0,
                 next_isolation: (!is_in_transaction && !has_usual_level).then_some(level),
                 is_next_read_only: (!is_in_transaction && !has_usual_access).then_some(is_read_only),
                 has_warnings: *value::<u64>(warning_count, session) != 0,
@@ -263,14 +273,17 @@ impl Server for Current {
         // SAFETY: the session is this thread's, and the offsets lie in it.
         let conditions = unsafe {
             let mut xid: Xid = std::mem::zeroed();
-            (SYMBOLS.xid)(session, &mut xid);
+            (symbols().xid)(session, &mut xid);
             [
                 (
                     PinReason::Xa,
                     xid.format != -1 && !INTERNAL_XIDS.iter().any(|prefix| xid.data.starts_with(prefix)),
                 ),
-                (PinReason::Lock, (SYMBOLS.has_explicit_locks)((SYMBOLS.locks)(session))),
-                (PinReason::TemporaryTable, (SYMBOLS.has_temporary_tables)(session)),
+                (
+                    PinReason::Lock,
+                    (symbols().has_explicit_locks)((symbols().locks)(session)),
+                ),
+                (PinReason::TemporaryTable, (symbols().has_temporary_tables)(session)),
                 (PinReason::UserVariable, *session.add(offsets.user_variables) != 0),
                 (PinReason::NamedStatement, *session.add(offsets.named_statements) != 0),
             ]
