@@ -123,6 +123,9 @@ fn take_clients(lines: &UnixListener, port: SocketAddr) {
 
 /// Returns when MariaDB has the client.
 fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
+    if sessions::is_shutting_down() {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
     line.write_all(&[if sessions::are_supported() { VERSION } else { 0 }])?;
     let mut kind = [0];
     let mut files = file_passing::receive(&line, &mut kind)?.1.into_iter();

@@ -15,7 +15,7 @@ pub const HELP: &str = "\
 Connections are pooled when there are more clients than backends. A pinned session keeps its backend, and is closed if that
 backend ends. Clients that use a TLS version before 1.3, or an instance's own port, appear only in pg_stat_activity.
 
-MariaDB's sessions are not pooled, and show their connection ID as the pid.";
+MariaDB's sessions are not pooled, and show their connection ID as the backend.";
 
 const TERMINATE_HELP: &str = "\
 Each session receives error 57P01, as after pg_terminate_backend, and its open transaction is rolled back. The exit code is 1 if

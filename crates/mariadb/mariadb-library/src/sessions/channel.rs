@@ -23,7 +23,7 @@ use crate::calls::{self, checked};
 use crate::read_lease;
 
 /// How often a wait that nothing would wake looks for a shutdown.
-pub(super) const SLICE_MS: c_int = 20;
+pub(super) const SLICE_MS: c_int = 100;
 
 const _: () = assert!(size_of::<mmsghdr>() == TRANSFER_BYTES && std::mem::offset_of!(mmsghdr, msg_len) == COUNT_AT);
 

@@ -142,8 +142,10 @@ pub(crate) fn are_supported() -> bool {
         .is_some_and(|symbols| symbols.thread_handling.load(Ordering::Relaxed) == 0)
 }
 
-pub(super) fn is_shutting_down() -> bool {
-    symbols().is_shutting_down.load(Ordering::Relaxed)
+pub(crate) fn is_shutting_down() -> bool {
+    SYMBOLS
+        .get()
+        .is_some_and(|symbols| symbols.is_shutting_down.load(Ordering::Relaxed))
 }
 
 /// Whether a shutdown has killed this thread's session.
