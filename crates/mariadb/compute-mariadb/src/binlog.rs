@@ -32,6 +32,7 @@ const CONTEXT: [u8; 3] = [5, 13, 14];
 const GTID_FLAGS_AT: usize = HEADER_BYTES + 12;
 /// The group ends with its first statement.
 const STANDALONE: u8 = 1;
+const DDL: u8 = 32;
 /// The statements that a row-based transaction can contain besides its end.
 const IN_TRANSACTION: [&str; 6] = ["begin", "savepoint ", "rollback to ", "xa ", "create ", "drop "];
 /// What can follow the word `DEFAULT` in an `ALTER` whose result is the same on every server, besides a number.
@@ -85,6 +86,15 @@ struct OpenGroup {
 }
 
 impl Event {
+    /// Whether it begins a group that a replica might apply twice without an error.
+    pub(crate) fn begins_ddl(&self) -> bool {
+        self.0[KIND_AT] == GTID
+            && self
+                .0
+                .get(GTID_FLAGS_AT)
+                .is_some_and(|flags| flags & (STANDALONE | DDL) != 0)
+    }
+
     /// Its bytes for a stream that ends at `position`, which advances. `None` if the stream would exceed 4 GiB.
     pub(crate) fn append_at(self, position: &mut u32) -> Option<Vec<u8>> {
         let Event(mut bytes) = self;
@@ -256,6 +266,10 @@ pub(crate) mod tests {
         .concat()
     }
 
+    pub(crate) fn ddl() -> Vec<u8> {
+        [gtid(STANDALONE), query("DROP TABLE t")].concat()
+    }
+
     fn gtid(flags: u8) -> Vec<u8> {
         event(GTID, &[flags; 13])
     }
@@ -266,12 +280,11 @@ pub(crate) mod tests {
 
     #[test]
     fn only_whole_groups_are_returned_however_the_bytes_arrive() {
-        let ddl = [gtid(STANDALONE), query("DROP TABLE t")].concat();
         let by_statement = [gtid(0), query("DELETE FROM t LIMIT 1"), query("COMMIT")].concat();
         let file = [
             beginning(),
             transaction(),
-            ddl,
+            ddl(),
             by_statement,
             event(26, b"incident"),
             transaction(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::{BINLOG_FILE_BYTES, BINLOG_RETENTION};
-use crate::settings::{Settings, plain_name};
+use crate::settings::{Settings, plain_options};
 
 /// The name that follows from the default `log_basename`.
 const DEFAULT_NAME: &str = "mariadb-bin";
@@ -35,12 +35,7 @@ pub(crate) struct BinlogSettings {
 impl BinlogSettings {
     /// The error names a setting that rules readers out.
     pub(crate) fn of(settings: &Settings) -> Result<BinlogSettings, String> {
-        let mut values = BTreeMap::new();
-        for option in settings.options.lines().filter_map(|line| line.strip_prefix("--")) {
-            let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
-            let (name, is_off) = plain_name(spelled);
-            values.insert(name, if is_off { "off" } else { value }.to_ascii_lowercase());
-        }
+        let values = BTreeMap::from_iter(plain_options(&settings.options));
         let disabled = settings.binlog_name.is_none().then_some(("log_bin", &[][..]));
         for (name, allowed) in REQUIRED.into_iter().chain(disabled) {
             if let Some(value) = values.get(name).filter(|value| !allowed.contains(&value.as_str())) {

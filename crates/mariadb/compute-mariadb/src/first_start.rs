@@ -154,7 +154,7 @@ impl ReplicationReset {
             }
             notices.push(format!(
                 "the binlog was reset and begins with {}: a replica with an earlier position stops with error 1236\n\
-                 hint:  reload each replica from a new dump",
+                 hint:  reload each replica from a new dump; the cluster's own readers need nothing",
                 binlog.file(1)
             ));
         }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use mariadb_messages::galera::is_fixed_setting;
 
-use crate::settings::{FILE, Settings, plain_name};
+use crate::settings::{FILE, Settings, plain_options};
 
 /// Refuses the settings with which the writers would differ, or that they would ignore.
 pub fn check_settings(settings: &Settings) -> Result<(), String> {
-    let last = BTreeMap::from_iter(options(settings));
+    let last = BTreeMap::from_iter(plain_options(&settings.options));
     for (name, value) in &last {
         let reason = match (name.as_str(), value.as_str()) {
             ("log_bin" | "event_scheduler", "off") | ("event_scheduler", "0" | "disabled") | ("init_file", "") => {
@@ -28,17 +28,4 @@ pub fn check_settings(settings: &Settings) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-/// The name and the value of each option, in lower case.
-pub(crate) fn options(settings: &Settings) -> impl Iterator<Item = (String, String)> {
-    settings
-        .options
-        .lines()
-        .filter_map(|line| line.strip_prefix("--"))
-        .map(|option| {
-            let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
-            let (name, is_off) = plain_name(spelled);
-            (name, if is_off { "off" } else { value }.to_ascii_lowercase())
-        })
 }

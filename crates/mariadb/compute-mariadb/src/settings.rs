@@ -122,6 +122,15 @@ pub(crate) fn plain_name(spelled: &str) -> (String, bool) {
     }
 }
 
+/// The plain name and the value of each line `--name[=value]`, in lower case. A switch without a value is `on` or `off`.
+pub(crate) fn plain_options(lines: &str) -> impl Iterator<Item = (String, String)> {
+    lines.lines().filter_map(|line| line.strip_prefix("--")).map(|option| {
+        let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
+        let (name, is_off) = plain_name(spelled);
+        (name, if is_off { "off" } else { value }.to_ascii_lowercase())
+    })
+}
+
 /// Why a person cannot set this.
 pub fn refusal(spelled: &str) -> Option<&'static str> {
     let (name, _) = plain_name(spelled);

@@ -10,9 +10,8 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
-use crate::galera_settings::options;
 use crate::local::{TEMPORARY, make_file};
-use crate::settings::Settings;
+use crate::settings::{Settings, plain_options};
 
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 
@@ -128,7 +127,7 @@ impl Start {
         let home = format!("../{TEMPORARY}");
         let [own, transfer] =
             [self.address.port, self.address.transfer_port].map(|port| SocketAddr::new(self.address.host, port));
-        let is_unset = |(name, _): &&(&str, u8)| options(settings).all(|(set, _)| set != *name);
+        let is_unset = |(name, _): &&(&str, u8)| plain_options(&settings.options).all(|(set, _)| set != *name);
         command
             .args(ARGUMENTS)
             .args(DEFAULTS.iter().filter(is_unset).map(|(name, value)| format!("--{name}={value}")))

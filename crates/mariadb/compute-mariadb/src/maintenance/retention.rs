@@ -5,7 +5,7 @@
 use mariadb_messages::maintenance::RETENTION_VIEW;
 
 use crate::config::BINLOG_RETENTION;
-use crate::settings::{plain_name, size};
+use crate::settings::{plain_options, size};
 
 /// A statement that runs another one if a period was ever set. That one gets an expression for the hours, which may be null.
 pub(super) fn if_stored(statement: impl FnOnce(&str) -> String) -> String {
@@ -25,24 +25,18 @@ pub(super) fn application(seconds: &str) -> String {
 
 /// The expiry that these lines `--name[=value]` set.
 pub(super) fn configured_seconds(options: &str) -> u64 {
-    let seconds = |line: &str| {
-        let (name, value) = line.strip_prefix("--")?.split_once('=')?;
-        match plain_name(name).0.as_str() {
-            "binlog_expire_logs_seconds" => size(value),
-            "expire_logs_days" => Some((value.parse::<f64>().ok()? * 86_400.0) as u64),
-            _ => None,
-        }
+    let seconds = |(name, value): (String, String)| match name.as_str() {
+        "binlog_expire_logs_seconds" => size(&value),
+        "expire_logs_days" => Some((value.parse::<f64>().ok()? * 86_400.0) as u64),
+        _ => None,
     };
     // Without `log_bin` in the settings, a binlog exists only for the readers.
-    let mut names = options
-        .lines()
-        .filter_map(|line| line.strip_prefix("--")?.split('=').next());
-    let default = if names.any(|name| plain_name(name).0 == "log_bin") {
+    let default = if plain_options(options).any(|(name, _)| name == "log_bin") {
         0
     } else {
         BINLOG_RETENTION.as_secs()
     };
-    options.lines().rev().find_map(seconds).unwrap_or(default)
+    plain_options(options).filter_map(seconds).last().unwrap_or(default)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::binlog_state::{self, BinlogState};
 pub(crate) struct Follower {
     state: BinlogState,
     splitter: Splitter,
-    /// The non-atomic statements of this run up to this number began before the reader's position.
+    /// The non-atomic statements of this run up to this number began before the reader's position. It is 0 if all had ended.
     earlier_count: u64,
 }
 
@@ -21,7 +21,7 @@ impl Follower {
         Follower {
             state,
             splitter,
-            earlier_count: state.begun_count,
+            earlier_count: if state.open_count == 0 { 0 } else { state.begun_count },
         }
     }
 
@@ -43,7 +43,11 @@ impl Follower {
                     return Err("the binlog was not written in order".into());
                 }
                 for group in self.splitter.push(bytes).map_err(|error| error.to_string())? {
-                    events.extend(group?);
+                    let group = group?;
+                    if self.earlier_count != 0 && group.first().is_some_and(Event::begins_ddl) {
+                        return Err("DDL was running at the reader's start, and may have taken effect already".into());
+                    }
+                    events.extend(group);
                 }
             }
             VolumeRecord::Cut(binlog_state::FILE, _) => return Err("the writer has no binlog for readers".into()),
@@ -83,7 +87,7 @@ mod tests {
     use mariadb_messages::Statement::{Began, Ended, Unlogged};
 
     use super::*;
-    use crate::binlog::tests::{beginning, transaction};
+    use crate::binlog::tests::{beginning, ddl, transaction};
 
     fn write(follower: &mut Follower, file: FileId, at: usize, bytes: &[u8]) -> Result<usize, String> {
         let (page, mut events) = (file.fork().page(0), Vec::new());
@@ -109,6 +113,22 @@ mod tests {
             assert_eq!(write(&mut follower, file, 21, &[0]), Ok(0));
         }
         assert!(write(&mut follower, FileId::Plain(7), bytes.len(), &transaction()).is_err());
+    }
+
+    #[test]
+    fn no_ddl_is_applied_after_a_start_within_a_statement() {
+        for open_count in 0..=1 {
+            let (file, start) = (FileId::Plain(7), [beginning(), transaction()].concat());
+            let state = BinlogState {
+                binlog: Some(file),
+                begun_count: 3,
+                open_count,
+                ..BinlogState::default()
+            };
+            let mut follower = Follower::new(state, Splitter::default());
+            assert_eq!(write(&mut follower, file, 0, &start), Ok(4));
+            assert_eq!(write(&mut follower, file, start.len(), &ddl()).is_ok(), open_count == 0);
+        }
     }
 
     #[test]
