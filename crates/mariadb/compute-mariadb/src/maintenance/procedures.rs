@@ -133,11 +133,11 @@ fn show_configuration() -> Procedure {
     Procedure::new("show_configuration", "", &statements)
 }
 
-/// The caller's temporary tables would take the place of those with the same names.
+/// The caller's temporary tables would take the place of those with the same names. One with the log's own name makes the last step fail.
 fn rotate(log: &str) -> Procedure {
     let (next, backup) = (format!("{log}_next"), format!("{log}_backup"));
     let statements = [
-        format!("DROP TEMPORARY TABLE IF EXISTS {log}, {next}, {backup}"),
+        format!("DROP TEMPORARY TABLE IF EXISTS {next}, {backup}"),
         format!("CREATE OR REPLACE TABLE {next} LIKE {log}"),
         format!("DROP TABLE IF EXISTS {backup}"),
         format!("RENAME TABLE {log} TO {backup}, {next} TO {log}"),
