@@ -69,6 +69,9 @@ impl<R: Read> Splitter<R> {
             }
             match kind {
                 Kind::Space | Kind::Delimiter => {}
+                Kind::Comment if token.starts_with(b"--") && token.windows(3).any(|next| next == b"\r--") => {
+                    return Err(Problem::Format("a file whose lines end with a carriage return alone"));
+                }
                 Kind::Comment => self.note_comment(&excerpt(token))?,
                 _ if self.rest().starts_with(BYTE_ORDER_MARK) => bytes = BYTE_ORDER_MARK.len(),
                 _ if is_one_of(token, "DELIMITER") => bytes += self.set_delimiter(bytes)?,
