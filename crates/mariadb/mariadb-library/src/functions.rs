@@ -6,6 +6,7 @@
 //! - A call needs `SUPER` or the service's role.
 //! - Replication never repeats a call: the binlog gets the resulting rows, and a thread that applies a binlog calls nothing.
 
+mod bindings;
 mod item;
 mod session;
 mod text;
@@ -16,7 +17,7 @@ use service_messages::{BedrockInput, Class, Failure, Invocation, Rows, Sentiment
 
 use self::item::{Function, Returns};
 use self::session::Session;
-use crate::plugins;
+use crate::{calls, plugins};
 
 const JSON: &str = "application/json";
 const COMPREHEND_ROLE: &CStr = c"AWS_COMPREHEND_ACCESS";
@@ -73,11 +74,18 @@ static FUNCTIONS: [Function; 6] = [
     },
 ];
 
-/// Must run before MariaDB's `main`.
+/// Must run before MariaDB's `main`. A release that lacks a symbol starts without the functions.
 pub(crate) fn install() {
-    session::install();
-    text::install();
-    plugins::install(&FUNCTIONS.each_ref().map(item::plugin));
+    match session::SERVER
+        .error()
+        .or(text::SERVER.error())
+        .or(item::SERVER.error())
+    {
+        None => plugins::install(&FUNCTIONS.each_ref().map(item::plugin)),
+        Some(error) => calls::complain(format_args!(
+            "the functions for models and Lambda are not available: {error}"
+        )),
+    }
 }
 
 fn detect_sentiment(session: &Session, arguments: &[Option<String>]) -> Result<Option<Sentiment>, Failure> {

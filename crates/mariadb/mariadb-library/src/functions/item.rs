@@ -7,18 +7,18 @@
 //! Source: item.h, item_func.h (`Item_udf_func`), item_create.cc, sql_udf.h, plugin_function.h of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::io;
 use std::ops::RangeInclusive;
 use std::ptr::null_mut;
-use std::sync::LazyLock;
 
 use service_messages::config::FRAME_BYTES_MAX;
 use service_messages::{Class, Failure, frame};
 
+use super::bindings::Bindings;
 use super::session::{Session, Thd};
-use super::text::{BINARY, Charset, Text, UTF8};
-use crate::calls;
+use super::text::{self, Charset, Text};
 use crate::plugins::Plugin;
-use crate::symbols::{find, function};
+use crate::symbols::{try_find, try_function};
 
 /// `MariaDB_FUNCTION_PLUGIN`.
 const FUNCTION_PLUGIN: c_int = 11;
@@ -134,7 +134,7 @@ struct Item {
 
 type TextValue = unsafe extern "C" fn(*mut Item, *mut Text) -> *mut Text;
 
-struct Server {
+pub(super) struct Server {
     create_udf: unsafe extern "C" fn(&'static Builder, Thd, &Definition, Option<&List>) -> *mut Item,
     create_rand: Create,
     allow_null_arguments: unsafe extern "C" fn(*mut Item, *mut c_void) -> bool,
@@ -144,24 +144,25 @@ struct Server {
 }
 
 // SAFETY: the names of the symbols encode these types. Neither of the two builders uses its `this`.
-static SERVER: LazyLock<Server> = LazyLock::new(|| unsafe {
-    Server {
-        create_udf: function(c"_ZN15Create_udf_func6createEP3THDP11st_udf_funcP4ListI4ItemE"),
-        create_rand: function(c"_ZN16Create_func_rand13create_nativeEP3THDPK25st_mysql_const_lex_stringP4ListI4ItemE"),
-        allow_null_arguments: function(c"_ZN13Item_udf_func20eval_not_null_tablesEPv"),
-        text_value_slot: slot(TEXT_TABLE, TEXT_VALUE) - TABLE_HEADER_SLOTS,
-        text_table: derive_table(TEXT_TABLE, TEXT_VALUE, text_value as _),
+pub(super) static SERVER: Bindings<Server> = Bindings::new(|| unsafe {
+    Ok(Server {
+        create_udf: try_function(c"_ZN15Create_udf_func6createEP3THDP11st_udf_funcP4ListI4ItemE")?,
+        create_rand: try_function(
+            c"_ZN16Create_func_rand13create_nativeEP3THDPK25st_mysql_const_lex_stringP4ListI4ItemE",
+        )?,
+        allow_null_arguments: try_function(c"_ZN13Item_udf_func20eval_not_null_tablesEPv")?,
+        text_value_slot: slot(TEXT_TABLE, TEXT_VALUE)? - TABLE_HEADER_SLOTS,
+        text_table: derive_table(TEXT_TABLE, TEXT_VALUE, text_value as _)?,
         double_table: derive_table(
             c"_ZTV19Item_func_udf_float",
             c"_ZN19Item_func_udf_float8val_realEv",
             double_value as _,
-        ),
-    }
+        )?,
+    })
 });
 
 /// The plugin that provides a function.
 pub(super) fn plugin(function: &'static Function) -> Plugin {
-    LazyLock::force(&SERVER);
     let builder = Box::leak(Box::new(Builder {
         methods: &(create as Create),
         definition: Definition {
@@ -186,26 +187,26 @@ pub(super) fn plugin(function: &'static Function) -> Plugin {
 }
 
 /// Copies a virtual table, with `ours` in place of the method `value`.
-fn derive_table(stock: &CStr, value: &CStr, ours: *const ()) -> Vec<usize> {
-    let mut table = slots(stock).to_vec();
+fn derive_table(stock: &CStr, value: &CStr, ours: *const ()) -> io::Result<Vec<usize>> {
+    let mut table = slots(stock)?.to_vec();
     for (lender, method) in BORROWED_METHODS {
-        table[slot(lender, method)] = find::<()>(method) as usize;
+        table[slot(lender, method)?] = try_find::<()>(method)? as usize;
     }
-    table[slot(stock, value)] = ours as usize;
-    table[slot(SLEEP_TABLE, c"_ZN15Item_func_sleep18fix_length_and_decEP3THD")] = describe as *const () as usize;
-    table[slot(SLEEP_TABLE, c"_ZNK15Item_func_sleep12shallow_copyEP3THD")] = refuse_copy as *const () as usize;
-    table
+    table[slot(stock, value)?] = ours as usize;
+    table[slot(SLEEP_TABLE, c"_ZN15Item_func_sleep18fix_length_and_decEP3THD")?] = describe as *const () as usize;
+    table[slot(SLEEP_TABLE, c"_ZNK15Item_func_sleep12shallow_copyEP3THD")?] = refuse_copy as *const () as usize;
+    Ok(table)
 }
 
-fn slots(table: &CStr) -> &'static [usize] {
+fn slots(table: &CStr) -> io::Result<&'static [usize]> {
     // SAFETY: a virtual table lies amid other data that the loader has made read-only.
-    unsafe { std::slice::from_raw_parts(find(table), TABLE_SLOTS_MAX) }
+    Ok(unsafe { std::slice::from_raw_parts(try_find(table)?, TABLE_SLOTS_MAX) })
 }
 
-fn slot(table: &CStr, method: &CStr) -> usize {
-    let address = find::<()>(method) as usize;
-    let found = slots(table).iter().position(|slot| *slot == address);
-    found.unwrap_or_else(|| calls::end(format_args!("{method:?} is missing from {table:?}")))
+fn slot(table: &CStr, method: &CStr) -> io::Result<usize> {
+    let address = try_find::<()>(method)? as usize;
+    let found = slots(table)?.iter().position(|slot| *slot == address);
+    found.ok_or_else(|| io::Error::other(format!("{method:?} is missing from {table:?}")))
 }
 
 /// `Create_func::create_func`.
@@ -234,7 +235,7 @@ unsafe extern "C" fn create(
         };
         if !std::ptr::eq(item.definition, &builder.definition)
             || item.arguments_count != count
-            || item.charset != *BINARY
+            || item.charset != text::SERVER.binary
         {
             return refuse(Class::Unsupported, "this release of MariaDB is not supported");
         }
@@ -258,7 +259,7 @@ unsafe extern "C" fn describe(item: &mut Item, _: Thd) -> bool {
         Returns::Double => (item.length_max, item.decimals) = DOUBLE_DIGITS,
     }
     if returns != Returns::Double {
-        item.charset = *UTF8;
+        item.charset = text::SERVER.utf8;
     }
     // SAFETY: it is a method of this node. Without it, a call in WHERE would turn an outer join into an inner one.
     unsafe { (SERVER.allow_null_arguments)(item, null_mut()) }

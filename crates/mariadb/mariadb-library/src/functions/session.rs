@@ -4,23 +4,25 @@
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 use std::os::fd::BorrowedFd;
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use mariadb_messages::accounts::SUPER;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use service_messages::{Class, Connection, Failure, Interest};
 
+use super::bindings::Bindings;
 use crate::instance::instance;
-use crate::symbols::function;
+use crate::plugins::is_named;
+use crate::symbols::{try_find, try_function};
 
 /// How often a waiting call looks for `KILL` and `max_statement_time`.
 const KILL_CHECK_INTERVAL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
 };
-/// `BINLOG_FORMAT_STMT`.
-const STATEMENT_FORMAT: c_int = 1;
+/// `SHOW_OPT_SESSION`.
+const SESSION_SCOPE: c_int = 1;
 /// `THD_WAIT_SLEEP`, which lets the thread pool run other sessions.
 const SLEEPING: c_int = 1;
 
@@ -35,7 +37,7 @@ const ER_FOREIGN_DATA_SOURCE_DOESNT_EXIST: c_uint = 1431;
 /// The address of a `THD`.
 pub(super) type Thd = *mut c_void;
 
-struct Server {
+pub(super) struct Server {
     current: unsafe extern "C" fn() -> Thd,
     lacks_privilege: unsafe extern "C" fn(Thd, u64, bool) -> bool,
     user: unsafe extern "C" fn(Thd, *mut usize) -> *const c_char,
@@ -43,7 +45,9 @@ struct Server {
     has_role: unsafe extern "C" fn(*const c_char, *const c_char, *const c_char) -> bool,
     is_replica: unsafe extern "C" fn(Thd) -> bool,
     is_galera_applier: unsafe extern "C" fn(Thd) -> c_char,
-    binlog_format: unsafe extern "C" fn(Thd) -> c_int,
+    has_binlog: &'static AtomicBool,
+    find_variable: unsafe extern "C" fn(Thd, *const c_char, usize, bool) -> *const c_void,
+    variable_value: unsafe extern "C" fn(*const c_void, Thd, c_int, &[usize; 2]) -> *const c_char,
     kill_level: unsafe extern "C" fn(Thd) -> c_int,
     kill_error: unsafe extern "C" fn(Thd) -> c_uint,
     begin_wait: unsafe extern "C" fn(Thd, c_int),
@@ -53,32 +57,29 @@ struct Server {
 }
 
 // SAFETY: the symbols have these types in MariaDB 10.11.
-static SERVER: LazyLock<Server> = LazyLock::new(|| unsafe {
-    Server {
-        current: function(c"_current_thd"),
-        lacks_privilege: function(c"_Z19check_global_accessP3THD11privilege_tb"),
-        user: function(c"thd_priv_user"),
-        host: function(c"thd_priv_host"),
-        has_role: function(c"_Z21check_role_is_grantedPKcS0_S0_"),
-        is_replica: function(c"thd_is_slave"),
-        is_galera_applier: function(c"wsrep_thd_is_applying"),
-        binlog_format: function(c"thd_binlog_format"),
-        kill_level: function(c"thd_kill_level"),
-        kill_error: function(c"_ZN3THD12killed_errnoEv"),
-        begin_wait: function(c"thd_wait_begin"),
-        end_wait: function(c"thd_wait_end"),
-        error: function(c"thd_current_status"),
-        raise: function(c"my_printf_error"),
-    }
+pub(super) static SERVER: Bindings<Server> = Bindings::new(|| unsafe {
+    Ok(Server {
+        current: try_function(c"_current_thd")?,
+        lacks_privilege: try_function(c"_Z19check_global_accessP3THD11privilege_tb")?,
+        user: try_function(c"thd_priv_user")?,
+        host: try_function(c"thd_priv_host")?,
+        has_role: try_function(c"_Z21check_role_is_grantedPKcS0_S0_")?,
+        is_replica: try_function(c"thd_is_slave")?,
+        is_galera_applier: try_function(c"wsrep_thd_is_applying")?,
+        has_binlog: AtomicBool::from_ptr(try_find(c"opt_bin_log")?),
+        find_variable: try_function(c"_Z12find_sys_varP3THDPKcmb")?,
+        variable_value: try_function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
+        kill_level: try_function(c"thd_kill_level")?,
+        kill_error: try_function(c"_ZN3THD12killed_errnoEv")?,
+        begin_wait: try_function(c"thd_wait_begin")?,
+        end_wait: try_function(c"thd_wait_end")?,
+        error: try_function(c"thd_current_status")?,
+        raise: try_function(c"my_printf_error")?,
+    })
 });
 
 /// This thread's session. It is not `Send`.
 pub(super) struct Session(Thd);
-
-/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
-pub(super) fn install() {
-    LazyLock::force(&SERVER);
-}
 
 impl Session {
     /// # Safety
@@ -100,7 +101,7 @@ impl Session {
                         .hint("Use binlog_format = ROW on the source, and slave_run_triggers_for_rbr = NO."),
                 );
             }
-            if (SERVER.binlog_format)(self.0) == STATEMENT_FORMAT {
+            if self.logs_statements() {
                 return Err(
                     Failure::new(Class::Unsupported, "this call cannot be logged as a statement")
                         .hint("Set binlog_format to ROW or MIXED."),
@@ -153,6 +154,22 @@ impl Session {
         };
         // SAFETY: the format takes two C strings.
         unsafe { (SERVER.raise)(code, c"%s: %s".as_ptr(), 0, function.as_ptr(), text.as_ptr()) }
+    }
+
+    /// `thd_binlog_format` would report no binlog within a trigger or a stored function, although the outer statement is logged.
+    fn logs_statements(&self) -> bool {
+        if !SERVER.has_binlog.load(Ordering::Relaxed) {
+            return false;
+        }
+        let name = c"binlog_format";
+        // SAFETY: the session is this thread's own. The variable is built in, and the value of an enumeration is its static name.
+        unsafe {
+            let variable = (SERVER.find_variable)(self.0, name.as_ptr(), name.count_bytes(), false);
+            is_named(
+                (SERVER.variable_value)(variable, self.0, SESSION_SCOPE, &[0; 2]),
+                c"STATEMENT",
+            )
+        }
     }
 
     fn wait(&self, socket: BorrowedFd<'_>, interest: Interest) -> Result<(), Failure> {

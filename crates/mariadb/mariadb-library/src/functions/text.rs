@@ -3,30 +3,31 @@
 //! Source: sql_string.h of MariaDB 10.11.
 
 use std::ffi::{c_uint, c_void};
-use std::sync::LazyLock;
 
 use service_messages::{Class, Failure};
 
+use super::bindings::Bindings;
 use crate::plugins;
-use crate::symbols::{find, function};
+use crate::symbols::{try_find, try_function};
 
 /// The address of a `CHARSET_INFO`.
 pub(super) type Charset = usize;
 
-pub(super) static BINARY: LazyLock<Charset> = LazyLock::new(|| find::<()>(c"my_charset_bin") as Charset);
-pub(super) static UTF8: LazyLock<Charset> = LazyLock::new(|| find::<()>(c"my_charset_utf8mb4_general_ci") as Charset);
-
-struct Server {
+pub(super) struct Server {
+    pub(super) binary: Charset,
+    pub(super) utf8: Charset,
     copy: unsafe extern "C" fn(*mut Text, *const u8, usize, Charset, Charset, *mut c_uint) -> bool,
     free: unsafe extern "C" fn(*mut c_void),
 }
 
 // SAFETY: the symbols have these types in sql_string.h and my_sys.h.
-static SERVER: LazyLock<Server> = LazyLock::new(|| unsafe {
-    Server {
-        copy: function(c"_ZN6String4copyEPKcmPK15charset_info_stS4_Pj"),
-        free: function(c"my_free"),
-    }
+pub(super) static SERVER: Bindings<Server> = Bindings::new(|| unsafe {
+    Ok(Server {
+        binary: try_find::<()>(c"my_charset_bin")? as Charset,
+        utf8: try_find::<()>(c"my_charset_utf8mb4_general_ci")? as Charset,
+        copy: try_function(c"_ZN6String4copyEPKcmPK15charset_info_stS4_Pj")?,
+        free: try_function(c"my_free")?,
+    })
 });
 
 /// `String`.
@@ -40,17 +41,10 @@ pub(super) struct Text {
     is_thread_specific: bool,
 }
 
-/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
-pub(super) fn install() {
-    LazyLock::force(&SERVER);
-    LazyLock::force(&BINARY);
-    LazyLock::force(&UTF8);
-}
-
 impl Text {
     pub(super) fn new() -> Text {
         Text {
-            charset: *BINARY,
+            charset: SERVER.binary,
             start: std::ptr::null_mut(),
             length: 0,
             capacities: [0; 2],
@@ -68,13 +62,22 @@ impl Text {
 
     /// Replaces the content.
     pub(super) fn set(&mut self, text: &str) -> Result<(), Failure> {
-        self.convert(text.as_bytes(), *UTF8)
+        self.convert(text.as_bytes(), SERVER.utf8)
     }
 
     fn convert(&mut self, bytes: &[u8], charset: Charset) -> Result<(), Failure> {
         let mut errors_count = 0;
         // SAFETY: the string and both character sets are valid, and the bytes are not the string's own.
-        if unsafe { (SERVER.copy)(self, bytes.as_ptr(), bytes.len(), charset, *UTF8, &mut errors_count) } {
+        if unsafe {
+            (SERVER.copy)(
+                self,
+                bytes.as_ptr(),
+                bytes.len(),
+                charset,
+                SERVER.utf8,
+                &mut errors_count,
+            )
+        } {
             return Err(Failure::new(Class::TooLarge, "the server has no memory for a value"));
         }
         if errors_count == 0 { Ok(()) } else { Err(not_text()) }
