@@ -129,15 +129,17 @@ def main() -> None:
     options = parser.parse_args()
     if options.bin:
         os.environ["PATH"] = f"{options.bin.resolve()}:{os.environ['PATH']}"
-    for program in ("borealis", "redis-server"):
+    names = [options.only] if options.only else list(CHECKS)
+    needs_redis = "cache-aside" in names
+    for program in ["borealis", "redis-server"] if needs_redis else ["borealis"]:
         if not shutil.which(program):
             sys.exit(f"{program} is not on PATH; `make examples` provides it")
     os.environ["PYTHONPATH"] = str(EXAMPLES / "common")
     for number in STOP_SIGNALS:
         signal.signal(number, lambda received, _: received_signals.append(received))
 
-    with temporary_redis(), temporary_cluster():
-        for name in [options.only] if options.only else CHECKS:
+    with temporary_redis() if needs_redis else contextlib.nullcontext(), temporary_cluster():
+        for name in names:
             run_example(name, ["kill", "writer"] if options.crash else ["failover"])
 
 

@@ -1,4 +1,4 @@
-"""Embeds texts with Python's onnxruntime and Hugging Face's tokenizers, in padded batches as Sentence Transformers does.
+"""Embeds texts with Python's onnxruntime and Hugging Face's tokenizers, in padded batches.
 
 The arguments are a folder of models and a JSON file with the texts. The result is printed as JSON.
 """
