@@ -64,8 +64,8 @@ export const setDeletionProtection = (name, isEnabled) => ({
   }),
 });
 
-/** @type {(cluster: string, readers: string[]) => Action} */
-export const failOver = (cluster, readers) => ({
+/** @type {(cluster: string, readers: string[], hasSeveralWriters: boolean) => Action} */
+export const failOver = (cluster, readers, hasSeveralWriters) => ({
   title: "Fail over",
   cluster,
   fields:
@@ -73,7 +73,7 @@ export const failOver = (cluster, readers) => ({
       ? [{ name: "to", label: "New writer", choices: [["", "By promotion tier"], ...readers.map((name) => [name])] }]
       : [],
   effect:
-    readers.length > 0
+    readers.length > 0 || hasSeveralWriters
       ? "Writes pause briefly, and no commit is lost. A transaction that does not end within 3 seconds is rolled back."
       : "The cluster is unavailable until the new instance has started, and clients may have to reconnect. No commit is lost.",
   request: ({ to }) => ({ operation: "FailOver", input: { to: to || null }, command: ["failover", ...(to ? ["--to", to] : [])] }),

@@ -6,6 +6,29 @@ use mariadb_messages::galera::is_fixed_setting;
 
 use crate::settings::{FILE, Settings, plain_options};
 
+/// For how many milliseconds a writer may be silent before the others exclude it.
+const TIMEOUT: &str = "borealis_writer_timeout_ms";
+const TIMEOUT_MS_DEFAULT: u32 = 800;
+const TIMEOUT_MS: std::ops::RangeInclusive<u32> = 600..=60_000;
+
+/// The value of [`TIMEOUT`].
+pub(crate) fn timeout_ms(settings: &Settings) -> Result<u32, String> {
+    let Some((_, value)) = plain_options(&settings.options)
+        .filter(|(name, _)| name == TIMEOUT)
+        .last()
+    else {
+        return Ok(TIMEOUT_MS_DEFAULT);
+    };
+    let timeout = value.parse().ok().filter(|ms| TIMEOUT_MS.contains(ms));
+    timeout.ok_or_else(|| {
+        format!(
+            "{FILE}: {TIMEOUT} is from {} to {}, not {value:?}",
+            TIMEOUT_MS.start(),
+            TIMEOUT_MS.end()
+        )
+    })
+}
+
 /// Refuses the settings with which the writers would differ, or that they would ignore.
 pub fn check_settings(settings: &Settings) -> Result<(), String> {
     let last = BTreeMap::from_iter(plain_options(&settings.options));
@@ -27,5 +50,5 @@ pub fn check_settings(settings: &Settings) -> Result<(), String> {
             "{FILE}: {name} cannot be set with several writers, because {reason}; remove it"
         ));
     }
-    Ok(())
+    timeout_ms(settings).map(drop)
 }

@@ -16,6 +16,10 @@ pub(crate) fn forward(log: impl Read) -> Vec<String> {
     let mut errors = Vec::new();
     let read = forward_lines(BufReader::new(log), |level, line| {
         match level {
+            // The end of a replicated maintenance session causes this, and is harmless.
+            Level::WARN if line.ends_with("WSREP: client_state: Unallowed state transition: exec -> none") => {
+                tracing::debug!(target: "mariadb", "{line}")
+            }
             Level::ERROR => tracing::error!(target: "mariadb", "{line}"),
             Level::WARN => tracing::warn!(target: "mariadb", "{line}"),
             _ => tracing::info!(target: "mariadb", "{line}"),

@@ -26,8 +26,8 @@ pub const FREE_SETTINGS: [&str; 5] = [
 ];
 
 /// Functions whose result depends on the server or the session that calls them.
-const VOLATILE_FUNCTIONS: &str = "rand random_bytes uuid uuid_short sys_guid sysdate nextval next lastval previous connection_id \
-                                  user current_user session_user system_user current_role encrypt";
+const VOLATILE_FUNCTIONS: &str = "rand random_bytes uuid uuid_short sys_guid sysdate nextval lastval setval connection_id \
+                                  user session_user system_user encrypt";
 
 /// Whether no account may change this setting.
 pub fn is_fixed_setting(name: &str) -> bool {
@@ -35,31 +35,71 @@ pub fn is_fixed_setting(name: &str) -> bool {
     is_of_galera || name.starts_with("replicate_") || name == "binlog_format"
 }
 
-/// Whether an `ALTER TABLE` adds a column whose default each writer would compute differently. Galera replicates only its text.
+/// Whether an `ALTER TABLE` adds a column that each writer would fill differently. Galera replicates only the statement's text.
 pub fn may_differ_between_writers(statement: &str) -> bool {
-    let (mut quote, mut is_escaped, mut depth, mut plain) = (None, false, 0, String::new());
-    for letter in statement.to_ascii_lowercase().chars() {
-        match (quote, letter) {
-            (Some(_), _) if std::mem::take(&mut is_escaped) => {}
-            (Some('\'' | '"'), '\\') => is_escaped = true,
-            (Some(open), _) => quote = quote.filter(|_| letter != open),
-            (None, ',') if depth == 0 => plain.push(','),
-            (None, _) if letter.is_alphanumeric() || letter == '_' => plain.push(letter),
-            (None, _) => {
-                quote = Some(letter).filter(|letter| "'\"`".contains(*letter));
-                depth += i32::from(letter == '(') - i32::from(letter == ')');
-                plain.push(' ');
-            }
+    let (statement, mut depth) = (statement.to_ascii_lowercase(), 0);
+    let tokens = tokens(&statement);
+    let mut clauses = tokens.split(|token| {
+        depth += i32::from(*token == "(") - i32::from(*token == ")");
+        depth == 0 && *token == ","
+    });
+    clauses.any(|clause| {
+        let mut added = &clause[clause.iter().position(|token| *token == "add").unwrap_or(clause.len())..];
+        loop {
+            added = match added {
+                [] => return false,
+                // The order of rows without a primary key differs between the writers.
+                ["auto_increment" | "current_user" | "current_role" | "@", ..]
+                | ["value", "for", ..]
+                | [".", "nextval" | "currval", ..] => return true,
+                ["add" | "column" | "exists" | "(" | ",", name, "serial", ..]
+                    if !["column", "key", "index", "unique", "("].contains(name) =>
+                {
+                    return true;
+                }
+                // These are followed by a name and a list of columns.
+                [
+                    "references" | "key" | "index" | "unique" | "fulltext" | ".",
+                    _,
+                    "(",
+                    rest @ ..,
+                ] => rest,
+                [name, "(", ..] if VOLATILE_FUNCTIONS.split(' ').any(|function| function == *name) => return true,
+                [_, rest @ ..] => rest,
+            };
         }
-    }
-    plain.split(',').any(|clause| {
-        let words = clause
-            .split(' ')
-            .skip_while(|word| *word != "add")
-            .skip_while(|word| *word != "default");
-        let mut default = words.take_while(|word| !["after", "references"].contains(word));
-        default.any(|word| VOLATILE_FUNCTIONS.split(' ').any(|function| function == word))
     })
+}
+
+/// The words, quoted texts and signs of a statement, without the comments that the server ignores.
+fn tokens(mut rest: &str) -> Vec<&str> {
+    let (mut tokens, is_in_word) = (Vec::new(), |letter: char| letter.is_alphanumeric() || letter == '_');
+    while let Some(first) = rest.chars().next() {
+        let end_of = |end: &str, from: usize| rest[from..].find(end).map(|at| from + at + end.len());
+        let (length, is_kept) = match rest.as_bytes() {
+            [b'/', b'*', b'!', ..] | [b'/', b'*', b'm', b'!', ..] => {
+                (rest.find(|letter| !"/*m!0123456789".contains(letter)), false)
+            }
+            [b'/', b'*', ..] => (end_of("*/", 2), false),
+            [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (end_of("\n", 1), false),
+            [b'`', ..] => (end_of("`", 1), true),
+            [quote @ (b'\'' | b'"'), text @ ..] => {
+                let mut is_escaped = false;
+                let end = text.iter().position(|byte| {
+                    let is_end = !is_escaped && byte == quote;
+                    is_escaped = !is_escaped && *byte == b'\\';
+                    is_end
+                });
+                (end.map(|end| end + 2), true)
+            }
+            _ if is_in_word(first) => (rest.find(|letter| !is_in_word(letter)), true),
+            _ => (Some(first.len_utf8()), !first.is_whitespace()),
+        };
+        let token;
+        (token, rest) = rest.split_at(length.unwrap_or(rest.len()));
+        tokens.extend(is_kept.then_some(token));
+    }
+    tokens
 }
 
 #[cfg(test)]
@@ -69,6 +109,15 @@ mod tests {
     #[test]
     fn only_a_new_column_with_a_volatile_default_may_differ() {
         for (change, differs) in [
+            ("ADD a INT /* it's */ -- it's\n DEFAULT /*!50000 RAND() */", true),
+            ("ADD a INT DEFAULT (@@server_id)", true),
+            ("ADD id INT AUTO_INCREMENT PRIMARY KEY", true),
+            ("ADD COLUMN id SERIAL", true),
+            (
+                "ADD COLUMN serial INT, ADD KEY user (serial), ADD FOREIGN KEY (u) REFERENCES user (id), AUTO_INCREMENT = 5",
+                false,
+            ),
+            ("ADD é TEXT DEFAULT 'a@b", false),
             ("ADD id CHAR(36) DEFAULT UUID()", true),
             (
                 "ADD a TEXT DEFAULT 'it\\'s', ADD b DECIMAL(4, 2) DEFAULT (ROUND(1, 2) * rand ())",

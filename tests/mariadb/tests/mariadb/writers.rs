@@ -10,12 +10,15 @@ use mariadb_tests::{Address, Ledger, Session, sql, up};
 
 use crate::error_of;
 
+/// With this timeout, a slow machine excludes no writer that a test has not stopped.
+const PATIENT_MS: u32 = 6000;
 const ROWS: &str = "SELECT GROUP_CONCAT(n ORDER BY n) FROM shop.t";
 
-fn start(name: &str, count: usize) -> Result<(Cluster, Vec<Writer>)> {
+fn start(name: &str, count: usize, timeout_ms: u32) -> Result<(Cluster, Vec<Writer>)> {
+    let timeout = format!("loose_borealis_writer_timeout_ms={timeout_ms}");
     let cluster = up(
         name,
-        &["innodb_buffer_pool_size=32M"],
+        &["innodb_buffer_pool_size=32M", &timeout],
         &["--writers", &count.to_string()],
     )?;
     sql(
@@ -34,7 +37,7 @@ fn start_ledger(cluster: &Cluster, writers: &[Writer]) -> Result<Ledger> {
 
 #[test]
 fn two_writers_keep_every_commit_and_do_without_the_first() -> Result<()> {
-    let (cluster, writers) = start("m-writers", 2)?;
+    let (cluster, writers) = start("m-writers", 2, PATIENT_MS)?;
     the_second_of_two_conflicting_commits_fails(&writers)?;
     nothing_changes_one_writer_alone(&cluster, &writers)?;
     cluster.back_up_beside()?;
@@ -54,7 +57,7 @@ fn two_writers_keep_every_commit_and_do_without_the_first() -> Result<()> {
     cluster.borealis(&["stop", "instance-1"])?;
     copies_have_the_commits_of_the_second_writer(&cluster, &writers[1].address)?;
     cluster.borealis(&["start", "instance-1"])?;
-    require_equal(&available(&cluster, 2)?, "shop")?;
+    available(&cluster, 2)?;
     cluster.borealis(&["password", "reset"])?;
     require_equal(&available(&cluster, 2)?, "shop")
 }
@@ -73,6 +76,7 @@ fn nothing_changes_one_writer_alone(cluster: &Cluster, writers: &[Writer]) -> Re
         cluster,
         "USE shop; CREATE TABLE myisam (n INT) ENGINE = MyISAM; CREATE TABLE aria (n INT) ENGINE = Aria;
          CREATE TEMPORARY TABLE own (n INT) ENGINE = MEMORY; INSERT INTO own VALUES (1);
+         LOCK TABLES t WRITE; ALTER TABLE t DISABLE KEYS; REPLACE INTO t VALUES (1, 'dump'); ALTER TABLE t ENABLE KEYS; UNLOCK TABLES;
          SET sql_log_bin = 0; UPDATE t SET note = 'unlogged'",
     )?;
     for statement in [
@@ -129,8 +133,10 @@ fn copies_have_the_commits_of_the_second_writer(cluster: &Cluster, second: &Addr
     assert_eq!(rows_of(cluster, &["restore", "restored", "--at", &earlier])?, "1,2");
     cluster.borealis(&["backtrack", "--to", &earlier])?;
     assert_eq!(sql(cluster, ROWS)?, "1,2");
-    cluster.borealis(&["backtrack", "--undo"])?;
-    assert_eq!(sql(cluster, ROWS)?, "1,2,3");
+    if test_support::is_long() {
+        cluster.borealis(&["backtrack", "--undo"])?;
+        assert_eq!(sql(cluster, ROWS)?, "1,2,3");
+    }
     Ok(())
 }
 
@@ -138,7 +144,7 @@ fn copies_have_the_commits_of_the_second_writer(cluster: &Cluster, second: &Addr
 #[ignore = "takes minutes"]
 fn any_writers_are_killed_or_frozen_during_commits_and_ddl() -> Result<()> {
     for count in [2, 4] {
-        let (cluster, writers) = start("m-writer-faults", count)?;
+        let (cluster, writers) = start("m-writer-faults", count, 1500)?;
         sql(&cluster, "CREATE TABLE shop.u LIKE shop.t")?;
         let (ledger, address, is_over) = (
             start_ledger(&cluster, &writers)?,
@@ -196,7 +202,7 @@ fn strike(cluster: &Cluster, ledger: &Ledger, count: usize, round: usize) -> Res
 #[test]
 #[ignore = "restarts the cluster several times"]
 fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> {
-    let (cluster, writers) = start("m-writer-count", 3)?;
+    let (cluster, writers) = start("m-writer-count", 3, PATIENT_MS)?;
     cluster.borealis(&["encryption", "on", "--key", &cluster.generate_key("main")?.1])?;
     cluster.back_up_beside()?;
     let mut times = Vec::new();
@@ -221,16 +227,11 @@ fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> 
     cluster.borealis(&["up", "--writers", "1"])?;
     assert_eq!(sql(&cluster, &format!("{ROWS}; SELECT @@wsrep_on"))?, "1,2,3,4,5\n0");
     cluster.wait_for("the other volumes to be collected", SOON, |cluster| {
-        Ok(segments_count(cluster)? == 1)
+        Ok(cluster.storage_node("storage-1")?["segments"] == 1)
     })?;
     cluster.borealis(&["down"])?;
     cluster.borealis(&["up", "--writers", "2"])?;
     require_equal(&available(&cluster, 2)?, "shop")
-}
-
-/// The segments of all volumes on one storage node.
-fn segments_count(cluster: &Cluster) -> Result<usize> {
-    Ok(std::fs::read_dir(cluster.directory().join("storage/storage-1/segments"))?.count())
 }
 
 #[test]

@@ -73,9 +73,10 @@ function controls({ name, engine, state, status, global }) {
   const readers = status.instances
     .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
     .map(({ name }) => name);
+  const hasSeveralWriters = status.instances.filter(({ role }) => role === "writer").length > 1;
   return [
-    actionButton(addReader(name, engine)),
-    global?.role !== "secondary" && actionButton(failOver(name, engine === "postgresql" ? readers : [])),
+    !hasSeveralWriters && actionButton(addReader(name, engine)),
+    global?.role !== "secondary" && actionButton(failOver(name, engine === "postgresql" ? readers : [], hasSeveralWriters)),
     actionButton(clone(name)),
     actionButton(stopCluster(name), {
       text: "Stop",

@@ -10,6 +10,7 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
+use crate::galera_settings::timeout_ms;
 use crate::local::{TEMPORARY, make_file};
 use crate::settings::{Settings, plain_options};
 
@@ -36,9 +37,8 @@ const DEFAULTS: [(&str, u8); 3] = [
     ("wsrep_retry_autocommit", 0),
     ("wsrep_slave_threads", 8),
 ];
-/// A silent writer is excluded after 0.8 s. Only the metadata store restores a majority.
-const PROVIDER_OPTIONS: &str = "evs.keepalive_period=PT0.2S;evs.inactive_check_period=PT0.1S;evs.suspect_timeout=PT0.8S;\
-                                evs.inactive_timeout=PT4S;evs.install_timeout=PT2S;evs.join_retrans_period=PT0.2S;\
+/// Only the metadata store restores a majority.
+const PROVIDER_OPTIONS: &str = "evs.keepalive_period=PT0.2S;evs.inactive_check_period=PT0.1S;evs.join_retrans_period=PT0.2S;\
                                 gmcast.time_wait=PT1S;pc.recovery=false;pc.wait_prim_timeout=PT5S;pc.linger=PT2S;\
                                 gcache.recover=no;gcs.fc_limit=64";
 
@@ -127,6 +127,8 @@ impl Start {
         let home = format!("../{TEMPORARY}");
         let [own, transfer] =
             [self.address.port, self.address.transfer_port].map(|port| SocketAddr::new(self.address.host, port));
+        let timeout_ms = timeout_ms(settings).map_err(io::Error::other)?;
+        let [suspect, install, inactive] = [1, 3, 5].map(|factor| f64::from(factor * timeout_ms) / 1000.0);
         let is_unset = |(name, _): &&(&str, u8)| plain_options(&settings.options).all(|(set, _)| set != *name);
         command
             .args(ARGUMENTS)
@@ -137,6 +139,7 @@ impl Start {
             .arg(format!("--wsrep-node-address={own}"))
             .arg(format!(
                 "--wsrep-provider-options={PROVIDER_OPTIONS};gmcast.listen_addr=ssl://{own};ist.recv_addr={transfer};socket.ssl=yes;\
+                 evs.suspect_timeout=PT{suspect}S;evs.install_timeout=PT{install}S;evs.inactive_timeout=PT{inactive}S;\
                  socket.ssl_key={home}/galera.key;socket.ssl_cert={home}/galera.crt;socket.ssl_ca={home}/galera.crt"
             ))
             .env("PATH", format!("/usr/bin:/bin:{home}"));

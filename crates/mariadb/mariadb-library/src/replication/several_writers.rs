@@ -41,7 +41,7 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
             refuse("A cluster with several writers cannot be a replica");
         } else if ALTER_TABLE.has_statement_of(session) && may_differ_between_writers(&statement_of(session)) {
             refuse(
-                "Each writer would fill the new column with other values: add it without a default, UPDATE it, and then set the default",
+                "Each writer would fill the new column with other values: add a plain column, UPDATE it, and then MODIFY it",
             );
         } else {
             return (stock().execute)(session, is_prepared);

@@ -121,6 +121,11 @@ fn clusters() -> Vec<Row> {
     vec![
         ("Readers", READERS_MAX.to_string(), "The request is refused."),
         (
+            "Writers of a MariaDB cluster",
+            control_api::instances::WRITERS_MAX.to_string(),
+            "The request is refused.",
+        ),
+        (
             "Cooldown of reader autoscaling",
             format!("{} h", control_api::scaling::COOLDOWN_SECONDS_MAX / 3600),
             "The request is refused.",
