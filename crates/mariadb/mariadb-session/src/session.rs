@@ -330,7 +330,10 @@ impl<C: Channel> Session<C> {
     pub fn close(mut self, server: &dyn Server) -> io::Result<()> {
         match &self.mode {
             Mode::Released => {}
-            Mode::Running if server.is_stopping() && self.response.is_complete() => self.finish(server)?,
+            // An error does not say whether a transaction is open, and Galera has rolled it back by now.
+            Mode::Running if server.is_stopping() && self.response.is_complete() && !self.response.has_failed => {
+                self.finish(server)?
+            }
             _ if server.is_stopping() => {}
             Mode::Restoring(restoration) => self.fail_restoration(restoration.failure().unwrap_or(Failure::Transient)),
             mode => {

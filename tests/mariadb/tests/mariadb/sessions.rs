@@ -31,6 +31,8 @@ fn replace_writers(cluster: &Cluster, drivers: &[Driver], rounds_count: usize) -
     let replace = |round: usize| replace_writer(cluster, ORDERS[round % ORDERS.len()]);
     let counts = keep_ledger(drivers, &opener(Address::of(cluster.url())?), rounds_count, &replace)?;
     println!("{counts:?}");
+    // The sessions would survive a crash during a shutdown, too.
+    assert!(!cluster.log("instance-1")?.contains("got signal"));
     assert!(rounds_count < counts[&Told::Committed]);
     Ok(())
 }

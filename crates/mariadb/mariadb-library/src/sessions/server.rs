@@ -5,7 +5,6 @@
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_ulong, c_void};
 use std::io;
-use std::ptr::null_mut;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
 
@@ -150,8 +149,9 @@ pub(crate) fn is_shutting_down() -> bool {
 
 /// Whether a shutdown has killed this thread's session.
 pub(super) fn is_stopping() -> bool {
-    // SAFETY: the function takes null for the current session, and accepts a thread without one.
-    is_shutting_down() && unsafe { (symbols().kill_level)(null_mut()) } != 0
+    // SAFETY: the session is this thread's.
+    let is_killed = |session: Thd| !session.is_null() && unsafe { (symbols().kill_level)(session) } != 0;
+    is_shutting_down() && is_killed((symbols().current)())
 }
 
 fn variable(name: &str) -> Option<Variable> {

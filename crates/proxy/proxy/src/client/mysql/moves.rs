@@ -183,7 +183,9 @@ impl Endpoint {
         let deadline = moving.deadline;
         let next = match ready {
             Ready::Local(server) if server.keeps_sessions => self.restore_on(server, moving).await?,
-            Ready::Local(_) => {
+            Ready::Local(server) => {
+                // Its library serves one line at a time.
+                drop(server);
                 moving
                     .close("the session has ended with its server, because the next one does not restore sessions")
                     .await?
