@@ -103,7 +103,7 @@ pub extern "C-unwind" fn _PG_init() {
     final_pages::install();
     cluster_functions::install();
     aws::extensions::install();
-    aws::ml::executor::register();
+    aws::ml::executor::register(hooks::executor_run::install);
     if handover::is_enabled() {
         client_address::install();
         // After `protected_settings`, because both wrap `set_config` and the later wrapper runs first.

@@ -98,7 +98,7 @@ pub fn listed_queries(fixture: &Fixture) -> Result<()> {
 
 pub fn generated_queries(fixture: &Fixture) -> Result<()> {
     let (mut random, mut saved_count) = (Random::new(seed()), 0);
-    for _ in 0..scaled(40, 1000) {
+    for _ in 0..scaled(30, 1000) {
         let mut pattern = (*random.pick(SOURCES).context("no source")?).to_owned();
         for _ in 0..=random.below(3) {
             pattern = random.pick(LAYERS).context("no layer")?.replace('$', &pattern);

@@ -18,7 +18,8 @@ pub fn values(fixture: &Fixture) -> Result<()> {
         ("bool_and((paired(1, x)).body IS NOT DISTINCT FROM x) FROM $", "t"),
         ("aws_sagemaker.invoke_endpoint('echo', NULL, ARRAY[1.5, NULL], 'a,b', NULL, date '2020-01-02')", "(1.5,,\"a,b\",,2020-01-02)"),
         ("aws_sagemaker.invoke_endpoint('echo', NULL, VARIADIC ARRAY[1, 2])::point", "(1,2)"),
-        ("sentiment, confidence FROM aws_comprehend.detect_sentiment(input_text := 'good', language_code := 'en', max_rows_per_batch := 5)", "POSITIVE|0.75"),
+        ("sentiment, confidence FROM aws_comprehend.detect_sentiment(input_text := 'good', language_code := 'en',
+               max_rows_per_batch := 5)", "POSITIVE|0.75"),
         ("* FROM aws_comprehend.detect_sentiment(NULL, 'en')", "|"),
         (
             "bool_and((model_output::json ->> 'input')::json #>> '{}' IS NOT DISTINCT FROM x) FROM $, aws_bedrock.invoke_model(
@@ -49,7 +50,8 @@ pub fn encodings(fixture: &Fixture) -> Result<()> {
         latin.sql("SELECT payload FROM aws_lambda.invoke('notify', '\"é\"'::jsonb)")?,
         "\"é\""
     );
-    let chat = r#"SELECT aws_bedrock.invoke_model('vectors', 'application/json', 'application/json', '{"messages": [{"role": "user", "content": "\u20ac"}]}')"#;
+    let chat = r#"SELECT aws_bedrock.invoke_model('vectors', 'application/json', 'application/json',
+        '{"messages": [{"role": "user", "content": "\u20ac"}]}')"#;
     assert_refused(&latin, chat, "has no equivalent in encoding \"LATIN1\"")
 }
 

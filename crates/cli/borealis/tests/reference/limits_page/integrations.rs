@@ -51,6 +51,21 @@ fn calls() -> Vec<Row> {
         ),
         ("Rows in a batch", messages::BATCH_ROWS_MAX.to_string(), DIVIDED),
         (
+            "Rows in a query's first batch",
+            messages::FIRST_BATCH_ROWS.to_string(),
+            DIVIDED,
+        ),
+        (
+            "Rows in a batch of a Bedrock function",
+            messages::BEDROCK_BATCH_ROWS_MAX.to_string(),
+            DIVIDED,
+        ),
+        (
+            "Rows and inputs that a query holds for a batch",
+            size(messages::BATCH_BYTES_MAX as u64),
+            DIVIDED,
+        ),
+        (
             "Texts in a request to Comprehend",
             gateway::COMPREHEND_ROWS_MAX.to_string(),
             DIVIDED,

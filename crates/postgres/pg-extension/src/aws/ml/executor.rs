@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::ffi::{CStr, CString, c_int};
 use std::ptr::null_mut;
 use std::rc::Rc;
+use std::sync::OnceLock;
 
 use pgrx::pg_sys::{
     self, CustomScan, CustomScanState, FuncExpr, MinimalTuple, NullableDatum, PlanState, TupleTableSlot,
@@ -17,7 +18,6 @@ use service_messages::config::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, FIRST_BATCH_ROWS
 use super::call::{Call, Function};
 use super::execution::Execution;
 use crate::aws::values::Arguments;
-use crate::hooks::executor_run;
 use crate::query::node::{Methods, allocate};
 use crate::query::rows::{expressions, slot};
 use crate::server::guard::guarded;
@@ -26,6 +26,9 @@ use crate::server::lists;
 const NAME: &CStr = c"Model Batch";
 /// The factor by which each batch may be larger than the previous one.
 const GROWTH: usize = 10;
+
+/// Installs `ExecutorRun_hook` in this process, which only a process with such a node needs.
+static INSTALL_HOOK: OnceLock<fn()> = OnceLock::new();
 
 pub(super) static PLAN_METHODS: Methods<pg_sys::CustomScanMethods> = Methods(pg_sys::CustomScanMethods {
     CustomName: NAME.as_ptr(),
@@ -83,7 +86,8 @@ struct Room {
 }
 
 /// Lets parallel workers find the node by its name. Runs in the postmaster.
-pub fn register() {
+pub fn register(install_hook: fn()) {
+    INSTALL_HOOK.get_or_init(|| install_hook);
     // SAFETY: the table is static.
     unsafe { pg_sys::RegisterCustomScanMethods(&PLAN_METHODS.0) }
 }
@@ -91,7 +95,7 @@ pub fn register() {
 /// The node is dropped with the query's memory context, since `end` does not run after an error.
 #[pg_guard]
 unsafe extern "C-unwind" fn create(_plan: *mut CustomScan) -> *mut pg_sys::Node {
-    executor_run::install();
+    INSTALL_HOOK.get().expect("the node is registered")();
     let mut base = CustomScanState::default();
     base.ss.ps.type_ = pg_sys::NodeTag::T_CustomScanState;
     base.methods = &METHODS.0;
