@@ -77,7 +77,7 @@ fn the_gateway_reaches_only_registered_services_and_reveals_no_credential() -> R
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "takes minutes"]
 fn registrations_reach_all_hosts_but_no_clone() -> Result<()> {
     harness::hosts::isolated(|network| {
         let [a, b, c] = network.three_hosts(&[])?;
