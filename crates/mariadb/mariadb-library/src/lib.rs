@@ -21,7 +21,7 @@
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
 //! | `galera` | a server that is one of several writers |
 //! | `audit` | logins and statements for the audit log |
-//! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
+//! | `calls`, `patches`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
 //! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once.
@@ -48,6 +48,7 @@ mod memory;
 mod names;
 mod page_list;
 mod pages;
+mod patches;
 mod paths;
 mod plugins;
 mod protected_settings;

@@ -6,7 +6,6 @@
 //! Invariant: in any other cluster, every hook passes its call on unchanged.
 
 mod grant_tables;
-pub(crate) mod patches;
 mod schemas;
 pub(crate) mod session;
 

@@ -8,7 +8,7 @@ use std::sync::{OnceLock, PoisonError, RwLock};
 
 use mariadb_messages::time_zones::Zone;
 
-use crate::restrictions::patches::wrap_function;
+use crate::patches::wrap_function;
 use crate::symbols::{find, function};
 use crate::{calls, plugins};
 

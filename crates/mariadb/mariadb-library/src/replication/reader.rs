@@ -11,7 +11,7 @@ use mariadb_messages::accounts::{MASTER_PRIVILEGES, WITHHELD_PRIVILEGES};
 use super::server::{self, Commands, Session, refuse, stock};
 use super::tables::{self, Handler, Kind, Share};
 use super::variables::{self, Assignment};
-use crate::restrictions::patches::wrap_function;
+use crate::patches::wrap_function;
 use crate::symbols::function;
 use crate::{audit, maintenance};
 

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{LazyLock, OnceLock};
 
 use super::tables::Handler;
-use crate::restrictions::patches::wrap_function;
+use crate::patches::wrap_function;
 use crate::restrictions::session::command_number;
 use crate::symbols::function;
 

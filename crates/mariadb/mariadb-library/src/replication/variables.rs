@@ -7,7 +7,7 @@ use std::io;
 use std::sync::OnceLock;
 
 use super::server::{Session, refuse};
-use crate::restrictions::patches::replace_method;
+use crate::patches::replace_method;
 use crate::symbols::function;
 
 /// `OPT_GLOBAL`.

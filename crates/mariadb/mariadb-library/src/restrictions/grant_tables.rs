@@ -14,8 +14,8 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 
 use mariadb_messages::accounts::{RENAMED_ADMINISTRATOR, SYSTEM_ACCOUNT, WITHHELD_PRIVILEGES};
 
-use super::patches::replace_method;
 use super::session::Restricted;
+use crate::patches::replace_method;
 use crate::plugins;
 use crate::symbols::function;
 

@@ -9,8 +9,8 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io;
 use std::sync::LazyLock;
 
-use super::patches;
 use super::session::Restricted;
+use crate::patches;
 use crate::symbols::function;
 
 /// `ACL_INTERNAL_ACCESS_DENIED`.

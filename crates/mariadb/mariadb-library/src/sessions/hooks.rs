@@ -14,7 +14,7 @@ use super::channel::SocketChannel;
 use super::client::Client;
 use super::openssl::Evp;
 use super::server::{self, ASSIGNED, FINGERPRINT, Text};
-use crate::restrictions::patches::{replace_method, wrap_function};
+use crate::patches::{replace_method, wrap_function};
 use crate::symbols::{function, try_find};
 use crate::{audit, calls};
 

@@ -16,7 +16,7 @@ const METHODS_MAX: usize = 256;
 ///
 /// # Safety
 /// The process must have one thread. `ours` must have the function's type, and the function at least 14 bytes.
-pub(super) unsafe fn replace_function(name: &CStr, ours: *const ()) -> io::Result<()> {
+pub(crate) unsafe fn replace_function(name: &CStr, ours: *const ()) -> io::Result<()> {
     let jump = [&JUMP[..], &ours.addr().to_ne_bytes()].concat();
     // SAFETY: see above.
     unsafe { overwrite(try_find(name)?, &jump, libc::PROT_READ | libc::PROT_EXEC) }
