@@ -12,13 +12,13 @@ use std::ptr::null_mut;
 use mariadb_messages::maintenance::RETENTION_VIEW;
 use mariadb_messages::{Role, Setup};
 
+use crate::calls;
 use crate::plugins::{self, Plugin, Variable};
 use crate::protected_settings::innodb_variable;
-use crate::symbols::find;
+use crate::symbols::try_find;
 
-/// `MYSQL_DAEMON_PLUGIN` and `MYSQL_INFORMATION_SCHEMA_PLUGIN`.
+/// `MYSQL_DAEMON_PLUGIN`.
 const DAEMON: c_int = 3;
-const INFORMATION_SCHEMA: c_int = 4;
 /// `PLUGIN_VAR_STR`, `PLUGIN_VAR_READONLY` and `PLUGIN_VAR_NOCMDOPT`.
 const CONSTANT_TEXT: c_int = 0x5 | 0x200 | 0x800;
 
@@ -49,17 +49,16 @@ pub(crate) fn install(setup: &Setup) {
     let version: &c_int = unsafe { &*(**plugins::csv_module()).info.cast() };
     let mut identity = Plugin::new(DAEMON, version, c"aurora", c"The system variables of Aurora MySQL");
     identity.variables = variables.leak().as_ptr();
-    let table = Plugin::new(
-        INFORMATION_SCHEMA,
-        version,
-        c"REPLICA_HOST_STATUS",
-        c"The instances of the cluster",
-    );
-    plugins::install(&[
-        identity.with_init(suspend_binlog_expiry),
-        table.with_init(replica_status::declare),
-        version::plugin(*version),
-    ]);
+    plugins::install(&[identity.with_init(suspend_binlog_expiry)]);
+    for (name, plugin) in [
+        ("replica_host_status", replica_status::plugin(version)),
+        ("aurora_version()", version::plugin(*version)),
+    ] {
+        match plugin {
+            Ok(plugin) => plugins::install(&[plugin]),
+            Err(error) => calls::complain(format_args!("{name} is not available: {error}")),
+        }
+    }
     if setup.role == Role::Reader {
         show_read_only();
     }
@@ -92,7 +91,10 @@ unsafe extern "C" fn suspend_binlog_expiry(_plugin: *mut c_void) -> c_int {
     // SAFETY: the path is a C string. The variable has this type in mysqld.h, and no other thread uses it yet.
     unsafe {
         if libc::access(view.as_ptr(), libc::F_OK) == 0 {
-            find::<c_ulong>(c"binlog_expire_logs_seconds").write(0);
+            match try_find::<c_ulong>(c"binlog_expire_logs_seconds") {
+                Ok(seconds) => seconds.write(0),
+                Err(error) => calls::complain(format_args!("this start ignores the binlog retention period: {error}")),
+            }
         }
     }
     0

@@ -29,6 +29,11 @@ pub(crate) unsafe fn try_function<F: Copy>(name: &CStr) -> io::Result<F> {
     try_find::<()>(name).map(|address| unsafe { std::mem::transmute_copy(&address) })
 }
 
+/// Checks that the server has the symbols that an optional feature will look up later.
+pub(crate) fn require(names: &[&CStr]) -> io::Result<()> {
+    names.iter().try_for_each(|name| try_find::<()>(name).map(drop))
+}
+
 /// As [`find`], for a function.
 ///
 /// # Safety

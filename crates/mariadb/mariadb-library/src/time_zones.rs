@@ -3,17 +3,19 @@
 //! Source: tztime.cc (`my_tz_find`, `Time_zone_db`), sql_string.h of MariaDB 10.11.
 
 use std::collections::BTreeMap;
-use std::ffi::{c_uint, c_void};
+use std::ffi::{CStr, c_uint, c_void};
 use std::sync::{OnceLock, PoisonError, RwLock};
 
 use mariadb_messages::time_zones::Zone;
 
 use crate::patches::wrap_function;
-use crate::symbols::{find, function};
+use crate::symbols::{find, function, require};
 use crate::{calls, plugins};
 
 /// The length of `mysql.time_zone_name.Name`.
 const NAME_BYTES_MAX: usize = 64;
+const LATIN1: &CStr = c"my_charset_latin1";
+const CONSTRUCTOR: &CStr = c"_ZN12Time_zone_dbC1EP17st_time_zone_infoPK6String";
 
 /// The address of a `Time_zone`, or zero.
 type ZoneObject = usize;
@@ -57,7 +59,8 @@ static LOADED: RwLock<BTreeMap<Vec<u8>, ZoneObject>> = RwLock::new(BTreeMap::new
 /// Must run before MariaDB's `main`.
 pub(crate) fn install() {
     // SAFETY: the process has one thread, and the symbol's name encodes the type `Find`.
-    match unsafe { wrap_function::<Find>(c"_Z10my_tz_findP3THDPK6String", find_zone) } {
+    let wrap = |()| unsafe { wrap_function::<Find>(c"_Z10my_tz_findP3THDPK6String", find_zone) };
+    match require(&[LATIN1, CONSTRUCTOR]).and_then(wrap) {
         Ok(stock) => _ = STOCK.get_or_init(|| stock),
         Err(error) => calls::complain(format_args!(
             "named time zones need the tables mysql.time_zone*: {error}"
@@ -89,7 +92,7 @@ fn load(key: Vec<u8>) -> Option<ZoneObject> {
 fn construct(zone: &Zone) -> ZoneObject {
     let bytes = zone.name.len() as c_uint;
     let name = ServerString {
-        character_set: find(c"my_charset_latin1"),
+        character_set: find(LATIN1),
         start: leak(zone.name.bytes().chain([0])),
         bytes,
         capacity: bytes + 1,
@@ -98,8 +101,7 @@ fn construct(zone: &Zone) -> ZoneObject {
     let object = leak([0_usize; 3]);
     // SAFETY: the symbol's name encodes this type. The object consists of its methods and these two pointers, which stay valid.
     unsafe {
-        let constructor: unsafe extern "C" fn(*mut usize, *mut Rules, *const ServerString) =
-            function(c"_ZN12Time_zone_dbC1EP17st_time_zone_infoPK6String");
+        let constructor: unsafe extern "C" fn(*mut usize, *mut Rules, *const ServerString) = function(CONSTRUCTOR);
         constructor(object, leak([rules(zone)]), leak([name]));
     }
     object.expose_provenance()

@@ -3,12 +3,14 @@
 //! Source: sql_i_s.h, sql_show.cc (`fill_schema_charsets`) of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+use std::io;
 
 use mariadb_messages::{Answer, Question};
 use serde_json::Value;
 
 use crate::instance::instance;
-use crate::symbols::{find, function};
+use crate::plugins::Plugin;
+use crate::symbols::{find, function, require};
 
 /// The offsets of `TABLE_LIST::table`, of `TABLE::field`, and of the virtual method `Field::store` that takes text.
 const TABLE_AT: u32 = 0x108;
@@ -16,8 +18,15 @@ const FIELDS_AT: u32 = 0xa8;
 const STORE_AT: u8 = 0x60;
 /// The length of `fill_schema_charsets`, up to its first calls of that method.
 const MODEL_CODE_BYTES: usize = 320;
+/// `MYSQL_INFORMATION_SCHEMA_PLUGIN`.
+const INFORMATION_SCHEMA: c_int = 4;
 /// `ER_UNKNOWN_ERROR`.
 const FAILED: c_uint = 1105;
+const MODEL: &CStr = c"_Z20fill_schema_charsetsP3THDP10TABLE_LISTP4Item";
+const TO_LOCAL_TIME: &CStr = c"thd_gmt_sec_to_TIME";
+const UTF8: &CStr = c"my_charset_utf8mb3_general_ci";
+const WRITE_ROW: &CStr = c"_Z25schema_table_store_recordP3THDP5TABLE";
+const RAISE: &CStr = c"my_message";
 
 /// The handler of a type, and its length or precision.
 type ColumnType = (&'static CStr, c_uint);
@@ -58,11 +67,28 @@ struct SchemaTable {
     fill: Option<unsafe extern "C" fn(*mut c_void, *const u8, *const c_void) -> c_int>,
 }
 
+pub(super) fn plugin(interface_version: &'static c_int) -> io::Result<Plugin> {
+    require(&[MODEL, TO_LOCAL_TIME, UTF8, WRITE_ROW, RAISE])?;
+    require(&COLUMNS.map(|(_, (handler, _))| handler))?;
+    if !has_known_layout() {
+        return Err(io::Error::other(
+            "the tables of this MariaDB have another layout in memory",
+        ));
+    }
+    let plugin = Plugin::new(
+        INFORMATION_SCHEMA,
+        interface_version,
+        c"REPLICA_HOST_STATUS",
+        c"The instances of the cluster",
+    );
+    Ok(plugin.with_init(declare))
+}
+
 /// Initializes the plugin.
 ///
 /// # Safety
 /// `table` must be the plugin's `ST_SCHEMA_TABLE`.
-pub(super) unsafe extern "C" fn declare(table: *mut c_void) -> c_int {
+unsafe extern "C" fn declare(table: *mut c_void) -> c_int {
     let column = |name: Option<&CStr>, (handler, length): ColumnType| Column {
         type_handler: find(handler),
         length,
@@ -81,9 +107,6 @@ pub(super) unsafe extern "C" fn declare(table: *mut c_void) -> c_int {
 }
 
 unsafe extern "C" fn fill(session: *mut c_void, tables: *const u8, _condition: *const c_void) -> c_int {
-    if !has_known_layout() {
-        return fail(c"replica_host_status is not available with this release of MariaDB");
-    }
     let Some(Value::Array(instances)) = instances() else {
         return fail(c"The instance process has not reported the cluster's instances");
     };
@@ -94,7 +117,7 @@ unsafe extern "C" fn fill(session: *mut c_void, tables: *const u8, _condition: *
 
 /// No interface fixes the offsets, so they must occur in a function of the server that fills such a table.
 fn has_known_layout() -> bool {
-    let model = find::<[u8; MODEL_CODE_BYTES]>(c"_Z20fill_schema_charsetsP3THDP10TABLE_LISTP4Item");
+    let model = find::<[u8; MODEL_CODE_BYTES]>(MODEL);
     // SAFETY: the function lies amid readable code.
     let code = unsafe { &*model };
     let has = |bytes: &[u8]| code.windows(bytes.len()).any(|window| window == bytes);
@@ -145,7 +168,7 @@ unsafe fn local_time(session: *mut c_void, unix_us: i64) -> String {
     let mut time = Time::default();
     // SAFETY: the function has this type in service_thd_timezone.h.
     unsafe {
-        let convert: unsafe extern "C" fn(*mut c_void, *mut Time, i64) = function(c"thd_gmt_sec_to_TIME");
+        let convert: unsafe extern "C" fn(*mut c_void, *mut Time, i64) = function(TO_LOCAL_TIME);
         convert(session, &raw mut time, unix_us / 1_000_000);
     }
     let [year, month, day, hour, minute, second] = time.0;
@@ -166,15 +189,9 @@ unsafe fn store(session: *mut c_void, table: *const u8, values: &[String]) -> bo
         let fields: *const *const u8 = member(table, FIELDS_AT);
         for (field, value) in std::slice::from_raw_parts(fields, values.len()).iter().zip(values) {
             let store: Store = member(member(*field, 0), STORE_AT.into());
-            store(
-                *field,
-                value.as_ptr(),
-                value.len(),
-                find(c"my_charset_utf8mb3_general_ci"),
-            );
+            store(*field, value.as_ptr(), value.len(), find(UTF8));
         }
-        let write: unsafe extern "C" fn(*mut c_void, *const u8) -> bool =
-            function(c"_Z25schema_table_store_recordP3THDP5TABLE");
+        let write: unsafe extern "C" fn(*mut c_void, *const u8) -> bool = function(WRITE_ROW);
         !write(session, table)
     }
 }
@@ -188,8 +205,6 @@ unsafe fn member<T>(object: *const u8, offset: u32) -> T {
 
 fn fail(message: &CStr) -> c_int {
     // SAFETY: the function has this type in my_sys.h.
-    unsafe {
-        function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(c"my_message")(FAILED, message.as_ptr(), 0)
-    };
+    unsafe { function::<unsafe extern "C" fn(c_uint, *const c_char, c_ulong)>(RAISE)(FAILED, message.as_ptr(), 0) };
     1
 }
