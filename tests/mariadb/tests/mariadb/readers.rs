@@ -265,13 +265,13 @@ fn a_reader_on_another_host_outlives_the_writers_host() -> Result<()> {
         first.borealis(&["reader", "add", "--host", &second.name()?])?;
         let shows = |row: &str| {
             network.wait_for("the reader", || {
-                Ok(third.sql_at(PORT + 1, "SELECT CONCAT(@@read_only, n) FROM shop.t")? == row)
+                Ok(third.sql_at(PORT + 1, "SELECT @@read_only, n FROM shop.t")? == row)
             })
         };
-        shows("11")?;
+        shows("1|1")?;
         first.kill()?;
         network.wait_for("the next writer", || third.sql("UPDATE shop.t SET n = 2").map(|_| true))?;
-        shows("12")?;
+        shows("1|2")?;
         ensure!(!second.log("reader-1")?.contains("reader.promote"));
         Ok(())
     })
@@ -285,16 +285,17 @@ fn a_reader_in_a_secondary_region_follows_through_a_switchover() -> Result<()> {
         us.sql("CREATE DATABASE shop; CREATE TABLE shop.t AS SELECT 1 AS n")?;
         eu.borealis(&["reader", "add"])?;
         let shows = |row: &str| {
-            network.wait_for("the reader", || {
-                Ok(eu.read("SELECT CONCAT(@@read_only, n) FROM shop.t")? == row)
-            })
+            network.wait_for(
+                "the reader",
+                || Ok(eu.read("SELECT @@read_only, n FROM shop.t")? == row),
+            )
         };
-        shows("11")?;
+        shows("1|1")?;
         us.borealis(&["restart"])?;
         us.sql("UPDATE shop.t SET n = 2")?;
-        shows("12")?;
+        shows("1|2")?;
         us.borealis(&["global", "switchover", "eu"])?;
         eu.sql("UPDATE shop.t SET n = 3")?;
-        shows("13")
+        shows("1|3")
     })
 }
