@@ -32,7 +32,7 @@ pub struct Sizes {
 
 pub fn run(sizes: &Sizes) -> Result<()> {
     println!(
-        "| Writers | Transactions/s | Relative | Storage for the tables, MiB | Relative | Stalls after a kill, s |\n|---|---|---|---|---|---|"
+        "| Writers | Transactions/s | Relative | Storage before and after, MiB | Relative | Stalls after a kill, s |\n|---|---|---|---|---|---|"
     );
     let mut baseline = None;
     for count in sizes.writers.iter().copied() {
@@ -41,17 +41,18 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             writers::available(&cluster, count as usize)?,
             cluster.directory().join("storage"),
         );
-        let empty_bytes = folder_bytes(&storage)?;
+        let storage_mib = || folder_bytes(&storage).map(|bytes| bytes as f64 / f64::from(1 << 20));
+        let empty_mib = storage_mib()?;
         let tables = Sysbench::load(&all[0].address, sizes.rows)?;
         writers::require_equal(&all, "sbtest")?;
-        let mib = folder_bytes(&storage)?.saturating_sub(empty_bytes) as f64 / f64::from(1 << 20);
         let rate = throughput(&tables, &all, sizes.seconds)?;
+        let mib = storage_mib()?;
         let stalls =
             (0..sizes.kills).map(|round| Ok(format!("{:.2}", stall(&cluster, all.len(), round)?.as_secs_f64())));
         let stalls = stalls.collect::<Result<Vec<_>>>()?.join(", ");
         let (first_rate, first_mib) = *baseline.get_or_insert((rate, mib));
         println!(
-            "| {count} | {rate:.0} | {:.2}× | {mib:.0} | {:.2}× | {stalls} |",
+            "| {count} | {rate:.0} | {:.2}× | {empty_mib:.0}, {mib:.0} | {:.2}× | {stalls} |",
             rate / first_rate,
             mib / first_mib
         );

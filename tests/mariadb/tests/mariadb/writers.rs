@@ -202,7 +202,7 @@ fn strike(cluster: &Cluster, ledger: &Ledger, count: usize, round: usize) -> Res
 #[test]
 #[ignore = "restarts the cluster several times"]
 fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> {
-    let (cluster, writers) = start("m-writer-count", 3, PATIENT_MS)?;
+    let (cluster, writers) = start("m-wcount", 3, PATIENT_MS)?;
     cluster.borealis(&["encryption", "on", "--key", &cluster.generate_key("main")?.1])?;
     cluster.back_up_beside()?;
     let mut times = Vec::new();
