@@ -34,7 +34,8 @@ public class Shell {
         }
         Matcher number = NUMBER.matcher(line);
         String text = number.replaceFirst("(?)");
-        if (!PREPARED.containsKey(text)) {
+        // The driver closes a statement that has failed with an SQLSTATE of class 08.
+        if (!PREPARED.containsKey(text) || PREPARED.get(text).isClosed()) {
             PREPARED.put(text, connection.prepareStatement(text));
         }
         PreparedStatement statement = PREPARED.get(text);
