@@ -138,14 +138,20 @@ fn a_restricted_master_user_calls_the_procedures(cluster: &Cluster) -> Result<()
     );
     for (statement, code) in [
         (set_source.as_str(), "1227"),
-        ("ALTER USER 'mariadb.sys'@'0.0.0.0' ACCOUNT UNLOCK", "1227"),
-        ("DROP PROCEDURE mysql.rds_kill", "1044"),
+        ("ALTER USER 'mariadb.sys'@'0.0.0.0' ACCOUNT UNLOCK", "1396"),
+        ("DROP PROCEDURE mysql.rds_kill", "1227"),
+        (
+            "ALTER PROCEDURE mysql.rds_set_external_source SQL SECURITY DEFINER",
+            "1227",
+        ),
+        ("ALTER PROCEDURE sys.execute_prepared_stmt SQL SECURITY DEFINER", "1227"),
         ("CALL mysql.rds_set_configuration('binlog retention hours', 0)", "1644"),
         ("CALL mysql.rds_skip_repl_error", "1644"),
     ] {
         let error = error_of(master.sql(statement));
         assert!(error.contains(code), "{statement}: {error}");
     }
+    master.sql("CREATE PROCEDURE shop.p() DO 1; ALTER PROCEDURE shop.p COMMENT 'own'; DROP PROCEDURE shop.p")?;
     sql(cluster, &set_source)?;
     assert!(
         master

@@ -4,6 +4,7 @@
 //! - A statement about accounts fails when it reads a protected one, which is before it changes MariaDB's copy in memory.
 //! - No account gets the administrator's name, because a password reset would give all privileges to it and to its stored programs.
 //! - No data statement changes a row, through whichever view it reaches the table.
+//! - No routine of a system database is dropped or altered, for example to run with its definer's privileges.
 //!
 //! Source: ha_maria.h, sql_acl.cc (`replace_user_table`, `handle_grant_table`), mysql_system_tables.sql of MariaDB 10.11.
 
@@ -14,6 +15,7 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 
 use mariadb_messages::accounts::{RENAMED_ADMINISTRATOR, SYSTEM_ACCOUNT, WITHHELD_PRIVILEGES};
 
+use super::schemas::is_system_database;
 use super::session::Restricted;
 use crate::patches::replace_method;
 use crate::plugins;
@@ -47,6 +49,7 @@ const DATA_STATEMENTS: &[&CStr] = &[
 const ROW_LENGTH_AT: usize = 16;
 const HOST_BYTES: usize = 3 * 255;
 const USER_BYTES: usize = 3 * 128;
+const DATABASE_BYTES: usize = 3 * 64;
 
 /// The address of an `ha_maria`.
 type Handler = usize;
@@ -65,6 +68,8 @@ enum Table {
     Accounts,
     /// `RENAME USER` and `DROP USER` change the table of this name before they read the account.
     Memberships(&'static str),
+    /// With the global privilege `ALTER ROUTINE`, MariaDB does not consult the check of a routine's database.
+    Routines,
     Other,
 }
 
@@ -120,6 +125,7 @@ unsafe extern "C" fn open(handler: Handler, path: *const c_char, mode: c_int, op
     if let (0, Some(name)) = (error, name) {
         let table = match name {
             b"global_priv" => Table::Accounts,
+            b"proc" => Table::Routines,
             b"roles_mapping" => Table::Memberships("roles_mapping"),
             b"proxies_priv" => Table::Memberships("proxies_priv"),
             _ => Table::Other,
@@ -206,6 +212,7 @@ unsafe fn refusal(handler: Handler, row: *const u8) -> Option<c_int> {
                 Table::Memberships(name) => {
                     session.runs(&[c"rename_user", c"drop_user"]) && has_reserved_user(&session, name, row)
                 }
+                Table::Routines => is_system_routine(row),
                 Table::Other => false,
             }
         };
@@ -243,6 +250,14 @@ unsafe fn has_reserved_user(session: &Restricted, table: &str, row: *const u8) -
         || [session.administrator, RENAMED_ADMINISTRATOR, SYSTEM_ACCOUNT]
             .map(str::as_bytes)
             .contains(&user)
+}
+
+/// # Safety
+/// The row must be one of `mysql.proc`, which begins with a byte of flags and the database.
+unsafe fn is_system_routine(row: *const u8) -> bool {
+    // SAFETY: the row is long enough.
+    let database = || unsafe { std::slice::from_raw_parts(row.add(1), DATABASE_BYTES) };
+    row_bytes("proc") <= Some(DATABASE_BYTES) || is_system_database(database().trim_ascii_end())
 }
 
 fn row_bytes(table: &str) -> Option<usize> {

@@ -50,11 +50,15 @@ pub(super) fn install() -> io::Result<()> {
     }
 }
 
+pub(super) fn is_system_database(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(b"mysql") || name.eq_ignore_ascii_case(b"sys")
+}
+
 unsafe extern "C" fn schema_check(_cache: *mut c_void, schema: *const c_char) -> *const c_void {
     // SAFETY: MariaDB passes a C string.
     unsafe {
         let name = CStr::from_ptr(schema).to_bytes();
-        match name.eq_ignore_ascii_case(b"mysql") || name.eq_ignore_ascii_case(b"sys") {
+        match is_system_database(name) {
             true => (&raw const READ_ONLY).cast(),
             false => REGISTERED(schema),
         }
