@@ -17,7 +17,7 @@ use service_messages::{BedrockInput, Class, Failure, Invocation, Rows, Sentiment
 
 use self::item::{Function, Returns};
 use self::session::Session;
-use crate::{calls, plugins};
+use crate::{calls, plugins, sessions};
 
 const JSON: &str = "application/json";
 const COMPREHEND_ROLE: &CStr = c"AWS_COMPREHEND_ACCESS";
@@ -145,6 +145,7 @@ fn invoke_function(session: &Session, arguments: &[Option<String>], kind: &str) 
         context: None,
         qualifier: None,
     };
+    sessions::before_external_effect();
     Ok(session.gateway()?.invoke_function(invocation)?.payload)
 }
 

@@ -14,5 +14,5 @@ mod sockets;
 mod tls;
 
 pub(crate) use client::{Client, before_close, bring_orphan, drain};
-pub(crate) use hooks::{NEXT_CONNECTION_ID, admits, install, is_resuming};
+pub(crate) use hooks::{NEXT_CONNECTION_ID, admits, before_external_effect, install, is_resuming};
 pub(crate) use server::{are_supported, is_shutting_down};

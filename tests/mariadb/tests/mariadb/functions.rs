@@ -134,7 +134,23 @@ fn sql_calls_models_and_lambda_functions() -> Result<()> {
 
     an_account_needs_the_role(&admin)?;
     a_failed_call_fails_its_statement(&cluster, &admin, &server)?;
-    the_binlog_has_rows(&admin)
+    the_binlog_has_rows(&admin)?;
+    a_crash_during_a_lambda_call_is_not_retryable(&cluster, &admin, &server)
+}
+
+fn a_crash_during_a_lambda_call_is_not_retryable(
+    cluster: &Cluster,
+    admin: &Address,
+    server: &ModelServer,
+) -> Result<()> {
+    cluster.wait_for("the earlier calls to end", SOON, |_| Ok(server.hanging_count() == 0))?;
+    server.set_fault(Some(ModelFault::Hang));
+    let mut session = Session::open(admin)?;
+    session.send("SELECT lambda_sync('f', '1')")?;
+    cluster.wait_for("the call to arrive", SOON, |_| Ok(server.hanging_count() == 1))?;
+    cluster.borealis(&["kill", "writer"])?;
+    assert_error(session.answer(), 1180);
+    Ok(())
 }
 
 fn an_account_needs_the_role(admin: &Address) -> Result<()> {

@@ -136,6 +136,11 @@ pub(crate) fn is_resuming() -> bool {
     with_session(|session| session.resumed_account().is_some()) == Some(true)
 }
 
+/// The running statement is about to do something that no rollback undoes, so it must not end with a retryable error.
+pub(crate) fn before_external_effect() {
+    with_session(|session| session.note_write(false));
+}
+
 /// Decides a login whose account has this method and stored hash. A resumed session needs only the same ones as before.
 pub(crate) fn admits(method: &str, stored_hash: &[u8], is_authenticated: bool) -> bool {
     if Client::own().is_none() {
