@@ -1,6 +1,6 @@
 //! The messages between a database server and its model gateway, and the responses that the gateway parses itself.
 
-use model_gateway::{Document, FunctionName};
+use model_gateway::FunctionName;
 use service_messages::frame::{self, Kind};
 use service_messages::{Failure, Output, Request, csv};
 
@@ -12,7 +12,6 @@ pub(crate) fn decode(data: &[u8]) {
         _ = frame::decode::<Failure>(body);
         _ = Vec::<f64>::decode(body);
     }
-    _ = Document::parse(data);
     let text = String::from_utf8_lossy(data);
     _ = FunctionName::parse(&text);
     for row in csv::split_rows(&text).unwrap_or_default() {
@@ -27,10 +26,6 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut framed = Vec::new();
     let request = br#"{"sage-maker":{"endpoint":"fraud","rows":["1,2"]}}"#;
     frame::append(&mut framed, Kind::Data, request).expect("the request is small");
-    let texts = [
-        "1,\"a\"\"\n\",\r\n\n2",
-        r#"{"a\"1":[[-1.5e-3,2]]}"#,
-        "arn:aws:lambda:eu-west-1:12:function:f:7",
-    ];
+    let texts = ["1,\"a\"\"\n\",\r\n\n2", "arn:aws:lambda:eu-west-1:12:function:f:7"];
     texts.map(Vec::from).into_iter().chain([framed]).collect()
 }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use object_store::ServiceRequest;
+use serde_json::Value;
 use service_messages::{BedrockInput, Class, EmbeddingInput, Failure, Rows};
 
 use crate::batch;
 use crate::call::Call;
 use crate::endpoint::{Endpoint, escape};
-use crate::vectors::Document;
+use crate::vectors;
 
 const MEDIA_TYPE_BYTES_MAX: usize = 255;
 
@@ -21,8 +22,9 @@ pub(crate) fn invoke(call: &Call, endpoint: &Endpoint, rows: Vec<BedrockInput>) 
 pub(crate) fn embed(call: &Call, endpoint: &Endpoint, rows: Vec<EmbeddingInput>) -> Rows<Vec<u8>> {
     batch::singly(endpoint.service.concurrency, rows, |row| {
         let body = post(call, endpoint, &row.content_type, "application/json", &row.body)?;
-        let document = Document::parse(&body).ok_or_else(|| endpoint.invalid("a response that is not JSON"))?;
-        document.vector(&document.root[&row.json_key]).ok_or_else(|| {
+        let response: Value =
+            serde_json::from_slice(&body).map_err(|_| endpoint.invalid("a response that is not JSON"))?;
+        vectors::decode(&response[&row.json_key]).ok_or_else(|| {
             let message = format!(
                 "the response of {} has no single vector in \"{:.64}\"",
                 endpoint.subject, row.json_key

@@ -35,4 +35,3 @@ pub use lambda::FunctionName;
 pub use report::{CallKind, CallReport, Report};
 pub use s3::decoder::FileDecoder;
 pub use server::{refuse_waiting, serve};
-pub use vectors::Document;

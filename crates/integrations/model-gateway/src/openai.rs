@@ -14,7 +14,7 @@ use crate::call::Call;
 use crate::config::OPENAI_ROWS_MAX;
 use crate::endpoint::Endpoint;
 use crate::titan::{self, EmbeddingRequest, TextRequest};
-use crate::vectors::Document;
+use crate::vectors;
 
 const CHAT: &str = "/chat/completions";
 const EMBEDDINGS: &str = "/embeddings";
@@ -56,25 +56,19 @@ fn embed_together(
     let texts = Vec::from_iter(rows.iter().map(|row| &row.input_text));
     let fields = without_nulls([("input", json!(texts)), ("dimensions", json!(rows[0].dimensions))]);
     let invalid = || endpoint.invalid("a response that is not a list of embeddings");
-    let document = Document::parse(&post(call, endpoint, EMBEDDINGS, fields)?).ok_or_else(invalid)?;
-    let items = document.root["data"].as_array().ok_or_else(invalid)?;
+    let response: Value = serde_json::from_slice(&post(call, endpoint, EMBEDDINGS, fields)?).map_err(|_| invalid())?;
+    let items = response["data"].as_array().ok_or_else(invalid)?;
     endpoint.check_count(items.len(), rows.len())?;
-    let decode = |item: &Value| {
-        Some((
-            document.number(&item["index"])? as i64,
-            document.vector(&item["embedding"])?,
-        ))
-    };
+    let decode = |item: &Value| Some((item["index"].as_u64()?, vectors::decode(&item["embedding"])?));
     let vectors = BTreeMap::from_iter(items.iter().filter_map(decode));
-    if !vectors.keys().copied().eq(0..rows.len() as i64) {
+    if !vectors.keys().copied().eq(0..rows.len() as u64) {
         return Err(invalid());
     }
     let vectors = rows
         .iter()
         .zip(vectors.into_values())
         .map(|(row, vector)| row.finish(vector));
-    let tokens_count = document.number(&document.root["usage"]["prompt_tokens"]);
-    Ok((vectors.collect(), tokens_count.map(|count| count as u64)))
+    Ok((vectors.collect(), response["usage"]["prompt_tokens"].as_u64()))
 }
 
 fn generate(call: &Call, endpoint: &Endpoint, request: TextRequest) -> Result<String, Failure> {
