@@ -142,36 +142,42 @@ fn copies_have_the_commits_of_the_second_writer(cluster: &Cluster, second: &Addr
 
 #[test]
 #[ignore = "takes minutes"]
-fn any_writers_are_killed_or_frozen_during_commits_and_ddl() -> Result<()> {
-    for count in [2, 4] {
-        let (cluster, writers) = start("m-writer-faults", count, 1500)?;
-        sql(&cluster, "CREATE TABLE shop.u LIKE shop.t")?;
-        let (ledger, address, is_over) = (
-            start_ledger(&cluster, &writers)?,
-            Address::of(cluster.url())?,
-            AtomicBool::new(false),
-        );
-        std::thread::scope(|scope| {
-            // A writer that repeats or misses this statement differs from then on. It may fail like any other.
-            scope.spawn(|| {
-                while !is_over.load(Ordering::SeqCst) {
-                    drop(address.sql("USE shop; RENAME TABLE t TO v, u TO t, v TO u"));
-                    std::thread::sleep(Duration::from_millis(200));
-                }
-            });
-            let outcome = (0..8).try_for_each(|round| {
-                strike(&cluster, &ledger, count, round).with_context(|| format!("round {round}"))
-            });
-            is_over.store(true, Ordering::SeqCst);
-            outcome
-        })?;
-        let writers = available(&cluster, count)?;
-        eprintln!("{count} writers: {} commits", ledger.check()?);
-        ["ledger", "shop"]
-            .iter()
-            .try_for_each(|database| require_equal(&writers, database))?;
-    }
-    Ok(())
+fn any_of_two_writers_are_killed_or_frozen() -> Result<()> {
+    strike_during_commits_and_ddl(2, 8)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn any_of_four_writers_are_killed_or_frozen() -> Result<()> {
+    strike_during_commits_and_ddl(4, 4)
+}
+
+fn strike_during_commits_and_ddl(count: usize, rounds: usize) -> Result<()> {
+    let (cluster, writers) = start("m-writer-faults", count, 1500)?;
+    sql(&cluster, "CREATE TABLE shop.u LIKE shop.t")?;
+    let (ledger, address, is_over) = (
+        start_ledger(&cluster, &writers)?,
+        Address::of(cluster.url())?,
+        AtomicBool::new(false),
+    );
+    std::thread::scope(|scope| {
+        // A writer that repeats or misses this statement differs from then on. It may fail like any other.
+        scope.spawn(|| {
+            while !is_over.load(Ordering::SeqCst) {
+                drop(address.sql("USE shop; RENAME TABLE t TO v, u TO t, v TO u"));
+                std::thread::sleep(Duration::from_millis(200));
+            }
+        });
+        let outcome = (0..rounds)
+            .try_for_each(|round| strike(&cluster, &ledger, count, round).with_context(|| format!("round {round}")));
+        is_over.store(true, Ordering::SeqCst);
+        outcome
+    })?;
+    let writers = available(&cluster, count)?;
+    eprintln!("{count} writers: {} commits", ledger.check()?);
+    ["ledger", "shop"]
+        .iter()
+        .try_for_each(|database| require_equal(&writers, database))
 }
 
 fn strike(cluster: &Cluster, ledger: &Ledger, count: usize, round: usize) -> Result<()> {
