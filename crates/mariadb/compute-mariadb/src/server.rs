@@ -1,8 +1,9 @@
 //! One run of MariaDB.
 
 use std::cell::{Cell, RefCell};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use compute::database::{Received, ReplayProgress, Server, StartReport};
@@ -132,6 +133,16 @@ impl Server for Running {
     }
 
     fn ended(&mut self) -> Result<Option<String>, Ended> {
+        let states = self.mariadbd.states();
+        // Nothing is received from the server while a flush waits for the quorum.
+        if matches!(self.state, Some((State::Ready, _)))
+            && let Poll::Ready(state) = pin!(states.next()).poll(&mut Context::from_waker(Waker::noop()))
+        {
+            self.state = Some((
+                state.map_err(|error| broken("MariaDB's state", &error))?,
+                Instant::now(),
+            ));
+        }
         if matches!(self.state, Some((State::Stopping, since)) if self.stop_limit < since.elapsed()) {
             return Ok(Some(format!(
                 "it was shut down, and killed after {:?}",

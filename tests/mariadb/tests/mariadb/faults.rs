@@ -73,14 +73,15 @@ fn shutdown_and_down_end_without_a_quorum_and_report_no_commit() -> Result<()> {
         let (mut waiting, mut owner) = (Session::open(&address)?, Session::open(&address)?);
         waiting.sql("BEGIN; INSERT INTO shop.t VALUES (2)")?;
         owner.sql("SELECT 1")?;
+        let server = format!("/proc/{}", cluster.available("instance-1", "writer")?["pid"]);
         cluster.lose_quorum()?;
         waiting.send("COMMIT")?;
         match ends_by_statement {
             true => owner.send("SHUTDOWN")?,
             false => drop(cluster.borealis(&["down"])?),
         }
-        assert!(error_of(waiting.answer()).contains("ERROR"));
         if ends_by_statement {
+            cluster.wait_for("the server's end", SOON, |_| Ok(!std::fs::exists(&server)?))?;
             for node in ["storage-1", "storage-2", "storage-3"] {
                 cluster.borealis(&["start", node])?;
             }
@@ -88,6 +89,7 @@ fn shutdown_and_down_end_without_a_quorum_and_report_no_commit() -> Result<()> {
                 sql(cluster, "INSERT INTO shop.t VALUES (1)").map(|_| true)
             })?;
         }
+        assert!(error_of(waiting.answer()).contains("ERROR"));
     }
     let file = cluster.directory().join("cluster.json");
     let text = std::fs::read_to_string(&file)?;
