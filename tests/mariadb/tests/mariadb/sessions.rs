@@ -10,7 +10,9 @@ use mariadb_tests::{Address, readers, replace_writer, sql, up};
 use crate::error_of;
 
 const WITHOUT_JAVA: [Driver; 2] = [Driver::Python, Driver::CommandLine];
-const ORDERS: [&[&str]; 2] = [&["kill", "writer"], &["failover"]];
+const ALL_DRIVERS: [Driver; 3] = [Driver::Python, Driver::CommandLine, Driver::Java];
+const CRASH: &[&str] = &["kill", "writer"];
+const FAILOVER: &[&str] = &["failover"];
 
 fn up_with_tls(name: &str) -> Result<Cluster> {
     up(name, &["ssl=on", "max_allowed_packet=32M"], &[])
@@ -27,13 +29,13 @@ fn opener(address: Address) -> impl Fn(Driver, bool) -> Result<Shell> {
     }
 }
 
-fn replace_writers(cluster: &Cluster, drivers: &[Driver], rounds_count: usize) -> Result<()> {
-    let replace = |round: usize| replace_writer(cluster, ORDERS[round % ORDERS.len()]);
-    let counts = keep_ledger(drivers, &opener(Address::of(cluster.url())?), rounds_count, &replace)?;
+fn replace_writers(cluster: &Cluster, drivers: &[Driver], orders: &[&[&str]]) -> Result<()> {
+    let replace = |round: usize| replace_writer(cluster, orders[round]);
+    let counts = keep_ledger(drivers, &opener(Address::of(cluster.url())?), orders.len(), &replace)?;
     println!("{counts:?}");
     // The sessions would survive a crash during a shutdown, too.
     assert!(!cluster.log("instance-1")?.contains("got signal"));
-    assert!(rounds_count < counts[&Told::Committed]);
+    assert!(orders.len() < counts[&Told::Committed]);
     Ok(())
 }
 
@@ -56,7 +58,7 @@ fn sessions_keep_their_state_or_are_told_what_they_have_lost() -> Result<()> {
     cluster.wait_for("the next proxy", SOON, |cluster| {
         Ok(cluster.borealis(&["clients"])?.contains(&id))
     })?;
-    replace_writers(&cluster, &WITHOUT_JAVA, ORDERS.len())?;
+    replace_writers(&cluster, &WITHOUT_JAVA, &[CRASH, FAILOVER])?;
     assert_eq!(idle.sql("SELECT CONNECTION_ID()")?, id);
 
     cluster.borealis(&["backtrack", "--to", &crate::replication::now(&cluster)?])?;
@@ -66,12 +68,14 @@ fn sessions_keep_their_state_or_are_told_what_they_have_lost() -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn three_drivers_pass_twenty_failovers_and_twenty_crashes() -> Result<()> {
-    replace_writers(
-        &up_with_tls("m-drivers")?,
-        &[Driver::Python, Driver::CommandLine, Driver::Java],
-        40,
-    )
+fn three_drivers_pass_twenty_failovers() -> Result<()> {
+    replace_writers(&up_with_tls("m-drivers")?, &ALL_DRIVERS, &[FAILOVER; 20])
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn three_drivers_pass_twenty_crashes() -> Result<()> {
+    replace_writers(&up_with_tls("m-crashes")?, &ALL_DRIVERS, &[CRASH; 20])
 }
 
 #[test]
