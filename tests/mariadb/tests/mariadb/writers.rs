@@ -77,8 +77,12 @@ fn nothing_changes_one_writer_alone(cluster: &Cluster, writers: &[Writer]) -> Re
         "USE shop; CREATE TABLE myisam (n INT) ENGINE = MyISAM; CREATE TABLE aria (n INT) ENGINE = Aria;
          CREATE TEMPORARY TABLE own (n INT) ENGINE = MEMORY; INSERT INTO own VALUES (1);
          LOCK TABLES t WRITE; ALTER TABLE t DISABLE KEYS; REPLACE INTO t VALUES (1, 'dump'); ALTER TABLE t ENABLE KEYS; UNLOCK TABLES;
+         DROP FUNCTION IF EXISTS f; CREATE FUNCTION f() RETURNS INT RETURN 1; DROP FUNCTION f;
          SET sql_log_bin = 0; UPDATE t SET note = 'unlogged'",
     )?;
+    for writer in writers {
+        assert!(error_of(writer.address.sql("SELECT shop.f()")).contains("ERROR 1305"));
+    }
     for statement in [
         "SET wsrep_on = OFF",
         "SET STATEMENT wsrep_on = OFF FOR DELETE FROM t",

@@ -17,7 +17,8 @@ const READ_ONLY: c_int = 165;
 
 static ALTER_TABLE: Commands = Commands::named(&[c"alter_table"]);
 static INBOUND_REPLICATION: Commands = Commands::named(&[c"start_slave", c"start_all_slaves", c"binlog"]);
-static LOCK_TABLES: Commands = Commands::named(&[c"lock_tables"]);
+/// `DROP FUNCTION` locks `mysql.func` to look for a loadable function, before it runs on all writers.
+static ONLY_LOCKING: Commands = Commands::named(&[c"lock_tables", c"drop_function"]);
 /// These run on all writers, or change no rows.
 static MAINTENANCE: Commands = Commands::named(&[
     c"alter_table",
@@ -59,7 +60,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
             (Kind::WriterOnly, libc::F_RDLCK) if tables::class(handler) == c"7ha_heap" => {
                 Some("is a MEMORY table: convert it with ALTER TABLE")
             }
-            (Kind::System, libc::F_WRLCK) if is_unreplicated(session) && !LOCK_TABLES.has_statement_of(session) => {
+            (Kind::System, libc::F_WRLCK) if is_unreplicated(session) && !ONLY_LOCKING.has_statement_of(session) => {
                 Some("must be changed by a statement of its own")
             }
             _ => None,
