@@ -93,6 +93,7 @@ fn nothing_changes_one_writer_alone(cluster: &Cluster, writers: &[Writer]) -> Re
         "UPDATE t, mysql.global_priv SET priv = '{}'",
         "ALTER TABLE t ADD id UUID DEFAULT UUID()",
         "START SLAVE",
+        "CREATE FUNCTION f RETURNS STRING SONAME 'f.so'",
     ] {
         let error = error_of(sql(cluster, &format!("USE shop; {statement}")));
         assert!(

@@ -16,6 +16,7 @@ use crate::symbols::function;
 const READ_ONLY: c_int = 165;
 
 static ALTER_TABLE: Commands = Commands::named(&[c"alter_table"]);
+static LOAD_FUNCTION: Commands = Commands::named(&[c"create_udf"]);
 static INBOUND_REPLICATION: Commands = Commands::named(&[c"start_slave", c"start_all_slaves", c"binlog"]);
 /// `DROP FUNCTION` locks `mysql.func` to look for a loadable function, before it runs on all writers.
 static ONLY_LOCKING: Commands = Commands::named(&[c"lock_tables", c"drop_function"]);
@@ -40,6 +41,8 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
     unsafe {
         if INBOUND_REPLICATION.has_statement_of(session) {
             refuse("A cluster with several writers cannot be a replica");
+        } else if LOAD_FUNCTION.has_statement_of(session) {
+            refuse("A loadable function cannot be created, because DROP FUNCTION would remove it from one writer only");
         } else if ALTER_TABLE.has_statement_of(session) && may_differ_between_writers(&statement_of(session)) {
             refuse(
                 "Each writer would fill the new column with other values: add a plain column, UPDATE it, and then MODIFY it",
