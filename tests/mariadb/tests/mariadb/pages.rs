@@ -69,7 +69,7 @@ fn a_start_has_every_file_and_prepared_transaction_and_nothing_that_was_in_fligh
     let position = address.sql("INSERT INTO shop.of_myisam VALUES (7); SELECT @@gtid_binlog_pos")?;
 
     replace_writer(&cluster, &["kill", "writer"])?;
-    assert!(error_of(in_flight.sql("COMMIT")).contains("ERROR 20"));
+    assert!(error_of(in_flight.sql("COMMIT")).contains("ERROR 1213"));
     assert_eq!(address.sql("SELECT @@gtid_binlog_pos")?, position);
     assert!(
         address
