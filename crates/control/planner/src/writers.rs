@@ -1,4 +1,4 @@
-//! Several writers, each with a volume of its own (`docs/internals/decisions/0030-each-writer-has-a-fork.md`).
+//! Several writers, each with a volume of its own (`docs/internals/decisions/0025-each-writer-has-a-fork.md`).
 //!
 //! Galera gives all commits one order, and each volume has a prefix of it. A commit is durable only on the volume of the writer that
 //! has acknowledged it. The writers therefore share a record, [`Group`], of the volumes that count.
