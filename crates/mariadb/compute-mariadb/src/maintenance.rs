@@ -48,3 +48,12 @@ pub fn catch_up(folder: &Path) -> io::Result<bool> {
         read => Ok(read? == 1),
     }
 }
+
+/// Makes the Galera server in this folder the majority. All other writers must be fenced.
+pub async fn continue_alone(folder: &Path) -> io::Result<()> {
+    let (session, statement) = (
+        Session::of(folder),
+        "SET GLOBAL wsrep_provider_options = 'pc.bootstrap=yes'",
+    );
+    tokio::task::spawn_blocking(move || session.run(&[statement]).map(drop)).await?
+}

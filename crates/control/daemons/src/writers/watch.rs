@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use compute::Ended;
 use compute::metrics::GROUP_RECOVERIES;
 use compute::status::{InstanceState, Quorum, SharedStatus};
+use compute_mariadb::maintenance;
 use planner::writers::policy::{ABSENCE_MAX, Duty, Phase};
 use planner::writers::steps::release;
 use planner::writers::{Conflict, Slot};
@@ -147,7 +148,7 @@ async fn continue_alone(member: &Member, term: u64, epoch: u64) -> Result<Option
     }
     GROUP_RECOVERIES.increment();
     member.record("writers-recovered", "has fenced the other writers, and continues alone");
-    timeout(SERVER_TIMEOUT, member.server.continue_alone()).await??;
+    timeout(SERVER_TIMEOUT, maintenance::continue_alone(&member.server.0)).await??;
     // Galera needs a moment, in which the server still seems to be isolated.
     sleep(GROUP_POLL).await;
     Ok(None)

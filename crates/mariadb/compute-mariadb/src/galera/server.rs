@@ -8,7 +8,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::position::Position;
-use crate::maintenance::Session;
 
 /// The server of the instance with this folder.
 pub struct Server(pub PathBuf);
@@ -29,17 +28,6 @@ impl Server {
         let (mut stream, mut position) = (self.send(HOLD).await?, galera::Position::default());
         stream.read_exact(&mut position).await?;
         Ok((Position::decode(&position).ok_or(io::ErrorKind::InvalidData)?, stream))
-    }
-
-    /// Makes it the majority. All other writers must be fenced.
-    pub async fn continue_alone(&self) -> io::Result<()> {
-        let session = Session::of(&self.0);
-        tokio::task::spawn_blocking(move || {
-            session
-                .run(&["SET GLOBAL wsrep_provider_options = 'pc.bootstrap=yes'"])
-                .map(drop)
-        })
-        .await?
     }
 
     async fn send(&self, request: u8) -> io::Result<UnixStream> {
