@@ -39,7 +39,10 @@ const AREAS: &[Area] = &[
     Area::new("redo", "oracle pg-redo pg-wal recorded"),
     Area::new("scaling", "scaling"),
     Area::new("security", "audit-log audit-report server-user sigv4"),
-    Area::new("sessions", "file-passing mariadb-session pg-session proxy session-codec"),
+    Area::new(
+        "sessions",
+        "file-passing mariadb-session pg-session proxy session-codec",
+    ),
     Area::new("simulation", "sim specification"),
     Area::new(
         "storage",

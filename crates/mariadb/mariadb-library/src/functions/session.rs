@@ -36,6 +36,8 @@ const ER_FOREIGN_DATA_SOURCE_DOESNT_EXIST: c_uint = 1431;
 
 /// The address of a `THD`.
 pub(super) type Thd = *mut c_void;
+/// An error ends the call of the gateway.
+type Waited = Result<(), Failure>;
 
 pub(super) struct Server {
     current: unsafe extern "C" fn() -> Thd,
@@ -118,9 +120,7 @@ impl Session {
     }
 
     /// Connects to the model gateway, unless the statement has been killed.
-    pub(super) fn gateway(
-        &self,
-    ) -> Result<Connection<impl FnMut(BorrowedFd<'_>, Interest) -> Result<(), Failure>>, Failure> {
+    pub(super) fn gateway(&self) -> Result<Connection<impl FnMut(BorrowedFd<'_>, Interest) -> Waited>, Failure> {
         self.check_for_kill()?;
         let instance = instance().ok_or_else(|| Failure::new(Class::Unavailable, "the server has no instance"))?;
         let socket = instance.setup.folder.join(service_messages::SOCKET);
@@ -172,7 +172,7 @@ impl Session {
         }
     }
 
-    fn wait(&self, socket: BorrowedFd<'_>, interest: Interest) -> Result<(), Failure> {
+    fn wait(&self, socket: BorrowedFd<'_>, interest: Interest) -> Waited {
         let event = match interest {
             Interest::Read => PollFlags::IN,
             Interest::Write => PollFlags::OUT,

@@ -100,7 +100,7 @@ impl Endpoint {
                     login.iter().for_each(PendingLogin::finish);
                     match boxed(self.forward(&mut client, Portable::New(Vec::new()), *remote)).await? {
                         Some(Portable::Mysql { key, session }) => {
-                            return Ok(Some(self.moving(client, key, session, None)));
+                            return Ok(Some(self.moving(client, key, *session, None)));
                         }
                         Some(_) => continue,
                         None => return Ok(None),

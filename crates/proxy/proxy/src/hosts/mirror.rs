@@ -26,7 +26,7 @@ pub(crate) enum Portable {
     /// The same for a client of MariaDB. Its notes are its key, and its session holds the input.
     Mysql {
         key: CancelKey,
-        session: mariadb_session::DetachedSession,
+        session: Box<mariadb_session::DetachedSession>,
     },
 }
 
@@ -71,7 +71,7 @@ impl Mirror {
             Portable::Mysql { key, mut session } => Mirror {
                 notes: Some(key.to_le_bytes().to_vec()),
                 input: session.take_input(),
-                mysql: Some(Box::new(session)),
+                mysql: Some(session),
                 ..Mirror::default()
             },
         }
@@ -133,7 +133,7 @@ impl Mirror {
                 let input = std::mem::take(&mut self.input);
                 return Ok(Effect::End(match self.notes.take() {
                     Some(notes) if self.mysql.is_some() => {
-                        let mut session = mariadb_session::DetachedSession::decode(&state)?;
+                        let mut session = Box::new(mariadb_session::DetachedSession::decode(&state)?);
                         session.push_input(&input);
                         Some(Portable::Mysql {
                             key: decode_key(&notes)?,
@@ -159,7 +159,7 @@ impl Mirror {
         match self.notes {
             _ if self.is_stale => None,
             Some(notes) if self.mysql.is_some() => {
-                let mut session = *self.mysql?;
+                let mut session = self.mysql?;
                 session.push_doubtful_input(&self.input);
                 Some(Portable::Mysql {
                     key: decode_key(&notes).ok()?,

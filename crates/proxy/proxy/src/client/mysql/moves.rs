@@ -197,11 +197,11 @@ impl Endpoint {
                     listed,
                     ..
                 } = moving;
-                let key = listed.key;
+                let (key, session) = (listed.key, Box::new(session));
                 // The instance's proxy lists the session.
                 drop(listed);
                 match boxed(self.forward(&mut client, Portable::Mysql { key, session }, *remote)).await? {
-                    Some(Portable::Mysql { key, session }) => Some(self.moving(client, key, session, None)),
+                    Some(Portable::Mysql { key, session }) => Some(self.moving(client, key, *session, None)),
                     _ => None,
                 }
             }
