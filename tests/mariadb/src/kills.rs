@@ -126,8 +126,9 @@ fn define(address: &Address, is_over: &AtomicBool, statements: &AtomicU64) -> Re
             })
         };
         if let Err(error) = converse() {
-            // The client's own errors, of its connection, have numbers from 2000 on.
-            ensure!(error.to_string().contains("ERROR 20"), "{error}");
+            // The client's own errors, of its connection, have numbers from 2000 on. A session that survives is told.
+            let ends = ["ERROR 20", "the server has exited", "has ended with its server"];
+            ensure!(ends.iter().any(|end| error.to_string().contains(end)), "{error}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
