@@ -59,6 +59,10 @@ fn two_writers_keep_every_commit_and_do_without_the_first() -> Result<()> {
     cluster.borealis(&["start", "instance-1"])?;
     available(&cluster, 2)?;
     cluster.borealis(&["password", "reset"])?;
+    // Galera frees sessions while it starts, so the first client's session has remains of them.
+    for writer in &writers {
+        assert!(!cluster.log(&writer.name)?.contains("unknown layout"));
+    }
     require_equal(&available(&cluster, 2)?, "shop")
 }
 

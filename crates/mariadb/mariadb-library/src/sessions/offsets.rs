@@ -11,8 +11,9 @@ use crate::symbols::{try_find, try_function};
 const PROBE_WORDS: usize = 16 << 10;
 /// Each word of the probe is this plus its index.
 const MARK: u64 = 0x5a5a << 48;
-/// The size of a `HASH`, and the places of `records` and `get_key` in it.
+/// The size of a `HASH`, and the places of `blength`, `records` and `get_key` in it. With a key function, it begins with two zeros.
 const HASH_WORDS: usize = 16;
+const BUCKETS: usize = 2;
 const RECORDS: usize = 3;
 const KEY_FUNCTION: usize = 12;
 
@@ -66,9 +67,15 @@ impl Offsets {
 
             let index = |word: u64| Some(word.checked_sub(MARK)? as usize).filter(|index| *index < gtid);
             let table = |key_function: u64| {
-                let found =
-                    Vec::from_iter((KEY_FUNCTION..gtid).filter(|at| session.add(*at).read_volatile() == key_function));
-                (found.len() == 1).then(|| found[0] - KEY_FUNCTION + RECORDS)
+                // The uninitialized parts of a session may hold the freed tables of an earlier one, which have no buckets.
+                let word = |at: usize| session.add(at).read_volatile();
+                let is_table = |at: &usize| {
+                    word(at + KEY_FUNCTION) == key_function
+                        && [word(*at), word(at + 1)] == [0, 0]
+                        && word(at + BUCKETS).is_power_of_two()
+                };
+                let found = Vec::from_iter((0..gtid.saturating_sub(KEY_FUNCTION)).filter(is_table));
+                (found.len() == 1).then(|| found[0] + RECORDS)
             };
             Some(Offsets {
                 results: [

@@ -82,7 +82,7 @@ static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
 /// The variables that are read after each request. They exist only once MariaDB has started.
 static VARIABLES: LazyLock<[Variable; 4]> =
     LazyLock::new(|| ["in_transaction", "warning_count", "tx_isolation", "tx_read_only"].map(built_in));
-static OFFSETS: OnceLock<Option<Offsets>> = OnceLock::new();
+static OFFSETS: OnceLock<Offsets> = OnceLock::new();
 
 thread_local! {
     /// The system variables that this thread's client has assigned during its request.
@@ -184,16 +184,17 @@ pub(super) fn write_timeout_seconds() -> u64 {
     unsafe { *value::<c_ulong>(built_in("net_write_timeout"), session()) }
 }
 
+/// After a failure the next session tries again.
 fn offsets() -> Option<&'static Offsets> {
     let find = || {
         // SAFETY: the session is this thread's, and the variable copies one of its fields.
         let found = unsafe { Offsets::find(session(), |probe| *value(built_in("last_insert_id"), probe)) };
         if found.is_none() {
-            calls::complain("this MariaDB's sessions have an unknown layout, so its clients end with it");
+            calls::complain("a session has an unknown layout, so its client ends with this server");
         }
-        found
+        found.map(|found| OFFSETS.get_or_init(|| found))
     };
-    OFFSETS.get_or_init(find).as_ref()
+    OFFSETS.get().or_else(find)
 }
 
 /// This thread's session, and whether the proxy has asked for it.
