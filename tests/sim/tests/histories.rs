@@ -16,7 +16,7 @@ const SEEDS_UNTIL_FOUND: u64 = 2000;
 fn nothing_acknowledged_is_ever_missing() {
     let began = Instant::now();
     let (mut timelines, mut flushes, mut pages, mut tally) = (0, 0, 0, sim::Tally::default());
-    let seeds_count = scaled(100, 400);
+    let seeds_count = scaled(200, 400);
     for seed in 0..seeds_count {
         let report = sim::run(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
         timelines += report.timelines;
