@@ -118,7 +118,7 @@ enum Command {
     Restore(time::restore::Size),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
-    /// Several MariaDB writers beside one: throughput, disk space, and the others' stall when one dies.
+    /// Several MariaDB writers beside one: throughput, and the others' stall when one dies.
     MariadbWriters(mariadb_writers::Sizes),
     /// MariaDB's readers: the cost of the binlog, start time, lag and failover time.
     MariadbReaders(mariadb::readers::Sizes),

@@ -8,8 +8,6 @@ use mariadb_tests::Session;
 use mariadb_tests::sysbench::Sysbench;
 use mariadb_tests::writers::{self, Writer};
 
-use crate::disk::folder_bytes;
-
 const CLIENTS_COUNT: u32 = 12;
 /// A stall begins within this time after a kill.
 const OBSERVED_FOR: Duration = Duration::from_secs(2);
@@ -31,31 +29,19 @@ pub struct Sizes {
 }
 
 pub fn run(sizes: &Sizes) -> Result<()> {
-    println!(
-        "| Writers | Transactions/s | Relative | Storage before and after, MiB | Relative | Stalls after a kill, s |\n|---|---|---|---|---|---|"
-    );
+    println!("| Writers | Transactions/s | Relative | Stalls after a kill, s |\n|---|---|---|---|");
     let mut baseline = None;
     for count in sizes.writers.iter().copied() {
         let cluster = mariadb_tests::up("bench-writers", &[], &["--writers", &count.to_string()])?;
-        let (all, storage) = (
-            writers::available(&cluster, count as usize)?,
-            cluster.directory().join("storage"),
-        );
-        let storage_mib = || folder_bytes(&storage).map(|bytes| bytes as f64 / f64::from(1 << 20));
-        let empty_mib = storage_mib()?;
+        let all = writers::available(&cluster, count as usize)?;
         let tables = Sysbench::load(&all[0].address, sizes.rows)?;
         writers::require_equal(&all, "sbtest")?;
         let rate = throughput(&tables, &all, sizes.seconds)?;
-        let mib = storage_mib()?;
         let stalls =
             (0..sizes.kills).map(|round| Ok(format!("{:.2}", stall(&cluster, all.len(), round)?.as_secs_f64())));
         let stalls = stalls.collect::<Result<Vec<_>>>()?.join(", ");
-        let (first_rate, first_mib) = *baseline.get_or_insert((rate, mib));
-        println!(
-            "| {count} | {rate:.0} | {:.2}× | {empty_mib:.0}, {mib:.0} | {:.2}× | {stalls} |",
-            rate / first_rate,
-            mib / first_mib
-        );
+        let relative = rate / *baseline.get_or_insert(rate);
+        println!("| {count} | {rate:.0} | {relative:.2}× | {stalls} |");
     }
     Ok(())
 }
