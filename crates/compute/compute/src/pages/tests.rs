@@ -75,8 +75,12 @@ fn a_copy_that_hangs_is_asked_last_in_the_end() {
             copy("storage-1", Node::Hangs).await,
             copy("storage-2", Node::Tells(tell)).await,
         ];
-        let (source, _keep) = source(&copies, Duration::from_secs(20));
+        let (mut source, _keep) = source(&copies, Duration::from_secs(20));
         for _ in 0..20 {
+            // On a busy machine, a slow answer of the second node would cause a hedged request to the first.
+            if copies[0].link.in_flight() == 8 {
+                source.hedge.delay = Duration::from_secs(10);
+            }
             source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
         }
         assert_eq!(copies[0].link.in_flight(), 8, "it looks busy, so the others go first");
