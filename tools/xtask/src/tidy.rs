@@ -76,6 +76,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("metadata-store", &["units", "encryption", "io", "telemetry"]),
     ("pg-settings", &[]),
+    ("pg-version", &["units"]),
     ("async-commit", &["units", "lease-deadline"]),
     ("lease-deadline", &[]),
     ("load-sample", &[]),
