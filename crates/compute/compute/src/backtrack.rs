@@ -108,6 +108,7 @@ impl<D: Database> Process<'_, D> {
             end: opened.branch.raw(),
             to: order.lsn,
             is_superseded: false,
+            upgrade_epoch: None,
         };
         self.fork_for(&order, &volumes, &opened.descriptor, leaving, identifier_counter)
             .await?;

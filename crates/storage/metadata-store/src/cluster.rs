@@ -18,7 +18,7 @@ use crate::records::{AbandonedRecord, ClusterRecord, replacement_entries, replac
 use crate::update::{Update, decode, update};
 use crate::{descriptors, discarded};
 
-/// How many abandoned volumes a cluster keeps. Beyond that, the oldest is discarded.
+/// How many abandoned volumes a cluster keeps. Beyond that, the oldest is discarded, but those from before upgrades go last.
 pub const ABANDONED_VOLUMES_MAX: usize = 32;
 
 /// Why a request changed nothing, or has an unknown outcome.
@@ -294,7 +294,9 @@ impl<'a> Cluster<'a> {
                 });
             }
             if ABANDONED_VOLUMES_MAX < record.abandoned.len() {
-                discarded::add(update, record.abandoned.remove(0).volume)?;
+                let mut earlier = record.abandoned[..ABANDONED_VOLUMES_MAX].iter();
+                let index = earlier.position(|one| one.abandonment.upgrade_epoch.is_none());
+                discarded::add(update, record.abandoned.remove(index.unwrap_or(0)).volume)?;
             }
             record.fork_progress = None;
             record.backtrack = None;

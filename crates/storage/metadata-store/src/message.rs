@@ -1,5 +1,6 @@
 //! The requests and answers of the control process: one line of JSON each.
 
+mod forks;
 mod progress;
 mod request;
 
@@ -11,6 +12,7 @@ use crate::kv::{Outcome, Snapshot, Transaction};
 pub use crate::parts::Patch;
 use crate::report::{Report, StoreStatus};
 use crate::secrets::key_cache::MetadataKey;
+pub use forks::{Abandonment, Backtrack};
 pub use progress::{NodesEncryption, VolumeEncryption};
 pub use request::HostRequest;
 
@@ -219,33 +221,6 @@ pub struct BackupHold {
     pub lsn: u64,
     /// No more log than this is kept for it.
     pub backlog_bytes: u64,
-}
-
-/// An order to go on from another place of the cluster's histories.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Backtrack {
-    /// The store gives each order one of its own.
-    pub number: u64,
-    /// The identity of the cluster's volume, or of one that it has left.
-    pub volume: String,
-    /// The writer epoch that wrote the last flush which is to stay,
-    pub epoch: u64,
-    /// and its end.
-    pub lsn: u64,
-}
-
-/// When and where a backtrack left a volume.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Abandonment {
-    /// The writer's wall clock, in microseconds since 1970.
-    pub at_us: u64,
-    /// The recovered end of its log.
-    pub end: u64,
-    /// Where the next volume went on.
-    pub to: u64,
-    /// A global database has replaced it, so only the backup may still need it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_superseded: bool,
 }
 
 /// A volume that was the cluster's until a backtrack. Nobody writes to it.

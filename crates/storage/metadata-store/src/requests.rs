@@ -192,7 +192,9 @@ impl Handler<'_> {
         }
         Ok(Roster {
             retention_seconds: record.retention_seconds,
-            backtrack: record.backtrack.map(|backtrack| backtrack.number),
+            backtrack: record
+                .backtrack
+                .and_then(|request| request.upgrade_to.is_none().then_some(request.number)),
             backup_hold: record.backup_hold,
             global_revision: self.cluster.global_revision()?,
             ..roster

@@ -101,6 +101,7 @@ impl Effects for Storage {
                     end: old.end.point.lsn,
                     to: source.lsn,
                     is_superseded: matches!(into, Destination::Superseding(_)),
+                    upgrade_epoch: None,
                 };
                 (self.control(Slot::CLUSTER), old.epoch, Some(leaving))
             }

@@ -260,6 +260,7 @@ impl BacktrackTask {
                 volume,
                 epoch,
                 lsn,
+                upgrade_to: None,
             },
         );
         let histories = control.histories().await?;

@@ -12,6 +12,7 @@ const LEAVING: Option<Abandonment> = Some(Abandonment {
     end: 2,
     to: 3,
     is_superseded: false,
+    upgrade_epoch: None,
 });
 
 fn order() -> Backtrack {
@@ -20,6 +21,7 @@ fn order() -> Backtrack {
         volume: "first".to_owned(),
         epoch: 1,
         lsn: 3,
+        upgrade_to: None,
     }
 }
 

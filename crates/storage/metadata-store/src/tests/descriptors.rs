@@ -13,6 +13,7 @@ const ABANDONMENT: Option<Abandonment> = Some(Abandonment {
     end: 2,
     to: 3,
     is_superseded: false,
+    upgrade_epoch: None,
 });
 
 /// A text in the shape of a descriptor, whose groups all differ from those of another `volume`.

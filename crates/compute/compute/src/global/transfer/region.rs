@@ -41,6 +41,7 @@ impl Own<'_> {
             end: self.end.raw(),
             to: to.raw(),
             is_superseded: true,
+            upgrade_epoch: None,
         }
     }
 }
