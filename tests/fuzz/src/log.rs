@@ -1,7 +1,8 @@
 //! The log: the stream, its records, what they mean.
 
 use pg_wal::{
-    DecodedRecord, Marks, PageWriter, StreamDecoder, encode_record, record_end, record_start, state_changes, touches,
+    DecodedRecord, Major, Marks, PageWriter, StreamDecoder, encode_record, record_end, record_start, state_changes,
+    touches,
 };
 use units::Lsn;
 
@@ -17,7 +18,7 @@ const START: Lsn = Lsn::from_raw(2 * WAL_FILE_BYTES - 8192);
 pub(crate) fn stream(data: &[u8]) {
     let mut input = Input::new(data);
     let (start, piece) = (u64::from(input.u16()), usize::from(input.u8()) + 1);
-    let mut decoder = StreamDecoder::new(WORKLOAD_START.advanced_by(start), None, WAL_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(Major::V15, WORKLOAD_START.advanced_by(start), None, WAL_FILE_BYTES);
     let mut previous_end = Lsn::ZERO;
     'pieces: for bytes in input.rest().chunks(piece * 16) {
         decoder
@@ -42,8 +43,8 @@ pub(crate) fn stream(data: &[u8]) {
 pub(crate) fn layout(data: &[u8]) {
     let mut input = Input::new(data);
     let mut end = START.advanced_by(u64::from(input.u8()) * 8 * 32);
-    let mut writer = PageWriter::new(end, 1, 7, WAL_FILE_BYTES, &[]);
-    let mut decoder = StreamDecoder::new(end, None, WAL_FILE_BYTES);
+    let mut writer = PageWriter::new(Major::V15, end, 1, 7, WAL_FILE_BYTES, &[]);
+    let mut decoder = StreamDecoder::new(Major::V15, end, None, WAL_FILE_BYTES);
     let (mut written, mut previous) = (Vec::new(), Lsn::ZERO);
     while !input.is_empty() && written.len() < 64 {
         let (manager, info) = (input.u8() % 22, input.u8());

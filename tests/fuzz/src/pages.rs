@@ -2,7 +2,7 @@
 
 use engine::{Engine, Touch};
 use pg_datadir::ControlFile;
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::DecodedRecord;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
 
@@ -36,7 +36,7 @@ fn applied(mut record: Vec<u8>, page: &Page) {
     }
     let end = Lsn::from_raw(1 << 20);
     let mut touches = Vec::new();
-    if PostgreSql.touches(&record, end, &mut touches).is_err() {
+    if PostgreSql(Major::V15).touches(&record, end, &mut touches).is_err() {
         return;
     }
     let mut keys = Vec::new();
@@ -57,9 +57,9 @@ fn applied(mut record: Vec<u8>, page: &Page) {
     for key in keys {
         for mut page in [page.clone(), Page::zeroed()] {
             let mut again = page.clone();
-            let applied = PostgreSql.apply(&record, end, key, &mut page);
+            let applied = PostgreSql(Major::V15).apply(&record, end, key, &mut page);
             assert_eq!(
-                PostgreSql.apply(&record, end, key, &mut again),
+                PostgreSql(Major::V15).apply(&record, end, key, &mut again),
                 applied,
                 "redo is a function"
             );

@@ -95,7 +95,7 @@ fn scan(context: &[Bytes], compact_page: &[u8]) -> Option<Bytes> {
     let (head, tail) = (input.take(PAGE_HEAD_BYTES), input.take(PAGE_BYTES - PAGE_HEAD_BYTES));
     page[..head.len()].copy_from_slice(head);
     page[PAGE_BYTES - tail.len()..].copy_from_slice(tail);
-    let mut scan = HeapScanner.begin(context).ok()?;
+    let mut scan = HeapScanner(units::EngineId::POSTGRESQL_15).begin(context).ok()?;
     BLOCKS.for_each(|block| scan.evaluate(block, &page));
     Some(scan.finish())
 }

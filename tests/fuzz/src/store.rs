@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use io::{Disk, MemoryDisk};
 use page_store::{Horizon, Opened, PageStore, StoreConfig};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use timeline::{Branch, Path};
 use units::{Epoch, Lsn, PageKey, Position, RelationKey, SegmentId, fork};
 use wire_format::SentPage;
@@ -62,7 +62,7 @@ fn open(disk: &MemoryDisk) -> Option<Opened> {
 }
 
 fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Option<Opened> {
-    let opened = PageStore::open(Arc::new(disk.clone()), config, Arc::new(PostgreSql)).ok()?;
+    let opened = PageStore::open(Arc::new(disk.clone()), config, Arc::new(PostgreSql(Major::V15))).ok()?;
     let path = path();
     let store = &opened.store;
     store.index_arrivals();
@@ -145,7 +145,7 @@ pub(crate) fn journal_opens(data: &[u8]) -> Option<usize> {
     put(&disk, "manifest", &manifest_bytes(false));
     let opened = open(&disk)?;
     // Once more, on what the store made of it.
-    let again = PageStore::open(Arc::new(disk.clone()), config(), Arc::new(PostgreSql));
+    let again = PageStore::open(Arc::new(disk.clone()), config(), Arc::new(PostgreSql(Major::V15)));
     assert!(
         again.is_ok(),
         "a store that was opened once opens again: {:?}",

@@ -72,7 +72,9 @@ impl ClusterState {
             StateChange::ForkDropped { fork } => {
                 self.forks.remove(&fork);
             }
-            StateChange::DatabaseCreated { tablespace, database } => {
+            StateChange::DatabaseCreated {
+                tablespace, database, ..
+            } => {
                 self.databases.insert((tablespace, database));
             }
             StateChange::DatabaseCopied {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use pg_wal::{Kind, kinds};
+use pg_wal::{Kind, Major, kinds};
 
 use crate::replay::Tally;
 
@@ -18,7 +18,7 @@ pub enum Evidence {
     Files(&'static str),
     /// It changes nothing that a volume keeps, and this is why.
     Nothing(&'static str),
-    /// PostgreSQL 15 cannot write it, and this is why.
+    /// PostgreSQL cannot write it, and this is why.
     Impossible(&'static str),
 }
 
@@ -32,9 +32,10 @@ pub fn evidence(kind: Kind) -> Evidence {
         ("XLOG", "FPW_CHANGE") => Nothing("images stand in the records that have them"),
         ("XLOG", "END_OF_RECOVERY") => Files("the timeline in the control file"),
         ("XLOG", "FPI" | "FPI_FOR_HINT") => OwnImages,
-        ("XLOG", "NOOP") => Impossible("nothing in PostgreSQL 15 writes it; redo and `pg_waldump` still know it"),
+        ("XLOG", "NOOP") => Impossible("nothing in PostgreSQL writes it; redo and `pg_waldump` still know it"),
         ("XLOG", "SWITCH") => Nothing("the log goes on in the next file, where the next record is found"),
         ("XLOG", "OVERWRITE_CONTRECORD") => Nothing("the log goes on behind the torn record, and is found there"),
+        ("XLOG", "CHECKPOINT_REDO") => Nothing("it marks where the redo of the next checkpoint begins"),
         ("XLOG", "BACKUP_END") => Nothing("it matters to a recovery from a base backup only"),
         ("XLOG", "RESTORE_POINT") => Nothing("a name for a place in the log"),
         ("Transaction", "COMMIT" | "COMMIT_PREPARED") => {
@@ -76,9 +77,9 @@ pub fn evidence(kind: Kind) -> Evidence {
 }
 
 /// Where a run does not bear out what [`evidence`] says of a kind.
-pub fn contradictions(tallies: &BTreeMap<Kind, Tally>) -> Vec<String> {
+pub fn contradictions(major: Major, tallies: &BTreeMap<Kind, Tally>) -> Vec<String> {
     let mut contradictions = Vec::new();
-    for kind in kinds() {
+    for kind in kinds(major) {
         let tally = tallies.get(&kind).copied().unwrap_or_default();
         let found = match evidence(kind) {
             Evidence::Impossible(_) if tally.seen != 0 => "is called impossible, but was seen",
@@ -94,13 +95,13 @@ pub fn contradictions(tallies: &BTreeMap<Kind, Tally>) -> Vec<String> {
 }
 
 /// One line for each kind there is.
-pub fn table(tallies: &BTreeMap<Kind, Tally>) -> String {
+pub fn table(major: Major, tallies: &BTreeMap<Kind, Tally>) -> String {
     let columns = ["seen", "compared", "copied", "different"];
     let mut table = format!("{:32}", "kind");
     columns
         .iter()
         .for_each(|column| table.push_str(&format!(" {column:>9}")));
-    for kind in kinds() {
+    for kind in kinds(major) {
         let Tally {
             seen,
             compared,
@@ -136,14 +137,22 @@ how far a sequence is behind the 32 values that are logged ahead.
 A visibility map of a database made with `STRATEGY wal_log` is compared only as to what it must not claim: PostgreSQL
 logs the template's map without its bits.
 
-| kind | proven by |
-|---|---|
+| kind | versions | proven by |
+|---|---|---|
 ";
 
 /// The text of [`COMMITTED`].
 pub fn markdown() -> String {
     let mut text = INTRODUCTION.to_owned();
-    for kind in kinds() {
+    let mut versions: BTreeMap<Kind, Vec<String>> = BTreeMap::new();
+    for major in Major::ALL {
+        kinds(major).for_each(|kind| versions.entry(kind).or_default().push(major.to_string()));
+    }
+    for (kind, versions) in versions {
+        let versions = match versions.len() == Major::ALL.len() {
+            true => "all".to_owned(),
+            false => versions.join(", "),
+        };
         let how = match evidence(kind) {
             Evidence::AfterImages => "after-images".to_owned(),
             Evidence::OwnImages => "own images".to_owned(),
@@ -152,7 +161,7 @@ pub fn markdown() -> String {
             Evidence::Impossible(why) => format!("**not seen, impossible**: {why}"),
         };
         // Writing to a string does not fail.
-        let _ = writeln!(text, "| `{kind}` | {how} |");
+        let _ = writeln!(text, "| `{kind}` | {versions} | {how} |");
     }
     text
 }
@@ -170,11 +179,15 @@ mod tests {
             copied: 1,
             different: 0,
         };
-        let mut tallies: BTreeMap<Kind, Tally> = kinds().map(|kind| (kind, every)).collect();
-        let kind = |name: &str| kinds().find(|kind| kind.to_string() == name).expect("it is a kind");
+        let mut tallies: BTreeMap<Kind, Tally> = kinds(Major::V15).map(|kind| (kind, every)).collect();
+        let kind = |name: &str| {
+            kinds(Major::V15)
+                .find(|kind| kind.to_string() == name)
+                .expect("it is a kind")
+        };
         tallies.remove(&kind("XLOG/NOOP"));
         tallies.remove(&kind("Heap/HOT_UPDATE+INIT"));
-        assert_eq!(contradictions(&tallies), Vec::<String>::new());
+        assert_eq!(contradictions(Major::V15, &tallies), Vec::<String>::new());
 
         tallies.insert(kind("XLOG/NOOP"), every);
         tallies.insert(kind("Heap/INSERT"), Tally { compared: 0, ..every });
@@ -186,6 +199,6 @@ mod tests {
             "Heap/INSERT was compared with no after-image",
             "Gin/SPLIT had no image of its own",
         ];
-        assert_eq!(contradictions(&tallies), found);
+        assert_eq!(contradictions(Major::V15, &tallies), found);
     }
 }

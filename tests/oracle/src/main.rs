@@ -65,9 +65,9 @@ fn main() -> Result<()> {
         "name scenarios, or a seed: without, everything runs as it is meant to"
     );
     let outcome = complete::checked(&mut told)?;
-    print!("{}", coverage::table(&outcome.tallies));
+    print!("{}", coverage::table(stock_postgresql::major(), &outcome.tallies));
     report(&outcome)?;
-    let contradictions = coverage::contradictions(&outcome.tallies);
+    let contradictions = coverage::contradictions(stock_postgresql::major(), &outcome.tallies);
     ensure!(
         contradictions.is_empty(),
         "not as it should be:\n{}",
@@ -102,7 +102,7 @@ fn named_for_minutes(arguments: &Arguments) -> Result<()> {
         }
     }
     let all = all.context("it ran at least once")?;
-    print!("{}", coverage::table(&all.tallies));
+    print!("{}", coverage::table(stock_postgresql::major(), &all.tallies));
     report(&all)
 }
 

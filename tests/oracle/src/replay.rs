@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use engine::{Engine, Touch};
 use pg_redo::PostgreSql;
 use pg_redo::mask::mask;
-use pg_wal::{Checkpoint, DecodedRecord, Kind, Marks, StateChange, state_changes};
+use pg_wal::{Checkpoint, DecodedRecord, Kind, Major, Marks, StateChange, state_changes};
 use units::{Page, PageKey, fork};
 
 use crate::state::ClusterState;
@@ -74,7 +74,7 @@ impl Replay {
         let kind = decoded.kind()?;
         self.tallies.entry(kind).or_default().seen += 1;
         let mut touches = Vec::new();
-        PostgreSql.touches(&record.bytes, record.end, &mut touches)?;
+        PostgreSql(decoded.header.major).touches(&record.bytes, record.end, &mut touches)?;
         for touch in touches {
             match touch {
                 Touch::Truncate { fork, from_block } => self.state.remove_pages(fork, from_block),
@@ -90,7 +90,7 @@ impl Replay {
                 is_shutdown: true,
             } = change
             {
-                self.compare_counters(record, kind, checkpoint);
+                self.compare_counters(decoded.header.major, record, kind, checkpoint);
             }
             self.state.change(change);
         }
@@ -101,10 +101,10 @@ impl Replay {
     /// At a shutdown PostgreSQL says its counters exactly: the marks, as of the record before, must be as far. Of the oldest
     /// transaction and multixact they may only not be ahead, because a vacuum that takes no status pages away changes them
     /// without a record. Left out is `full_page_writes`, which a start changes so.
-    fn compare_counters(&mut self, record: &pg_wal::Record, kind: Kind, theirs: &Checkpoint) {
+    fn compare_counters(&mut self, major: Major, record: &pg_wal::Record, kind: Kind, theirs: &Checkpoint) {
         /// `VAR_OID_PREFETCH`: object identifiers are logged so far ahead.
         const OIDS_AHEAD_MAX: u32 = 8192;
-        let ours = self.marks.shutdown_checkpoint(record.start, theirs.time);
+        let ours = self.marks.shutdown_checkpoint(major, record.start, theirs.time);
         let exact = |checkpoint: &Checkpoint| {
             [
                 checkpoint.next_transaction,
@@ -112,6 +112,7 @@ impl Replay {
                 checkpoint.next_multixact_offset.into(),
                 checkpoint.newest_commit_timestamp.into(),
                 checkpoint.timeline.into(),
+                checkpoint.wal_level.into(),
             ]
         };
         // Such numbers go around in a circle.
@@ -146,7 +147,7 @@ impl Replay {
         let after = after.map(|block| pg_redo::after_image(decoded, record.end, &block));
         let after = after.transpose()?.flatten();
         let page = self.state.pages.entry(key).or_insert_with(Page::zeroed);
-        let applied = PostgreSql.apply(&record.bytes, record.end, key, page);
+        let applied = PostgreSql(decoded.header.major).apply(&record.bytes, record.end, key, page);
         if is_copy {
             tally.copied += 1;
         } else {

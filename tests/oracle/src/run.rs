@@ -233,7 +233,12 @@ impl Oracle {
 /// Follows the log from where `replay` stands to the record that begins at `last`, that one included.
 fn follow(data: &Path, file_bytes: u64, last: Lsn, replay: &mut Replay) -> Result<()> {
     let start = record_start(replay.marks.end, file_bytes);
-    let mut decoder = StreamDecoder::new(start, Some(replay.marks.last_record), file_bytes);
+    let mut decoder = StreamDecoder::new(
+        control_file(data)?.major(),
+        start,
+        Some(replay.marks.last_record),
+        file_bytes,
+    );
     while replay.marks.last_record < last {
         let at = decoder.next_push();
         let bytes = std::fs::read(wal_file(data, at, file_bytes)?)?;

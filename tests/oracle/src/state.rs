@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use pg_datadir::ControlFile;
 use pg_datadir::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE, ImportedFile, classify};
-use pg_datadir::tablespaces::VERSION_DIRECTORY;
+use pg_datadir::version::{tablespace_directory, two_phase_file};
 use units::{ForkKey, Lsn, PAGE_BYTES, Page, PageKey, fork};
 
 /// See the module.
@@ -31,6 +31,7 @@ pub struct ClusterState {
 impl ClusterState {
     /// What lies in the data directory of a server that does not run.
     pub fn read(data: &Path) -> Result<ClusterState> {
+        let control = control_file(data)?;
         let mut state = ClusterState::default();
         for folder in [
             "global",
@@ -48,14 +49,16 @@ impl ClusterState {
             state.tablespaces.insert(tablespace, path.unwrap_or_default());
             state.read_databases(
                 data,
-                &format!("pg_tblspc/{tablespace}/{VERSION_DIRECTORY}"),
+                &format!("pg_tblspc/{tablespace}/{}", tablespace_directory(control.major())),
                 Some(tablespace),
             )?;
         }
         for entry in data.join("pg_twophase").read_dir()? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let transaction = u32::from_str_radix(&name, 16).context("a prepared transaction's number")?;
+            let transaction = u64::from_str_radix(&name, 16).context("a prepared transaction's number")? as u32;
+            let expected = two_phase_file(control.major(), transaction, control.checkpoint().next_transaction);
+            ensure!(path.ends_with(&expected), "{name} would be restored as {expected}");
             let mut bytes = std::fs::read(&path)?;
             bytes.truncate(bytes.len().saturating_sub(4));
             state.prepared.insert(transaction, bytes);

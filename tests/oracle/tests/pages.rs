@@ -6,7 +6,7 @@ use oracle::run::Outcome;
 use oracle::{complete, coverage};
 
 fn assert_equal(outcome: &Outcome) {
-    print!("{}", coverage::table(&outcome.tallies));
+    print!("{}", coverage::table(stock_postgresql::major(), &outcome.tallies));
     println!("{:#?}", outcome.files.equal);
     assert!(outcome.differences().is_empty(), "{:#?}", outcome.differences());
 }
@@ -15,7 +15,7 @@ fn assert_equal(outcome: &Outcome) {
 fn every_page_is_what_postgresql_made_of_it_and_every_kind_of_record_is_seen() {
     let outcome = complete::checked(&mut |_, _| {}).expect("the runs");
     assert_equal(&outcome);
-    let contradictions = coverage::contradictions(&outcome.tallies);
+    let contradictions = coverage::contradictions(stock_postgresql::major(), &outcome.tallies);
     assert!(contradictions.is_empty(), "{contradictions:#?}");
 }
 

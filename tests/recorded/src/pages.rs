@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use engine::{Engine, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::Record;
 use units::{Page, PageKey};
 
@@ -38,7 +38,7 @@ impl Pages {
     /// the catalogs, are left out, and so is what redo cannot do.
     pub fn apply(&mut self, record: &Record) -> usize {
         self.touches.clear();
-        PostgreSql
+        PostgreSql(Major::V15)
             .touches(&record.bytes, record.end, &mut self.touches)
             .expect("PostgreSQL wrote it");
         let mut applied = 0;
@@ -54,7 +54,7 @@ impl Pages {
             } else {
                 continue;
             };
-            match PostgreSql.apply(&record.bytes, record.end, key, page) {
+            match PostgreSql(Major::V15).apply(&record.bytes, record.end, key, page) {
                 Ok(()) => applied += 1,
                 Err(engine::EngineError::Unsupported { .. }) => drop(self.pages.remove(&key)),
                 Err(error) => panic!("{error}"),

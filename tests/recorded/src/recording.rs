@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pg_wal::{Record, StreamDecoder};
+use pg_wal::{Major, Record, StreamDecoder};
 use stock_postgresql::{Scratch, Server};
 use units::Lsn;
 
@@ -130,7 +130,7 @@ fn inserted(server: &Server) -> Lsn {
 }
 
 fn records(start: Lsn, log: &[u8]) -> Vec<Record> {
-    let mut decoder = StreamDecoder::new(start, None, WAL_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, WAL_FILE_BYTES);
     decoder.push(start, log).expect("it begins there");
     let next = || decoder.next_record().expect("PostgreSQL wrote it");
     std::iter::from_fn(next).collect()

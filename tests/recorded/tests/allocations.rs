@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use engine::{Engine, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::{DecodedRecord, Record, StreamDecoder, touches};
 use recorded_wal::{Recording, WAL_FILE_BYTES};
 use units::{Lsn, Page, PageKey};
@@ -40,7 +40,7 @@ fn decode(decoder: &mut StreamDecoder, log: &[u8], pages: &mut Vec<Touch>) -> u6
 #[test]
 fn decoding_allocates_nothing() {
     let recording = Recording::sample();
-    let mut decoder = StreamDecoder::new(recording.start, None, WAL_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(Major::V15, recording.start, None, WAL_FILE_BYTES);
     let mut pages = Vec::with_capacity(64);
     decode(&mut decoder, &recording.before, &mut pages);
     // Short records, then some that are as long as several pages, to which the buffers have to grow.
@@ -61,7 +61,7 @@ fn allocations_by_kind(records: &[Record]) -> BTreeMap<String, u64> {
     for record in records {
         touched.clear();
         let mut allocated = allocations(|| {
-            let touches = PostgreSql.touches(&record.bytes, record.end, &mut touched);
+            let touches = PostgreSql(Major::V15).touches(&record.bytes, record.end, &mut touched);
             touches.expect("PostgreSQL wrote it");
         });
         for touch in &touched {
@@ -73,7 +73,7 @@ fn allocations_by_kind(records: &[Record]) -> BTreeMap<String, u64> {
             }
             let Some(page) = pages.get_mut(&key) else { continue };
             let mut applied = Ok(());
-            let in_redo = allocations(|| applied = PostgreSql.apply(&record.bytes, record.end, key, page));
+            let in_redo = allocations(|| applied = PostgreSql(Major::V15).apply(&record.bytes, record.end, key, page));
             match applied {
                 Ok(()) => allocated += in_redo,
                 // An error is a text.
@@ -98,7 +98,7 @@ fn redo_allocates_nothing() {
 
 #[test]
 fn redo_of_no_kind_of_record_allocates() {
-    let mut decoder = StreamDecoder::new(EVERY_KIND_START, None, EVERY_KIND_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(Major::V15, EVERY_KIND_START, None, EVERY_KIND_FILE_BYTES);
     decoder.push(EVERY_KIND_START, EVERY_KIND).expect("it begins there");
     let records: Vec<Record> = std::iter::from_fn(|| decoder.next_record().expect("PostgreSQL wrote it")).collect();
     assert_eq!(allocations_by_kind(&records), BTreeMap::new());

@@ -15,7 +15,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("engine", &["units"]),
     ("timeline", &["units"]),
     ("encryption", &["units"]),
-    ("pg-wal", &["units", "engine"]),
+    ("pg-wal", &["units", "engine", "pg-version"]),
     ("pg-redo", &["units", "engine", "pg-wal"]),
     ("sql-dump", &[]),
     ("innodb-log", &[]),

@@ -47,7 +47,9 @@ impl Backend for Local {
             kind,
             name,
             api_server::daemon(home, operations),
-            vec![Arc::new(pg_scan::HeapScanner)],
+            cluster_config::engines::postgresql_ids()
+                .map(|id| Arc::new(pg_scan::HeapScanner(id)) as _)
+                .collect(),
         ))
     }
 }

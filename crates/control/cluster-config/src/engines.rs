@@ -190,9 +190,15 @@ pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
     first.chain(later.iter().copied()).chain([of(name).parameters().file()])
 }
 
+/// The engines of the volumes of all major versions of PostgreSQL.
+pub fn postgresql_ids() -> impl Iterator<Item = units::EngineId> {
+    pg_redo::Major::ALL.into_iter().map(pg_redo::Major::engine_id)
+}
+
 /// What a storage node makes pages with. It serves volumes of all engines.
 pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
-    vec![Arc::new(pg_redo::PostgreSql), Arc::new(innodb_redo::MariaDb)]
+    let postgresql = pg_redo::Major::ALL.map(|major| Arc::new(pg_redo::PostgreSql(major)) as Arc<dyn engine::Engine>);
+    [&postgresql[..], &[Arc::new(innodb_redo::MariaDb)]].concat()
 }
 
 /// How long a server may take for its first word.

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use compute::catalog::Catalog;
 use pg_datadir::blob::{self, Blob};
+use pg_datadir::version::version_file;
 use pg_wal::{Prepare, StateChange};
 use units::{ForkKey, Lsn, RelationKey, fork};
 use wire_format::{CatalogEntry, CatalogKey};
-
-/// Content of a database's `PG_VERSION`.
-const VERSION: &[u8] = b"15\n";
 
 /// Carries out what a record does, and appends the entries that say so: one of each key, because a storage node keeps one
 /// value of a key at a position. A record that extends a fork by several blocks changes its size as often.
@@ -49,9 +47,13 @@ fn apply(catalog: &mut Catalog, change: &StateChange<'_>, lsn: Lsn, entries: &mu
         StateChange::ForkDropped { fork } if catalog.forks().contains_key(fork) => {
             catalog.set_fork(*fork, None, lsn, entries)
         }
-        StateChange::DatabaseCreated { tablespace, database } => {
+        StateChange::DatabaseCreated {
+            major,
+            tablespace,
+            database,
+        } => {
             let name = blob::database(*tablespace, *database);
-            catalog.set_blob(name, Some(Bytes::from_static(VERSION)), lsn, entries);
+            catalog.set_blob(name, Some(version_file(*major).into()), lsn, entries);
         }
         StateChange::DatabaseDropped { tablespace, database } => {
             let within = |key: &&ForkKey| (key.relation.tablespace, key.relation.database) == (*tablespace, *database);

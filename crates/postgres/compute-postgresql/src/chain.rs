@@ -2,7 +2,7 @@
 
 use compute::log::Records;
 use pg_wal::{
-    LONG_HEADER_BYTES, PageWriter, RecordHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, record_checksum, record_end,
+    LONG_HEADER_BYTES, Major, RecordHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, record_checksum, record_end,
     record_start,
 };
 use units::Lsn;
@@ -19,6 +19,14 @@ pub enum ChainError {
         after: Lsn,
         /// What comes next.
         end: Lsn,
+    },
+    /// The WAL of two major versions cannot be joined.
+    #[error("the record that ends at {end} was written by PostgreSQL {major}, before the upgrade of the cluster")]
+    OtherVersion {
+        /// Which record.
+        end: Lsn,
+        /// The version that wrote it.
+        major: Major,
     },
     /// A record is not what was written.
     #[error("the record that ends at {end} is damaged: {what}")]
@@ -70,20 +78,21 @@ impl Chain {
         let Some(begin) = begin.filter(|_| !records.is_empty()) else {
             return Ok(None);
         };
-        let LogFacts {
-            timeline,
-            system_identifier,
-            ..
-        } = self.facts;
-        let mut writer = PageWriter::new(begin, timeline, system_identifier, file_bytes, page_flags);
+        let mut writer = self.facts.page_writer(begin, page_flags);
         for (end, record) in records {
             let damaged = |what| ChainError::Damaged { end: *end, what };
-            let header = RecordHeader::decode(record).ok_or(damaged("it is shorter than its header"))?;
+            let header = RecordHeader::decode(record).ok_or(damaged("its header cannot be read"))?;
             if header.total_bytes as usize != record.len() {
                 return Err(damaged("it has another length"));
             }
             if header.checksum != record_checksum(record) {
                 return Err(damaged("it has another checksum"));
+            }
+            if header.major != self.facts.major {
+                return Err(ChainError::OtherVersion {
+                    end: *end,
+                    major: header.major,
+                });
             }
             let start = record_start(writer.end(), file_bytes);
             let follows = self.last.is_none_or(|last| header.previous == last.start);
@@ -126,12 +135,13 @@ fn first_start(records: &Records, file_bytes: u64) -> Option<Lsn> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use pg_wal::encode_record;
+    use pg_wal::{encode_record, set_major};
 
     use super::*;
 
     const FILE: u64 = 1 << 20;
     const FACTS: LogFacts = LogFacts {
+        major: Major::V17,
         timeline: 1,
         system_identifier: 77,
         wal_file_bytes: FILE,
@@ -142,15 +152,16 @@ mod tests {
     /// Records of these sizes (0: a switch to the next file) from `start` on, and what PostgreSQL would have written.
     fn log(start: u64, sizes: &[usize]) -> (Records, Vec<u8>) {
         let start = record_start(Lsn::from_raw(start), FILE);
-        let mut writer = PageWriter::new(start, 1, 77, FILE, &[]);
+        let mut writer = FACTS.page_writer(start, &[]);
         let (mut records, mut previous) = (Records::new(), Lsn::from_raw(8));
         for (size, fill) in sizes.iter().zip(1..) {
-            let record = match size {
+            let mut record = match size {
                 0 => encode_record(0, SWITCH, 0, previous, &[]),
                 size => encode_record(21, 0, 5, previous, &vec![fill; *size]),
             };
             let at = record_start(writer.end(), FILE);
             writer.append(at, &record).expect("they follow each other");
+            set_major(&mut record, FACTS.major);
             records.insert(writer.end(), Bytes::from(record));
             previous = at;
         }
@@ -195,6 +206,12 @@ mod tests {
         damaged.insert(ends[1], bytes.into());
         let laid = Chain::new(FACTS).lay(&damaged, &[]);
         assert!(matches!(laid, Err(ChainError::Damaged { end, .. }) if end == ends[1]));
+        let upgraded = LogFacts {
+            major: Major::V18,
+            ..FACTS
+        };
+        let laid = Chain::new(upgraded).lay(&records, &[]);
+        assert!(matches!(laid, Err(ChainError::OtherVersion { major: Major::V17, .. })));
         let mut moved = records.clone();
         let last = moved.remove(&ends[3]).expect("there are four");
         moved.insert(Lsn::from_raw(ends[3].raw() + 8), last);

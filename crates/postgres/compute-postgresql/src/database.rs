@@ -25,6 +25,7 @@ use crate::config::{InstanceConfig, Managed};
 use crate::derived_settings::raised_limits;
 use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::first_start::Subscriptions;
+use crate::last_page::LogFacts;
 use crate::launched::KILL_LIMIT;
 use crate::maintenance::activity::ServerInspector;
 use crate::server::{Restored, Running};
@@ -113,7 +114,7 @@ impl Database for PostgreSql {
         let mut inputs = inputs.map_err(|error| broken("the state at the end of the log", &error))?;
         let imported = end.catalog.blobs().get(blob::IMPORTED_LOG_END);
         inputs.last_page = log_end::last_page(&mut end.log, &marks, &inputs.control, imported).await;
-        let wal_file_bytes = inputs.control.wal_file_bytes();
+        let facts = LogFacts::of(&inputs.control, marks.state.timeline);
         let prepared_bytes = Vec::from_iter(inputs.prepared.iter().map(|(_, state)| state.len()));
         let bootstrap =
             BootstrapDirectory::build(inputs).map_err(|error| broken("the bootstrap data directory", &error))?;
@@ -133,7 +134,7 @@ impl Database for PostgreSql {
             volume,
             epoch,
             marks,
-            wal_file_bytes,
+            facts,
             settings,
         };
         Ok((restored, flush))

@@ -23,6 +23,7 @@ use wire_format::{CatalogEntry, Item};
 
 use crate::cache::Cache;
 use crate::catalog::{apply_all, prepared};
+use crate::last_page::LogFacts;
 
 /// WAL that is not what it should be: PostgreSQL and this build do not understand each other. Nothing of it is shipped, so no
 /// commit behind it is ever acknowledged.
@@ -66,13 +67,13 @@ impl FlushBuilder {
     pub(crate) fn new(
         marks: Marks,
         catalog: Rc<RefCell<Catalog>>,
-        wal_file_bytes: u64,
+        facts: LogFacts,
         flush_bytes_max: usize,
     ) -> FlushBuilder {
         let running = RunningTransactions::new(marks.state.next_transaction, prepared(&catalog.borrow()));
         FlushBuilder {
             running,
-            decoder: StreamDecoder::new(marks.end, Some(marks.last_record), wal_file_bytes),
+            decoder: StreamDecoder::new(facts.major, marks.end, Some(marks.last_record), facts.wal_file_bytes),
             marks,
             catalog,
             flush_bytes_max,
@@ -245,7 +246,7 @@ fn unreadable(record: &Record, what: String) -> FlushError {
 
 #[cfg(test)]
 mod tests {
-    use pg_wal::{PageWriter, encode_record, record_start, resource_manager};
+    use pg_wal::{Major, encode_record, record_start, resource_manager};
     use units::{ForkKey, GroupId, RelationKey, fork};
     use volume::stripes::Geometry;
     use wire_format::CatalogKey;
@@ -253,6 +254,12 @@ mod tests {
     use super::*;
 
     const WAL_FILE_BYTES: u64 = 1 << 20;
+    const FACTS: LogFacts = LogFacts {
+        major: Major::V17,
+        timeline: 1,
+        system_identifier: 77,
+        wal_file_bytes: WAL_FILE_BYTES,
+    };
     const FLUSH_BYTES_MAX: usize = 4096;
 
     /// A builder that was given a message of so many bytes and a record of this resource manager with as much in it.
@@ -263,8 +270,8 @@ mod tests {
             last_record: Lsn::from_raw(begin.raw() - 64),
             ..Marks::default()
         };
-        let mut flushes = FlushBuilder::new(marks, Rc::default(), WAL_FILE_BYTES, FLUSH_BYTES_MAX);
-        let mut writer = PageWriter::new(begin, 1, 77, WAL_FILE_BYTES, &[]);
+        let mut flushes = FlushBuilder::new(marks, Rc::default(), FACTS, FLUSH_BYTES_MAX);
+        let mut writer = FACTS.page_writer(begin, &[]);
         let mut previous = marks.last_record;
         let mut first_end = begin;
         for manager in [resource_manager::LOGICAL_MESSAGE, manager] {

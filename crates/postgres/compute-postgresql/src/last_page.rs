@@ -7,7 +7,8 @@
 //! Invariant: memory for the records of one page and the last page of a longer one, however long the log's end is.
 
 use bytes::Bytes;
-use pg_wal::{PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_start};
+use pg_datadir::ControlFile;
+use pg_wal::{Major, PageHeader, PageWriter, WAL_PAGE_BYTES, clear_major, page_flag, record_start};
 use units::Lsn;
 use wire_format::Item;
 
@@ -45,9 +46,33 @@ impl ImportedPage {
 /// What every page of a log has in common.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFacts {
+    pub(crate) major: Major,
     pub(crate) timeline: u32,
     pub(crate) system_identifier: u64,
     pub(crate) wal_file_bytes: u64,
+}
+
+impl LogFacts {
+    pub(crate) fn of(control: &ControlFile, timeline: u32) -> LogFacts {
+        LogFacts {
+            major: control.major(),
+            timeline,
+            system_identifier: control.system_identifier(),
+            wal_file_bytes: control.wal_file_bytes(),
+        }
+    }
+
+    /// A writer of this log's pages from `start` on.
+    pub(crate) fn page_writer(&self, start: Lsn, page_flags: &[(Lsn, u16)]) -> PageWriter {
+        PageWriter::new(
+            self.major,
+            start,
+            self.timeline,
+            self.system_identifier,
+            self.wal_file_bytes,
+            page_flags,
+        )
+    }
 }
 
 /// Collects what stands on the last page, in the order of the log.
@@ -134,13 +159,7 @@ impl LastPage {
         };
         let facts = &self.facts;
         let behind = Lsn::from_raw(self.start.raw() + page.len() as u64);
-        let mut writer = PageWriter::new(
-            behind,
-            facts.timeline,
-            facts.system_identifier,
-            facts.wal_file_bytes,
-            &[],
-        );
+        let mut writer = facts.page_writer(behind, &[]);
         for record in records {
             if record.bytes.len() as u64 != record.record_bytes {
                 return None;
@@ -166,7 +185,12 @@ impl LastPage {
         let earlier = record.record_bytes.checked_sub(here)?;
         let from = record.bytes.len().checked_sub(usize::try_from(here).ok()?)?;
         let mut page = self.header(if earlier == 0 { 0 } else { here });
-        page.extend_from_slice(&record.bytes[from..]);
+        let mut bytes = record.bytes.to_vec();
+        if bytes.len() as u64 == record.record_bytes {
+            // A record of which only the end is kept has its header on an earlier page.
+            clear_major(&mut bytes);
+        }
+        page.extend_from_slice(&bytes[from..]);
         page.resize((header + here + padding) as usize, 0);
         Some(page)
     }
@@ -192,6 +216,7 @@ impl LastPage {
             flags |= page_flag::FIRST_IS_CONTINUATION;
         }
         let header = PageHeader {
+            major: self.facts.major,
             flags,
             timeline: self.facts.timeline,
             address: self.start,
@@ -209,13 +234,14 @@ impl LastPage {
 
 #[cfg(test)]
 mod tests {
-    use pg_wal::encode_record;
+    use pg_wal::{encode_record, set_major};
     use proptest::prelude::*;
 
     use super::*;
 
     const FILE: u64 = 1 << 20;
     const FACTS: LogFacts = LogFacts {
+        major: Major::V17,
         timeline: 1,
         system_identifier: 77,
         wal_file_bytes: FILE,
@@ -224,13 +250,14 @@ mod tests {
     /// Records of these sizes from `start` on, and the pages PostgreSQL would have.
     fn log(start: u64, sizes: &[usize]) -> (Vec<(Lsn, Bytes)>, Vec<u8>, Lsn) {
         let start = Lsn::from_raw(start);
-        let mut writer = PageWriter::new(start, 1, 77, FILE, &[]);
+        let mut writer = FACTS.page_writer(start, &[]);
         let mut records = Vec::new();
         for (size, fill) in sizes.iter().zip(1..) {
-            let record = encode_record(21, 0, 5, Lsn::from_raw(8), &vec![fill; *size]);
+            let mut record = encode_record(21, 0, 5, Lsn::from_raw(8), &vec![fill; *size]);
             writer
                 .append(record_start(writer.end(), FILE), &record)
                 .expect("they follow each other");
+            set_major(&mut record, FACTS.major);
             records.push((writer.end(), Bytes::from(record)));
         }
         let end = writer.end();

@@ -26,11 +26,7 @@ pub(crate) async fn last_page(
     if marks.end.raw().is_multiple_of(WAL_PAGE_BYTES) {
         return Vec::new();
     }
-    let facts = LogFacts {
-        timeline: marks.state.timeline,
-        system_identifier: control.system_identifier(),
-        wal_file_bytes: control.wal_file_bytes(),
-    };
+    let facts = LogFacts::of(control, marks.state.timeline);
     let mut page = LastPage::new(marks.end, facts);
     let imported = imported.and_then(|value| ImportedPage::decode(value.clone()));
     let collected = collect(log, &mut page, marks.end).await;

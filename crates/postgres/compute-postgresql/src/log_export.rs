@@ -204,11 +204,7 @@ async fn facts(log: &mut LogReader, epoch: Epoch, end: Lsn) -> Result<LogFacts, 
         what: "marks",
         why: error.to_string(),
     })?;
-    Ok(LogFacts {
-        timeline: marks.state.timeline,
-        system_identifier: control.system_identifier(),
-        wal_file_bytes: control.wal_file_bytes(),
-    })
+    Ok(LogFacts::of(&control, marks.state.timeline))
 }
 
 struct Export {

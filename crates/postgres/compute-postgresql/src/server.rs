@@ -19,7 +19,7 @@ use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{ControlFile, tablespaces};
-use pg_wal::{Marks, PageWriter, WAL_PAGE_BYTES, encode_page_image, record_start};
+use pg_wal::{Marks, WAL_PAGE_BYTES, encode_page_image, record_start};
 use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
@@ -32,6 +32,7 @@ use crate::catalog::init_forks;
 use crate::config::InstanceConfig;
 use crate::first_start::Subscriptions;
 use crate::flush::FlushBuilder;
+use crate::last_page::LogFacts;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
 use crate::settings_that_worked::SettingsThatWorked;
@@ -49,7 +50,7 @@ pub(crate) struct Restored {
     pub(crate) epoch: Epoch,
     /// As of the end of its shutdown checkpoint.
     pub(crate) marks: Marks,
-    pub(crate) wal_file_bytes: u64,
+    pub(crate) facts: LogFacts,
     pub(crate) settings: SettingsThatWorked,
     pub(crate) raised_limits: Vec<(&'static str, usize)>,
     pub(crate) subscriptions: Subscriptions,
@@ -89,7 +90,7 @@ impl Running {
             source,
             volume: restored.volume,
             marks: &restored.marks,
-            wal_file_bytes: restored.wal_file_bytes,
+            wal_file_bytes: restored.facts.wal_file_bytes,
             user_preload_libraries: &restored.settings.libraries,
             raised_limits: &restored.raised_limits,
             followed: None,
@@ -100,22 +101,17 @@ impl Running {
             settings: Some(restored.settings),
             raised_limits: restored.raised_limits,
             subscriptions: restored.subscriptions,
-            ..Running::of(launched, restored.marks, restored.wal_file_bytes, catalog)
+            ..Running::of(launched, restored.marks, restored.facts, catalog)
         })
     }
 
     /// A PostgreSQL whose own log begins behind the shutdown checkpoint that `marks` are as of.
-    pub(crate) fn of(launched: Launched, marks: Marks, wal_file_bytes: u64, catalog: Rc<RefCell<Catalog>>) -> Running {
-        let flushes = FlushBuilder::new(
-            marks,
-            catalog.clone(),
-            wal_file_bytes,
-            launched.config.limits.flush_bytes_max,
-        );
+    pub(crate) fn of(launched: Launched, marks: Marks, facts: LogFacts, catalog: Rc<RefCell<Catalog>>) -> Running {
+        let flushes = FlushBuilder::new(marks, catalog.clone(), facts, launched.config.limits.flush_bytes_max);
         let files = WalFiles {
             data_directory: launched.config.data_directory(),
             timeline: launched.walsender.timeline,
-            file_bytes: wal_file_bytes,
+            file_bytes: facts.wal_file_bytes,
         };
         Running {
             flushes: flushes.noting_in(launched.cache.clone()),
@@ -161,8 +157,7 @@ impl Running {
     /// Appends pages to the log, as if PostgreSQL had logged them.
     fn log_pages(&mut self, pages: &[(PageKey, Page)], control: &ControlFile) -> Result<(), Ended> {
         let (start, wal_file_bytes) = (self.flushes.end(), control.wal_file_bytes());
-        let system = control.system_identifier();
-        let mut writer = PageWriter::new(start, self.launched.walsender.timeline, system, wal_file_bytes, &[]);
+        let mut writer = LogFacts::of(control, self.launched.walsender.timeline).page_writer(start, &[]);
         let mut previous: Lsn = self.flushes.marks().last_record;
         for (key, page) in pages {
             let at = record_start(writer.end(), wal_file_bytes);
@@ -275,8 +270,9 @@ impl Server for Running {
 
     fn bequeath(&mut self, last: Position) -> Result<(), Ended> {
         let catalog = self.catalog.borrow();
-        let unlogged = init_forks(&catalog).map(|(relation, _)| tablespaces::file(relation));
-        let unlogged_lsn = self.control_file()?.unlogged_lsn();
+        let control = self.control_file()?;
+        let unlogged = init_forks(&catalog).map(|(relation, _)| tablespaces::file(control.major(), relation));
+        let unlogged_lsn = control.unlogged_lsn();
         inheritance::end(&self.launched.config, last, unlogged_lsn, &unlogged.collect())
             .map_err(|error| broken("the data directory", &error))
     }

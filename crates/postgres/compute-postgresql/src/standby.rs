@@ -77,7 +77,7 @@ pub(crate) struct HotStandby {
     /// Until it is promoted.
     writers_cache: Cell<Option<File>>,
     parameters: Parameters,
-    wal_file_bytes: u64,
+    facts: LogFacts,
     began: Instant,
     /// It exists while the load sampler runs, which is one more process of the server's own.
     sampler_socket: PathBuf,
@@ -106,11 +106,7 @@ impl HotStandby {
         let marks = Marks::decode(&state.marks).map_err(|error| unfit(&error))?;
         let inputs = state::bootstrap_inputs(start.reader, start.catalog, marks, now_us() / 1_000_000).await;
         let inputs = inputs.map_err(|error| unfit(&error))?;
-        let facts = LogFacts {
-            timeline: marks.state.timeline,
-            system_identifier: inputs.control.system_identifier(),
-            wal_file_bytes: inputs.control.wal_file_bytes(),
-        };
+        let facts = LogFacts::of(&inputs.control, marks.state.timeline);
         let running = state.running.into_iter().map(Vec::from).collect();
         let mut bootstrap =
             BootstrapDirectory::of_standby(inputs, running, state.oldest_running).map_err(|error| unfit(&error))?;
@@ -161,7 +157,7 @@ impl HotStandby {
             launched: RefCell::new(launch.start()?),
             writers_cache: Cell::new(writers_cache),
             parameters: marks.parameters,
-            wal_file_bytes: facts.wal_file_bytes,
+            facts,
             began: Instant::now(),
             has_opened: Cell::new(false),
             is_reload_due: Cell::new(false),
@@ -309,7 +305,12 @@ impl Standby for HotStandby {
             return Err(Ended::Backtracked);
         }
         let mut marks = marks_of(opened)?;
-        let checkpoint = shutdown_checkpoint(&marks, self.wal_file_bytes, now_us() / 1_000_000);
+        let checkpoint = shutdown_checkpoint(
+            self.facts.major,
+            &marks,
+            self.facts.wal_file_bytes,
+            now_us() / 1_000_000,
+        );
         let flush = checkpoint_flush(&checkpoint, &mut marks)?;
         let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
         let config = &self.launched.borrow().config;
@@ -364,7 +365,7 @@ impl Standby for HotStandby {
     fn into_server(self, promotion: Promotion, catalog: Rc<RefCell<Catalog>>) -> Running {
         let mut launched = self.launched.into_inner();
         launched.resizer.finish_promotion();
-        Running::of(launched, promotion.marks, self.wal_file_bytes, catalog)
+        Running::of(launched, promotion.marks, self.facts, catalog)
     }
 
     async fn end(self) -> Result<(), Ended> {

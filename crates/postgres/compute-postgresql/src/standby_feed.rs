@@ -211,6 +211,7 @@ mod tests {
     #[tokio::test]
     async fn long_log_is_cut_only_between_pages() {
         let facts = LogFacts {
+            major: pg_wal::Major::V15,
             system_identifier: 1,
             timeline: 1,
             wal_file_bytes: 16 << 20,

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pg_wal::{LONG_HEADER_BYTES, Marks, PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_end, record_start};
+use pg_wal::{
+    LONG_HEADER_BYTES, Major, Marks, PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_end, record_start,
+    set_major,
+};
 use units::{Lsn, Page, PageKey, RelationKey};
 
 use crate::control_file::CONTROL_FILE;
 use crate::tablespaces::{self, folder};
+use crate::version::{own_directories, two_phase_file, version_file};
 use crate::{ControlFile, origins, status_files};
-
-/// What `PG_VERSION` says.
-const VERSION: &[u8] = b"15\n";
 
 /// The directories of a data directory.
 const DIRECTORIES: &[&str] = &[
@@ -133,8 +134,9 @@ impl BootstrapDirectory {
     pub fn build(inputs: BootstrapInputs) -> Result<BootstrapDirectory, BuildError> {
         let marks = &inputs.marks;
         let file_bytes = inputs.control.wal_file_bytes();
-        let checkpoint = shutdown_checkpoint(marks, file_bytes, inputs.time);
-        let state = marks.shutdown_checkpoint(checkpoint.start, inputs.time);
+        let major = inputs.control.major();
+        let checkpoint = shutdown_checkpoint(major, marks, file_bytes, inputs.time);
+        let state = marks.shutdown_checkpoint(major, checkpoint.start, inputs.time);
         let control = inputs
             .control
             .shut_down_at(checkpoint.start, &state, &marks.parameters, inputs.time);
@@ -149,21 +151,23 @@ impl BootstrapDirectory {
         wal: Vec<WalPiece>,
         last: LastRecord,
     ) -> BootstrapDirectory {
-        let mut directories: Vec<String> = DIRECTORIES.iter().map(|name| (*name).to_owned()).collect();
-        let mut files = vec![("PG_VERSION".to_owned(), VERSION.to_vec())];
+        let major = inputs.control.major();
+        let directories = DIRECTORIES.iter().chain(own_directories(major));
+        let mut directories: Vec<String> = directories.map(|name| (*name).to_owned()).collect();
+        let mut files = vec![("PG_VERSION".to_owned(), version_file(major))];
         directories.extend(
             inputs
                 .tablespaces
                 .iter()
-                .map(|tablespace| tablespaces::directory(*tablespace)),
+                .map(|tablespace| tablespaces::directory(major, *tablespace)),
         );
         for (tablespace, database) in &inputs.databases {
-            let folder = folder(*tablespace, *database);
-            files.push((format!("{folder}/PG_VERSION"), VERSION.to_vec()));
+            let folder = folder(major, *tablespace, *database);
+            files.push((format!("{folder}/PG_VERSION"), version_file(major)));
             directories.push(folder);
         }
         for (tablespace, database, map) in &inputs.relation_maps {
-            let folder = folder(*tablespace, *database);
+            let folder = folder(major, *tablespace, *database);
             files.push((format!("{folder}/pg_filenode.map"), map.clone()));
         }
         let places = inputs.with_files.iter();
@@ -173,22 +177,25 @@ impl BootstrapDirectory {
         directories.extend(
             places
                 .into_iter()
-                .map(|(tablespace, database)| folder(tablespace, database)),
+                .map(|(tablespace, database)| folder(major, tablespace, database)),
         );
         let unlogged: BTreeSet<RelationKey> = inputs.init_forks.iter().map(|(relation, _)| *relation).collect();
         let empty = inputs.with_files.difference(&unlogged);
-        files.extend(empty.map(|relation| (tablespaces::file(*relation), Vec::new())));
+        files.extend(empty.map(|relation| (tablespaces::file(major, *relation), Vec::new())));
         if !inputs.origins.is_empty() {
             files.push((origins::PATH.to_owned(), origins::file(&inputs.origins)));
         }
         for (transaction, payload) in &inputs.prepared {
             let checksum = crc32c::crc32c(payload).to_le_bytes();
             let content = [&payload[..], &checksum].concat();
-            files.push((format!("pg_twophase/{transaction:08X}"), content));
+            files.push((
+                two_phase_file(major, *transaction, inputs.marks.state.next_transaction),
+                content,
+            ));
         }
         for (relation, pages) in &inputs.init_forks {
             let content = pages.iter().flat_map(|page| page.bytes().iter().copied()).collect();
-            files.push((tablespaces::file(*relation), content));
+            files.push((tablespaces::file(major, *relation), content));
         }
         files.extend(status_files::files(&inputs.status_pages));
         // Last: a directory without it is no data directory yet.
@@ -196,19 +203,23 @@ impl BootstrapDirectory {
         BootstrapDirectory {
             directories,
             files,
-            unlogged: unlogged.into_iter().map(tablespaces::file).collect(),
+            unlogged: unlogged
+                .into_iter()
+                .map(|relation| tablespaces::file(major, relation))
+                .collect(),
             wal,
             last,
         }
     }
 }
 
-/// The shutdown-checkpoint record right behind the end of the log.
-pub fn shutdown_checkpoint(marks: &Marks, file_bytes: u64, time: i64) -> LastRecord {
+/// The shutdown-checkpoint record right behind the end of the log, as the volume stores it.
+pub fn shutdown_checkpoint(major: Major, marks: &Marks, file_bytes: u64, time: i64) -> LastRecord {
     let start = record_start(marks.end, file_bytes);
-    let bytes = marks
-        .shutdown_checkpoint(start, time)
+    let mut bytes = marks
+        .shutdown_checkpoint(major, start, time)
         .shutdown_record(marks.last_record);
+    set_major(&mut bytes, major);
     LastRecord {
         start,
         end: record_end(start, bytes.len() as u64, file_bytes),
@@ -229,7 +240,7 @@ fn wal_pieces(inputs: &BootstrapInputs, checkpoint: &LastRecord) -> Result<Vec<W
     let file_bytes = inputs.control.wal_file_bytes();
     let timeline = marks.state.timeline;
     let system = inputs.control.system_identifier();
-    let mut writer = PageWriter::new(end, timeline, system, file_bytes, &[]);
+    let mut writer = PageWriter::new(inputs.control.major(), end, timeline, system, file_bytes, &[]);
     let appended = writer.append(checkpoint.start, &checkpoint.bytes);
     appended.expect("the checkpoint begins where the log ends");
     let page_start = end.raw() - inputs.last_page.len() as u64;
@@ -242,6 +253,7 @@ pub(crate) fn page_header(inputs: &BootstrapInputs, page_start: u64) -> Vec<u8> 
     let file_bytes = inputs.control.wal_file_bytes();
     let is_long = page_start.is_multiple_of(file_bytes);
     let header = PageHeader {
+        major: inputs.control.major(),
         flags: page_flag::IMAGES_REMOVABLE | if is_long { page_flag::LONG_HEADER } else { 0 },
         timeline: inputs.marks.state.timeline,
         address: Lsn::from_raw(page_start),
@@ -408,7 +420,7 @@ mod tests {
             prop_assert!(log[&page].starts_with(&last_page));
             let bytes: Vec<u8> = log.range(page..).flat_map(|(_, bytes)| bytes.iter().copied()).collect();
             let previous = Lsn::from_raw(end.raw() - 64);
-            let mut decoder = StreamDecoder::new(end, Some(previous), WAL_FILE_BYTES);
+            let mut decoder = StreamDecoder::new(Major::V15, end, Some(previous), WAL_FILE_BYTES);
             decoder.push(end, &bytes[last_page.len()..]).expect("it begins here");
             let record = decoder.next_record().expect("sound log").expect("a whole record");
             prop_assert_eq!(&record.bytes[..], &bootstrap.last.bytes[..]);

@@ -1,16 +1,15 @@
-//! `global/pg_control` of PostgreSQL 15 on x86-64: `ControlFileData` in `catalog/pg_control.h`.
+//! `global/pg_control` on x86-64: `ControlFileData` in `catalog/pg_control.h`.
 
-use pg_wal::{CHECKPOINT_BYTES, Checkpoint, Parameters, is_wal_file_size};
+use pg_wal::{CHECKPOINT_BYTES, Checkpoint, Major, Parameters, is_wal_file_size};
 use units::Lsn;
 
 use crate::import::BLOCKS_PER_FILE;
+use crate::version::{catalog_version, control_checksum_at, control_version};
 
 /// Where it stands in a data directory.
 pub const CONTROL_FILE: &str = "global/pg_control";
 /// Bytes of the file.
 pub const FILE_BYTES: usize = 8192;
-/// `PG_CONTROL_VERSION`.
-const VERSION: u32 = 1300;
 /// `DB_SHUTDOWNED`.
 const SHUT_DOWN: u32 = 1;
 /// `DB_SHUTDOWNED_IN_RECOVERY`.
@@ -20,6 +19,7 @@ const IN_PRODUCTION: u32 = 6;
 
 const SYSTEM_IDENTIFIER_AT: usize = 0;
 const VERSION_AT: usize = 8;
+const CATALOG_VERSION_AT: usize = 12;
 const STATE_AT: usize = 16;
 const TIME_AT: usize = 24;
 const CHECKPOINT_AT: usize = 32;
@@ -32,7 +32,6 @@ const BLOCKS_PER_FILE_AT: usize = 220;
 const WAL_BLOCK_BYTES_AT: usize = 224;
 const WAL_FILE_BYTES_AT: usize = 228;
 const CHECKSUM_VERSION_AT: usize = 252;
-const CRC_AT: usize = 288;
 
 /// Why a control file cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,9 +39,9 @@ pub enum ControlFileError {
     /// Its length is another.
     #[error("pg_control has {0} bytes instead of {FILE_BYTES}")]
     Length(usize),
-    /// It belongs to another major version.
-    #[error("pg_control has version {0}; PostgreSQL 15 writes version {VERSION}")]
-    Version(u32),
+    /// It belongs to an unsupported major version, or to a beta release.
+    #[error("pg_control has version {0} and catalog version {1}, which belong to no release of PostgreSQL 15 to 18")]
+    Version(u32, u32),
     /// It is damaged.
     #[error("pg_control is damaged: its checksum is another")]
     Checksum,
@@ -71,6 +70,7 @@ pub enum ControlFileError {
 /// in [`ControlFile::shut_down_at`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControlFile {
+    major: Major,
     bytes: Vec<u8>,
 }
 
@@ -80,11 +80,19 @@ impl ControlFile {
         if bytes.len() != FILE_BYTES {
             return Err(ControlFileError::Length(bytes.len()));
         }
-        let file = ControlFile { bytes: bytes.to_vec() };
-        if file.u32(VERSION_AT) != VERSION {
-            return Err(ControlFileError::Version(file.u32(VERSION_AT)));
-        }
-        if file.u32(CRC_AT) != crc32c::crc32c(&bytes[..CRC_AT]) {
+        let words = bytes.as_chunks().0;
+        let [control, catalog] = [VERSION_AT, CATALOG_VERSION_AT].map(|at| u32::from_le_bytes(words[at / 4]));
+        let is_it = |major: &Major| (control_version(*major), catalog_version(*major)) == (control, catalog);
+        let major = Major::ALL
+            .into_iter()
+            .find(is_it)
+            .ok_or(ControlFileError::Version(control, catalog))?;
+        let file = ControlFile {
+            major,
+            bytes: bytes.to_vec(),
+        };
+        let checksum_at = control_checksum_at(major);
+        if file.u32(checksum_at) != crc32c::crc32c(&bytes[..checksum_at]) {
             return Err(ControlFileError::Checksum);
         }
         for (what, at) in [("page size", BLOCK_BYTES_AT), ("WAL page size", WAL_BLOCK_BYTES_AT)] {
@@ -121,6 +129,11 @@ impl ControlFile {
         array
     }
 
+    /// The version that wrote it.
+    pub fn major(&self) -> Major {
+        self.major
+    }
+
     /// Identity of the PostgreSQL cluster.
     pub fn system_identifier(&self) -> u64 {
         self.u64(SYSTEM_IDENTIFIER_AT)
@@ -155,7 +168,7 @@ impl ControlFile {
     pub fn with_unlogged_lsn(&self, lsn: Lsn) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes[UNLOGGED_LSN_AT..UNLOGGED_LSN_AT + 8].copy_from_slice(&lsn.raw().to_le_bytes());
-        sealed(bytes)
+        sealed(self.major, bytes)
     }
 
     /// The file of a standby that begins at this checkpoint, and takes clients once it has replayed the log up to `consistent`.
@@ -165,7 +178,7 @@ impl ControlFile {
         put(STATE_AT, &SHUT_DOWN_IN_RECOVERY.to_le_bytes());
         put(RECOVERY_AT.start, &consistent.raw().to_le_bytes());
         put(RECOVERY_AT.start + 8, &checkpoint.timeline.to_le_bytes());
-        sealed(bytes)
+        sealed(self.major, bytes)
     }
 
     /// Bytes of a WAL file.
@@ -211,14 +224,15 @@ impl ControlFile {
         for (index, number) in numbers.iter().enumerate() {
             put(PARAMETERS_AT + 4 * index, &number.to_le_bytes());
         }
-        sealed(bytes)
+        sealed(self.major, bytes)
     }
 }
 
 /// With the checksum of what it says now.
-fn sealed(mut bytes: Vec<u8>) -> Vec<u8> {
-    let checksum = crc32c::crc32c(&bytes[..CRC_AT]);
-    bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&checksum.to_le_bytes());
+fn sealed(major: Major, mut bytes: Vec<u8>) -> Vec<u8> {
+    let at = control_checksum_at(major);
+    let checksum = crc32c::crc32c(&bytes[..at]);
+    bytes[at..at + 4].copy_from_slice(&checksum.to_le_bytes());
     bytes
 }
 
@@ -228,12 +242,14 @@ pub(crate) mod tests {
 
     use super::*;
 
+    const CRC_AT: usize = control_checksum_at(Major::V15);
     pub(crate) const WAL_FILE_BYTES: u64 = 1 << 20;
 
     /// A control file with these values at these places.
     pub(crate) fn file(values: &[(usize, u32)]) -> Vec<u8> {
         let sizes = [
-            (VERSION_AT, VERSION),
+            (VERSION_AT, 1300),
+            (CATALOG_VERSION_AT, 202_209_061),
             (BLOCK_BYTES_AT, 8192),
             (BLOCKS_PER_FILE_AT, BLOCKS_PER_FILE),
             (WAL_BLOCK_BYTES_AT, 8192),
@@ -257,7 +273,7 @@ pub(crate) mod tests {
         use ControlFileError::*;
         let refusal = |at, value| ControlFile::parse(&file(&[(at, value)])).err();
         assert_eq!(refusal(VERSION_AT, 1300), None);
-        assert_eq!(refusal(VERSION_AT, 1700), Some(Version(1700)));
+        assert_eq!(refusal(VERSION_AT, 1700), Some(Version(1700, 202_209_061)));
         let (what, found) = ("page size", 16384);
         assert_eq!(refusal(BLOCK_BYTES_AT, 16384), Some(BlockSize { what, found }));
         let (what, found) = ("WAL page size", 4096);
@@ -277,7 +293,7 @@ pub(crate) mod tests {
     fn shutting_down_changes_what_it_names_and_nothing_else() {
         let mut bytes = file(&[]);
         for (at, byte) in bytes[..CRC_AT].iter_mut().enumerate() {
-            if !(VERSION_AT..VERSION_AT + 4).contains(&at) && !(BLOCK_BYTES_AT..256).contains(&at) {
+            if !(VERSION_AT..STATE_AT).contains(&at) && !(BLOCK_BYTES_AT..256).contains(&at) {
                 *byte = 0xA5;
             }
         }
@@ -325,7 +341,7 @@ pub(crate) mod tests {
             bytes[..CRC_AT].copy_from_slice(&noise);
             seal(&mut bytes);
             prop_assert!(ControlFile::parse(&bytes).is_err());
-            bytes[VERSION_AT..VERSION_AT + 4].copy_from_slice(&VERSION.to_le_bytes());
+            bytes[VERSION_AT..STATE_AT].copy_from_slice(&file(&[])[VERSION_AT..STATE_AT]);
             bytes[BLOCK_BYTES_AT..232].copy_from_slice(&file(&[])[BLOCK_BYTES_AT..232]);
             bytes[CHECKSUM_VERSION_AT..CHECKSUM_VERSION_AT + 4].fill(0);
             seal(&mut bytes);

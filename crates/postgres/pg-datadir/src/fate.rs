@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::import::{fork_file, is_setting, number};
-use crate::tablespaces::VERSION_DIRECTORY;
+use crate::version::is_tablespace_directory;
 
 /// What becomes of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,8 +104,8 @@ fn first_file(path: &str) -> Option<String> {
     let parts: Vec<&str> = folder.split('/').collect();
     let is_database = match parts[..] {
         ["base", database] => number(database).is_some(),
-        ["pg_tblspc", tablespace, VERSION_DIRECTORY, database] => {
-            number(tablespace).is_some() && number(database).is_some()
+        ["pg_tblspc", tablespace, version, database] => {
+            is_tablespace_directory(version) && number(tablespace).is_some() && number(database).is_some()
         }
         _ => false,
     };

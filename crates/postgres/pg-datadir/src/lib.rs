@@ -16,6 +16,7 @@ mod origins;
 mod standby;
 pub mod status_files;
 pub mod tablespaces;
+pub mod version;
 
 pub use build::{BootstrapDirectory, BootstrapInputs, LastRecord, WalPiece, shutdown_checkpoint, wal_file};
 pub use control_file::{ControlFile, ControlFileError};

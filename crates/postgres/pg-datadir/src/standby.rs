@@ -17,13 +17,14 @@ impl BootstrapDirectory {
         oldest_running: u32,
     ) -> Result<BootstrapDirectory, BuildError> {
         let (marks, file_bytes) = (&inputs.marks, inputs.control.wal_file_bytes());
+        let major = inputs.control.major();
         let unfit = BuildError::Preamble(marks.end);
         if running.iter().any(|record| record.len() < RECORD_HEADER_BYTES) {
             return Err(unfit);
         }
         let checkpoint_at = |start| Checkpoint {
             oldest_active_transaction: oldest_running,
-            ..marks.shutdown_checkpoint(start, inputs.time)
+            ..marks.shutdown_checkpoint(major, start, inputs.time)
         };
         let lengths = running
             .iter()
@@ -34,7 +35,7 @@ impl BootstrapDirectory {
         let checkpoint = checkpoint_at(first);
 
         let system = inputs.control.system_identifier();
-        let mut writer = PageWriter::new(first, checkpoint.timeline, system, file_bytes, &[]);
+        let mut writer = PageWriter::new(major, first, checkpoint.timeline, system, file_bytes, &[]);
         let mut last = LastRecord {
             start: Lsn::ZERO,
             end: first,

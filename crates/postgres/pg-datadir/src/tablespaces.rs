@@ -4,32 +4,31 @@
 //! to last is in the volume, and the files can be thrown away like all others. Two writers, one of them fenced, never meet
 //! in one directory.
 
+use pg_wal::Major;
 use units::RelationKey;
 
 use crate::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE};
-
-/// `TABLESPACE_VERSION_DIRECTORY` of PostgreSQL 15: its catalog version never changes again.
-pub const VERSION_DIRECTORY: &str = "PG_15_202209061";
+use crate::version::tablespace_directory;
 
 /// The directory of a tablespace.
-pub(crate) fn directory(tablespace: u32) -> String {
-    format!("pg_tblspc/{tablespace}/{VERSION_DIRECTORY}")
+pub fn directory(major: Major, tablespace: u32) -> String {
+    format!("pg_tblspc/{tablespace}/{}", tablespace_directory(major))
 }
 
 /// The directory of a database's files in a tablespace: `GetDatabasePath`.
-pub(crate) fn folder(tablespace: u32, database: u32) -> String {
+pub fn folder(major: Major, tablespace: u32, database: u32) -> String {
     match tablespace {
         GLOBAL_TABLESPACE => "global".to_owned(),
         DEFAULT_TABLESPACE => format!("base/{database}"),
-        tablespace => format!("{}/{database}", directory(tablespace)),
+        tablespace => format!("{}/{database}", directory(major, tablespace)),
     }
 }
 
 /// The first file of a relation's main fork: `GetRelationPath`.
-pub fn file(relation: RelationKey) -> String {
+pub fn file(major: Major, relation: RelationKey) -> String {
     format!(
         "{}/{}",
-        folder(relation.tablespace, relation.database),
+        folder(major, relation.tablespace, relation.database),
         relation.relation
     )
 }

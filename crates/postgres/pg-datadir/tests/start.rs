@@ -175,7 +175,10 @@ fn check(case: &Case) {
     recovered.stop();
     let told = control_file(recovered.data()).checkpoint();
     assert_eq!(
-        counters(end.marks.shutdown_checkpoint(end.marks.end, 0)),
+        counters(
+            end.marks
+                .shutdown_checkpoint(stock_postgresql::major(), end.marks.end, 0)
+        ),
         counters(told)
     );
     assert_eq!(end.prepared, two_phase_files(recovered.data()));

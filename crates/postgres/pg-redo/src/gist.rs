@@ -2,7 +2,7 @@
 //!
 //! `PAGE_REUSE` and `ASSIGN_LSN` touch no page.
 //!
-//! Up to 15.18 PostgreSQL marks pages that lost items (`F_TUPLES_DELETED`), in redo more often than before it; 15.20 does
+//! Releases up to 15.18 and 18.6 mark pages that lost items (`F_TUPLES_DELETED`), in redo more often than before it; 15.20 does
 //! not, and no version looks at the mark. Here it stays as it is.
 
 use pg_wal::data::Numbers;

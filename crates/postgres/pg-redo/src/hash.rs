@@ -13,6 +13,7 @@ use crate::fault::{Applied, Fault};
 use crate::hashpage::{HAS_DEAD_TUPLES, NEEDS_SPLIT_CLEANUP, NEXT_AT, NONE, OVERFLOW, PREVIOUS_AT, UNUSED};
 use crate::itup::{Spacing, index_tuples};
 use crate::numbers::ItemNumbers;
+use crate::version;
 
 pub(crate) fn redo(
     record: &DecodedRecord<'_>,
@@ -47,6 +48,13 @@ pub(crate) fn redo(
         (HashRecord::MoveContents { .. } | HashRecord::Squeeze(_) | HashRecord::Delete { .. }, 0) => return Ok(()),
         (HashRecord::MoveContents { count }, 1) => insert_many(block, page, count)?,
         (HashRecord::MoveContents { .. }, 2) => delete(page, block.data)?,
+        (HashRecord::Squeeze(squeezed), 1)
+            if squeezed.count == 0
+                && !squeezed.written_is_previous
+                && !version::hash_squeeze_always_sets_lsn(record.header.major) =>
+        {
+            return Ok(());
+        }
         (HashRecord::Squeeze(squeezed), _) => squeeze(squeezed, block, page)?,
         (HashRecord::Delete { clears_dead_mark }, 1) => {
             delete(page, block.data)?;

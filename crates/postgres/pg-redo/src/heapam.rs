@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
-use pg_wal::data::heap::{Delete, FrozenRow, HeapRecord, Insert, Lock, MultiInsert, NewRow, NewVersion, Update};
+use pg_wal::data::heap::{Delete, HeapRecord, Insert, Lock, MultiInsert, NewRow, NewVersion, Update};
 use pg_wal::data::{Numbers, TooShort};
+use pg_wal::version::{Compaction, FreezePlan, Pruning};
 use pg_wal::{BlockReference, DecodedRecord};
-use units::Lsn;
+use units::{Lsn, fork};
 
 use crate::bufpage::{DEAD, PageMut, Pointer, State, UNUSED};
 use crate::fault::{Applied, Fault};
@@ -22,6 +23,10 @@ pub(crate) fn redo(
     page: &mut PageMut<'_>,
 ) -> Applied {
     match HeapRecord::decode(record)? {
+        HeapRecord::Visible { bits } => return visible(record, bits, end, block, page),
+        _ if block.key.fork.fork == fork::VISIBILITY => {
+            return maps::clear_visibility(record, block.key, Some(end), page);
+        }
         HeapRecord::Insert(inserted) => insert(record, inserted, block, page)?,
         HeapRecord::MultiInsert(inserted) => multi_insert(record, inserted, block, page)?,
         HeapRecord::Delete(deleted) => delete(record, deleted, block, page)?,
@@ -29,13 +34,7 @@ pub(crate) fn redo(
         HeapRecord::Confirm { number } => confirm(number, block, page)?,
         HeapRecord::Lock(locked) => lock(locked, block, page)?,
         HeapRecord::Inplace { number } => inplace(number, block, page)?,
-        HeapRecord::Prune {
-            redirected_count,
-            dead_count,
-        } => prune(redirected_count.into(), dead_count.into(), block, page)?,
-        HeapRecord::Vacuum { count } => vacuum(count.into(), block, page)?,
-        HeapRecord::Freeze { count } => freeze(count.into(), block, page)?,
-        HeapRecord::Visible { bits } => return visible(record, bits, end, block, page),
+        HeapRecord::Prune => prune(record, block, page)?,
         HeapRecord::Other => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
@@ -282,13 +281,11 @@ fn inplace(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> A
     Ok(())
 }
 
-/// `heap_xlog_prune` and `heap_page_prune_execute`.
-fn prune(redirected: usize, dead: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+/// PostgreSQL 17, `heap_xlog_prune_freeze` and `heap_page_prune_execute`.
+fn prune(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.check()?;
-    let mut rest = block.data;
-    let redirected = Numbers::take(&mut rest, 2 * redirected)?;
-    let (dead, unused) = (Numbers::take(&mut rest, dead)?, Numbers::all(rest));
-    for [number, target] in redirected.pairs() {
+    let mut pruning = Pruning::decode(record.header.major, record.operation(), record.data, block.data)?;
+    for [number, target] in pruning.redirected.pairs() {
         page.pointer(number)?;
         let redirect = Pointer {
             offset: usize::from(target) & 0x7FFF,
@@ -297,9 +294,17 @@ fn prune(redirected: usize, dead: usize, block: &BlockReference<'_>, page: &mut 
         };
         page.set_pointer(number, redirect);
     }
-    set_pointers(page, dead, DEAD)?;
-    set_pointers(page, unused, UNUSED)?;
-    page.repair_fragmentation()
+    set_pointers(page, pruning.dead, DEAD)?;
+    set_pointers(page, pruning.unused, UNUSED)?;
+    match pruning.compaction {
+        Compaction::None => {}
+        Compaction::Pointers => page.truncate_pointers()?,
+        Compaction::Rows => page.repair_fragmentation()?,
+    }
+    while let Some(plan) = pruning.next_plan()? {
+        freeze(&plan, page)?;
+    }
+    Ok(())
 }
 
 fn set_pointers(page: &mut PageMut<'_>, numbers: Numbers<'_>, pointer: Pointer) -> Applied {
@@ -310,28 +315,19 @@ fn set_pointers(page: &mut PageMut<'_>, numbers: Numbers<'_>, pointer: Pointer) 
     Ok(())
 }
 
-/// `heap_xlog_vacuum`.
-fn vacuum(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    page.check()?;
-    set_pointers(page, Numbers::take(&mut { block.data }, count)?, UNUSED)?;
-    page.truncate_pointers()
-}
-
-/// `heap_xlog_freeze_page` and `heap_execute_freeze_tuple`.
-fn freeze(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let mut rest = block.data;
-    for _ in 0..count {
-        let frozen = FrozenRow::take(&mut rest)?;
-        let mut tuple = Tuple::of(page, frozen.number)?;
-        tuple.set_xmax(frozen.xmax);
-        if frozen.freezes_xvac {
+/// `heap_execute_freeze_tuple`.
+fn freeze(plan: &FreezePlan<'_>, page: &mut PageMut<'_>) -> Applied {
+    for number in plan.rows.iter() {
+        let mut tuple = Tuple::of(page, number)?;
+        tuple.set_xmax(plan.xmax);
+        if plan.flags & FreezePlan::FREEZES_XVAC != 0 {
             tuple.set_xvac(FROZEN);
         }
-        if frozen.clears_xvac {
+        if plan.flags & FreezePlan::CLEARS_XVAC != 0 {
             tuple.set_xvac(0);
         }
-        tuple.set_infomask2(frozen.infomask2);
-        tuple.set_infomask(frozen.infomask);
+        tuple.set_infomask2(plan.infomask2);
+        tuple.set_infomask(plan.infomask);
     }
     Ok(())
 }

@@ -35,6 +35,7 @@ mod numbers;
 mod sequence;
 mod spgist;
 mod spgutils;
+mod version;
 
 use engine::{Engine, EngineError, Touch};
 use pg_wal::{BlockReference, DecodedRecord, resource_manager};
@@ -44,14 +45,16 @@ use bufpage::PageMut;
 use fault::{Applied, Fault};
 
 pub use image::{ImageError, restore};
+pub use pg_wal::Major;
 
-/// PostgreSQL 15, as the storage sees it.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct PostgreSql;
+/// The engine of the volumes of one major version. It applies each record by the version that the record names, because an upgraded
+/// volume also has records of earlier versions.
+#[derive(Clone, Copy, Debug)]
+pub struct PostgreSql(pub Major);
 
 impl Engine for PostgreSql {
     fn id(&self) -> EngineId {
-        EngineId::POSTGRESQL_15
+        self.0.engine_id()
     }
 
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
@@ -163,7 +166,7 @@ fn implied(record: &DecodedRecord<'_>, key: PageKey, page: &mut PageMut<'_>) -> 
         (resource_manager::STORAGE, fork::VISIBILITY) => maps::truncate_visibility(record, page),
         (resource_manager::STORAGE, fork::FREE_SPACE) => maps::truncate_free_space(record, page),
         (resource_manager::HEAP | resource_manager::HEAP2, fork::VISIBILITY) => {
-            maps::clear_visibility(record, key, page)
+            maps::clear_visibility(record, key, None, page)
         }
         _ => Err(Fault::Unsupported),
     }

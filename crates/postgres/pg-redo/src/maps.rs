@@ -36,9 +36,14 @@ pub(crate) fn set_visibility(page: &mut PageMut<'_>, heap_block: u32, flags: u8,
     }
 }
 
-/// `visibilitymap_clear` for the heap pages of this record whose bits are on this page of the map. The page's LSN stays;
-/// a page of zeros stays one.
-pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &mut PageMut<'_>) -> Applied {
+/// `visibilitymap_clear` for the heap pages of this record whose bits are on this page of the map. If a bit changes, the page
+/// gets `lsn`, which a record that refers to the page has (`heap_xlog_vm_clear`). A page of zeros stays one.
+pub(crate) fn clear_visibility(
+    record: &DecodedRecord<'_>,
+    key: PageKey,
+    lsn: Option<Lsn>,
+    page: &mut PageMut<'_>,
+) -> Applied {
     let cleared = pg_wal::cleared_visibility(record).map_err(|_| Fault::Mismatch("its flags cannot be read"))?;
     // Locks take only the frozen bit.
     let is_lock = matches!(HeapRecord::decode(record)?, HeapRecord::Lock(_));
@@ -46,6 +51,11 @@ pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &
     for heap_page in cleared.into_iter().flatten() {
         if pg_wal::visibility_page(heap_page) == key {
             let (byte, shift) = place(heap_page.block);
+            if let Some(lsn) = lsn
+                && page.bytes()[byte] & bits << shift != 0
+            {
+                page.set_lsn(lsn);
+            }
             page.bytes_mut()[byte] &= !(bits << shift);
         }
     }

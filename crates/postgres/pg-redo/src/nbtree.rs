@@ -9,6 +9,7 @@ use crate::bufpage::{HEADER_BYTES, PageMut, aligned};
 use crate::fault::{Applied, Fault, slice_at};
 use crate::nbtree_tuple::{IndexTuple, NewTuple, TupleIds};
 use crate::numbers::ItemNumbers;
+use crate::version;
 
 /// `sizeof(BTPageOpaqueData)`, and what stands in it.
 const OPAQUE_BYTES: usize = 16;
@@ -101,8 +102,12 @@ pub(crate) fn redo(
             page.set_sibling(PREVIOUS_AT, right.key.block)?;
         }
         (BtreeRecord::Deduplicate { runs_count }, 0) => deduplicate(runs_count.into(), block, page)?,
-        (BtreeRecord::Delete { deleted, updated } | BtreeRecord::Vacuum { deleted, updated }, 0) => {
-            delete(block, page, deleted, updated)?
+        (BtreeRecord::Delete { deleted, updated }, 0) => delete(block, page, deleted, updated)?,
+        (BtreeRecord::Vacuum { deleted, updated }, 0) => {
+            delete(block, page, deleted, updated)?;
+            if version::btree_vacuum_resets_cycle(record.header.major) {
+                page.set_u16(page.opaque(CYCLE_AT)?, 0);
+            }
         }
         (BtreeRecord::HalfDead(leaf), 0) => half_dead(page, leaf.left, leaf.right, leaf.top_parent)?,
         (BtreeRecord::HalfDead(leaf), 1) => half_dead_parent(page, leaf.parent_number)?,

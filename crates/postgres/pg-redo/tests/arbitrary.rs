@@ -4,7 +4,7 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use proptest::prelude::*;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey};
 
@@ -108,7 +108,7 @@ proptest! {
         let end = Lsn::from_raw(100);
         let relation = RelationKey { tablespace: 1663, database: 5, relation: 16384 };
         let mut touches = Vec::new();
-        let _ = PostgreSql.touches(&record, end, &mut touches);
+        let _ = PostgreSql(Major::V15).touches(&record, end, &mut touches);
         let named = touches.iter().filter_map(|touch| match touch {
             Touch::Page { key, .. } => Some(*key),
             _ => None,
@@ -120,7 +120,7 @@ proptest! {
                 page.bytes_mut()[PAGE_BYTES - 4..PAGE_BYTES - 2].copy_from_slice(&flags.to_le_bytes());
                 page.bytes_mut()[PAGE_BYTES - 2..].copy_from_slice(&page_id.to_le_bytes());
             }
-            let _ = PostgreSql.apply(&record, end, key, &mut page);
+            let _ = PostgreSql(Major::V15).apply(&record, end, key, &mut page);
             pg_redo::mask::mask(&mut page, key.block, manager);
         }
     }
@@ -142,7 +142,7 @@ proptest! {
         let relation = RelationKey { tablespace: 1663, database: 5, relation: 16384 };
         for block in 0..blocks.len() as u32 {
             let mut page = sound_page(&seed, count, last, method);
-            let applied = PostgreSql.apply(&record, Lsn::from_raw(100), relation.fork(0).page(block), &mut page);
+            let applied = PostgreSql(Major::V15).apply(&record, Lsn::from_raw(100), relation.fork(0).page(block), &mut page);
             prop_assert!(applied.is_err() || is_sound(&page), "manager {manager}, {info:#x}, block {block}");
             pg_redo::mask::mask(&mut page, block, manager);
         }
@@ -153,6 +153,6 @@ proptest! {
         let record = record(0, 0xB0, &[Block { image: Some(image), ..Block::default() }], &[]);
         let relation = RelationKey { tablespace: 1663, database: 5, relation: 16384 };
         let mut page = Page::zeroed();
-        let _ = PostgreSql.apply(&record, Lsn::from_raw(100), relation.fork(0).page(0), &mut page);
+        let _ = PostgreSql(Major::V15).apply(&record, Lsn::from_raw(100), relation.fork(0).page(0), &mut page);
     }
 }

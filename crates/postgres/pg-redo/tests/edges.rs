@@ -4,7 +4,7 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::resource_manager;
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
 
@@ -18,14 +18,18 @@ const RELATION: RelationKey = RelationKey {
 /// The pages that a record touches, each made by it from a page full of `byte`.
 fn applied(record: &[u8], byte: u8) -> Vec<(PageKey, Page)> {
     let mut touches = Vec::new();
-    PostgreSql.touches(record, END, &mut touches).expect("its pages");
+    PostgreSql(Major::V15)
+        .touches(record, END, &mut touches)
+        .expect("its pages");
     let keys = touches.into_iter().filter_map(|touch| match touch {
         Touch::Page { key, .. } => Some(key),
         _ => None,
     });
     keys.map(|key| {
         let mut page = Page::from_bytes(&[byte; PAGE_BYTES]).expect("a page of bytes");
-        PostgreSql.apply(record, END, key, &mut page).expect("a page");
+        PostgreSql(Major::V15)
+            .apply(record, END, key, &mut page)
+            .expect("a page");
         (key, page)
     })
     .collect()
@@ -150,7 +154,9 @@ fn a_lock_takes_the_frozen_bit_and_leaves_the_visible_one() {
     for (operation, left) in [(LOCK, 0b1111_1101), (DELETE, 0b1111_1100)] {
         let record = record(resource_manager::HEAP, operation, std::slice::from_ref(&block), &data);
         let mut page = Page::from_bytes(&[0xFF; PAGE_BYTES]).expect("a page of bytes");
-        PostgreSql.apply(&record, END, map, &mut page).expect("a page");
+        PostgreSql(Major::V15)
+            .apply(&record, END, map, &mut page)
+            .expect("a page");
         assert_eq!(page.bytes()[24], left);
         assert!(page.bytes()[25..].iter().all(|byte| *byte == 0xFF));
         assert_eq!(page.bytes()[..24], [0xFF; 24], "the map's page keeps its LSN");
@@ -173,7 +179,9 @@ fn a_kind_that_is_not_done_is_named_unless_an_image_makes_it_needless() {
     };
     let delta = record(STANDBY, 0x10, std::slice::from_ref(&block), &[0; 32]);
     let mut page = Page::zeroed();
-    let error = PostgreSql.apply(&delta, END, key, &mut page).expect_err("not done");
+    let error = PostgreSql(Major::V15)
+        .apply(&delta, END, key, &mut page)
+        .expect_err("not done");
     assert!(
         matches!(&error, EngineError::Unsupported { kind, .. } if kind.starts_with("Standby")),
         "{error}"
@@ -184,7 +192,9 @@ fn a_kind_that_is_not_done_is_named_unless_an_image_makes_it_needless() {
         info: APPLY,
     });
     let image = record(STANDBY, 0x10, std::slice::from_ref(&block), &[0; 32]);
-    PostgreSql.apply(&image, END, key, &mut page).expect("the image");
+    PostgreSql(Major::V15)
+        .apply(&image, END, key, &mut page)
+        .expect("the image");
     assert_eq!(page.bytes()[8..], logged[8..]);
     assert_eq!(page.bytes()[..8], [1, 0, 0, 0, 0, 1, 0, 0], "the LSN is the record's");
 }
@@ -207,8 +217,8 @@ fn a_record_of_an_extension_is_refused_also_with_an_image() {
         let mut touches = Vec::new();
         let mut page = Page::zeroed();
         let refusals = [
-            PostgreSql.touches(&record, END, &mut touches),
-            PostgreSql.apply(&record, END, key, &mut page),
+            PostgreSql(Major::V15).touches(&record, END, &mut touches),
+            PostgreSql(Major::V15).apply(&record, END, key, &mut page),
         ];
         for refused in refusals {
             let text = refused.expect_err("nobody knows its redo").to_string();
@@ -229,7 +239,7 @@ fn an_image_of_zeros_stays_zeros_and_a_hole_is_zeros() {
             ..Block::default()
         };
         let mut page = Page::from_bytes(&[9; PAGE_BYTES]).expect("a page of bytes");
-        PostgreSql
+        PostgreSql(Major::V15)
             .apply(
                 &record(resource_manager::XLOG, 0xB0, &[block], &[]),
                 END,

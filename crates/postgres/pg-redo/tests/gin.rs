@@ -4,8 +4,8 @@ mod built;
 
 use built::{Block, record};
 use engine::{Engine, EngineError};
-use pg_redo::PostgreSql;
 use pg_redo::mask::mask;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::resource_manager::GIN;
 use proptest::prelude::*;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
@@ -76,7 +76,7 @@ fn apply(operation: u8, blocks: &[Block], main: &[u8], block: u32, page: &mut Pa
         relation: 16384,
     };
     let record = record(GIN, operation, blocks, main);
-    PostgreSql.apply(&record, END, relation.fork(fork::MAIN).page(block), page)
+    PostgreSql(Major::V15).apply(&record, END, relation.fork(fork::MAIN).page(block), page)
 }
 
 /// Changes a leaf's segments: number, kind, contents.

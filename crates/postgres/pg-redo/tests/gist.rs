@@ -5,7 +5,7 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::resource_manager::GIST;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
 
@@ -33,7 +33,7 @@ fn redo(record: &[u8], block: u32, page: &mut Page) -> Result<(), EngineError> {
         database: 5,
         relation: 16384,
     };
-    PostgreSql.apply(record, END, relation.fork(fork::MAIN).page(block), page)
+    PostgreSql(Major::V15).apply(record, END, relation.fork(fork::MAIN).page(block), page)
 }
 
 fn split_of(pages_count: u16) -> Vec<u8> {
@@ -145,7 +145,9 @@ fn two_kinds_touch_no_page() {
     for operation in [PAGE_REUSE, ASSIGN_LSN] {
         let mut touches: Vec<Touch> = Vec::new();
         let record = record(GIST, operation, &[], &[0; 24]);
-        PostgreSql.touches(&record, END, &mut touches).expect("no pages");
+        PostgreSql(Major::V15)
+            .touches(&record, END, &mut touches)
+            .expect("no pages");
         assert!(touches.is_empty());
     }
 }

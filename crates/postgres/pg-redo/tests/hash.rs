@@ -5,7 +5,7 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::resource_manager::HASH;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
 
@@ -33,7 +33,7 @@ fn redo(record: &[u8], block: u32, page: &mut Page) -> Result<(), EngineError> {
         database: 5,
         relation: 16384,
     };
-    PostgreSql.apply(record, END, relation.fork(fork::MAIN).page(block), page)
+    PostgreSql(Major::V15).apply(record, END, relation.fork(fork::MAIN).page(block), page)
 }
 
 fn u32_at(page: &Page, at: usize) -> u32 {

@@ -4,7 +4,7 @@ mod built;
 
 use built::{Block, record};
 use engine::{Engine, EngineError};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::resource_manager::SPGIST;
 use proptest::prelude::*;
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
@@ -39,7 +39,9 @@ fn spgist(operation: u8, blocks: usize, main: &[&[u8]]) -> Vec<u8> {
 
 fn apply(record: &[u8], number: u32, page: &Page) -> Result<Page, EngineError> {
     let mut page = page.clone();
-    PostgreSql.apply(record, END, block(number), &mut page).map(|()| page)
+    PostgreSql(Major::V15)
+        .apply(record, END, block(number), &mut page)
+        .map(|()| page)
 }
 
 fn numbers(numbers: &[u16]) -> Vec<u8> {

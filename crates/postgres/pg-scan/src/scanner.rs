@@ -17,9 +17,9 @@ use crate::page::{HeapPage, Page};
 use crate::verdicts::Verdicts;
 use crate::visibility::visible_items;
 
-/// Scans the heap pages of PostgreSQL 15.
+/// Scans the heap pages in the volumes of one major version. All versions have the same page format.
 #[derive(Clone, Copy, Debug)]
-pub struct HeapScanner;
+pub struct HeapScanner(pub EngineId);
 
 struct HeapScan {
     evaluator: Evaluator,
@@ -32,7 +32,7 @@ struct HeapScan {
 
 impl Scanner for HeapScanner {
     fn engine(&self) -> EngineId {
-        EngineId::POSTGRESQL_15
+        self.0
     }
 
     fn begin(&self, context: &[Bytes]) -> Result<Box<dyn PageScan>, ScanError> {

@@ -22,6 +22,8 @@ pub struct Checkpoint {
     pub previous_timeline: u32,
     /// Whether pages are logged whole when first changed after a checkpoint.
     pub full_page_writes: bool,
+    /// `wal_level` in the versions that record it here, and padding in the others.
+    pub wal_level: u32,
     /// The next transaction, its wraparounds counted in the upper half.
     pub next_transaction: u64,
     /// The next object identifier.
@@ -57,6 +59,7 @@ impl Checkpoint {
         put(8, &self.timeline.to_le_bytes());
         put(12, &self.previous_timeline.to_le_bytes());
         put(16, &[u8::from(self.full_page_writes)]);
+        put(20, &self.wal_level.to_le_bytes());
         put(24, &self.next_transaction.to_le_bytes());
         put(32, &self.next_oid.to_le_bytes());
         put(36, &self.next_multixact.to_le_bytes());
@@ -81,6 +84,7 @@ impl Checkpoint {
             timeline: u32_at(8),
             previous_timeline: u32_at(12),
             full_page_writes: bytes[16] != 0,
+            wal_level: u32_at(20),
             next_transaction: u64_at(24),
             next_oid: u32_at(32),
             next_multixact: u32_at(36),

@@ -1,7 +1,9 @@
 //! Reads the main data of a record field by field, every length checked.
 
+use pg_version::Major;
 use units::{Lsn, RelationKey};
 
+use crate::version::Format;
 use crate::{Kind, RecordError};
 
 pub(crate) struct Fields<'a> {
@@ -53,6 +55,20 @@ impl<'a> Fields<'a> {
 
     pub(crate) fn lsn(&mut self, field: &'static str) -> Result<Lsn, RecordError> {
         Ok(Lsn::from_raw(self.u64(field)?))
+    }
+
+    /// The number of a transaction status page. Even in 64 bits it counts the pages of 32-bit identifiers.
+    pub(crate) fn status_page(&mut self, major: Major) -> Result<u32, RecordError> {
+        let number = self.u32("page number")?;
+        let upper = self.bytes(Format::of(major).status_page_bytes - 4, "page number")?;
+        match upper.iter().all(|byte| *byte == 0) {
+            true => Ok(number),
+            false => Err(self.malformed("the page number has more than 32 bits")),
+        }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.rest.is_empty()
     }
 
     /// `RelFileNode`.

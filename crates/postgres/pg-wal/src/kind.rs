@@ -2,7 +2,10 @@
 
 use std::fmt;
 
+use pg_version::Major;
+
 use crate::resource_manager as manager;
+use crate::version::own_operations;
 use crate::{DecodedRecord, RecordHeader};
 
 /// The name of a kind of record. Prints as `Heap/INSERT+INIT`.
@@ -29,7 +32,7 @@ pub enum RecordError {
          take it out of shared_preload_libraries"
     )]
     ExtensionManager(u8),
-    /// No resource manager of PostgreSQL 15 has this number.
+    /// No resource manager of PostgreSQL has this number.
     #[error("unknown resource manager {0}")]
     UnknownManager(u8),
     /// The resource manager has no such operation.
@@ -59,7 +62,7 @@ pub enum RecordError {
 }
 
 impl RecordHeader {
-    /// What its record is. Succeeds for every kind that PostgreSQL 15 writes, and for nothing else.
+    /// What its record is. Succeeds for every kind that its version writes, and for nothing else.
     pub fn kind(&self) -> Result<Kind, RecordError> {
         let number = self.resource_manager;
         let unknown = if number < manager::FIRST_OF_EXTENSIONS {
@@ -73,7 +76,8 @@ impl RecordHeader {
             manager::TRANSACTION => self.operation() & 0x70,
             _ => self.operation(),
         };
-        let found = operations.iter().find(|(known, _)| *known == code);
+        let find = |operations: Operations| operations.iter().find(|(known, _)| *known == code);
+        let found = find(operations).or_else(|| find(own_operations(self.major, number)));
         let unknown = RecordError::UnknownOperation {
             manager: name,
             info: self.info,
@@ -93,15 +97,18 @@ impl DecodedRecord<'_> {
     }
 }
 
-/// Every kind of record that PostgreSQL 15 knows, by resource manager and operation code.
-pub fn kinds() -> impl Iterator<Item = Kind> {
-    let managers = (0..=u8::MAX).filter_map(operations_of);
-    managers.flat_map(|(manager, operations)| operations.iter().map(move |(_, operation)| Kind { manager, operation }))
+/// Every kind of record that a version knows, by resource manager.
+pub fn kinds(major: Major) -> impl Iterator<Item = Kind> {
+    let managers = (0..=u8::MAX).filter_map(|number| Some((number, operations_of(number)?)));
+    managers.flat_map(move |(number, (manager, operations))| {
+        let operations = operations.iter().chain(own_operations(major, number));
+        operations.map(move |(_, operation)| Kind { manager, operation })
+    })
 }
 
 type Operations = &'static [(u8, &'static str)];
 
-/// Name and operations of a resource manager: the `*_identify` functions of `access/rmgrdesc`.
+/// The name of a resource manager, and its operations in all versions: the `*_identify` functions of `access/rmgrdesc`.
 fn operations_of(number: u8) -> Option<(&'static str, Operations)> {
     Some(match number {
         manager::XLOG => ("XLOG", XLOG),
@@ -164,9 +171,6 @@ const MULTIXACT: Operations = &[
 const STANDBY: Operations = &[(0x00, "LOCK"), (0x10, "RUNNING_XACTS"), (0x20, "INVALIDATIONS")];
 const HEAP2: Operations = &[
     (0x00, "REWRITE"),
-    (0x10, "PRUNE"),
-    (0x20, "VACUUM"),
-    (0x30, "FREEZE_PAGE"),
     (0x40, "VISIBLE"),
     (0x50, "MULTI_INSERT"),
     (0xD0, "MULTI_INSERT+INIT"),

@@ -1,11 +1,12 @@
 //! Records back onto WAL pages, byte for byte as PostgreSQL wrote them.
 
+use pg_version::Major;
 use units::Lsn;
 
 use crate::position::{
     LONG_HEADER_BYTES, PageHeader, WAL_PAGE_BYTES, header_bytes, is_wal_file_size, page_flag, record_start,
 };
-use crate::record::{ID_DATA_LONG, ID_DATA_SHORT, RECORD_HEADER_BYTES, RecordHeader, record_checksum};
+use crate::record::{ID_DATA_LONG, ID_DATA_SHORT, RECORD_HEADER_BYTES, RecordHeader, clear_major, record_checksum};
 
 /// The records given do not follow each other.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +24,7 @@ pub enum LayoutError {
 /// Writes records onto WAL pages. After a switch record it pads to the end of the WAL file.
 #[derive(Clone, Debug)]
 pub struct PageWriter {
+    major: Major,
     /// Where `bytes` begins.
     start: Lsn,
     bytes: Vec<u8>,
@@ -37,6 +39,7 @@ impl PageWriter {
     /// decoder reported; a page not among them has the usual ones. Panics if `wal_file_bytes` is not a
     /// size that `initdb --wal-segsize` accepts.
     pub fn new(
+        major: Major,
         start: Lsn,
         timeline: u32,
         system_identifier: u64,
@@ -49,6 +52,7 @@ impl PageWriter {
         );
         let flags = page_flags.iter().copied().collect();
         PageWriter {
+            major,
             start,
             bytes: Vec::new(),
             timeline,
@@ -68,7 +72,7 @@ impl PageWriter {
         self.bytes
     }
 
-    /// Appends one record, which must begin where the last one ended.
+    /// Appends one record, which must begin where the last one ended, without its version byte.
     pub fn append(&mut self, record_start_lsn: Lsn, record: &[u8]) -> Result<(), LayoutError> {
         let end = self.end();
         if record_start(end, self.wal_file_bytes) != record_start_lsn {
@@ -77,19 +81,24 @@ impl PageWriter {
                 end,
             });
         }
-        let mut left = record;
-        let mut is_continuation = false;
-        while !left.is_empty() {
-            let end = self.end();
-            if end.raw().is_multiple_of(WAL_PAGE_BYTES) {
-                let remaining = if is_continuation { left.len() as u32 } else { 0 };
-                self.page_header(end, remaining);
+        let (stored, body) = record.split_at(record.len().min(RECORD_HEADER_BYTES));
+        let header = &mut [0; RECORD_HEADER_BYTES][..stored.len()];
+        header.copy_from_slice(stored);
+        clear_major(header);
+        let mut written = 0;
+        for mut left in [&*header, body] {
+            while !left.is_empty() {
+                let end = self.end();
+                if end.raw().is_multiple_of(WAL_PAGE_BYTES) {
+                    let remaining = if written == 0 { 0 } else { record.len() - written };
+                    self.page_header(end, remaining as u32);
+                }
+                let room = WAL_PAGE_BYTES - self.end().raw() % WAL_PAGE_BYTES;
+                let take = left.len().min(room as usize);
+                self.bytes.extend_from_slice(&left[..take]);
+                left = &left[take..];
+                written += take;
             }
-            let room = WAL_PAGE_BYTES - self.end().raw() % WAL_PAGE_BYTES;
-            let take = left.len().min(room as usize);
-            self.bytes.extend_from_slice(&left[..take]);
-            left = &left[take..];
-            is_continuation = true;
         }
         let mut padded_end = self.end().raw().next_multiple_of(8);
         if RecordHeader::decode(record).is_some_and(|header| header.is_switch()) {
@@ -111,6 +120,7 @@ impl PageWriter {
             flags |= page_flag::FIRST_IS_CONTINUATION;
         }
         let header = PageHeader {
+            major: self.major,
             flags,
             timeline: self.timeline,
             address,
@@ -171,7 +181,7 @@ mod tests {
     /// Lays records of these sizes out from `start` on, streams them back in pieces of `piece` bytes.
     fn round_trip(start: u64, sizes: &[usize], piece: usize) {
         let start = Lsn::from_raw(start);
-        let mut writer = PageWriter::new(start, 1, 77, FILE, &[]);
+        let mut writer = PageWriter::new(Major::V15, start, 1, 77, FILE, &[]);
         let mut previous = Lsn::from_raw(8);
         let mut written = Vec::new();
         for size in sizes {
@@ -183,7 +193,7 @@ mod tests {
             previous = at;
         }
         let bytes = writer.into_bytes();
-        let mut decoder = StreamDecoder::new(start, Some(Lsn::from_raw(8)), FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, start, Some(Lsn::from_raw(8)), FILE);
         let mut read = Vec::new();
         for piece in bytes.chunks(piece) {
             decoder.push(decoder.next_push(), piece).unwrap();
@@ -218,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_record_that_does_not_follow_is_refused() {
-        let mut writer = PageWriter::new(Lsn::from_raw(FILE), 1, 77, FILE, &[]);
+        let mut writer = PageWriter::new(Major::V15, Lsn::from_raw(FILE), 1, 77, FILE, &[]);
         let record = encode_record(21, 0, 5, Lsn::ZERO, b"x");
         assert!(
             writer.append(Lsn::from_raw(FILE), &record).is_err(),

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - Decoders are total: any bytes give a value or an error, and nothing is allocated from an unchecked length.
 //! - A record's LSN is its end, as PostgreSQL's `EndRecPtr`: a multiple of eight, and a page boundary stays one.
+//! - A record names its major version from the [`StreamDecoder`] on, and until the [`PageWriter`] (see [`set_major`]).
 
 mod checkpoint;
 pub mod data;
@@ -29,6 +30,8 @@ mod stream;
 mod tests;
 mod touches;
 mod transaction;
+mod unaligned;
+pub mod version;
 
 pub use checkpoint::{CHECKPOINT_BYTES, Checkpoint, Parameters};
 pub use kind::{Kind, RecordError, kinds};
@@ -36,13 +39,14 @@ pub use layout::{LayoutError, PageWriter, encode_record, link_record};
 pub use marks::{DecodeMarksError, Marks};
 pub use multixact::{MultixactCreation, MultixactMember};
 pub use page_image::encode_page_image;
+pub use pg_version::Major;
 pub use position::{
-    LONG_HEADER_BYTES, PageHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, WAL_PAGE_MAGIC, is_wal_file_size, page_flag,
-    record_end, record_start, start_before,
+    LONG_HEADER_BYTES, PageHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, is_wal_file_size, page_flag, record_end,
+    record_start, start_before,
 };
 pub use record::{
     BlockImage, BlockReference, Blocks, Compression, DecodeError, DecodedRecord, RECORD_HEADER_BYTES, RecordHeader,
-    record_checksum,
+    clear_major, record_checksum, set_major,
 };
 pub use running::RunningTransactions;
 pub use side_effect::SideEffect;

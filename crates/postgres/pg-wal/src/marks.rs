@@ -8,11 +8,13 @@
 //! - After [`Marks::advance`] failed, the marks are what they were.
 //! - `next_transaction` is beyond every transaction that any record so far named.
 
+use pg_version::Major;
 use units::Lsn;
 
 use crate::checkpoint::{Checkpoint, Parameters};
 use crate::state_change::{StateChange, state_changes};
 use crate::transaction::assigned;
+use crate::version::Format;
 use crate::{DecodedRecord, MultixactCreation, Prepare, RecordError, TransactionEnd, resource_manager};
 
 /// `FirstNormalTransactionId`; those below have no status of their own.
@@ -30,7 +32,7 @@ pub struct Marks {
     pub last_record: Lsn,
     /// Where the last checkpoint record begins.
     pub checkpoint: Lsn,
-    /// What a shutdown checkpoint at `end` would say, but for its place and time. `redo` is the last checkpoint's.
+    /// What a shutdown checkpoint at `end` would say, but for its place, time and `wal_level`. `redo` is the last checkpoint's.
     pub state: Checkpoint,
     /// The engine's parameters.
     pub parameters: Parameters,
@@ -62,6 +64,7 @@ impl Marks {
             checkpoint: start,
             state: Checkpoint {
                 oldest_active_transaction: 0,
+                wal_level: 0,
                 ..*checkpoint
             },
             parameters,
@@ -70,12 +73,16 @@ impl Marks {
 
     /// The checkpoint of an engine that is shut down here, its record beginning at `start`. `time` is in seconds since
     /// 1970.
-    pub fn shutdown_checkpoint(&self, start: Lsn, time: i64) -> Checkpoint {
+    pub fn shutdown_checkpoint(&self, major: Major, start: Lsn, time: i64) -> Checkpoint {
         Checkpoint {
             redo: start,
             previous_timeline: self.state.timeline,
             time,
             oldest_active_transaction: 0,
+            wal_level: match Format::of(major).checkpoint_has_wal_level {
+                true => self.parameters.wal_level.into(),
+                false => 0,
+            },
             ..self.state
         }
     }
@@ -181,6 +188,7 @@ impl Marks {
                 if is_shutdown {
                     self.state = Checkpoint {
                         oldest_active_transaction: 0,
+                        wal_level: 0,
                         ..checkpoint
                     };
                 } else {
@@ -355,6 +363,7 @@ impl Marks {
                 timeline,
                 previous_timeline: timeline.wrapping_sub(small(5)?),
                 full_page_writes: flags & 1 != 0,
+                wal_level: 0,
                 next_transaction: numbers[6],
                 next_oid: small(7)?,
                 next_multixact: small(8)?,

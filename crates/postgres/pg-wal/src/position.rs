@@ -1,6 +1,9 @@
 //! Where records can stand: WAL pages, WAL files and their headers.
 
+use pg_version::Major;
 use units::Lsn;
+
+use crate::version::{self, Format};
 
 /// Bytes of a WAL page: PostgreSQL's `XLOG_BLCKSZ`.
 pub const WAL_PAGE_BYTES: u64 = 8192;
@@ -8,8 +11,6 @@ pub const WAL_PAGE_BYTES: u64 = 8192;
 pub const SHORT_HEADER_BYTES: u64 = 24;
 /// Bytes of the header of a WAL file's first page: `SizeOfXLogLongPHD`.
 pub const LONG_HEADER_BYTES: u64 = 40;
-/// `XLOG_PAGE_MAGIC` of PostgreSQL 15.
-pub const WAL_PAGE_MAGIC: u16 = 0xD110;
 
 /// Flags of a WAL page header: `XLP_*` in `access/xlog_internal.h`.
 pub mod page_flag {
@@ -69,6 +70,8 @@ pub fn record_end(start: Lsn, record_bytes: u64, wal_file_bytes: u64) -> Lsn {
 /// The header of a WAL page: `XLogPageHeaderData`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageHeader {
+    /// The version that the magic number stands for.
+    pub major: Major,
     /// `page_flag` bits.
     pub flags: u16,
     /// PostgreSQL's timeline.
@@ -80,24 +83,24 @@ pub struct PageHeader {
 }
 
 impl PageHeader {
-    /// The first 24 bytes of a page; `None` if the magic is another.
+    /// The first 24 bytes of a page; `None` if the magic is unknown.
     pub fn decode(bytes: &[u8; SHORT_HEADER_BYTES as usize]) -> Option<PageHeader> {
         let u16_at = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let address = Lsn::from_raw(u64::from(u32_at(12)) << 32 | u64::from(u32_at(8)));
-        let header = PageHeader {
+        Some(PageHeader {
+            major: version::find(|format| format.page_magic == u16_at(0))?,
             flags: u16_at(2),
             timeline: u32_at(4),
             address,
             remaining_bytes: u32_at(16),
-        };
-        (u16_at(0) == WAL_PAGE_MAGIC).then_some(header)
+        })
     }
 
     /// The first 24 bytes of a page.
     pub fn encode(&self) -> [u8; SHORT_HEADER_BYTES as usize] {
         let mut bytes = [0; SHORT_HEADER_BYTES as usize];
-        bytes[0..2].copy_from_slice(&WAL_PAGE_MAGIC.to_le_bytes());
+        bytes[0..2].copy_from_slice(&Format::of(self.major).page_magic.to_le_bytes());
         bytes[2..4].copy_from_slice(&self.flags.to_le_bytes());
         bytes[4..8].copy_from_slice(&self.timeline.to_le_bytes());
         bytes[8..16].copy_from_slice(&self.address.raw().to_le_bytes());

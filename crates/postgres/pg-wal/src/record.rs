@@ -1,11 +1,15 @@
 //! The inside of one record: `XLogRecord` and what follows it (`access/xlogrecord.h`).
 
+use pg_version::Major;
 use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey, fork};
 
 use crate::resource_manager;
+use crate::version::{self, Format};
 
 /// Bytes of a record's fixed header: `SizeOfXLogRecord`.
 pub const RECORD_HEADER_BYTES: usize = 24;
+/// The first of two bytes of padding before the checksum, which PostgreSQL leaves zero.
+pub(crate) const VERSION_AT: usize = 18;
 /// Block references have ids 0 to 32: `XLR_MAX_BLOCK_ID`.
 const BLOCK_ID_MAX: u8 = 32;
 /// The upper four bits of a record's info are the resource manager's.
@@ -41,12 +45,14 @@ pub struct RecordHeader {
     pub info: u8,
     /// Which resource manager understands it.
     pub resource_manager: u8,
+    /// The version that wrote it: see [`set_major`].
+    pub major: Major,
     /// CRC-32C of the rest of the record, then of the header before this field.
     pub checksum: u32,
 }
 
 impl RecordHeader {
-    /// The header of `record`; `None` if it is shorter than one.
+    /// The header of `record`; `None` if it is shorter than one, or names an unknown version.
     #[inline]
     pub fn decode(record: &[u8]) -> Option<RecordHeader> {
         let header: &[u8; RECORD_HEADER_BYTES] = record.first_chunk()?;
@@ -57,6 +63,7 @@ impl RecordHeader {
             previous: Lsn::from_raw(u64::from(u32_at(12)) << 32 | u64::from(u32_at(8))),
             info: header[16],
             resource_manager: header[17],
+            major: version::find(|format| format.version_byte == header[VERSION_AT])?,
             checksum: u32_at(20),
         })
     }
@@ -84,6 +91,34 @@ pub fn record_checksum(record: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(rest), header)
 }
 
+/// Turns a record as PostgreSQL wrote it into one that names its version, as the volume stores it. The checksum covers the version
+/// afterwards, and is right if and only if it was right before. Bytes that are shorter than a header are left alone.
+#[inline]
+pub fn set_major(record: &mut [u8], major: Major) {
+    set_version_byte(record, Format::of(major).version_byte);
+}
+
+/// The inverse of [`set_major`]. The header of the record suffices.
+#[inline]
+pub fn clear_major(record: &mut [u8]) {
+    set_version_byte(record, 0);
+}
+
+#[inline]
+fn set_version_byte(record: &mut [u8], value: u8) {
+    if let Some([version, _, checksum @ ..]) = record.get_mut(VERSION_AT..RECORD_HEADER_BYTES)
+        && *version != value
+    {
+        // A CRC is linear, and the padding is the end of its input. So it changes by the plain remainder of the difference.
+        let change = !crc32c::crc32c_append(!0, &[*version ^ value, 0]);
+        checksum
+            .iter_mut()
+            .zip(change.to_le_bytes())
+            .for_each(|(byte, change)| *byte ^= change);
+        *version = value;
+    }
+}
+
 /// The bytes are not a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
@@ -96,6 +131,9 @@ pub enum DecodeError {
     /// An id that no part of a record has.
     #[error("unknown part {0}")]
     UnknownPart(u8),
+    /// A later release of Borealis stored it.
+    #[error("it was written by PostgreSQL {0}, which this release does not support")]
+    UnknownMajor(u8),
 }
 
 /// How a page image is compressed.
@@ -213,7 +251,10 @@ struct Announced {
 impl<'a> DecodedRecord<'a> {
     /// Takes `record` apart, as `DecodeXLogRecord` in `access/transam/xlogreader.c` does. The checksum is not looked at.
     pub fn decode(record: &'a [u8]) -> Result<DecodedRecord<'a>, DecodeError> {
-        let header = RecordHeader::decode(record).ok_or(DecodeError::Short("header"))?;
+        let header = RecordHeader::decode(record).ok_or_else(|| match record.len() {
+            ..RECORD_HEADER_BYTES => DecodeError::Short("header"),
+            _ => DecodeError::UnknownMajor(record[VERSION_AT]),
+        })?;
         if header.total_bytes as usize != record.len() {
             return Err(DecodeError::Contradiction("its length is not what its header says"));
         }

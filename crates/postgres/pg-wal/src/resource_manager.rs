@@ -1,4 +1,4 @@
-//! Numbers of PostgreSQL 15's resource managers, as `access/rmgrlist.h` lists them.
+//! Numbers of PostgreSQL's resource managers, as `access/rmgrlist.h` lists them.
 
 /// The log itself: checkpoints, page images.
 pub const XLOG: u8 = 0;

@@ -2,8 +2,11 @@
 //!
 //! A reader that has none of those pages skips the record, but must not skip that.
 
-use crate::marks::FIRST_TRANSACTION;
+use pg_version::Major;
+
 use crate::resource_manager::{BRIN, BTREE, GENERIC, GIN, GIST, HASH, HEAP, HEAP2, SEQUENCE, SPGIST, XLOG};
+use crate::unaligned::{Data, TooShort};
+use crate::version;
 
 /// `VISIBILITYMAP_ALL_FROZEN`, and that with `VISIBILITYMAP_ALL_VISIBLE`.
 const FROZEN: u8 = 0b10;
@@ -14,9 +17,14 @@ const BOTH: u8 = 0b11;
 pub enum SideEffect {
     /// Nothing.
     None,
-    /// It ends queries to which this transaction may still be running (`ResolveRecoveryConflictWithSnapshot`).
-    Conflict(u32),
-    /// It clears these bits of the visibility map: for its first block, and for its last one.
+    /// It ends queries (`ResolveRecoveryConflictWithSnapshot`).
+    Conflict {
+        /// The queries are those to which this transaction may still be running.
+        transaction: u32,
+        /// Logical decoding reads the relation. Always false in PostgreSQL 15.
+        is_catalog: bool,
+    },
+    /// It clears these bits of the visibility map: for its first block, and for its last one of the main fork.
     ClearsVisibility([u8; 2]),
     /// Something else, or it is not known.
     Other,
@@ -24,9 +32,7 @@ pub enum SideEffect {
 
 impl SideEffect {
     /// Of a record that refers to pages, by its header's resource manager and `info`, and its main data.
-    pub fn of(resource_manager: u8, info: u8, data: &[u8]) -> SideEffect {
-        let transaction_at = |at: usize| Some(u32::from_le_bytes(*data.get(at..)?.first_chunk()?));
-        let conflict = |transaction: Option<u32>| transaction.map_or(SideEffect::Other, SideEffect::Conflict);
+    pub fn of(major: Major, resource_manager: u8, info: u8, data: &[u8]) -> SideEffect {
         // The byte at `at` has a flag for the first block, and perhaps one for the last.
         let clearing = |at: usize, flags: [u8; 2], bits: u8| match data
             .get(at)
@@ -35,13 +41,6 @@ impl SideEffect {
             Some([0, 0]) => SideEffect::None,
             Some(cleared) => SideEffect::ClearsVisibility(cleared),
             None => SideEffect::Other,
-        };
-        let before = |cutoff: u32| {
-            if cutoff <= FIRST_TRANSACTION {
-                u32::MAX
-            } else {
-                cutoff - 1
-            }
         };
         let operation = info
             & if matches!(resource_manager, HEAP | HEAP2) {
@@ -56,13 +55,18 @@ impl SideEffect {
             (HEAP, 0x10) => clearing(7, [0b01, 0], BOTH),
             (HEAP | HEAP2, 0x60) => clearing(7, [0b01, 0], FROZEN),
             (HEAP, 0x20 | 0x40) => clearing(7, [0b10, 0b01], BOTH),
-            // PRUNE and VISIBLE, DELETE, VACUUM_ONE_PAGE, DELETE; FREEZE_PAGE; VACUUM_REDIRECT.
-            (HEAP2, 0x10 | 0x40) | (BTREE, 0x70) | (HASH, 0xC0) | (GIST, 0x10) => conflict(transaction_at(0)),
-            (HEAP2, 0x30) => conflict(transaction_at(0).map(before)),
-            (SPGIST, 0x80) => conflict(transaction_at(4)),
-            // FPI, CONFIRM, VACUUM.
-            (XLOG, 0xB0) | (HEAP, 0x50) | (HEAP2, 0x20) => SideEffect::None,
-            (BTREE | HASH | GIN | GIST | SEQUENCE | SPGIST | BRIN | GENERIC, _) => SideEffect::None,
+            // FPI and CONFIRM.
+            (XLOG, 0xB0) | (HEAP, 0x50) => SideEffect::None,
+            (HEAP2, 0x10..=0x40) | (BTREE | HASH | GIN | GIST | SEQUENCE | SPGIST | BRIN | GENERIC, _) => {
+                match version::conflict(major, resource_manager, operation, Data(data)) {
+                    Ok(Some((transaction, is_catalog))) => SideEffect::Conflict {
+                        transaction,
+                        is_catalog,
+                    },
+                    Ok(None) => SideEffect::None,
+                    Err(TooShort) => SideEffect::Other,
+                }
+            }
             _ => SideEffect::Other,
         }
     }

@@ -1,5 +1,6 @@
 //! What a record does besides changing pages: files come and go, databases, prepared transactions, parameters.
 
+use pg_version::Major;
 use units::{ForkKey, Lsn, fork};
 
 use crate::fields::{Fields, u32s};
@@ -39,6 +40,8 @@ pub enum StateChange<'a> {
     },
     /// An empty database: its directory. Its pages follow in records of their own (`CREATE DATABASE … STRATEGY wal_log`).
     DatabaseCreated {
+        /// The version in its `PG_VERSION`.
+        major: Major,
         /// OID of the tablespace.
         tablespace: u32,
         /// OID of the database.
@@ -368,7 +371,11 @@ fn database(
             source_database,
         }
     } else {
-        StateChange::DatabaseCreated { tablespace, database }
+        StateChange::DatabaseCreated {
+            major: record.header.major,
+            tablespace,
+            database,
+        }
     });
     Ok(())
 }
@@ -398,12 +405,12 @@ fn status_truncation<'a>(
 ) -> Result<Option<StateChange<'a>>, RecordError> {
     Ok(match (record.header.resource_manager, record.operation()) {
         (resource_manager::CLOG, 0x10) => Some(StateChange::TransactionStatusTruncated {
-            first_page: fields.u32("page")?,
+            first_page: fields.status_page(record.header.major)?,
             oldest_transaction: fields.u32("oldest transaction")?,
             database: fields.u32("database")?,
         }),
         (resource_manager::COMMIT_TIMESTAMP, 0x10) => Some(StateChange::CommitTimestampsTruncated {
-            first_page: fields.u32("page")?,
+            first_page: fields.status_page(record.header.major)?,
             oldest_transaction: fields.u32("oldest transaction")?,
         }),
         (resource_manager::MULTIXACT, 0x30) => {

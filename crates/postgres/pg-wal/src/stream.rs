@@ -1,14 +1,15 @@
 //! The log as a walsender streams it, cut anywhere, to whole records.
 
 use bytes::{Buf, Bytes, BytesMut};
+use pg_version::Major;
 use units::Lsn;
 
 use crate::last_page::LastPage;
 use crate::position::{LONG_HEADER_BYTES, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, header_bytes, is_wal_file_size};
-use crate::record::{RECORD_HEADER_BYTES, RecordHeader, record_checksum};
+use crate::record::{RECORD_HEADER_BYTES, RecordHeader, VERSION_AT, record_checksum, set_major};
 use crate::{DecodedRecord, PageHeader, page_flag};
 
-/// The longest record PostgreSQL 15 accepts on reading back: its allocation limit, 1 GiB.
+/// The longest record PostgreSQL accepts on reading back: its allocation limit, 1 GiB.
 pub const RECORD_BYTES_MAX: u32 = 1 << 30;
 
 /// One whole record.
@@ -18,7 +19,7 @@ pub struct Record {
     pub start: Lsn,
     /// Its LSN: PostgreSQL's `EndRecPtr`. After a switch record that is the end of the WAL file.
     pub end: Lsn,
-    /// The record without page headers.
+    /// The record without page headers. It [names its version](set_major).
     pub bytes: Bytes,
 }
 
@@ -76,6 +77,7 @@ pub enum StreamError {
 /// stream whose records are taken one by one allocates nothing.
 #[derive(Debug)]
 pub struct StreamDecoder {
+    major: Major,
     wal_file_bytes: u64,
     input: BytesMut,
     /// Records that came in more than one piece: the one being assembled, and room for the next.
@@ -107,12 +109,13 @@ impl StreamDecoder {
     /// Begins at `start`, the end of a record (or where the first byte of one stands). `previous_start` is where the
     /// record before it begins, if known: then the first link is checked as well. Panics if `wal_file_bytes` is not a
     /// size that `initdb --wal-segsize` accepts.
-    pub fn new(start: Lsn, previous_start: Option<Lsn>, wal_file_bytes: u64) -> StreamDecoder {
+    pub fn new(major: Major, start: Lsn, previous_start: Option<Lsn>, wal_file_bytes: u64) -> StreamDecoder {
         assert!(
             is_wal_file_size(wal_file_bytes),
             "PostgreSQL has no WAL files of {wal_file_bytes} bytes"
         );
         StreamDecoder {
+            major,
             wal_file_bytes,
             input: BytesMut::new(),
             assembled: BytesMut::new(),
@@ -245,7 +248,7 @@ impl StreamDecoder {
     }
 
     /// Takes what this page has of the record that begins at `start`; its bytes once they are whole.
-    fn assemble(&mut self, start: Lsn, expected: u32) -> Result<Option<Bytes>, StreamError> {
+    fn assemble(&mut self, start: Lsn, expected: u32) -> Result<Option<BytesMut>, StreamError> {
         let room = (WAL_PAGE_BYTES - self.at.raw() % WAL_PAGE_BYTES) as usize;
         let before = self.assembled.len();
         let missing = expected as usize - before;
@@ -262,7 +265,7 @@ impl StreamDecoder {
         self.last_page.pass(&self.input[..take + padding]);
         self.at = self.at.advanced_by((take + padding) as u64);
         if before == 0 && is_whole {
-            let record = self.input.split_to(take).freeze();
+            let record = self.input.split_to(take);
             self.input.advance(padding);
             return Ok(Some(record));
         }
@@ -279,21 +282,23 @@ impl StreamDecoder {
     }
 
     /// The assembled record. Its buffer is kept for the next ones, unless a record was so long that others would waste it.
-    fn take_assembled(&mut self) -> Bytes {
+    fn take_assembled(&mut self) -> BytesMut {
         const KEPT_BYTES_MAX: usize = 1 << 20;
         if KEPT_BYTES_MAX < self.assembled.len() {
-            std::mem::take(&mut self.assembled).freeze()
+            std::mem::take(&mut self.assembled)
         } else {
-            self.assembled.split().freeze()
+            self.assembled.split()
         }
     }
 
-    fn finish(&mut self, start: Lsn, bytes: Bytes) -> Result<Record, StreamError> {
+    fn finish(&mut self, start: Lsn, mut bytes: BytesMut) -> Result<Record, StreamError> {
         let malformed = StreamError::Record {
             at: start,
-            what: "is shorter than a record's header",
+            what: "uses the padding of its header",
         };
-        let header = RecordHeader::decode(&bytes).ok_or(malformed)?;
+        let header = RecordHeader::decode(&bytes)
+            .filter(|_| bytes[VERSION_AT] == 0)
+            .ok_or(malformed)?;
         check_previous(self.previous_start, start, &header)?;
         let computed = record_checksum(&bytes);
         if computed != header.checksum {
@@ -316,6 +321,8 @@ impl StreamDecoder {
         } else {
             State::Between
         };
+        set_major(&mut bytes, self.major);
+        let bytes = bytes.freeze();
         Ok(Record { start, end, bytes })
     }
 
@@ -328,7 +335,8 @@ impl StreamDecoder {
         }
         let wrong = |what| StreamError::PageHeader { at, what };
         let short: &[u8; SHORT_HEADER_BYTES as usize] = self.input.first_chunk().ok_or(wrong("it is cut short"))?;
-        let header = PageHeader::decode(short).ok_or(wrong("another magic than PostgreSQL 15's"))?;
+        let header = PageHeader::decode(short).filter(|header| header.major == self.major);
+        let header = header.ok_or(wrong("its magic number is not that of the volume's major version"))?;
         if header.address != at {
             return Err(wrong("it is another page's"));
         }

@@ -9,7 +9,7 @@ mod wraparound;
 
 use units::Lsn;
 
-use crate::{DecodedRecord, Record, StreamDecoder, encode_record};
+use crate::{DecodedRecord, Major, Record, StreamDecoder, encode_record};
 
 /// Size of the samples' WAL files, and of those made by hand.
 const FILE: u64 = 1 << 20;
@@ -28,7 +28,7 @@ fn sample_records() -> Vec<Record> {
 /// Every whole record of log that stands here.
 fn records_of(start: u64, log: &[u8]) -> Vec<Record> {
     let start = Lsn::from_raw(start);
-    let mut decoder = StreamDecoder::new(start, None, FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
     decoder.push(start, log).unwrap();
     std::iter::from_fn(|| decoder.next_record().unwrap()).collect()
 }

@@ -57,7 +57,7 @@ pub fn touches(record: &DecodedRecord<'_>, touches: &mut Vec<Touch>) -> Result<(
     Ok(())
 }
 
-/// The heap pages (two at most) for which the record clears bits of the visibility map without a reference to it:
+/// The heap pages (two at most) for which the record clears bits of the visibility map, with or without a reference to it:
 /// `heap_xlog_insert` and its neighbours in `access/heap/heapam.c`.
 pub fn cleared_visibility(record: &DecodedRecord<'_>) -> Result<[Option<PageKey>; 2], RecordError> {
     let page = |id| record.block(id).map(|block| block.key);
@@ -260,7 +260,7 @@ fn zeroed_page(
     array: RelationKey,
     touches: &mut Vec<Touch>,
 ) -> Result<(), RecordError> {
-    let number = Fields::new(kind, record.data).u32("page number")?;
+    let number = Fields::new(kind, record.data).status_page(record.header.major)?;
     page(touches, touches.len(), status_page(array, number), true);
     Ok(())
 }

@@ -3,6 +3,7 @@
 use units::{Lsn, RelationKey};
 
 use crate::fields::{Fields, relations, u32s};
+use crate::version::Format;
 use crate::{DecodedRecord, Kind, RecordError, resource_manager};
 
 const COMMIT: u8 = 0x00;
@@ -25,11 +26,11 @@ const HAS_IDENTIFIER: u32 = 1 << 7;
 const HAS_DROPPED_STATISTICS: u32 = 1 << 8;
 /// `XACT_COMPLETION_APPLY_FEEDBACK`.
 const AWAITS_REPLAY: u32 = 1 << 29;
+/// All of `XACT_XINFO_*` and `XACT_COMPLETION_*`.
+const KNOWN_FLAGS: u32 = 0xE000_01FF;
 
 /// `sizeof(SharedInvalidationMessage)`.
 const INVALIDATION_BYTES: usize = 16;
-/// `sizeof(xl_xact_stats_item)`.
-const STATISTICS_ITEM_BYTES: usize = 12;
 const RELATION_BYTES: usize = 12;
 
 /// A commit or an abort, of a running or a prepared transaction: `xl_xact_parsed_commit` and `xl_xact_parsed_abort`.
@@ -47,6 +48,8 @@ pub struct TransactionEnd<'a> {
     pub time: i64,
     /// Where the record stands in the log it was replicated from.
     pub origin_lsn: Option<Lsn>,
+    /// The record has a flag or further data that no known release writes.
+    pub has_unknown_parts: bool,
     subtransactions: &'a [u8],
     dropped: &'a [u8],
 }
@@ -73,6 +76,7 @@ impl<'a> TransactionEnd<'a> {
             awaits_replay: false,
             time: fields.i64("time")?,
             origin_lsn: None,
+            has_unknown_parts: false,
             subtransactions: &[],
             dropped: &[],
         };
@@ -90,7 +94,10 @@ impl<'a> TransactionEnd<'a> {
             end.dropped = fields.counted(RELATION_BYTES, "dropped relations")?;
         }
         if has(HAS_DROPPED_STATISTICS) {
-            fields.counted(STATISTICS_ITEM_BYTES, "dropped statistics")?;
+            fields.counted(
+                Format::of(record.header.major).statistics_item_bytes,
+                "dropped statistics",
+            )?;
         }
         if is_commit && has(HAS_INVALIDATIONS) {
             fields.counted(INVALIDATION_BYTES, "invalidations")?;
@@ -107,6 +114,7 @@ impl<'a> TransactionEnd<'a> {
             end.origin_lsn = Some(fields.lsn("origin")?);
             end.time = fields.i64("origin")?;
         }
+        end.has_unknown_parts = has(!KNOWN_FLAGS) || !fields.is_at_end();
         Ok(Some(end))
     }
 

@@ -8,7 +8,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use engine::{Engine, Touch};
 use io::MemoryDisk;
 use page_store::{JournalEntry, PageStore, StoreConfig};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::Record;
 use recorded_wal::{Load, Pages, Recording};
 use timeline::{Branch, Path};
@@ -29,7 +29,7 @@ struct Chain {
 
 fn pages_of(record: &Record) -> Vec<PageKey> {
     let mut touches = Vec::new();
-    let touched = PostgreSql.touches(&record.bytes, record.end, &mut touches);
+    let touched = PostgreSql(Major::V15).touches(&record.bytes, record.end, &mut touches);
     touched.expect("PostgreSQL wrote it");
     let key = |touch| match touch {
         Touch::Page { key, from_nothing } => (!from_nothing).then_some(key),
@@ -111,7 +111,7 @@ impl Chain {
             page_cache_bytes_max: 0,
             ..StoreConfig::default()
         };
-        let opened = PageStore::open(Arc::new(MemoryDisk::new()), config, Arc::new(PostgreSql));
+        let opened = PageStore::open(Arc::new(MemoryDisk::new()), config, Arc::new(PostgreSql(Major::V15)));
         let store = opened.expect("an empty disk").store;
         let state = JournalEntry::State {
             segment: SEGMENT,

@@ -137,7 +137,7 @@ impl Running {
                 .unwrap();
             runtime.block_on(crate::run(
                 config,
-                vec![its_engine, Arc::new(pg_redo::PostgreSql)],
+                vec![its_engine, Arc::new(pg_redo::PostgreSql(pg_redo::Major::V15))],
                 scanners,
                 Box::new(crate::archives::tests::NoArchives),
                 encryption::Keyring::default(),

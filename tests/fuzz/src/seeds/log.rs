@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pg_wal::{DecodedRecord, Marks, Record, StreamDecoder};
+use pg_wal::{DecodedRecord, Major, Marks, Record, StreamDecoder};
 use units::Lsn;
 
 /// Real log of PostgreSQL 15, WAL files of 1 MiB.
@@ -18,7 +18,7 @@ pub(super) fn workload() -> Vec<Record> {
 }
 
 pub(super) fn records(start: Lsn, log: &[u8], wal_file_bytes: u64) -> Vec<Record> {
-    let mut decoder = StreamDecoder::new(start, None, wal_file_bytes);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, wal_file_bytes);
     decoder.push(start, log).expect("it begins there");
     std::iter::from_fn(|| decoder.next_record().expect("the sample is sound")).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use engine::{Engine, Touch};
-use pg_redo::PostgreSql;
+use pg_redo::{Major, PostgreSql};
 use pg_wal::{DecodedRecord, Record, resource_manager};
 use units::{Lsn, Page, PageKey};
 
@@ -48,7 +48,10 @@ fn find(records: Vec<Record>, found: &mut Found) {
     let mut touches = Vec::new();
     for record in records {
         touches.clear();
-        if PostgreSql.touches(&record.bytes, record.end, &mut touches).is_err() {
+        if PostgreSql(Major::V15)
+            .touches(&record.bytes, record.end, &mut touches)
+            .is_err()
+        {
             continue;
         }
         let decoded = DecodedRecord::decode(&record.bytes).expect("the sample is sound");
@@ -58,7 +61,10 @@ fn find(records: Vec<Record>, found: &mut Found) {
             };
             let page = pages.entry(key).or_insert_with(Page::zeroed);
             let before = page.clone();
-            if PostgreSql.apply(&record.bytes, record.end, key, page).is_err() {
+            if PostgreSql(Major::V15)
+                .apply(&record.bytes, record.end, key, page)
+                .is_err()
+            {
                 pages.remove(&key);
                 continue;
             }

@@ -42,7 +42,7 @@ pub fn log_end(data: &Path) -> LogEnd {
     let redo = checkpoint.redo;
     let mut marks = Marks::from_checkpoint(&checkpoint, control.parameters(), redo, redo);
     let mut prepared = two_phase_files(data);
-    let mut decoder = StreamDecoder::new(redo, None, file_bytes);
+    let mut decoder = StreamDecoder::new(control.major(), redo, None, file_bytes);
     let mut at = redo;
     'log: while let Ok(file) = std::fs::read(wal_file(data, at, file_bytes)) {
         let rest = &file[(at.raw() % file_bytes) as usize..];

@@ -132,12 +132,12 @@ fn may_skip(record: &Record<'_>) -> bool {
     let Some(first) = record.tags().next() else {
         return false;
     };
-    let effect = SideEffect::of(record.resource_manager, record.info, record.data);
+    let effect = SideEffect::of(pg_wal::Major::V15, record.resource_manager, record.info, record.data);
     let is_checked = u32::from(record.info) & pg_sys::XLR_CHECK_CONSISTENCY != 0;
     if effect == SideEffect::Other || is_checked || record.pages().any(|page| cache::has(&page)) {
         return false;
     }
-    if let SideEffect::Conflict(transaction) = effect {
+    if let SideEffect::Conflict { transaction, .. } = effect {
         // SAFETY: in the startup process of a hot standby, which holds no lock.
         unsafe { pg_sys::ResolveRecoveryConflictWithSnapshot(transaction.into(), first.rnode) };
     }

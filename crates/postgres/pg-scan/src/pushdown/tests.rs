@@ -78,7 +78,9 @@ impl Scan {
                     number, first, count, ..
                 } => {
                     for blocks in Vec::from_iter(first.block..first.block + count).chunks(pages_max) {
-                        let mut scan = HeapScanner.begin(&self.context).unwrap();
+                        let mut scan = HeapScanner(units::EngineId::POSTGRESQL_15)
+                            .begin(&self.context)
+                            .unwrap();
                         blocks.iter().for_each(|&block| scan.evaluate(block, &page(block)));
                         replies.push(ScanReply {
                             number,
@@ -187,5 +189,9 @@ fn a_node_refuses_another_version() {
     scan.replies(1);
     let mut opening = scan.context[0].to_vec();
     opening[0] += 1;
-    assert!(HeapScanner.begin(&[opening.into()]).is_err());
+    assert!(
+        HeapScanner(units::EngineId::POSTGRESQL_15)
+            .begin(&[opening.into()])
+            .is_err()
+    );
 }

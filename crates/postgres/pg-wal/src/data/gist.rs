@@ -2,6 +2,7 @@
 
 use super::{Data, TooShort};
 use crate::record::DecodedRecord;
+use crate::version::Format;
 
 #[derive(Clone, Copy, Debug)]
 pub enum GistRecord<'a> {
@@ -46,7 +47,7 @@ impl<'a> GistRecord<'a> {
             },
             0x10 => Self::Delete {
                 count: data.u16(4)?,
-                numbers: data.rest(6)?,
+                numbers: data.rest(Format::of(record.header.major).gist_delete_bytes)?,
             },
             0x30 => Self::Split(Split {
                 right: data.u32(0)?,

@@ -2,6 +2,7 @@
 
 use super::{Data, TooShort, take};
 use crate::record::DecodedRecord;
+use crate::version;
 
 #[derive(Clone, Copy, Debug)]
 pub enum HashRecord<'a> {
@@ -118,7 +119,7 @@ impl<'a> HashRecord<'a> {
             0xA0 => Self::SplitCleanup,
             0xB0 => Self::UpdateMeta { tuples: data.f64(0)? },
             0xC0 => Self::VacuumPage {
-                count: data.i32(4)?,
+                count: version::hash_vacuum_count(record.header.major, data)?,
                 numbers: data.rest(8)?,
             },
             _ => Self::Other,

@@ -18,19 +18,8 @@ pub enum HeapRecord<'a> {
     Inplace {
         number: u16,
     },
-    /// Block 0's data lists redirected, dead and unused line pointers.
-    Prune {
-        redirected_count: u16,
-        dead_count: u16,
-    },
-    /// Block 0's data lists dead line pointers that become unused.
-    Vacuum {
-        count: u16,
-    },
-    /// Block 0's data says what becomes of each row's header.
-    Freeze {
-        count: u16,
-    },
+    /// See [`Pruning`](crate::version::Pruning).
+    Prune,
     /// The visibility map, block 0, gets these bits for block 1.
     Visible {
         bits: u8,
@@ -130,12 +119,7 @@ impl<'a> HeapRecord<'a> {
                 clears_all_frozen: data.bit(7, 0)?,
             }),
             (HEAP, 0x70) => Self::Inplace { number: data.u16(0)? },
-            (HEAP2, 0x10) => Self::Prune {
-                redirected_count: data.u16(4)?,
-                dead_count: data.u16(6)?,
-            },
-            (HEAP2, 0x20) => Self::Vacuum { count: data.u16(0)? },
-            (HEAP2, 0x30) => Self::Freeze { count: data.u16(4)? },
+            (HEAP2, 0x10..=0x30) => Self::Prune,
             (HEAP2, 0x40) => Self::Visible { bits: data.u8(4)? },
             (HEAP2, 0x50) => Self::MultiInsert(MultiInsert {
                 clears_all_visible: data.bit(0, 0)?,
@@ -199,31 +183,6 @@ impl<'a> NewVersion<'a> {
             prefix: shared(update.shares_prefix)?.into(),
             suffix: shared(update.shares_suffix)?.into(),
             row: NewRow::decode(block)?,
-        })
-    }
-}
-
-/// `xl_heap_freeze_tuple`: what becomes of one row's header.
-#[derive(Clone, Copy, Debug)]
-pub struct FrozenRow {
-    pub xmax: u32,
-    pub number: u16,
-    pub infomask2: u16,
-    pub infomask: u16,
-    pub freezes_xvac: bool,
-    pub clears_xvac: bool,
-}
-
-impl FrozenRow {
-    pub fn take(rest: &mut &[u8]) -> Result<Self, TooShort> {
-        let data = Data(take(rest, 12)?);
-        Ok(Self {
-            xmax: data.u32(0)?,
-            number: data.u16(4)?,
-            infomask2: data.u16(6)?,
-            infomask: data.u16(8)?,
-            freezes_xvac: data.bit(10, 1)?,
-            clears_xvac: data.bit(10, 2)?,
         })
     }
 }

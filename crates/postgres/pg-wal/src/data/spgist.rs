@@ -2,6 +2,7 @@
 
 use super::{Data, Numbers, TooShort, take};
 use crate::record::DecodedRecord;
+use crate::version::Format;
 
 /// `SGDTSIZE`: no leaf tuple is shorter than a dead one.
 pub const DEAD_BYTES: usize = 16;
@@ -35,7 +36,7 @@ impl<'a> SpgistRecord<'a> {
             0x50 => PickSplit::decode(data).map(Self::PickSplit),
             0x60 => VacuumLeaf::decode(data).map(Self::VacuumLeaf),
             0x70 => Numbers::take(&mut data.rest(12)?, data.u16(0)?).map(Self::VacuumRoot),
-            0x80 => VacuumRedirect::decode(data).map(Self::VacuumRedirect),
+            0x80 => VacuumRedirect::decode(data, Format::of(record.header.major)).map(Self::VacuumRedirect),
             _ => Ok(Self::Other),
         }
     }
@@ -238,8 +239,8 @@ pub struct VacuumRedirect<'a> {
 }
 
 impl<'a> VacuumRedirect<'a> {
-    fn decode(data: Data<'a>) -> Result<VacuumRedirect<'a>, TooShort> {
-        let mut rest = data.rest(8)?;
+    fn decode(data: Data<'a>, format: &Format) -> Result<VacuumRedirect<'a>, TooShort> {
+        let mut rest = data.rest(format.spgist_redirect_bytes)?;
         Ok(VacuumRedirect {
             first_placeholder: data.u16(2)?,
             to_placeholder: Numbers::take(&mut rest, data.u16(0)?)?,

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use units::Lsn;
 
 use super::{FILE, sample_records};
-use crate::{DecodedRecord, Marks, Record, StreamDecoder, encode_record, state_changes, touches};
+use crate::{DecodedRecord, Major, Marks, Record, StreamDecoder, encode_record, state_changes, touches};
 
 /// Everything that reads a record.
 fn read(bytes: &[u8]) {
@@ -51,7 +51,7 @@ proptest! {
 
     #[test]
     fn streams_of_any_bytes(start in 0_u64..4 * FILE, bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 1_usize..50) {
-        let mut decoder = StreamDecoder::new(Lsn::from_raw(start), None, FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, Lsn::from_raw(start), None, FILE);
         for piece in bytes.chunks(cut) {
             decoder.push(decoder.next_push(), piece).unwrap();
             while let Ok(Some(_)) = decoder.next_record() {}

@@ -8,7 +8,7 @@ use units::Lsn;
 
 use super::{FILE, SAMPLE_START, sample, sample_records};
 use crate::{
-    Checkpoint, DecodedRecord, Marks, PageWriter, Parameters, Record, StreamDecoder, record_end, record_start,
+    Checkpoint, DecodedRecord, Major, Marks, PageWriter, Parameters, Record, StreamDecoder, record_end, record_start,
     state_changes, touches,
 };
 
@@ -56,7 +56,7 @@ fn records_follow_each_other() {
 fn the_stream_may_be_cut_anywhere() {
     let expected = sample_records();
     for piece in [1, 13, 8191, 131_072] {
-        let mut decoder = StreamDecoder::new(Lsn::from_raw(SAMPLE_START), None, FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, Lsn::from_raw(SAMPLE_START), None, FILE);
         let mut count = 0;
         for bytes in sample().chunks(piece) {
             decoder.push(decoder.next_push(), bytes).unwrap();
@@ -73,7 +73,7 @@ fn the_stream_may_be_cut_anywhere() {
 fn the_page_up_to_the_last_record_is_kept() {
     for (begin, piece) in [(0, 13), (0, 8192), (0, 40_000), (0x3_5F30, 5000)] {
         let start = Lsn::from_raw(SAMPLE_START + begin);
-        let mut decoder = StreamDecoder::new(start, None, FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
         for bytes in sample()[begin as usize..].chunks(piece) {
             decoder.push(decoder.next_push(), bytes).unwrap();
             let mut end = decoder.last_end();
@@ -95,7 +95,7 @@ fn the_stream_may_begin_at_any_record() {
     let records = sample_records();
     for pair in records.windows(2).step_by(97) {
         let start = pair[0].end;
-        let mut decoder = StreamDecoder::new(start, Some(pair[0].start), FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, start, Some(pair[0].start), FILE);
         let from = (start.raw() - SAMPLE_START) as usize;
         let until = sample().len().min(from + 300_000);
         decoder.push(start, &sample()[from..until]).unwrap();
@@ -107,12 +107,12 @@ fn the_stream_may_begin_at_any_record() {
 #[test]
 fn records_laid_out_again_are_the_same_bytes() {
     let start = Lsn::from_raw(SAMPLE_START);
-    let mut decoder = StreamDecoder::new(start, None, FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
     decoder.push(start, sample()).unwrap();
     let records: Vec<Record> = std::iter::from_fn(|| decoder.next_record().unwrap()).collect();
     let flags = decoder.take_page_flags();
     let system_identifier = decoder.system_identifier().unwrap();
-    let mut writer = PageWriter::new(start, decoder.timeline(), system_identifier, FILE, &flags);
+    let mut writer = PageWriter::new(Major::V15, start, decoder.timeline(), system_identifier, FILE, &flags);
     for record in &records {
         writer.append(record.start, &record.bytes).unwrap();
         assert_eq!(writer.end(), record.end);
@@ -154,7 +154,7 @@ fn any_flipped_bit_is_noticed() {
         let bit = record.start.raw() as usize * 31 % (record.bytes.len().min(24) * 8);
         bytes[bit / 8] ^= 1 << (bit % 8);
         let previous = crate::RecordHeader::decode(&record.bytes).unwrap().previous;
-        let mut decoder = StreamDecoder::new(record.start, Some(previous), FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, record.start, Some(previous), FILE);
         decoder.push(record.start, &bytes).unwrap();
         // A wrong length may also make it wait for more.
         assert!(
@@ -177,13 +177,13 @@ fn a_shutdown_can_be_appended_behind_any_record() {
         let decoded = DecodedRecord::decode(&record.bytes).unwrap();
         marks.advance(&decoded, record.start, record.end).unwrap();
         let start = record_start(record.end, FILE);
-        let checkpoint = marks.shutdown_checkpoint(start, 0);
-        let mut writer = PageWriter::new(record.end, 1, 77, FILE, &[]);
+        let checkpoint = marks.shutdown_checkpoint(Major::V15, start, 0);
+        let mut writer = PageWriter::new(Major::V15, record.end, 1, 77, FILE, &[]);
         writer
             .append(start, &checkpoint.shutdown_record(marks.last_record))
             .unwrap();
         across_files += u32::from(record.end.raw() / FILE != writer.end().raw() / FILE);
-        let mut decoder = StreamDecoder::new(record.end, Some(record.start), FILE);
+        let mut decoder = StreamDecoder::new(Major::V15, record.end, Some(record.start), FILE);
         decoder.push(record.end, &writer.into_bytes()).unwrap();
         let appended = decoder.next_record().unwrap().unwrap();
         let decoded = DecodedRecord::decode(&appended.bytes).unwrap();

@@ -4,7 +4,7 @@ use units::Lsn;
 
 use super::{sample_records, with_record};
 use crate::{
-    Checkpoint, DecodeMarksError, DecodedRecord, Marks, Parameters, Record, StateChange, resource_manager,
+    Checkpoint, DecodeMarksError, DecodedRecord, Major, Marks, Parameters, Record, StateChange, resource_manager,
     state_changes,
 };
 
@@ -32,7 +32,7 @@ pub(super) fn check_shutdown_checkpoints(records: &[Record]) -> (Vec<bool>, Mark
         let decoded = DecodedRecord::decode(&record.bytes).unwrap();
         let checkpoint = checkpoint_of(&decoded);
         if let (Some(marks), Some((theirs, true))) = (&marks, checkpoint) {
-            let ours = marks.shutdown_checkpoint(record.start, theirs.time);
+            let ours = marks.shutdown_checkpoint(Major::V15, record.start, theirs.time);
             // A NEXTOID record reserves identifiers ahead; a clean shutdown gives the unused ones back, a crash does not.
             assert!(theirs.next_oid <= ours.next_oid);
             same_oid.push(theirs.next_oid == ours.next_oid);

@@ -3,7 +3,9 @@
 use units::Lsn;
 
 use super::FILE;
-use crate::{PageHeader, PageWriter, Record, StreamDecoder, StreamError, encode_record, page_flag, record_start};
+use crate::{
+    Major, PageHeader, PageWriter, Record, StreamDecoder, StreamError, encode_record, page_flag, record_start,
+};
 
 const SWITCH: u8 = 0x40;
 
@@ -12,11 +14,11 @@ fn record(previous: Lsn, data_bytes: usize) -> Vec<u8> {
 }
 
 fn writer(start: Lsn) -> PageWriter {
-    PageWriter::new(start, 1, 77, FILE, &[])
+    PageWriter::new(Major::V15, start, 1, 77, FILE, &[])
 }
 
 fn decode(start: Lsn, previous: Lsn, bytes: &[u8]) -> Result<Vec<Record>, StreamError> {
-    let mut decoder = StreamDecoder::new(start, Some(previous), FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, Some(previous), FILE);
     decoder.push(start, bytes)?;
     let mut records = Vec::new();
     while let Some(record) = decoder.next_record()? {
@@ -94,7 +96,7 @@ fn overwritten(flags: u16, given_up: Option<u64>) -> Result<Vec<Record>, StreamE
     lost.append(start, &record(previous, 500)).unwrap();
     let mut bytes = lost.into_bytes();
     bytes.truncate(64);
-    let mut after = PageWriter::new(page, 1, 77, FILE, &[(page, flags)]);
+    let mut after = PageWriter::new(Major::V15, page, 1, 77, FILE, &[(page, flags)]);
     let next = match given_up {
         Some(given_up) => {
             let data = [given_up.to_le_bytes(), [9; 8]].concat();
@@ -133,12 +135,12 @@ fn unusual_page_flags_and_the_timeline_are_reported() {
         (start, page_flag::IMAGES_REMOVABLE | page_flag::LONG_HEADER),
         (Lsn::from_raw(FILE + 8192), 0),
     ];
-    let mut writer = PageWriter::new(start, 9, 77, FILE, &flags);
+    let mut writer = PageWriter::new(Major::V15, start, 9, 77, FILE, &flags);
     writer
         .append(record_start(start, FILE), &record(Lsn::ZERO, 9000))
         .unwrap();
     let bytes = writer.into_bytes();
-    let mut decoder = StreamDecoder::new(start, None, FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
     decoder.push(start, &bytes).unwrap();
     assert!(decoder.next_record().unwrap().is_some());
     assert_eq!(decoder.take_page_flags(), [(Lsn::from_raw(FILE + 8192), 0)]);
@@ -168,14 +170,14 @@ fn what_does_not_follow_is_refused() {
         decode(start, previous, &[0xFF; 24]),
         Err(StreamError::Record { .. })
     ));
-    let mut decoder = StreamDecoder::new(start, None, FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
     assert!(matches!(decoder.push(previous, &bytes), Err(StreamError::Gap { .. })));
 }
 
 #[test]
 fn an_error_is_final() {
     let start = Lsn::from_raw(FILE + 8192 + 24);
-    let mut decoder = StreamDecoder::new(start, None, FILE);
+    let mut decoder = StreamDecoder::new(Major::V15, start, None, FILE);
     decoder.push(start, &[0; 64]).unwrap();
     let error = decoder.next_record().unwrap_err();
     decoder.push(decoder.next_push(), &[1; 64]).unwrap();
@@ -186,6 +188,7 @@ fn an_error_is_final() {
 fn a_page_of_another_place_is_refused() {
     let page = Lsn::from_raw(FILE + 8192);
     let header = PageHeader {
+        major: Major::V15,
         flags: 0,
         timeline: 1,
         address: Lsn::from_raw(FILE),

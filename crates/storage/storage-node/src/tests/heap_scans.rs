@@ -97,7 +97,10 @@ async fn store_pages(caller: &mut Caller, pages: Vec<Bytes>) {
 async fn mutated_programs_and_pages_never_stop_a_node() {
     let folder = Folder::new("heap-scans");
     let config = config(&folder.0, 1, &free_address().await);
-    let node = Running::with_scanners(config.clone(), vec![Arc::new(pg_scan::HeapScanner)]);
+    let node = Running::with_scanners(
+        config.clone(),
+        vec![Arc::new(pg_scan::HeapScanner(EngineId::POSTGRESQL_15))],
+    );
     let mut pages = mutations(&heap_page(), (0..PART_BYTES).chain(TUPLE_AT..PAGE_BYTES));
     pages.insert(0, heap_page().into());
     let pages_count = pages.len() as u32;
