@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{Cluster, POSTGRESQL_BIN, checked, random};
+use crate::{Cluster, checked, postgresql_bin, random};
 
 impl Cluster {
     /// One of PostgreSQL's own programs against the cluster endpoint. Its output.
@@ -20,7 +20,7 @@ impl Cluster {
 
     /// One of PostgreSQL's own programs, set to connect to the cluster endpoint.
     pub fn client_command(&self, program: &str) -> Command {
-        let mut command = Command::new(Path::new(POSTGRESQL_BIN).join(program));
+        let mut command = Command::new(Path::new(postgresql_bin()).join(program));
         command
             .env("PGHOST", "127.0.0.1")
             .env("PGPORT", self.port().to_string())

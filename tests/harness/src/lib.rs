@@ -48,6 +48,7 @@ pub use programs::{Lines, end_of, endpoint, run_tool, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 pub use status::storage_node;
+pub use stock_postgresql::{Major, bin as postgresql_bin, major as postgresql_major};
 pub use wraparound::{programs_before_transaction_wraparound, programs_with_early_tables};
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy
@@ -63,8 +64,6 @@ const UP_ATTEMPTS_MAX: u32 = 5;
 /// As many storage nodes as leave no write quorum without them.
 const WRITE_QUORUM_LOST_WITH: [&str; 3] = ["storage-1", "storage-2", "storage-3"];
 
-/// Where Debian keeps PostgreSQL's programs.
-pub const POSTGRESQL_BIN: &str = "/usr/lib/postgresql/15/bin";
 /// A setting for tests whose sequential scans have to read every page through the buffers and the page cache.
 pub const STOCK_SCANS: &str = "aurora_parallel_query=off";
 
@@ -87,6 +86,18 @@ pub fn program() -> PathBuf {
     // Tests are in target/release/deps, programs in target/release.
     let above = folder.parent().filter(|_| folder.ends_with("deps"));
     above.unwrap_or(folder).join("borealis")
+}
+
+/// The argument that gives a cluster the major version under test, if this command creates an empty one of PostgreSQL.
+pub fn version_argument(arguments: &[&str]) -> Option<String> {
+    const DECIDING: [&str; 5] = ["--engine-version", "--restore", "--import", "mariadb", "mysql"];
+    let creates = matches!(arguments, ["up", ..] | ["cluster", "create", ..]);
+    let is_decided = arguments
+        .iter()
+        .flat_map(|argument| argument.split('='))
+        .any(|word| DECIDING.contains(&word));
+    let is_selected = std::env::var_os(stock_postgresql::MAJOR_VARIABLE).is_some();
+    (creates && is_selected && !is_decided).then(|| format!("--engine-version={}", postgresql_major()))
 }
 
 /// Rests between two questions to a cluster, the longer the longer the wait has lasted. Each question starts a process, which
@@ -278,6 +289,9 @@ impl Cluster {
     pub fn borealis_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.args(arguments);
+        if arguments.first() != Some(&"up") || !self.directory.join("cluster.json").exists() {
+            command.args(version_argument(arguments));
+        }
         if arguments.first() == Some(&"up") {
             command.args(["--ports", &self.ports.of_daemons()]);
             if self.has_no_reader && !arguments.contains(&"--readers") {

@@ -62,7 +62,7 @@ impl Cluster {
 
 /// The template for these creation options, created if it is missing.
 fn provide(templates: &Path, options: &[&str]) -> Result<PathBuf> {
-    let template = templates.join(format!("cluster{}", options.concat()));
+    let template = templates.join(format!("cluster-{}{}", crate::postgresql_major(), options.concat()));
     let lock = File::create(template.with_extension("lock"))?;
     lock.lock().context("wait for the test that creates the template")?;
     if !template.exists() {

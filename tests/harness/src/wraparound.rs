@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::POSTGRESQL_BIN;
+use crate::postgresql_bin;
 
 /// Where object ids of users begin.
 const FIRST: u32 = 16384;
@@ -30,14 +30,14 @@ pub fn programs_before_transaction_wraparound(folder: &Path) -> Result<PathBuf> 
 }
 
 fn reset(options: &str) -> String {
-    format!("{POSTGRESQL_BIN}/pg_resetwal -f {options} -D \"$data\"\n")
+    format!("{}/pg_resetwal -f {options} -D \"$data\"\n", postgresql_bin())
 }
 
 /// A server without a postmaster is in one database as long as it runs, and takes a statement a line.
 fn single_user(statements: &[(&str, &str)]) -> String {
     let mut script = String::new();
     for statements in statements.chunk_by(|(one, _), (next, _)| one == next) {
-        let single = format!("{POSTGRESQL_BIN}/postgres --single -F -D \"$data\"");
+        let single = format!("{}/postgres --single -F -D \"$data\"", postgresql_bin());
         script += &format!("{single} {} <<'END'\n", statements[0].0);
         for (_, statement) in statements {
             script += &format!("{}\n", statement.replace('\n', " "));
@@ -51,13 +51,16 @@ fn single_user(statements: &[(&str, &str)]) -> String {
 fn programs_with_script(folder: &Path, script: &str) -> Result<PathBuf> {
     let programs = folder.join("programs");
     fs::create_dir(&programs)?;
-    for program in fs::read_dir(POSTGRESQL_BIN)? {
+    for program in fs::read_dir(postgresql_bin())? {
         let program = program?;
         if program.file_name() != "initdb" {
             symlink(program.path(), programs.join(program.file_name()))?;
         }
     }
-    let script = format!("#!/bin/bash\nset -e\n{POSTGRESQL_BIN}/initdb \"$@\"\ndata=${{!#}}\n{script}");
+    let script = format!(
+        "#!/bin/bash\nset -e\n{}/initdb \"$@\"\ndata=${{!#}}\n{script}",
+        postgresql_bin()
+    );
     let initdb = programs.join("initdb");
     fs::write(&initdb, script)?;
     fs::set_permissions(&initdb, PermissionsExt::from_mode(0o755))?;

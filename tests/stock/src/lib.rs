@@ -6,13 +6,49 @@
 mod scratch;
 mod server;
 
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::LazyLock;
 
+pub use pg_programs::Major;
 pub use scratch::Scratch;
 pub use server::Server;
 
-/// Where Debian keeps PostgreSQL's programs.
-pub const BIN: &str = "/usr/lib/postgresql/15/bin";
+/// The environment variable that selects the major version for tests and benchmarks.
+pub const MAJOR_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
+
+/// The major version under test: that of [`MAJOR_VARIABLE`], or else the default of a new cluster.
+pub fn major() -> Major {
+    static MAJOR: LazyLock<Major> = LazyLock::new(|| match std::env::var(MAJOR_VARIABLE) {
+        Ok(text) => text
+            .parse()
+            .ok()
+            .and_then(Major::from_number)
+            .unwrap_or_else(|| panic!("{MAJOR_VARIABLE}: {text:?} is not a supported major version")),
+        Err(_) => *pg_programs::defaults(&pg_programs::discover())
+            .first()
+            .expect("PostgreSQL is installed"),
+    });
+    *MAJOR
+}
+
+/// The folder of that version's programs.
+pub fn bin() -> &'static str {
+    static BIN: LazyLock<String> = LazyLock::new(|| bin_of(major()).display().to_string());
+    &BIN
+}
+
+/// The folder of any installed version's programs.
+pub fn bin_of(major: Major) -> PathBuf {
+    let variable = pg_programs::VARIABLE;
+    pg_programs::find(major)
+        .unwrap_or_else(|| panic!("PostgreSQL {major} is not installed: list its programs' folder in {variable}"))
+}
+
+/// A folder of the version under test, such as `--pkglibdir`, according to `pg_config`.
+pub fn folder(option: &str) -> PathBuf {
+    run(Command::new(Path::new(bin()).join("pg_config")).arg(option)).into()
+}
 
 fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;
@@ -21,12 +57,20 @@ fn is_root() -> bool {
 
 /// One of PostgreSQL's programs. It runs as `postgres` if we are root, whom PostgreSQL refuses.
 pub fn command(program: &str) -> Command {
-    let path = format!("{BIN}/{program}");
+    unprivileged(&Path::new(bin()).join(program))
+}
+
+/// The same for another version than the one under test.
+pub fn command_of(major: Major, program: &str) -> Command {
+    unprivileged(&bin_of(major).join(program))
+}
+
+fn unprivileged(path: &Path) -> Command {
     if !is_root() {
         return Command::new(path);
     }
     let mut command = Command::new("runuser");
-    command.args(["-u", "postgres", "--", &path]);
+    command.args(["-u", "postgres", "--"]).arg(path);
     command
 }
 

@@ -145,7 +145,7 @@ impl Suite {
             .arg(&self.input)
             .arg("--outputdir")
             .arg(&output);
-        command.args(["--bindir", stock_postgresql::BIN, "--dbname", self.database]);
+        command.args(["--bindir", stock_postgresql::bin(), "--dbname", self.database]);
         command.args(["--max-connections", CONNECTIONS_MAX]);
         if let Some(libraries) = &self.libraries {
             command.arg("--dlpath").arg(libraries);

@@ -106,7 +106,7 @@ fn a_writer_that_slept_through_a_failover_acknowledges_nothing_and_ends() -> Res
     })?;
     cluster.borealis(&["pause", &name])?;
     let attempt = std::thread::spawn({
-        let psql = std::path::Path::new(harness::POSTGRESQL_BIN).join("psql");
+        let psql = std::path::Path::new(harness::postgresql_bin()).join("psql");
         move || {
             Command::new(psql)
                 .args(["-X", "-c", "INSERT INTO t VALUES (666)", &direct])

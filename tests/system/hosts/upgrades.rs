@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use harness::hosts::{self, DIRECTORY, DISK, Host, Ledger, Network};
-use harness::{Lines, POSTGRESQL_BIN, SOON, Session, end_of};
+use harness::{Lines, SOON, Session, end_of, postgresql_bin};
 use serde_json::Value;
 
 /// The agent cannot create its lock file.
@@ -140,7 +140,8 @@ fn three_hosts_upgrade_borealis_and_postgresql_without_dropping_a_client() -> Re
         for host in &hosts {
             // Each host gets its own copy of PostgreSQL's programs, so that the test can replace them.
             host.shell(&format!(
-                "cp -a {POSTGRESQL_BIN} {DISK}/engine; mount --bind {DISK}/engine {POSTGRESQL_BIN}"
+                "cp -a {0} {DISK}/engine; mount --bind {DISK}/engine {0}",
+                postgresql_bin()
             ))?;
         }
         network.form_cluster(&hosts, &[])?;

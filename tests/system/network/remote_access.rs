@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 use bytes::BytesMut;
 use harness::wire::{Wire, query};
-use harness::{Cluster, POSTGRESQL_BIN, SOON, end_of, endpoint, signal};
+use harness::{Cluster, SOON, end_of, endpoint, postgresql_bin, signal};
 use postgres_protocol::message::frontend;
 use serde_json::json;
 
@@ -28,7 +28,7 @@ fn assert_has(text: String, part: &str) {
 
 /// A PostgreSQL client on the machine, which has a copy of the certificate authority.
 fn client(machine: &Machine, cluster: &Cluster, program: &str) -> Command {
-    let mut command = machine.command(Path::new(POSTGRESQL_BIN).join(program));
+    let mut command = machine.command(Path::new(postgresql_bin()).join(program));
     command
         .env("PGSSLROOTCERT", cluster.directory().join("tls/ca.crt"))
         .env("PGHOSTADDR", HOST);

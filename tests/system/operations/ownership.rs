@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, SOON, postgresql_bin};
 
 /// What an administrator of his own asks, in a database that nobody renames.
 fn ask(cluster: &Cluster, statement: &str) -> Result<String> {
-    let output = Command::new(format!("{POSTGRESQL_BIN}/psql"))
+    let output = Command::new(format!("{}/psql", postgresql_bin()))
         .args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-c", statement])
         .env("PGHOST", "127.0.0.1")
         .env("PGPORT", cluster.port().to_string())

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, Ledger, SOON, postgresql_bin};
 use units::Lsn;
 
 const TINY: [&str; 6] = ["--group-size", "8MiB", "--stripe-size", "1MiB", "--retention", "1h"];
@@ -155,7 +155,7 @@ fn the_log_is_made_again_from_many_groups_and_reigns() -> Result<()> {
         }
         at = end;
     }
-    let dumped = Command::new(Path::new(POSTGRESQL_BIN).join("pg_waldump"))
+    let dumped = Command::new(Path::new(postgresql_bin()).join("pg_waldump"))
         .args(["--quiet", "--path"])
         .arg(&folder)
         .args(["--start", &from.to_string(), "--end", &to.to_string()])

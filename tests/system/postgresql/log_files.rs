@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, SOON, postgresql_bin};
 
 const PAGE_BYTES: u64 = 8192;
 
@@ -22,7 +22,7 @@ fn text(lsn: u64) -> String {
 fn walk(cluster: &Cluster, at_least: usize) -> Result<Vec<String>> {
     let writer = cluster.writer()?["name"].as_str().context("name")?.to_owned();
     let data = cluster.directory().join("instances").join(writer).join("data");
-    let control = Command::new(Path::new(POSTGRESQL_BIN).join("pg_controldata"))
+    let control = Command::new(Path::new(postgresql_bin()).join("pg_controldata"))
         .arg(&data)
         .output()?;
     let control = String::from_utf8_lossy(&control.stdout).into_owned();
@@ -33,7 +33,7 @@ fn walk(cluster: &Cluster, at_least: usize) -> Result<Vec<String>> {
     let checkpoint = lsn(checkpoint)?;
     let page = checkpoint - checkpoint % PAGE_BYTES;
     let end = cluster.sql("SELECT pg_current_wal_flush_lsn()")?;
-    let output = Command::new(Path::new(POSTGRESQL_BIN).join("pg_waldump"))
+    let output = Command::new(Path::new(postgresql_bin()).join("pg_waldump"))
         .arg("-p")
         .arg(data.join("pg_wal"))
         .args(["-s", &text(page), "-e", &end])

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::hosts::{self, Host, Network};
-use harness::{POSTGRESQL_BIN, SOON, Session};
+use harness::{SOON, Session, postgresql_bin};
 
 use crate::latency;
 use crate::machine::Machine;
@@ -106,7 +106,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 /// Runs `pgbench` as a client on the private network, and returns its output.
 pub fn pgbench(arguments: &[&str]) -> Result<String> {
-    let output = Command::new(Path::new(POSTGRESQL_BIN).join("pgbench"))
+    let output = Command::new(Path::new(postgresql_bin()).join("pgbench"))
         .args(arguments)
         .output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{POSTGRESQL_BIN, Ports, new_directory};
+use harness::{Ports, new_directory, postgresql_bin};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How many copies of the log or the pages the peers keep, as many as ours.
@@ -88,7 +88,7 @@ fn run(command: &mut Command) -> Result<()> {
 }
 
 fn postgresql(program: &str) -> PathBuf {
-    Path::new(POSTGRESQL_BIN).join(program)
+    Path::new(postgresql_bin()).join(program)
 }
 
 impl Stock {

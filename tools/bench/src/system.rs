@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{Cluster, POSTGRESQL_BIN, Session};
+use harness::{Cluster, Session, postgresql_bin};
 use rustix::fs::{Advice, fadvise};
 use serde_json::Value;
 
@@ -140,7 +140,7 @@ impl System {
     /// The same program, not started yet.
     pub fn client_command(&self, database: &str, program: &str) -> Command {
         let Address { port, password } = self.address();
-        let mut command = Command::new(Path::new(POSTGRESQL_BIN).join(program));
+        let mut command = Command::new(Path::new(postgresql_bin()).join(program));
         command
             .env("PGHOST", "127.0.0.1")
             .env("PGPORT", port.to_string())

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use cluster_config::engines::Libraries;
 
 const LIBRARIES: Libraries = Libraries {
-    postgresql: shipped_library::bytes!(borealis_postgresql),
+    postgresql: [shipped_library::bytes!(borealis_postgresql), &[], &[], &[]],
     mariadb: shipped_library::bytes!(borealis_mariadb),
 };
 
@@ -21,7 +21,7 @@ mod tests {
 
     #[test]
     fn the_program_carries_both_libraries() {
-        assert!(LIBRARIES.postgresql.starts_with(b"\x7fELF"));
+        assert!(LIBRARIES.postgresql[0].starts_with(b"\x7fELF"));
         assert!(LIBRARIES.mariadb.starts_with(b"\x7fELF"));
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn create<D: Database>(
     let contents = database.first_contents()?;
     let plan = match &taken.plan {
         Some(plan) => VolumeDescriptor::parse(plan).map_err(|error| Ended::Unusable(error.to_string()))?,
-        None => place_on_hosts(new_descriptor(instance, D::ENGINE)?, control).await?,
+        None => place_on_hosts(new_descriptor(instance, database.engine())?, control).await?,
     };
     let descriptor = creation::begun_anew(&plan, Epoch::from_raw(taken.epoch));
     told("creating the volume: waiting for the storage nodes");

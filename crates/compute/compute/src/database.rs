@@ -89,8 +89,6 @@ pub struct ReaderStart<'a> {
 
 /// One engine on this host, from the first reign of the process to its last.
 pub trait Database {
-    /// Whose log it writes. It opens no other volume.
-    const ENGINE: EngineId;
     /// What messages call it.
     const NAME: &str;
     /// Whether a drained server is stopped in order for a switchover. Otherwise it is killed, as in a planned failover to a reader.
@@ -105,6 +103,9 @@ pub trait Database {
     type Server: Server;
     /// One run of it as a reader.
     type Standby: Standby<Server = Self::Server>;
+
+    /// The engine and version whose log it writes. It opens no other volume.
+    fn engine(&self) -> EngineId;
 
     /// Checks what the user has set. A refusal here costs neither an epoch nor a timeline.
     fn check_settings(&self) -> Result<(), Ended>;

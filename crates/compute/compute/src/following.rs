@@ -168,7 +168,7 @@ async fn follow<D: Database>(
     status.borrow_mut().activity = "waiting for the writer".to_owned();
     let point = subscription.starting_point().await;
     let (view, reader) = (subscription.view(), subscription.state_at(point.at()));
-    if view.descriptor.engine != D::ENGINE {
+    if view.descriptor.engine != database.engine() {
         return Err(Ended::Unusable(format!(
             "the volume has the log of {}",
             view.descriptor.engine

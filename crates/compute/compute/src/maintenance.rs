@@ -96,7 +96,7 @@ impl Held {
         let status = &mut *process.status.borrow_mut();
         self.holding.tell(status);
         let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
-        let page_bytes = D::ENGINE.page_bytes() as u64;
+        let page_bytes = process.database.engine().page_bytes() as u64;
         (status.durable, status.floor) = (shipper.durable(), shipper.floor());
         status.durable_lsn = Some(status.durable.to_string());
         status.floor_lsn = Some(status.floor.to_string());

@@ -126,11 +126,11 @@ impl<'a, D: Database> Process<'a, D> {
             .descriptor
             .ok_or_else(|| Ended::Broken("the volume's descriptor is gone".to_owned()))?;
         let descriptor = VolumeDescriptor::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
-        if descriptor.engine != D::ENGINE {
+        if descriptor.engine != self.database.engine() {
             let why = format!(
                 "the volume has the log of {}, and this instance runs {}",
                 descriptor.engine,
-                D::ENGINE
+                self.database.engine()
             );
             return Err(Ended::Unusable(why));
         }

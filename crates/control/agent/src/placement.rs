@@ -118,7 +118,7 @@ impl Agent {
         members
             .get(host)?
             .software
-            .incompatibility(of_writer, self.cluster.engine)
+            .incompatibility(of_writer, self.cluster.series())
     }
 
     /// The `host` field of a new instance: the wanted host, or the planner's choice. A single host leaves it empty.

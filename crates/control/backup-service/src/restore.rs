@@ -24,7 +24,7 @@ use wire_format::versions::Outline;
 
 use super::distribution::Distributor;
 use super::{explain, sources};
-use cluster_config::engine_name::EngineName;
+use cluster_config::engine_name::Series;
 use cluster_config::engines::{self, Files};
 use cluster_config::layout::{Cluster, Layout};
 
@@ -62,21 +62,21 @@ enum Fetched {
 
 impl VolumeRestore {
     /// The engine, and its settings files of that time.
-    pub fn settings(&self) -> Result<(EngineName, Files)> {
+    pub fn settings(&self) -> Result<(Series, Files)> {
         let read = |name: &ObjectName| read_settings(&*self.store, name, &self.keys);
         let Settings { files } = Replacements::of(&self.plan)
             .read(&*self.store, &self.plan.settings, read)
             .map_err(explain)?;
         Ok((
-            self.engine()?,
+            self.series()?,
             files.into_iter().map(|(name, text)| (name, text.into())).collect(),
         ))
     }
 
     /// The engine that wrote the backup.
-    pub fn engine(&self) -> Result<EngineName> {
+    pub fn series(&self) -> Result<Series> {
         let engine = &self.plan.shape.engine;
-        cluster_config::engine_name::engine_of(engine).with_context(|| {
+        Series::of_id(engine).with_context(|| {
             let (name, version) = (engine.name(), engine.major_version());
             error!(Unsupported, "the backup was made by {name} {version}"; "use the build that wrote it")
         })
@@ -142,7 +142,10 @@ impl VolumeRestore {
         }
         let (copies, warnings) = distributor.finish(forking).await?;
         for copy in copies {
-            fork.filled(copy.segment, engines::of(self.engine()?).log_needed_from(cut.lsn));
+            fork.filled(
+                copy.segment,
+                engines::of(self.series()?.engine()).log_needed_from(cut.lsn),
+            );
         }
         forking.adopt(fork, None).await?;
         Ok(Filled { left_bytes, warnings })

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::backup::{BackupSettings, RestoreSource};
+use crate::engine_name::{Major, stored_major};
 use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
 use crate::network::AllowList;
@@ -142,6 +143,10 @@ pub struct NewCluster {
     pub id: String,
     /// What it runs.
     pub engine: EngineName,
+    /// The major version, if that is PostgreSQL.
+    #[serde(with = "stored_major", default = "stored_major::implied")]
+    #[serde(skip_serializing_if = "stored_major::is_implied")]
+    pub major: Major,
     /// Where its settings and its data come from.
     pub template: Template,
     /// What it is made of, in words.

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use supervision::Process;
 
 use crate::crash_points::{MIGRATION, crash_point};
+use crate::engine_name::{Major, stored_major};
 use crate::identity::Identity;
 use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry, WriterMode};
 use crate::network::AllowList;
@@ -43,6 +44,10 @@ pub struct Head {
     pub identity: Identity,
     /// What it runs.
     pub engine: EngineName,
+    /// The major version, if that is PostgreSQL.
+    #[serde(with = "stored_major", default = "stored_major::implied")]
+    #[serde(skip_serializing_if = "stored_major::is_implied")]
+    pub major: Major,
     /// It cannot be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_deletion_protection: bool,
@@ -200,6 +205,7 @@ impl Stored {
             has_deletion_protection: cluster.has_deletion_protection,
             identity: cluster.identity.clone(),
             engine: cluster.engine,
+            major: cluster.major,
             writers: cluster.writers,
             is_stopped: cluster.is_stopped,
             scaling: cluster.scaling,
@@ -250,6 +256,7 @@ impl Desired {
             generation: self.head.generation,
             has_deletion_protection: self.head.has_deletion_protection,
             identity: self.head.identity,
+            major: self.head.major,
             is_stopped: self.head.is_stopped,
             scaling: self.head.scaling,
             writers: self.head.writers,

@@ -1,12 +1,14 @@
 //! The database engines by name, and their constant properties. `engines` has their behaviour.
 
+mod series;
+
 use anyhow::Result;
 pub use control_api::engine::EngineName;
 use control_api::fail;
 use rustix::process::Signal;
-use units::EngineId;
 
 use crate::network::{Network, bracketed};
+pub use series::{Major, Series, stored_major};
 
 /// A feature that not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,8 +35,6 @@ pub enum Feature {
 pub struct Facts {
     /// As people write it.
     pub title: &'static str,
-    /// The format of its log and pages.
-    pub id: EngineId,
     /// What `kill writer` hits.
     pub process: &'static str,
     /// The default port of the cluster endpoint.
@@ -63,7 +63,6 @@ pub struct Facts {
 
 static POSTGRESQL: Facts = Facts {
     title: EngineName::Postgresql.title(),
-    id: EngineId::POSTGRESQL_15,
     process: "postmaster",
     usual_port: 5433,
     protocol: proxy::Protocol::Postgresql,
@@ -89,7 +88,6 @@ static POSTGRESQL: Facts = Facts {
 
 static MARIADB: Facts = Facts {
     title: EngineName::Mariadb.title(),
-    id: EngineId::MARIADB_10_11,
     process: "mariadbd",
     usual_port: 3307,
     protocol: proxy::Protocol::Mysql,
@@ -133,11 +131,6 @@ static MARIADB: Facts = Facts {
         ),
     ],
 };
-
-/// The engine of a volume, or `None` if this build does not have it.
-pub fn engine_of(id: &EngineId) -> Option<EngineName> {
-    EngineName::ALL.into_iter().find(|name| name.facts().id == *id)
-}
 
 /// What follows from an engine's name.
 pub trait EngineFacts {

@@ -22,7 +22,8 @@ use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
 
-use crate::engine_name::EngineName;
+use crate::engine_name::{EngineName, Series};
+pub use crate::installed::Libraries;
 use crate::layout::{Cluster, Layout};
 use crate::network::Network;
 pub use crate::settings_bundle::Files;
@@ -32,15 +33,6 @@ pub use mariadb::config as mariadb_config;
 
 /// An instance process, to its end.
 pub type Running = Daemon<InstanceError>;
-
-/// The libraries that the servers preload. They travel inside the program, so that neither meets another version of the other.
-#[derive(Clone, Copy)]
-pub struct Libraries {
-    /// The shared library for PostgreSQL.
-    pub postgresql: &'static [u8],
-    /// The shared library for MariaDB.
-    pub mariadb: &'static [u8],
-}
 
 /// The endpoint of another host, for a client on a host that has none.
 pub struct RemoteEndpoint {
@@ -52,12 +44,6 @@ pub struct RemoteEndpoint {
 
 /// The behaviour of one database engine.
 pub trait Engine: Sync {
-    /// Refuses to begin without programs that Borealis knows.
-    fn check_programs(&self) -> Result<()>;
-
-    /// Where in a cluster's directory the library goes that the server loads, and its bytes.
-    fn library(&self, libraries: Libraries) -> (&'static str, &'static [u8]);
-
     /// The settings files of a new cluster.
     fn first_files(&self) -> &'static [(&'static str, &'static str)];
 
@@ -68,8 +54,8 @@ pub trait Engine: Sync {
     /// A new `environment` counts in the place of that which was kept.
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()>;
 
-    /// How its managed parameters are described and validated.
-    fn parameters(&self) -> &'static dyn ParameterRules;
+    /// The file with a cluster's managed parameters, relative to its directory.
+    fn parameters_file(&self) -> &'static str;
 
     /// The settings files from which all references begin.
     fn settings_roots(&self) -> &'static Roots;
@@ -109,8 +95,15 @@ pub trait Engine: Sync {
     /// Whether the server takes connections at this port. A refusal is an answer: who may connect is its owner's business.
     fn answers(&self, port: u16) -> Result<bool>;
 
-    /// How to run its client on this port, as the administrator.
-    fn client(&self, remote: Option<&RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand;
+    /// How to run its client on the cluster endpoint, as the administrator.
+    fn client(
+        &self,
+        layout: &Layout,
+        cluster: &Cluster,
+        remote: Option<&RemoteEndpoint>,
+        user: &str,
+        password: &str,
+    ) -> ClientCommand;
 
     /// A hint for a user whose client has exited with this code, if it could not connect.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
@@ -152,9 +145,6 @@ pub trait Maintenance: Send {
 
 /// The managed parameters of one engine. Its server runs briefly in the empty folder `scratch`, and may keep files in `cache`.
 pub trait ParameterRules: Sync {
-    /// The file with a cluster's managed parameters, relative to its directory.
-    fn file(&self) -> &'static str;
-
     /// Whether this host has the engine's audit extension, whose parameters are then among the definitions.
     fn has_audit_extension(&self) -> bool;
 
@@ -179,6 +169,14 @@ pub fn of(name: EngineName) -> &'static dyn Engine {
     }
 }
 
+/// How the managed parameters of a series are described and validated on this host.
+pub fn parameter_rules(layout: &Layout, series: Series) -> Box<dyn ParameterRules> {
+    match series {
+        Series::Postgresql(major) => Box::new(postgresql::parameters::Rules::new(layout, major)),
+        Series::Mariadb => Box::new(mariadb::parameters::Rules),
+    }
+}
+
 /// The settings files that a cluster of this engine may have, relative to its directory.
 pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
     use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA};
@@ -187,7 +185,7 @@ pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
         EngineName::Mariadb => &[compute_mariadb::settings::ENVIRONMENT_FILE],
     };
     let first = of(name).first_files().iter().map(|(file, _)| *file);
-    first.chain(later.iter().copied()).chain([of(name).parameters().file()])
+    first.chain(later.iter().copied()).chain([of(name).parameters_file()])
 }
 
 /// The engines of the volumes of all major versions of PostgreSQL.

@@ -106,7 +106,7 @@ pub fn remote_socket(layout: &Layout, host: &str, service: &str) -> PathBuf {
 
 impl Host {
     /// The record of this host, which has these settings and roles.
-    pub fn local(network: &Network, roles: BTreeSet<HostRole>) -> Result<Host> {
+    pub fn local(home: &Layout, network: &Network, roles: BTreeSet<HostRole>) -> Result<Host> {
         Ok(Host {
             zone: network.zone.as_deref().unwrap_or(DEFAULT_ZONE).to_owned(),
             address: network.address()?,
@@ -117,7 +117,7 @@ impl Host {
                 .into_iter()
                 .chain(network.endpoint_name.clone())
                 .collect(),
-            software: Software::installed(&Layout::postgresql_bin())?,
+            software: Software::installed(home)?,
             ..Host::default()
         })
     }

@@ -26,8 +26,6 @@ pub const ENCRYPTED_FORMAT_VERSION: u32 = 7;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 
-/// Names the folder of PostgreSQL's programs, in the environment.
-pub const POSTGRESQL_BIN: &str = "BOREALIS_POSTGRESQL_BIN";
 /// `sun_path` in `struct sockaddr_un`, less the final zero.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The longest name of a socket below the cluster's directory.
@@ -226,14 +224,6 @@ impl Layout {
     /// A secret.
     pub fn secret_file(&self, name: &str) -> PathBuf {
         self.directory.join("secrets").join(name)
-    }
-
-    /// Where Debian keeps PostgreSQL's programs.
-    pub const USUAL_POSTGRESQL_BIN: &str = "/usr/lib/postgresql/15/bin";
-
-    /// Where PostgreSQL's programs are.
-    pub fn postgresql_bin() -> PathBuf {
-        std::env::var_os(POSTGRESQL_BIN).map_or_else(|| PathBuf::from(Layout::USUAL_POSTGRESQL_BIN), PathBuf::from)
     }
 
     /// Password of the superuser.

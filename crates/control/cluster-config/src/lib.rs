@@ -26,6 +26,7 @@ pub mod host_queries;
 pub mod hosts;
 pub mod iam;
 pub mod identity;
+pub mod installed;
 pub mod isolation;
 pub mod keys;
 pub mod layout;

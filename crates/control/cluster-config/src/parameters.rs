@@ -15,6 +15,7 @@ use control_api::engine::EngineName;
 use control_api::parameters::{DataType, Definition, PARAMETERS_MAX, Parameters, VALUE_BYTES_MAX};
 use control_api::{error, fail, require};
 
+use crate::engine_name::Series;
 use crate::files::{make_folder, remove_folder};
 use crate::layout::{Layout, write_atomically};
 use crate::setup::{configuration, random_hex};
@@ -61,12 +62,12 @@ pub fn write(layout: &Layout, engine: EngineName, instance: Option<&str>, manage
 }
 
 /// The engine's parameters in alphabetical order. The server is asked once for each installed version.
-pub fn definitions(home: &Layout, engine: EngineName) -> Result<Vec<Definition>> {
-    Trials::begin(home, engine)?.definitions()
+pub fn definitions(home: &Layout, series: Series) -> Result<Vec<Definition>> {
+    Trials::begin(home, series)?.definitions()
 }
 
 /// Fails unless all these parameters can be managed, and the engine would start with them.
-pub fn check(home: &Layout, engine: EngineName, parameters: &Parameters) -> Result<()> {
+pub fn check(home: &Layout, series: Series, parameters: &Parameters) -> Result<()> {
     if parameters.is_empty() {
         return Ok(());
     }
@@ -75,7 +76,7 @@ pub fn check(home: &Layout, engine: EngineName, parameters: &Parameters) -> Resu
         LimitExceeded,
         "at most {PARAMETERS_MAX} parameters can be set"
     );
-    let trials = Trials::begin(home, engine)?;
+    let trials = Trials::begin(home, series)?;
     let definitions = trials.definitions()?;
     for (name, value) in parameters {
         let definition = definitions.iter().find(|one| one.name == *name);
@@ -87,7 +88,7 @@ pub fn check(home: &Layout, engine: EngineName, parameters: &Parameters) -> Resu
         objections.is_empty(),
         InvalidArgument,
         "{} refuses the parameters: {}",
-        engine.title(),
+        series.engine().title(),
         objections.join("; ")
     );
     Ok(())
@@ -120,29 +121,32 @@ fn check_form(name: &str, value: &str, definition: Option<&Definition>) -> Resul
 }
 
 fn file(layout: &Layout, engine: EngineName) -> PathBuf {
-    layout.directory().join(engines::of(engine).parameters().file())
+    layout.directory().join(engines::of(engine).parameters_file())
 }
 
 /// The right to run an engine's server in a scratch folder, which one caller on a host has at a time.
 struct Trials {
-    rules: &'static dyn engines::ParameterRules,
+    rules: Box<dyn engines::ParameterRules>,
     folder: PathBuf,
     cache: PathBuf,
     _lock: File,
 }
 
 impl Trials {
-    fn begin(home: &Layout, engine: EngineName) -> Result<Trials> {
-        let version = software::engine_version(engine, &Layout::postgresql_bin())?;
-        let version = version.context(error!(Unsupported, "{} is not installed", engine.title()))?;
-        let folder = home.directory().join("run/parameters").join(control_api::word(&engine));
+    fn begin(home: &Layout, series: Series) -> Result<Trials> {
+        let version = software::engine_version(home, series)?;
+        let version = version.context(error!(Unsupported, "{series} is not installed"))?;
+        let folder = home
+            .directory()
+            .join("run/parameters")
+            .join(control_api::word(&series.engine()));
         // The cached definitions include this release's refusals.
         let cache = folder.join(format!("{version}-{}", env!("CARGO_PKG_VERSION")));
         make_folder(&cache)?;
         let lock = File::open(&folder)?;
         lock.lock().with_context(|| format!("lock {}", folder.display()))?;
         Ok(Trials {
-            rules: engines::of(engine).parameters(),
+            rules: engines::parameter_rules(home, series),
             folder,
             cache,
             _lock: lock,

@@ -21,7 +21,7 @@ use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::engine_name::EngineName;
+use crate::engine_name::{EngineName, Series, stored_major};
 use crate::engines;
 use crate::files::{make_folder, remove_file, remove_folder};
 use crate::hosts::Hosts;
@@ -82,7 +82,7 @@ pub fn write_secret(path: &Path, text: &str) -> Result<()> {
 #[derive(Clone, Default, Debug)]
 pub struct NewVolume {
     /// Whose log it keeps.
-    pub engine: EngineName,
+    pub series: Series,
     /// Size of a protection group.
     pub group_bytes: Option<u64>,
     /// Size of a stripe.
@@ -105,6 +105,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         writers: Default::default(),
         scaling: Default::default(),
         engine: EngineName::default(),
+        major: stored_major::implied(),
         port,
         storage: Vec::new(),
         instances: Vec::new(),
@@ -157,12 +158,13 @@ fn prepare(
         .try_for_each(|folder| make_folder(&directory.join(folder)))?;
     write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
     write_secret(&layout.secret_file("password"), &random_password()?)?;
-    for (name, text) in engines::of(volume.engine).first_files() {
+    for (name, text) in engines::of(volume.series.engine()).first_files() {
         fs::write(directory.join(name), text)?;
     }
     let mut cluster = Cluster {
         identity: Identity::new()?,
-        engine: volume.engine,
+        engine: volume.series.engine(),
+        major: volume.series.major(),
         place: Some(Place::of(directory)?),
         ..without_daemons(random_hex(16)?, port, ports)
     };

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 use crate::global::GlobalMembership;
 pub use backtrack::{
     AbandonedTimeline, Backtrack, BacktrackRange, BacktrackWindow, Backtracked, DescribeBacktrackWindow,
@@ -51,6 +51,9 @@ pub struct ListedCluster {
     pub name: String,
     /// What it runs.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// Its state.
     pub state: ClusterState,
     /// The cluster endpoint's URL.
@@ -105,6 +108,9 @@ pub struct ClusterDescription {
     pub cluster: Described,
     /// What it runs.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// Raised by every requested change.
     pub generation: u64,
     /// It is to run no server.

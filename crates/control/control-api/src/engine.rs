@@ -1,5 +1,6 @@
 //! The database engines.
 
+use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -50,5 +51,54 @@ impl FromStr for EngineName {
             "mariadb" | "mysql" => Ok(EngineName::Mariadb),
             _ => Err("the engines are postgresql and mariadb"),
         }
+    }
+}
+
+/// A version of an engine, such as `17`. In a request, `17.10` asks for that release of 17 or a later one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct EngineVersion {
+    /// The number before the dot.
+    pub major: u32,
+    /// The number after it.
+    pub minor: Option<u32>,
+}
+
+impl FromStr for EngineVersion {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<EngineVersion, &'static str> {
+        let number = |part: &str| {
+            let number = part.parse().ok().filter(|_| !part.starts_with('+'));
+            number.ok_or("a version has the form 17 or 17.10")
+        };
+        let (major, minor) = text
+            .split_once('.')
+            .map_or((text, None), |(major, minor)| (major, Some(minor)));
+        Ok(EngineVersion {
+            major: number(major)?,
+            minor: minor.map(number).transpose()?,
+        })
+    }
+}
+
+impl fmt::Display for EngineVersion {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}", self.major)?;
+        self.minor.map_or(Ok(()), |minor| write!(formatter, ".{minor}"))
+    }
+}
+
+impl TryFrom<String> for EngineVersion {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<EngineVersion, &'static str> {
+        text.parse()
+    }
+}
+
+impl From<EngineVersion> for String {
+    fn from(version: EngineVersion) -> String {
+        version.to_string()
     }
 }

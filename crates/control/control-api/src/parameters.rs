@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 use crate::instances::Reloaded;
 pub use classes::InstanceClass;
 
@@ -47,6 +47,9 @@ pub type Parameters = BTreeMap<String, String>;
 pub struct ListEngineParameters {
     /// The engine.
     pub engine: EngineName,
+    /// The engine's version; by default the newest that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
 }
 
 /// A parameter, as its engine describes it.
@@ -87,6 +90,9 @@ pub enum DataType {
 pub struct CheckParameters {
     /// The engine.
     pub engine: EngineName,
+    /// The engine's version; by default the newest that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// The parameters.
     pub parameters: Parameters,
 }
@@ -100,6 +106,9 @@ pub struct GetParameters;
 pub struct ManagedParameters {
     /// The cluster's engine.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// The parameters of all instances.
     pub cluster: Parameters,
     /// Each instance by its name.
@@ -139,11 +148,14 @@ pub struct SetInstanceClass {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListPendingRestarts;
 
-/// Returns the version of an engine on this host, such as `15.20`, or null if it is not installed.
+/// Returns the version of an engine on this host, such as `15.20`, or null if no cluster can be created with it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GetEngineVersion {
     /// The engine.
     pub engine: EngineName,
+    /// The engine's version; by default the newest that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
 }
 
 /// Lists, by cluster, the instances whose server program has been replaced by a supported release. Readers precede their writer.

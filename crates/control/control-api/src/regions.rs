@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::clusters::{ClusterOptions, CreatedCluster, RestoreSource};
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 use crate::membership::Invitation;
 
 operations! {
@@ -46,6 +46,9 @@ pub struct ListedDatabase {
     pub name: String,
     /// What it runs.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// The region that writes.
     pub primary: String,
 }

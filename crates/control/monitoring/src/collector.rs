@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::cluster_cache::ClusterCache;
-use cluster_config::engine_name::EngineFacts;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::scrape::{PendingScrape, Scrape};
@@ -105,7 +104,7 @@ impl Collector {
                 reading.add_daemon(
                     &mut sample,
                     scrape.as_ref(),
-                    cluster.engine.facts().id.page_bytes() as f64,
+                    cluster.series().id().page_bytes() as f64,
                     Instant::now(),
                 );
                 if target.is_paused {

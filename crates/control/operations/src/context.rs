@@ -37,10 +37,7 @@ impl<'a> Context<'a> {
     pub(crate) fn unattended(home: &'a Layout, observer: &'a dyn Observer) -> Context<'a> {
         Context {
             home,
-            libraries: Libraries {
-                postgresql: &[],
-                mariadb: &[],
-            },
+            libraries: Libraries::default(),
             cluster: None,
             idempotency_key: None,
             is_dry_run: false,

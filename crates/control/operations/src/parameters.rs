@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask_host};
+use cluster_config::engine_name::Series;
+use cluster_config::installed::Installed;
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::resume::resume;
 use cluster_config::upgrade::UpgradeRequest;
-use cluster_config::{engines, hosts, maintenance, parameters, software, validation};
+use cluster_config::{hosts, installed, maintenance, parameters, software, validation};
 use compute_postgresql::config::Managed;
-use control_api::engine::EngineName;
+use control_api::engine::{EngineName, EngineVersion};
 use control_api::instances::{ReloadSettings, Reloaded, State};
 use control_api::parameters::{
     CLUSTER_WIDE, ChangeParameters, CheckParameters, Definition, GetEngineVersion, GetParameters, InstanceClass,
@@ -46,13 +48,17 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ParameterRequest) -> Resu
 
 impl Query for ListEngineParameters {
     fn run(self, context: &Context<'_>) -> Result<Vec<Definition>> {
-        parameters::definitions(context.home, self.engine)
+        parameters::definitions(context.home, series(context, self.engine, self.engine_version)?)
     }
 }
 
 impl Query for CheckParameters {
     fn run(self, context: &Context<'_>) -> Result<()> {
-        parameters::check(context.home, self.engine, &self.parameters)
+        parameters::check(
+            context.home,
+            series(context, self.engine, self.engine_version)?,
+            &self.parameters,
+        )
     }
 }
 
@@ -66,6 +72,7 @@ impl Query for GetParameters {
         }
         Ok(ManagedParameters {
             engine,
+            engine_version: Some(target.cluster.series().version()),
             cluster: target.read()?.parameters,
             instances,
         })
@@ -123,8 +130,11 @@ impl Query for ListPendingRestarts {
 }
 
 impl Query for GetEngineVersion {
-    fn run(self, _: &Context<'_>) -> Result<Option<String>> {
-        software::engine_version(self.engine, &Layout::postgresql_bin())
+    fn run(self, context: &Context<'_>) -> Result<Option<String>> {
+        match Installed::in_directory(context.home)?.choose(self.engine, self.engine_version) {
+            Ok(series) => software::engine_version(context.home, series),
+            Err(_) => Ok(None),
+        }
     }
 }
 
@@ -149,7 +159,7 @@ impl Query for ListOutdatedInstances {
         let mut outdated = BTreeMap::<String, Vec<String>>::new();
         for id in daemons.into_iter().map(|daemon| daemon.id) {
             let cluster = id.cluster.unwrap_or_else(|| FIRST_NAME.to_owned());
-            match engines::of(Cluster::load(&context.named(&cluster)?)?.engine).check_programs() {
+            match installed::require(context.home, Cluster::load(&context.named(&cluster)?)?.series()) {
                 Ok(()) => outdated.entry(cluster).or_default().push(id.name),
                 Err(error) => context.warn(format!(
                     "{cluster} keeps its engine version: {}",
@@ -158,6 +168,13 @@ impl Query for ListOutdatedInstances {
             }
         }
         Ok(outdated)
+    }
+}
+
+fn series(context: &Context<'_>, engine: EngineName, version: Option<EngineVersion>) -> Result<Series> {
+    match version {
+        Some(version) => installed::series_of(engine, version),
+        None => installed::choose(context.home, engine, None),
     }
 }
 
@@ -180,7 +197,7 @@ fn with_parameters(request: &ChangeParameters, target: &Target, before: &Managed
             None => BTreeMap::new(),
         };
         combined.extend(after.parameters.clone());
-        parameters::check(&target.layout.home(), engine, &combined)?;
+        parameters::check(&target.layout.home(), target.cluster.series(), &combined)?;
     }
     Ok(after)
 }

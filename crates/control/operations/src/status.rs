@@ -234,6 +234,7 @@ fn volume(
     Volume {
         id: descriptor.map(|descriptor| descriptor.volume.to_string()),
         engine: cluster.engine,
+        engine_version: Some(cluster.series().version()),
         groups: descriptor.map_or(0, |descriptor| descriptor.groups.len()),
         segments: descriptor.map(|descriptor| match descriptor.segments {
             volume::SegmentKinds::Full => SegmentKinds::Full,

@@ -272,7 +272,6 @@ fn directory_of(catalog: &Catalog) -> Result<Directory, Ended> {
 }
 
 impl Database for MariaDb {
-    const ENGINE: EngineId = EngineId::MARIADB_10_11;
     const NAME: &str = "MariaDB";
     const STOPS_FOR_SWITCHOVER: bool = true;
     const PIPELINES_COMMITS: bool = false;
@@ -280,6 +279,10 @@ impl Database for MariaDb {
     type Restored = Restored;
     type Server = Running;
     type Standby = Reader;
+
+    fn engine(&self) -> EngineId {
+        EngineId::MARIADB_10_11
+    }
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;

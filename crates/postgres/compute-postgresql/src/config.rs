@@ -10,6 +10,7 @@ use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
 use node_link::{Addresses, Caller, Credentials, Secret};
+use pg_settings::Major;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use volume::SegmentKinds;
@@ -69,7 +70,10 @@ pub struct InstanceConfig {
     /// The endpoints listen beyond loopback. Not a setting.
     #[serde(skip)]
     pub is_remote: bool,
-    /// Where PostgreSQL's programs live, if the user named their folder; empty: where the system keeps them.
+    /// The cluster's major version of PostgreSQL. Not a setting.
+    #[serde(skip, default = "oldest_major")]
+    pub major: Major,
+    /// The folder of that version's programs. In the file it overrides the host's choice, and is usually absent.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub postgresql_bin: PathBuf,
     /// Further arguments for `initdb`, used once, when the volume is made.
@@ -154,6 +158,19 @@ impl Managed {
     }
 }
 
+/// The programs of one major version.
+#[derive(Clone, Copy)]
+pub struct Programs<'a> {
+    /// Their version.
+    pub major: Major,
+    /// Their folder.
+    pub bin: &'a Path,
+}
+
+fn oldest_major() -> Major {
+    Major::V15
+}
+
 fn is_empty(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
@@ -173,6 +190,14 @@ impl InstanceConfig {
                 tracing::debug!(%error, "parameters.read");
                 self.managed.clone()
             }
+        }
+    }
+
+    /// The programs that the instance runs.
+    pub fn programs(&self) -> Programs<'_> {
+        Programs {
+            major: self.major,
+            bin: &self.postgresql_bin,
         }
     }
 

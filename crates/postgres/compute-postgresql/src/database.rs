@@ -69,7 +69,6 @@ impl PostgreSql {
 }
 
 impl Database for PostgreSql {
-    const ENGINE: EngineId = EngineId::POSTGRESQL_15;
     const NAME: &str = "PostgreSQL";
     const STOPS_FOR_SWITCHOVER: bool = false;
     const PIPELINES_COMMITS: bool = true;
@@ -77,6 +76,10 @@ impl Database for PostgreSql {
     type Restored = Restored;
     type Server = Running;
     type Standby = HotStandby;
+
+    fn engine(&self) -> EngineId {
+        self.config.major.engine_id()
+    }
 
     fn check_settings(&self) -> Result<(), Ended> {
         self.checked.replace(Some(self.settings()));
@@ -128,7 +131,7 @@ impl Database for PostgreSql {
         let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
         let data = config.data_directory();
         let restored = Restored {
-            raised_limits: raised_limits(&config.postgresql_bin, &config.directory, &data, &prepared_bytes)
+            raised_limits: raised_limits(config.programs(), &config.directory, &data, &prepared_bytes)
                 .map_err(|error| broken("the limits for prepared transactions", &error))?,
             subscriptions: Subscriptions::prepare(opened.descriptor.first_start, end.catalog, &data)?,
             volume,
@@ -224,7 +227,7 @@ fn checked(
         return Ok(same);
     }
     let scratch = config.instance_directory().join("settings");
-    match settings_check::check(&config.postgresql_bin, directory, &files, &scratch, Depth::Libraries) {
+    match settings_check::check(config.programs(), directory, &files, &scratch, Depth::Libraries) {
         Ok(libraries) => Ok(SettingsThatWorked::new(directory, &files, libraries)),
         Err(SettingsError::Refused(why)) => Err(Ended::Refused(why)),
         Err(error) => Err(failed(&error)),

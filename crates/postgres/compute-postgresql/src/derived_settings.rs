@@ -33,13 +33,13 @@ fn compression_or_fallback(postgresql_bin: &Path, method: &'static str) -> &'sta
 /// The limits that are too low for these prepared transactions with the settings of the data directory, and the values they need.
 /// PostgreSQL restores each such transaction with its locks before anybody can resolve it.
 pub(crate) fn raised_limits(
-    postgresql_bin: &Path,
+    programs: settings::Programs<'_>,
     directory: &Path,
     data: &Path,
     state_bytes: &[usize],
 ) -> io::Result<Vec<(&'static str, usize)>> {
     limits_for(state_bytes, |name| {
-        let server = settings::server(postgresql_bin, directory);
+        let server = settings::server(programs, directory);
         show(server, data, name, &[])?.parse().map_err(io::Error::other)
     })
 }

@@ -109,6 +109,7 @@ pub fn make_cluster(config: &InstanceConfig) -> Result<PathBuf, ImportError> {
             "--auth=scram-sha-256",
         ])
         .arg(format!("--pwfile={}", config.password_file.display()))
+        .args(pg_settings::version::initdb_arguments(config.major))
         .args(&config.initdb_arguments)
         .arg("-D")
         .arg(&scratch)
@@ -136,8 +137,8 @@ fn add_functions(config: &InstanceConfig, data: &Path, database: &str) -> Result
             "-c",
         ])
         .arg(format!(
-            "dynamic_library_path={}/lib:$libdir",
-            config.directory.display()
+            "dynamic_library_path={}",
+            pg_settings::dynamic_library_path(&config.directory, config.major)
         ))
         .arg("-D")
         .arg(data)

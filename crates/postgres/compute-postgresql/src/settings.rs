@@ -12,11 +12,13 @@ use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
 pub use pg_settings::{
-    LIBRARY_PATH, LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, batching, parallel_query, refusal,
+    LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, batching, dynamic_library_path, library_path, parallel_query,
+    refusal, version,
 };
 use units::{Lsn, VolumeId};
 
 use crate::config::InstanceConfig;
+pub use crate::config::Programs;
 
 /// What only this start knows.
 pub struct StartFacts<'a> {
@@ -55,7 +57,6 @@ fn of_standby(followed: Parameters) -> Vec<(&'static str, String)> {
         ("recovery_target_name", ""),
         ("recovery_target_time", ""),
         ("recovery_target_xid", ""),
-        ("promote_trigger_file", ""),
         // It would fetch the pages of records that are skipped.
         ("recovery_prefetch", "off"),
         ("borealis.compare", "off"),
@@ -97,16 +98,16 @@ fn list_entry(folder: &str) -> String {
 
 /// PostgreSQL's server, for any run that reads the settings files of the cluster in `directory`. The dynamic loader loads the library
 /// first, because PostgreSQL would reject `aurora_parallel_query` in a file before it came to `shared_preload_libraries`.
-pub(crate) fn server(postgresql_bin: &Path, directory: &Path) -> Command {
-    let program = postgresql_bin.join("postgres");
+pub(crate) fn server(programs: Programs<'_>, directory: &Path) -> Command {
+    let (program, library) = (programs.bin.join("postgres"), library_path(programs.major));
     // The interpreter of a wrapper script could not load the library.
-    if !is_elf(&program) || !is_elf(&directory.join(LIBRARY_PATH)) {
+    if !is_elf(&program) || !is_elf(&directory.join(&library)) {
         return server_user::command(program);
     }
     let program = path::absolute(&program).unwrap_or(program);
     let libraries = match std::env::var("LD_PRELOAD") {
-        Ok(others) => format!("{others}:{LIBRARY_PATH}"),
-        Err(_) => LIBRARY_PATH.to_owned(),
+        Ok(others) => format!("{others}:{library}"),
+        Err(_) => library,
     };
     let mut command = server_user::command_with_preload(&program.to_string_lossy(), &libraries);
     // The library's path is relative, because the loader would split an absolute one at a space.
@@ -122,7 +123,7 @@ fn is_elf(path: &Path) -> bool {
 
 /// The command that starts PostgreSQL. Must be spawned from the main thread: the parent-death signal follows it.
 pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
-    let mut command = server(&config.postgresql_bin, &config.directory);
+    let mut command = server(config.programs(), &config.directory);
     command.arg("-D").arg(config.data_directory());
     // Otherwise the library's errors would show their stack to clients.
     command.env_remove("RUST_BACKTRACE");
@@ -153,7 +154,10 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
         ),
         ("hba_file", format!("{directory}/pg_hba.conf")),
         ("ident_file", format!("{directory}/pg_ident.conf")),
-        ("dynamic_library_path", format!("{directory}/lib:$libdir")),
+        (
+            "dynamic_library_path",
+            dynamic_library_path(&config.directory, config.major),
+        ),
         (PRELOAD, preloaded(facts.user_preload_libraries)),
         ("fsync", "off".into()),
         ("full_page_writes", "off".into()),
@@ -189,8 +193,10 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
         ("borealis.synchronous_name", facts.synchronous_name.to_owned()),
         ("borealis.instance_pid", std::process::id().to_string()),
     ];
+    let of_version = version::fixed_settings(config.major, facts.followed.is_some());
     for (name, value) in settings
         .into_iter()
+        .chain(of_version.map(|(name, value)| (name, value.to_owned())))
         .chain(facts.followed.into_iter().flat_map(of_standby))
     {
         command.arg("-c").arg(format!("{name}={value}"));

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use compute::files::{DirectoryError, at, make, remove};
-use pg_settings::TRIAL_VARIABLE;
+use pg_settings::{Major, TRIAL_VARIABLE};
 use server_user::impersonate;
 
 use crate::config::Managed;
 use crate::memory::MemorySettings;
-use crate::settings::{PRELOAD, preloaded, server};
+use crate::settings::{PRELOAD, Programs, dynamic_library_path, preloaded, server};
 use crate::settings_files::{Setting, SettingsFiles};
 use crate::user_settings;
 
@@ -57,7 +57,7 @@ pub enum Depth {
 /// Asks PostgreSQL whether it would start with the settings of the cluster in `directory`, and which libraries users preload. `scratch` is
 /// a folder to be made for that, and removed.
 pub fn check(
-    postgresql_bin: &Path,
+    programs: Programs<'_>,
     directory: &Path,
     files: &SettingsFiles,
     scratch: &Path,
@@ -65,13 +65,13 @@ pub fn check(
 ) -> Result<String, SettingsError> {
     remove(scratch)?;
     impersonate(|| make(scratch))?;
-    let answer = ask(postgresql_bin, directory, files, scratch, depth);
+    let answer = ask(programs, directory, files, scratch, depth);
     remove(scratch)?;
     answer
 }
 
 fn ask(
-    postgresql_bin: &Path,
+    programs: Programs<'_>,
     directory: &Path,
     files: &SettingsFiles,
     scratch: &Path,
@@ -84,7 +84,7 @@ fn ask(
         &Managed::default(),
     )?;
     let ask = |setting: &str, option: Option<String>| -> Result<String, SettingsError> {
-        let output = server(postgresql_bin, directory)
+        let output = server(programs, directory)
             .args(["-C", setting, "-D"])
             .arg(scratch)
             .args([
@@ -102,7 +102,10 @@ fn ask(
                 "log_error_verbosity=default",
                 "-c",
             ])
-            .arg(format!("dynamic_library_path={}/lib:$libdir", directory.display()))
+            .arg(format!(
+                "dynamic_library_path={}",
+                dynamic_library_path(directory, programs.major)
+            ))
             .args(option)
             .env(TRIAL_VARIABLE, "1")
             .env("LC_ALL", "C")
@@ -112,11 +115,11 @@ fn ask(
     };
     let libraries = ask(PRELOAD, None)?;
     // There is none before the first start: what is wrong with libraries is reported after it.
-    if let Some(control) = control_file(directory).filter(|_| depth == Depth::Libraries) {
+    if let Some(control) = control_file(directory, programs.major).filter(|_| depth == Depth::Libraries) {
         impersonate(|| {
             fs::create_dir(scratch.join("global"))?;
             fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
-            fs::write(scratch.join("PG_VERSION"), "15\n")
+            fs::write(scratch.join("PG_VERSION"), format!("{}\n", programs.major))
         })?;
         // An isolated server gets its TLS files through Borealis's library.
         ask(
@@ -136,14 +139,21 @@ fn answer(output: &Output) -> Result<String, String> {
     }
 }
 
-/// Any control file of the cluster: they differ in nothing that matters here.
-fn control_file(directory: &Path) -> Option<PathBuf> {
+/// Any control file of the cluster with this version: they differ in nothing that matters here.
+fn control_file(directory: &Path, major: Major) -> Option<PathBuf> {
     let instances = fs::read_dir(directory.join("instances"))
         .into_iter()
         .flatten()
         .flatten();
-    let mut files = instances.map(|instance| instance.path().join("data").join(CONTROL_FILE));
-    files.find(|file| file.exists())
+    instances
+        .map(|instance| instance.path().join("data"))
+        .find_map(|data| control_file_in(&data, major))
+}
+
+/// The control file of a data directory, unless that is from before a change of the major version.
+pub(crate) fn control_file_in(data: &Path, major: Major) -> Option<PathBuf> {
+    let version = impersonate(|| fs::read_to_string(data.join("PG_VERSION"))).ok()?;
+    Some(data.join(CONTROL_FILE)).filter(|file| version.trim() == major.to_string() && file.exists())
 }
 
 /// What PostgreSQL complained of, a line each, with the place in front.

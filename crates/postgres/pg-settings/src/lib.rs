@@ -11,9 +11,10 @@ pub mod library;
 pub mod parallel_query;
 pub mod pause;
 pub mod roles;
+pub mod version;
 
-/// The library's path in a cluster's directory.
-pub const LIBRARY_PATH: &str = "lib/borealis.so";
+pub use version::{Major, dynamic_library_path, library_path};
+
 /// Set in the environment of a trial start, in which the library only sizes its shared memory.
 pub const TRIAL_VARIABLE: &str = "BOREALIS_TRIAL_START";
 
@@ -29,7 +30,7 @@ const fn owned(name: &'static str, reason: &'static str) -> OwnedSetting {
     OwnedSetting { name, reason }
 }
 
-/// Every setting that Borealis owns.
+/// Every setting that Borealis owns in all versions. [`version::OWNED_SINCE`] has the others.
 pub const OWNED: &[OwnedSetting] = &[
     owned(
         "fsync",
@@ -106,6 +107,7 @@ pub fn refusal(name: &str) -> Option<&'static str> {
     }
     OWNED
         .iter()
+        .chain(version::OWNED_SINCE.iter().map(|(_, setting, _)| setting))
         .find(|setting| setting.name == name)
         .map(|setting| setting.reason)
 }

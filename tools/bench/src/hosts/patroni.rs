@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use harness::hosts::{DISK, Host, Network};
-use harness::{POSTGRESQL_BIN, Session};
+use harness::{Session, postgresql_bin};
 use serde_json::{Value, json};
 
 pub const DESCRIPTION: &str = "Patroni waits for both of its synchronous standbys, uses no TLS, and has `ttl` 20, `loop_wait` 2 and \
@@ -92,7 +92,7 @@ fn configuration(host: &Host, memory_mb: u32) -> Value {
         "postgresql": {
             "listen": at(5432),
             "connect_address": at(5432),
-            "bin_dir": POSTGRESQL_BIN,
+            "bin_dir": postgresql_bin(),
             "data_dir": format!("{DISK}/data"),
             "pgpass": format!("{DISK}/pgpass"),
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},

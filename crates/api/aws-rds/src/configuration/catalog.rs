@@ -49,7 +49,15 @@ const FILTERS: [&str; 5] = [
 
 /// The installed release of an engine and the `EngineVersion` that it offers, if it serves the one that is asked for.
 fn offer(call: &Call<'_>, engine: EngineName) -> Result<Option<(String, String)>> {
-    let installed = call.host.run(None, GetEngineVersion { engine })?;
+    let installed = call.host.run(
+        None,
+        GetEngineVersion {
+            engine,
+            engine_version: Some(
+                cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
+            ),
+        },
+    )?;
     let version = installed
         .as_ref()
         .and_then(|installed| resolve(engine, installed, call.input.text("EngineVersion")));

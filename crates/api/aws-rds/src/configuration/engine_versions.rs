@@ -49,7 +49,16 @@ pub(crate) fn engine_of_family(name: &str) -> Result<EngineName> {
 /// The version to record for the parameter `EngineVersion`.
 pub(crate) fn choose(host: &Host, engine: EngineName, requested: Option<&str>) -> Result<String> {
     let (name, title) = (engine_name(engine), engine.title());
-    let Some(installed) = host.run(None, GetEngineVersion { engine })? else {
+    let Some(installed) = host.run(
+        None,
+        GetEngineVersion {
+            engine,
+            engine_version: Some(
+                cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
+            ),
+        },
+    )?
+    else {
         refuse!(
             "InvalidParameterCombination",
             "{name} needs {title}, which is not installed."
@@ -77,7 +86,15 @@ pub(crate) fn of(host: &Host, cluster: &DbCluster) -> Result<Option<String>> {
         return Ok(version.clone());
     }
     let version = host
-        .run(None, GetEngineVersion { engine })?
+        .run(
+            None,
+            GetEngineVersion {
+                engine,
+                engine_version: Some(
+                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
+                ),
+            },
+        )?
         .and_then(|installed| resolve(engine, &installed, None));
     entries.push((engine, Instant::now(), version.clone()));
     Ok(version)

@@ -78,6 +78,13 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
     let request = CreateCluster {
         options: step.cluster.requested_options(),
         engine: step.cluster.record.engine,
+        engine_version: Some(
+            cluster_config::engine_name::Series::new(
+                step.cluster.record.engine,
+                cluster_config::engine_name::Major::V15,
+            )
+            .version(),
+        ),
         readers_count: Some(0),
         writers_count: None,
     };

@@ -8,7 +8,7 @@ use control_api::clusters::{
     ClusterDescription, ClusterOptions, CreateCluster, CreatedCluster, DescribeCluster, Described, ListClusters,
     ListedCluster, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster, StopCluster,
 };
-use control_api::engine::EngineName;
+use control_api::engine::{EngineName, EngineVersion};
 use control_api::word;
 use units::ByteCount;
 
@@ -44,6 +44,9 @@ pub enum ClusterCommand {
         /// The database engine: postgresql or mariadb.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
+        /// The engine's version, such as 17; 17.10 requires that release or a later 17 [default: the newest installed]
+        #[arg(long, value_name = "VERSION")]
+        engine_version: Option<EngineVersion>,
         /// The number of readers [default: 1 with PostgreSQL]
         #[arg(long, value_name = "N")]
         readers: Option<usize>,
@@ -117,12 +120,14 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
         ClusterCommand::Create {
             new,
             engine,
+            engine_version,
             readers,
             writers,
         } => {
             let request = CreateCluster {
                 options: new.options(),
                 engine,
+                engine_version,
                 readers_count: readers,
                 writers_count: writers,
             };
@@ -168,7 +173,7 @@ fn print_started(started: &StartedCluster) {
 fn print_list(listed: &[ListedCluster]) {
     let width = listed.iter().map(|one| one.name.chars().count()).fold(12, usize::max);
     println!(
-        "{:<width$} {:<11} {:>5}  {:<12} {:<10} origin",
+        "{:<width$} {:<11} {:>5}  {:<12} {:<13} origin",
         "cluster", "state", "port", "folder", "engine"
     );
     for one in listed {
@@ -180,9 +185,12 @@ fn print_list(listed: &[ListedCluster]) {
             .iter()
             .map(|global| format!("{} of the global database {}", word(&global.role), global.name));
         let origin = Vec::from_iter(one.origin.iter().cloned().chain(role)).join("; ");
-        let (state, engine) = (word(&one.state), word(&one.engine));
+        let (state, engine) = (
+            word(&one.state),
+            format!("{} {}", word(&one.engine), word(&one.engine_version)),
+        );
         let line = format!(
-            "{:<width$} {state:<11} {:>5}  {folder:<12} {engine:<10} {origin}",
+            "{:<width$} {state:<11} {:>5}  {folder:<12} {engine:<13} {origin}",
             one.name, one.port
         );
         println!("{}", line.trim_end());
@@ -197,8 +205,9 @@ fn print_description(description: &ClusterDescription) {
     print("cluster", &description.cluster);
     let state = if description.is_stopped { "stopped" } else { "running" };
     println!(
-        "desired   {}, {state}, generation {}",
+        "desired   {} {}, {state}, generation {}",
         word(&description.engine),
+        word(&description.engine_version),
         description.generation
     );
     if description.has_deletion_protection {

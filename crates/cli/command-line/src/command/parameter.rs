@@ -83,8 +83,12 @@ pub fn run(session: &Session, command: ParameterCommand) -> Result<ExitCode> {
     let (instance, pairs, reset) = match command {
         ParameterCommand::List => return session.run(GetParameters, print_parameters),
         ParameterCommand::Defaults => {
-            let engine = session.query(GetParameters)?.engine;
-            return session.run(ListEngineParameters { engine }, |all| print_definitions(all));
+            let ManagedParameters {
+                engine, engine_version, ..
+            } = session.query(GetParameters)?;
+            return session.run(ListEngineParameters { engine, engine_version }, |all| {
+                print_definitions(all)
+            });
         }
         ParameterCommand::Set { pairs, instance } => (instance, pairs, Vec::new()),
         ParameterCommand::Reset { names, instance } => (instance, Vec::new(), names),

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::capacity::Share;
-use cluster_config::engine_name::EngineFacts;
 use cluster_config::layout::{InstanceEntry, USUAL_TIER};
 use cluster_config::parameters;
 use cluster_config::probe::{ProbeError, instance_status};
@@ -127,7 +126,7 @@ impl Instance {
         serverless.set_range(range);
         if std::mem::take(&mut self.has_new_status) {
             let busy_cpus = status.postmaster_pid.and_then(|pid| cpu_meter.busy_cpus(pid));
-            serverless.observe(status, busy_cpus, agent.cluster.engine.facts().id.page_bytes(), host);
+            serverless.observe(status, busy_cpus, agent.cluster.series().id().page_bytes(), host);
         }
     }
 

@@ -187,6 +187,7 @@ impl Desired {
             has_deletion_protection: self.head.has_deletion_protection,
             identity: self.head.identity.clone(),
             engine: self.head.engine,
+            major: self.head.major,
             is_stopped: self.head.is_stopped,
             scaling: self.head.scaling,
             writers: self.head.writers,

@@ -2,7 +2,7 @@
 
 mod audit;
 mod maintenance;
-mod parameters;
+pub(super) mod parameters;
 mod references;
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use anyhow::Result;
 use compute::InstanceError;
-use compute_mariadb::config::{Config, LIBRARY};
+use compute_mariadb::config::Config;
 use compute_mariadb::programs;
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
@@ -41,14 +41,6 @@ const WITHOUT_JOBS: &str =
 pub(super) struct MariaDb;
 
 impl Engine for MariaDb {
-    fn check_programs(&self) -> Result<()> {
-        programs::check().map_err(invalid)
-    }
-
-    fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
-        (LIBRARY, libraries.mariadb)
-    }
-
     fn first_files(&self) -> &'static [(&'static str, &'static str)] {
         &[(FILE, SETTINGS)]
     }
@@ -64,8 +56,8 @@ impl Engine for MariaDb {
         read.map(drop).map_err(invalid)
     }
 
-    fn parameters(&self) -> &'static dyn super::ParameterRules {
-        &parameters::Rules
+    fn parameters_file(&self) -> &'static str {
+        settings::MANAGED_FILE
     }
 
     fn settings_roots(&self) -> &'static super::Roots {
@@ -146,7 +138,15 @@ impl Engine for MariaDb {
         Ok(server.read_exact(&mut [0]).is_ok())
     }
 
-    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand {
+    fn client(
+        &self,
+        _: &Layout,
+        cluster: &Cluster,
+        remote: Option<&super::RemoteEndpoint>,
+        user: &str,
+        password: &str,
+    ) -> ClientCommand {
+        let port = cluster.port;
         let password = quoted(password);
         let server = match remote {
             Some(remote) => format!(

@@ -4,13 +4,13 @@ mod audit;
 mod greeting;
 mod inheritance;
 mod maintenance;
-mod parameters;
-mod programs;
+pub(super) mod parameters;
 mod references;
 mod remote_access;
 mod settings;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
@@ -20,6 +20,8 @@ use tokio::sync::watch;
 use units::Lsn;
 
 use super::{Engine, Files, Maintenance, NO_SERVER, Running};
+use crate::engine_name::Major;
+use crate::installed;
 use crate::layout::{Cluster, Layout};
 use crate::network::Network;
 use crate::settings_bundle::{Bundle, Purpose};
@@ -51,14 +53,6 @@ const SETTINGS: &str = "\
 pub(super) struct PostgreSql;
 
 impl Engine for PostgreSql {
-    fn check_programs(&self) -> Result<()> {
-        programs::check(&Layout::postgresql_bin())
-    }
-
-    fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
-        (compute_postgresql::settings::LIBRARY_PATH, libraries.postgresql)
-    }
-
     fn first_files(&self) -> &'static [(&'static str, &'static str)] {
         &[
             ("pg_hba.conf", HBA),
@@ -76,8 +70,8 @@ impl Engine for PostgreSql {
         settings::check_files(layout.directory())
     }
 
-    fn parameters(&self) -> &'static dyn super::ParameterRules {
-        &parameters::Rules
+    fn parameters_file(&self) -> &'static str {
+        compute_postgresql::settings_files::MANAGED_SETTINGS
     }
 
     fn settings_roots(&self) -> &'static super::Roots {
@@ -127,7 +121,15 @@ impl Engine for PostgreSql {
         Ok(greeting::answers(port))
     }
 
-    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, user: &str, password: &str) -> ClientCommand {
+    fn client(
+        &self,
+        layout: &Layout,
+        cluster: &Cluster,
+        remote: Option<&super::RemoteEndpoint>,
+        user: &str,
+        password: &str,
+    ) -> ClientCommand {
+        let port = cluster.port;
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
         let host = remote.map_or("127.0.0.1", |remote| &remote.address);
         let mut defaults = vec![("PGUSER", user), ("PGDATABASE", USUAL_NAME)];
@@ -142,7 +144,7 @@ impl Engine for PostgreSql {
             ("PGOPTIONS", None),
         ];
         ClientCommand {
-            program: Layout::postgresql_bin().join("psql"),
+            program: psql(layout, cluster.major),
             environment: environment.map(|(name, value)| (name.to_owned(), value)).into(),
             default_environment: defaults
                 .into_iter()
@@ -160,4 +162,11 @@ impl Engine for PostgreSql {
         let answers = (code == NO_CONNECTION).then(|| self.answers(port)).transpose()?;
         Ok(answers.map(|answers| if answers { refused } else { NO_SERVER }))
     }
+}
+
+/// The cluster's own version of psql. A host that runs no instances may have only another one.
+fn psql(layout: &Layout, major: Major) -> PathBuf {
+    let of = |major| installed::postgresql_bin(layout, major).join("psql");
+    let mut programs = [major].into_iter().chain(Major::ALL.into_iter().rev()).map(of);
+    programs.find(|program| program.exists()).unwrap_or_else(|| of(major))
 }

@@ -82,7 +82,15 @@ fn open_folders(layout: &Layout, engine: EngineName, user: ServerUser) -> Result
         grant(&home.directory().join(name), Grantee::AllServers, Permission::Search)?;
     }
     for library in entries(&home.directory().join("lib"))? {
-        grant(&library, Grantee::AllServers, Permission::Read)?;
+        let files = if library.is_dir() {
+            grant(&library, Grantee::AllServers, Permission::Search)?;
+            entries(&library)?
+        } else {
+            vec![library]
+        };
+        for file in files {
+            grant(&file, Grantee::AllServers, Permission::Read)?;
+        }
     }
     if !layout.is_home() {
         grant(directory, server, Permission::Search)?;

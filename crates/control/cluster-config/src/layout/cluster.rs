@@ -12,6 +12,7 @@ use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
 use super::{Additional, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
+use crate::engine_name::{Major, Series, stored_major};
 use crate::identity::Identity;
 use crate::network::{Alias, AllowList};
 use crate::place::Place;
@@ -39,6 +40,10 @@ pub struct Cluster {
     /// What it runs.
     #[serde(default, skip_serializing_if = "EngineName::is_usual")]
     pub engine: EngineName,
+    /// The major version, if that is PostgreSQL.
+    #[serde(with = "stored_major", default = "stored_major::implied")]
+    #[serde(skip_serializing_if = "stored_major::is_implied")]
+    pub major: Major,
     /// Whether several of its instances write.
     #[serde(default, skip_serializing_if = "WriterMode::is_single")]
     pub writers: WriterMode,
@@ -257,6 +262,11 @@ impl Cluster {
     /// Writes it.
     pub fn store(&self, layout: &Layout) -> Result<()> {
         write_atomically(&layout.cluster_file(), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// Its engine and major version.
+    pub fn series(&self) -> Series {
+        Series::new(self.engine, self.major)
     }
 
     /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.

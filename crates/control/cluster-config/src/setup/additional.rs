@@ -88,6 +88,7 @@ pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<(Layout, Ve
     let mut cluster = Cluster {
         identity: Identity::of(new.id.clone()),
         engine: new.engine,
+        major: new.major,
         port: new.port.unwrap_or(blank.port),
         is_vacant: false,
         further: Some(additional),
@@ -170,6 +171,9 @@ fn configure_daemons(layout: &Layout, cluster: &mut Cluster, like: &Layout) -> R
     // The disk was measured out for one cluster.
     (settings.name, settings.cache_disk_bytes) = (entry.name.clone(), 0);
     settings.managed = Default::default();
+    if cluster.series() != model.series() {
+        settings.postgresql_bin.clear();
+    }
     if cluster.is_created_empty() {
         settings.initdb_arguments.clear();
     }

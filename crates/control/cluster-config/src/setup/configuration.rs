@@ -10,7 +10,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::engine_name::EngineFacts;
+use crate::engine_name::{EngineFacts, Major};
+use crate::installed;
 use crate::shared_volumes::SharedVolumes;
 use anyhow::{Context, Result};
 use compute::capacity::RangeMax;
@@ -114,7 +115,8 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         is_remote: layout.network()?.is_remote(),
         is_keeper: cluster.is_stopped,
         is_being_created: cluster.is_created_empty() && cluster.stage() == crate::layout::Stage::Newborn,
-        postgresql_bin: postgresql_bin(settings.postgresql_bin),
+        major: cluster.major,
+        postgresql_bin: postgresql_bin(layout, cluster.major, settings.postgresql_bin),
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(Role::Instance),
         readers: layout.readers(),
@@ -147,15 +149,15 @@ fn local_readers(layout: Layout) -> Readers {
     Readers::known_to(move || names().map_err(|error| std::io::Error::other(format!("{error:#}"))))
 }
 
-/// The folder that the user named, unless this machine has no PostgreSQL there.
-fn postgresql_bin(named: PathBuf) -> PathBuf {
+/// The folder that the user named, unless this machine does not have that version there.
+fn postgresql_bin(layout: &Layout, major: Major, named: PathBuf) -> PathBuf {
+    let usual = installed::postgresql_bin(layout, major);
     if named.as_os_str().is_empty() {
-        return Layout::postgresql_bin();
+        return usual;
     }
-    if named.join("postgres").exists() {
+    if pg_programs::major_in(&named) == Some(major) {
         return named;
     }
-    let usual = Layout::postgresql_bin();
     tracing::warn!(named = %named.display(), instead = %usual.display(), "postgresql.find: it is not there");
     usual
 }
@@ -259,8 +261,8 @@ pub(super) fn forget_directory(layout: &Layout) -> Result<()> {
         }
         if name.starts_with("instance") {
             settings.remove("directory");
-            let usual = Layout::USUAL_POSTGRESQL_BIN;
-            settings.retain(|key, value| key != "postgresql_bin" || value.as_str() != Some(usual));
+            let usual = pg_programs::debian_folder(Major::V15);
+            settings.retain(|key, value| key != "postgresql_bin" || value.as_str() != usual.to_str());
         }
         store(layout, name, &settings)?;
     }
@@ -312,7 +314,7 @@ mod tests {
                 "instance-1",
                 serde_json::json!({
                     "name": "instance-1", "directory": "/old", "port": 1, "storage": [], "control_socket": "/old/run/control.sock",
-                    "postgresql_bin": Layout::USUAL_POSTGRESQL_BIN, "listen_address": "127.0.0.1", "limits": { "hedge_ms": 9 },
+                    "postgresql_bin": pg_programs::debian_folder(Major::V15), "listen_address": "127.0.0.1", "limits": { "hedge_ms": 9 },
                 }),
                 serde_json::json!({ "name": "instance-1", "listen_address": "127.0.0.1", "limits": { "hedge_ms": 9 } }),
             ),

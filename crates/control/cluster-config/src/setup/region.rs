@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NewVolume, certificates, random_hex, write_secret};
 use crate::crash_points::crash_point;
+use crate::engine_name::Series;
 use crate::hosts::{FIRST_HOST, Host, Hosts, MEMBERS};
 use crate::layout::{Cluster, Layout, Ports, write_atomically};
 use crate::network::{self, Network};
@@ -105,7 +106,7 @@ impl Attempt {
     pub fn prepare(self, home: &Layout, admitted: &Admitted, choices: Choices<'_>) -> Result<(Cluster, Vec<String>)> {
         let (directory, engine) = (home.directory(), admitted.settings.engine);
         let volume = NewVolume {
-            engine,
+            series: Series::new(engine, admitted.settings.major),
             keys: choices.keys,
             ..NewVolume::default()
         };

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::StartedCluster;
 use crate::backups::StoreOptions;
 use crate::encryption::MasterKeyOptions;
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 use crate::time::RecoveryTarget;
 
 /// What every new cluster is given.
@@ -28,6 +28,9 @@ pub struct CreateCluster {
     pub options: ClusterOptions,
     /// What it runs.
     pub engine: EngineName,
+    /// The engine's version; by default the newest that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// How many readers it has; one by default if the engine has readers.
     pub readers_count: Option<usize>,
     /// How many writers it has; one by default.
@@ -91,6 +94,9 @@ pub struct CreatedCluster {
     pub id: String,
     /// What it runs.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// What it was made of, in words.
     pub origin: String,
     /// The bytes that the storage nodes still read from the store and fetch in the background, if any.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Setting;
 use crate::clusters::RestoreSource;
 use crate::encryption::MasterKeyOptions;
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 use crate::membership::JoinOptions;
 use crate::regions::RegionJoinOptions;
 
@@ -22,6 +22,9 @@ pub const PORTS_COUNT_MIN: u16 = 32;
 pub struct StartHost {
     /// The engine of the first cluster.
     pub engine: Option<EngineName>,
+    /// The engine's version; by default the newest that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// The port of its cluster endpoint.
     pub port: Option<u16>,
     /// The range from which the daemons' ports are chosen.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::EngineName;
+use crate::engine::{EngineName, EngineVersion};
 
 /// The volume, as the metadata store and the writer know it.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -11,6 +11,9 @@ pub struct Volume {
     pub id: Option<String>,
     /// The engine whose data it holds.
     pub engine: EngineName,
+    /// The engine's major version, such as `17` or `10.11`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<EngineVersion>,
     /// The writer epoch.
     pub epoch: Option<u64>,
     /// The log is durable up to this LSN.

@@ -43,10 +43,9 @@ impl Change for SetSqlAudit {
 
 fn parameters(request: &SetSqlAudit, context: &Context<'_>) -> Result<ChangeParameters> {
     let layout = context.layout()?;
-    let engine = Cluster::load(&layout)?.engine;
-    let mut set = engines::of(engine)
-        .parameters()
-        .audit_parameters(&layout, &request.classes)?;
+    let series = Cluster::load(&layout)?.series();
+    let engine = series.engine();
+    let mut set = engines::parameter_rules(&layout, series).audit_parameters(&layout, &request.classes)?;
     // Any parameter of MariaDB's plugin would load it, even one that switches it off.
     if request.classes.is_empty() && engine == EngineName::Mariadb {
         let managed = parameters::read(&layout, engine, None)?.parameters;

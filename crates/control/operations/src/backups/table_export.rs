@@ -62,7 +62,8 @@ fn check(context: &Context<'_>, request: &ExportSnapshot) -> Result<Repository> 
         plan,
         keys: Vec::new(),
     }
-    .engine()?
+    .series()?
+    .engine()
     .require(Feature::SnapshotExport)?;
     let destination = Repository::open(context, Some(&request.url), &request.store)?;
     destination

@@ -9,14 +9,14 @@ use backup_service::restore::VolumeRestore;
 use backup_service::{config, error_code, explain, random};
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::backup::{self, BackupSource};
-use cluster_config::engines::{self, Files};
+use cluster_config::engine_name::Series;
+use cluster_config::engines::Files;
 use cluster_config::hosts::Hosts;
 use cluster_config::keys::{self, KeySource};
 use cluster_config::layout::Layout;
 use compute::fork::Forking;
 use control_api::clusters::{JobProgress, RestoreSource};
 use control_api::encryption::MasterKeyOptions;
-use control_api::engine::EngineName;
 use control_api::membership::HostRole;
 use control_api::time::{RecoveryTarget, Time};
 use control_api::{Error, error, require};
@@ -51,7 +51,7 @@ pub(crate) struct BackupState {
     /// The volume of the backup's newest state, if that was looked up.
     newest_volume: Option<VolumeId>,
     pub(super) choice: Choice,
-    pub(super) engine: EngineName,
+    pub(super) series: Series,
     /// Its settings files.
     pub(super) files: Files,
 }
@@ -183,15 +183,14 @@ impl BackupState {
             plan,
             keys: unwrapped.keys,
         };
-        let (engine, files) = restore.settings()?;
-        engines::of(engine).check_programs()?;
+        let (series, files) = restore.settings()?;
         let cut = restore.plan.cut.position;
         let found = Some((cut.epoch.raw(), cut.lsn.raw()));
         Ok(BackupState {
             restore,
             newest_volume: None,
             choice: Choice { found, ..choice },
-            engine,
+            series,
             files,
         })
     }

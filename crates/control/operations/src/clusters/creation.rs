@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::engines;
+use cluster_config::audit::as_owner;
+use cluster_config::engine_name::{EngineFacts, Major, Series, stored_major};
 use cluster_config::identity::new_id;
+use cluster_config::installed;
 use cluster_config::keys::{self, ClusterKeys, KeySource};
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::probe::caller;
@@ -44,6 +45,9 @@ pub(super) struct Creation {
     pub(super) name: String,
     pub(super) id: String,
     engine: EngineName,
+    #[serde(with = "stored_major", default = "stored_major::implied")]
+    #[serde(skip_serializing_if = "stored_major::is_implied")]
+    major: Major,
     port: Option<u16>,
     with_jobs: bool,
     /// Completes "NAME is created as …".
@@ -87,10 +91,9 @@ pub(super) enum Source {
 
 impl Change for CreateCluster {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        prepare_empty(context, self)?;
-        let title = self.engine.facts().title;
+        let series = Series::new(self.engine, prepare_empty(context, self)?.major);
         Ok(Plan::new(format!(
-            "create the empty {title} cluster {}",
+            "create the empty {series} cluster {}",
             self.options.name
         )))
     }
@@ -140,6 +143,7 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
     let attachment = Box::new(Attachment::prepare(context, request)?);
     additional::check(context.home, &request.options.name, request.options.port)?;
     let engine = attachment.database.engine;
+    let series = attachment.series()?;
     let origin = format!("a secondary of the global database {}", attachment.database.name);
     let readers_count = if request.is_headless {
         0
@@ -150,7 +154,7 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
         attachment,
         readers_count,
     };
-    Creation::new(context, &request.options, engine, true, origin, content)
+    Creation::new(context, &request.options, series, true, origin, content)
 }
 
 fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creation> {
@@ -162,13 +166,13 @@ fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creat
         LimitExceeded,
         "a cluster has at most {READERS_MAX} readers"
     );
-    engines::of(*engine).check_programs()?;
+    let series = installed::choose(context.home, *engine, request.engine_version)?;
     let content = Content::Empty { readers_count };
     let writers_count = request.writers_count;
     writers::check_count(*engine, writers_count.unwrap_or(1), request.readers_count)?;
     Ok(Creation {
         writers_count,
-        ..Creation::new(context, options, *engine, true, "an empty cluster".to_owned(), content)?
+        ..Creation::new(context, options, series, true, "an empty cluster".to_owned(), content)?
     })
 }
 
@@ -190,8 +194,13 @@ pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster)
         at: target.fork_point(),
         is_earlier_state: request.at.is_some(),
     };
-    let engine = Cluster::load(&original)?.engine;
-    let creation = Creation::new(context, &request.options, engine, request.with_jobs, origin, content)?;
+    // An earlier state may precede an upgrade of the major version.
+    let id = &timelines.containing(&target.fork_point())?.descriptor.engine;
+    let series = Series::of_id(id).context(error!(Unsupported, "this release does not support {id}"))?;
+    if series != Cluster::load(&original)?.series() {
+        installed::require(context.home, series)?;
+    }
+    let creation = Creation::new(context, &request.options, series, request.with_jobs, origin, content)?;
     Ok((creation, Source::Timelines(timelines.into())))
 }
 
@@ -204,6 +213,7 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
     let like = home.named(context.cluster.unwrap_or(FIRST_NAME))?;
     additional::check(home, &request.options.name, request.options.port)?;
     let state = BackupState::find(context, &like, &request.source, request.options.encryption.as_ref())?;
+    installed::require(home, state.series)?;
     if let Some(source) = state.master_key().filter(|_| request.options.encryption.is_none()) {
         let checked = keys::check(home, source)
             .context("use the backup's master key for the new cluster (--key chooses another)");
@@ -216,7 +226,7 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
     let creation = Creation::new(
         context,
         &request.options,
-        state.engine,
+        state.series,
         request.with_jobs,
         state.origin(),
         content,
@@ -228,7 +238,7 @@ impl Creation {
     fn new(
         context: &Context<'_>,
         options: &ClusterOptions,
-        engine: EngineName,
+        series: Series,
         with_jobs: bool,
         origin: String,
         content: Content,
@@ -236,7 +246,8 @@ impl Creation {
         Ok(Creation {
             name: options.name.clone(),
             id: new_id()?,
-            engine,
+            engine: series.engine(),
+            major: series.major(),
             port: options.port,
             with_jobs,
             origin,
@@ -260,6 +271,7 @@ impl Creation {
     }
 
     pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
+        as_owner(context.home, || installed::remember(context.home))?;
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 
@@ -310,6 +322,7 @@ impl Creation {
         let new = Box::new(NewCluster {
             id: self.id.clone(),
             engine: self.engine,
+            major: self.major,
             template,
             origin: self.origin.clone(),
             with_jobs: self.with_jobs,
@@ -445,6 +458,7 @@ impl Creation {
             started,
             id: self.id.clone(),
             engine: self.engine,
+            engine_version: Some(Series::new(self.engine, self.major).version()),
             origin: self.origin.clone(),
             unfetched_bytes: unfetched_bytes.filter(|bytes| 0 < *bytes),
         })

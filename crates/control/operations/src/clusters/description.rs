@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::engine_name::Series;
 use cluster_config::identity::Identity;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status;
@@ -37,6 +38,7 @@ impl Query for DescribeCluster {
         Ok(ClusterDescription {
             cluster: described(desired.head.name, desired.head.identity),
             engine: desired.head.engine,
+            engine_version: Some(Series::new(desired.head.engine, desired.head.major).version()),
             generation: desired.head.generation,
             is_stopped: desired.head.is_stopped,
             has_deletion_protection: desired.head.has_deletion_protection,
@@ -137,6 +139,7 @@ async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
     Ok(ListedCluster {
         name: layout.name().to_owned(),
         engine: cluster.engine,
+        engine_version: Some(cluster.series().version()),
         state: match state_of(&cluster, status.as_ref()) {
             ClusterState::Available | ClusterState::AutoPaused if lacks_quorum => ClusterState::Unavailable,
             state => state,

@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::engine_name::EngineFacts;
+use cluster_config::engine_name::{EngineFacts, Series};
 use cluster_config::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use cluster_config::probe::caller;
 use cluster_config::{engines, keys, setup};
 use compute::fork::Forking;
 use control_api::clusters::RestoreSource;
-use control_api::engine::EngineName;
 use control_api::fail;
 use control_api::hosts::StartHost;
 use units::{ByteCount, Epoch};
@@ -75,8 +74,8 @@ pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, request: &Star
 }
 
 impl Restoring {
-    pub(crate) fn engine(&self) -> EngineName {
-        self.state.engine
+    pub(crate) fn series(&self) -> Series {
+        self.state.series
     }
 
     /// What the new cluster's file says of it.
@@ -87,7 +86,7 @@ impl Restoring {
     /// Writes the settings files of that time.
     pub(crate) fn bring_settings(&self, context: &Context<'_>) -> Result<()> {
         let (home, files) = (context.home, Some(&self.state.files));
-        let warnings = engines::of(self.engine()).inherit_settings(home, home, self.with_jobs, files)?;
+        let warnings = engines::of(self.series().engine()).inherit_settings(home, home, self.with_jobs, files)?;
         warnings.into_iter().for_each(|warning| context.warn(warning));
         Ok(io::sync_tree(home.directory(), home.directory())?)
     }
@@ -108,7 +107,10 @@ impl Restoring {
         let progress = report_outages(context, || block_on(fill))?;
         let name = FIRST_NAME.to_owned();
         ask::<()>(home, AgentRequest::ClusterStart { name })?;
-        let (what, state) = (self.engine().facts().jobs, if self.with_jobs { "on" } else { "off" });
+        let (what, state) = (
+            self.series().engine().facts().jobs,
+            if self.with_jobs { "on" } else { "off" },
+        );
         let origin = self.state.origin();
         context.step(format!(
             "{FIRST_NAME} is restored as {origin}, with {what} {state}, and has no backup yet"

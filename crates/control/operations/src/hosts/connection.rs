@@ -52,8 +52,9 @@ impl Query for GetClientCommand {
             refuse_unknown_listener(&layout, cluster.port)?;
         }
         Ok(engines::of(cluster.engine).client(
+            &layout,
+            &cluster,
             remote.as_ref(),
-            cluster.port,
             &layout.administrator()?,
             &layout.password()?,
         ))

@@ -24,9 +24,9 @@ use cluster_config::engine_name::EngineFacts;
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
 use cluster_config::isolation::OBSTACLE_VARIABLE;
-use cluster_config::layout::{Cluster, Layout, POSTGRESQL_BIN};
+use cluster_config::layout::Cluster;
 use cluster_config::network::{Network, PENDING_FILE};
-use cluster_config::{desired, engines, setup};
+use cluster_config::{desired, engines, installed, setup};
 use control_api::Plan;
 use control_api::hosts::{
     AdditionalCluster, HostStart, PrepareAccount, RunningHost, Scope, ServiceAccount, Setting, StartHost,
@@ -57,7 +57,7 @@ impl Change for PrepareAccount {
         if !setup::region::is_interrupted(context.home)
             && let Some(join) = region::Join::of(context.home, &self.start, &network)?
         {
-            join.check(context.home, &network)?;
+            join.check(context, &network)?;
         }
         let access = self
             .start
@@ -78,7 +78,7 @@ impl Change for PrepareAccount {
 impl Change for StartHost {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let Checked {
-            engine,
+            series,
             network,
             is_starting,
         } = checks::run(self, context)?;
@@ -89,14 +89,14 @@ impl Change for StartHost {
             )));
         }
         if let Some(source) = &self.restore {
-            let engine = first_restore::find(context, source, self)?.engine();
-            let title = checks::engine(self, Some(engine))?.facts().title;
+            let stored = first_restore::find(context, source, self)?.series();
+            let series = checks::series(context, self, Some(stored))?;
             return Ok(Plan::new(format!(
-                "restore a {title} cluster into {directory}, and start it"
+                "restore a {series} cluster into {directory}, and start it"
             )));
         }
         if let Some(join) = region::Join::of(home, self, &network)? {
-            let port = join.check(home, &network)?;
+            let port = join.check(context, &network)?;
             backup_seed::find(context, self)?;
             master_key::first_version(context, self)?;
             return Ok(Plan::new(format!(
@@ -111,11 +111,10 @@ impl Change for StartHost {
                     join.address
                 )));
             }
-            let (port, _) = directory::check_new(home, self, engine, &network)?;
+            let (port, _) = directory::check_new(home, self, series, &network)?;
             master_key::first_version(context, self)?;
-            let title = engine.facts().title;
             return Ok(Plan::new(format!(
-                "create a {title} cluster in {directory}, and start it on port {port}"
+                "create a {series} cluster in {directory}, and start it on port {port}"
             )));
         }
         let plan = Plan::new(format!("start the cluster in {directory}"));
@@ -140,14 +139,15 @@ impl Change for StartHost {
             .as_ref()
             .map(|source| first_restore::find(context, source, &self))
             .transpose()?;
-        let engine = match &restoring {
-            Some(restoring) => checks::engine(&self, Some(restoring.engine()))?,
-            None => checked.engine,
+        let series = match &restoring {
+            Some(restoring) => checks::series(context, &self, Some(restoring.series()))?,
+            None => checked.series,
         };
+        let engine = series.engine();
         let environment = engines::of(engine).environment()?;
         let is_new = !home.cluster_file().exists();
         let mut cluster = match is_new {
-            true => directory::create(context, &self, engine, &checked.network, restoring.as_ref())?,
+            true => directory::create(context, &self, series, &checked.network, restoring.as_ref())?,
             false => directory::resume(context, &self, &checked.network)?,
         };
         if let Some(restoring) = &restoring {
@@ -253,7 +253,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
     {
         context.note("that start keeps its own options; `borealis config set` changes a setting afterwards");
     }
-    environment::keep(home, engines::of(checked.engine).environment()?)?;
+    environment::keep(home, engines::of(checked.series.engine()).environment()?)?;
     launch::retry_failed_writer(home)?;
     launch::wait_until_ready(context, || false)?;
     Ok(RunningHost {
@@ -287,12 +287,11 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
         // It has outlived its agent, and still has the old settings.
         processes::kill(control)?;
     }
-    if std::env::var_os(POSTGRESQL_BIN).is_some() {
-        setup::configure_instances(home, cluster, |instance| {
-            instance.postgresql_bin = Layout::postgresql_bin()
-        })?;
+    if pg_programs::named().contains_key(&cluster.major) && desired::settings::is_complete(home, cluster)? {
+        // Earlier releases recorded the variable there, where it would override the new value.
+        setup::configure_instances(home, cluster, |instance| instance.postgresql_bin.clear())?;
     }
-    Ok(())
+    installed::remember_at_start(home)
 }
 
 /// Waits for the readers and the additional clusters, after the writer of `main` answers.

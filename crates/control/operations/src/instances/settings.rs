@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe;
-use cluster_config::{isolation, maintenance};
+use cluster_config::{installed, isolation, maintenance};
+use compute_postgresql::config::Programs;
 use compute_postgresql::settings_check::{self, Depth, SettingsError};
 use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
@@ -87,7 +88,8 @@ fn failure(context: &Context<'_>, layout: &Layout, cluster: &Cluster, files: &Se
     } else {
         Depth::Libraries
     };
-    match settings_check::check(&Layout::postgresql_bin(), layout.directory(), files, &scratch, depth) {
+    let (major, bin) = (cluster.major, &installed::postgresql_bin(layout, cluster.major));
+    match settings_check::check(Programs { major, bin }, layout.directory(), files, &scratch, depth) {
         Err(SettingsError::Refused(why)) => return Ok(Some(why)),
         checked => drop(checked?),
     }

@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
+use cluster_config::engine_name::Series;
 use cluster_config::hosts::{self, ADMISSIONS, Host, Hosts};
 use cluster_config::layout::{FIRST_NAME, FORMAT_VERSION, Layout, StorageEntry};
 use cluster_config::setup::{certificates, ports};
 use cluster_config::software::Software;
 use cluster_config::{authority, desired, events, records};
 use control_api::clusters::Event;
-use control_api::engine::EngineName;
 use control_api::membership::HostRole;
 use control_api::storage::ZONES;
 use control_api::time::Time;
@@ -50,7 +50,7 @@ fn admit(home: &Layout, request: &[u8]) -> Result<JoinReply> {
         other_release()
     );
     clusters.retain(|(_, cluster)| cluster.exists());
-    let engines = Vec::from_iter(clusters.iter().map(|(_, cluster)| cluster.engine));
+    let engines = Vec::from_iter(clusters.iter().map(|(_, cluster)| cluster.series()));
     let fingerprint = authority::read(&store)?.0.signer.fingerprint()?;
     let name = register(&store, &own, &fingerprint, &request, &engines)?;
     let Some(keys) = &request.keys else {
@@ -90,7 +90,7 @@ fn register(
     own: &str,
     fingerprint: &str,
     request: &JoinRequest,
-    engines: &[EngineName],
+    engines: &[Series],
 ) -> Result<String> {
     let token_key = token::key_of(fingerprint, &request.secret);
     let attempt = serde_json::to_string(&request.attempt.as_deref().map(token::hash))?;
@@ -129,7 +129,7 @@ fn register(
     fail!(Busy, "too many hosts are joining at once"; "try again")
 }
 
-fn check(request: &JoinRequest, members: &BTreeMap<String, Host>, engines: &[EngineName]) -> Result<()> {
+fn check(request: &JoinRequest, members: &BTreeMap<String, Host>, engines: &[Series]) -> Result<()> {
     let host = &request.host;
     anyhow::ensure!(request.format_version == FORMAT_VERSION, other_release());
     require!(
@@ -159,7 +159,7 @@ fn check(request: &JoinRequest, members: &BTreeMap<String, Host>, engines: &[Eng
 pub(crate) fn mismatch<'a>(
     software: &Software,
     members: &'a BTreeMap<String, Host>,
-    engines: &[EngineName],
+    engines: &[Series],
 ) -> Option<(&'a str, String)> {
     let peers = members
         .iter()
@@ -235,7 +235,7 @@ mod tests {
     }
 
     fn outcome(store: &MemoryStore, request: &JoinRequest) -> String {
-        register(store, "host-1", "ca", request, &[EngineName::Postgresql]).unwrap_or_else(|error| error.to_string())
+        register(store, "host-1", "ca", request, &[Series::default()]).unwrap_or_else(|error| error.to_string())
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub(crate) fn issue(context: &Context<'_>, request: &InviteHost, grant: Option<R
 }
 
 fn become_first_host(home: &Layout, store: &dyn Store) -> Result<Hosts> {
-    let host = Host::local(&home.network()?, HostRole::ALL.into())?;
+    let host = Host::local(home, &home.network()?, HostRole::ALL.into())?;
     let earlier = records::get::<Host>(store, &record::key_of(FIRST_HOST))?;
     records::commit(
         store,

@@ -25,7 +25,7 @@ impl Query for ListHosts {
                 own: FIRST_HOST.to_owned(),
                 members: [(
                     FIRST_HOST.to_owned(),
-                    Host::local(&context.home.network()?, HostRole::ALL.into())?,
+                    Host::local(context.home, &context.home.network()?, HostRole::ALL.into())?,
                 )]
                 .into(),
             },

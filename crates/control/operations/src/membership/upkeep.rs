@@ -23,7 +23,7 @@ pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
         names,
         software,
         ..
-    } = Host::local(&home.network()?, stored.roles.clone())?;
+    } = Host::local(home, &home.network()?, stored.roles.clone())?;
     if (&address, &names, &software) == (&stored.address, &stored.names, &stored.software) {
         return Ok(());
     }

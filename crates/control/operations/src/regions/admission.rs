@@ -58,7 +58,9 @@ fn carry_out(home: &Layout, request: &JoinRequest) -> Result<Value> {
     let planned = (!admission.is_admitted()?).then(|| admission.plan()).transpose()?;
     admission.database.check(&admission.store, &new.abilities)?;
     if matches!(request, JoinRequest::CheckRegion(_)) {
-        return Ok(to_value(admission.database.cluster.engine)?);
+        return Ok(to_value(super::protocol::PrimaryEngine::from(
+            admission.database.cluster.series(),
+        ))?);
     }
     if let Some((others, peer)) = planned {
         admission.admit(&others, &peer)?;

@@ -65,6 +65,7 @@ impl Database {
             id: shared.id.clone(),
             name: shared.settings.name.clone(),
             engine: self.cluster.engine,
+            engine_version: Some(self.cluster.series().version()),
             primary: shared.primary().to_owned(),
         }
     }
@@ -75,7 +76,7 @@ impl Database {
         if let Some((_, reason)) = mismatch(
             &abilities.software,
             &hosts::read_members(store)?,
-            &[self.cluster.engine],
+            &[self.cluster.series()],
         ) {
             fail!(Unsupported, "this host differs from those of the region {}: {reason}", self.record.region;
                 "install the same versions");
@@ -93,6 +94,7 @@ impl Database {
         let writer: InstanceConfig = configuration::read(layout, &validation::writer(cluster)?.name)?;
         Ok(PrimarySettings {
             engine: cluster.engine,
+            major: cluster.major,
             files: engines::of(cluster.engine)
                 .settings_files(layout, Purpose::Backup)?
                 .into_backup(),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_config::engine_name::{EngineName, Major, Series, stored_major};
 use cluster_config::layout::Layout;
 use cluster_config::primary_settings::Credentials;
 use cluster_config::regions::Peer;
@@ -55,6 +56,34 @@ pub(crate) struct Abilities {
     pub format_version: u32,
     pub software: Software,
     pub has_master_key: bool,
+}
+
+/// The answer to [`JoinRequest::CheckRegion`].
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum PrimaryEngine {
+    /// PostgreSQL 15 or MariaDB, in the form that earlier releases know.
+    Name(EngineName),
+    /// A later version of PostgreSQL.
+    Postgresql(#[serde(with = "stored_major")] Major),
+}
+
+impl From<Series> for PrimaryEngine {
+    fn from(series: Series) -> PrimaryEngine {
+        match stored_major::is_implied(&series.major()) {
+            true => PrimaryEngine::Name(series.engine()),
+            false => PrimaryEngine::Postgresql(series.major()),
+        }
+    }
+}
+
+impl From<PrimaryEngine> for Series {
+    fn from(answer: PrimaryEngine) -> Series {
+        match answer {
+            PrimaryEngine::Name(engine) => Series::new(engine, stored_major::implied()),
+            PrimaryEngine::Postgresql(major) => Series::Postgresql(major),
+        }
+    }
 }
 
 /// A request of a peer. Each variant names its result.

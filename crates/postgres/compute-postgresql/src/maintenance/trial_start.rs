@@ -16,7 +16,7 @@ use server_user::impersonate;
 use crate::config::InstanceConfig;
 use crate::data_directory::default_settings;
 use crate::memory::MemorySettings;
-use crate::settings::{PRELOAD, preloaded, server};
+use crate::settings::{PRELOAD, dynamic_library_path, preloaded, server, version};
 use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::user_settings;
@@ -54,22 +54,15 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
         user_settings::read(&config.directory)?,
         config.instance_directory().join("trial"),
     );
-    let control = config.data_directory().join(CONTROL_FILE);
-    if !control.try_exists()? {
-        return settings_check::check(
-            &config.postgresql_bin,
-            &config.directory,
-            &files,
-            &scratch,
-            Depth::Libraries,
-        )
-        .map(drop);
-    }
+    let Some(control) = settings_check::control_file_in(&config.data_directory(), config.major) else {
+        return settings_check::check(config.programs(), &config.directory, &files, &scratch, Depth::Libraries)
+            .map(drop);
+    };
     remove(&scratch)?;
     impersonate(|| {
         FOLDERS.iter().try_for_each(|name| make(&scratch.join(name)))?;
         fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
-        fs::write(scratch.join("PG_VERSION"), "15\n")?;
+        fs::write(scratch.join("PG_VERSION"), format!("{}\n", config.major))?;
         Ok::<(), SettingsError>(())
     })?;
     user_settings::refer(
@@ -111,8 +104,12 @@ fn command(config: &InstanceConfig, files: &SettingsFiles, scratch: &Path) -> Co
         format!("{PRELOAD}={}", preloaded(libraries)),
         format!("hba_file={directory}/pg_hba.conf"),
         format!("ident_file={directory}/pg_ident.conf"),
-        format!("dynamic_library_path={directory}/lib:$libdir"),
+        format!(
+            "dynamic_library_path={}",
+            dynamic_library_path(&config.directory, config.major)
+        ),
     ]);
+    settings.extend(version::fixed_settings(config.major, false).map(|(name, value)| format!("{name}={value}")));
     for setting in FILE_SETTINGS.iter().filter_map(|name| files.find(name)) {
         if !setting.value.is_empty() {
             settings.push(format!(
@@ -126,7 +123,7 @@ fn command(config: &InstanceConfig, files: &SettingsFiles, scratch: &Path) -> Co
     if fs::read_to_string("/proc/meminfo").is_ok_and(|text| has_huge_pages(&text)) {
         settings.push("huge_pages=off".to_owned());
     }
-    let mut command = server(&config.postgresql_bin, &config.directory);
+    let mut command = server(config.programs(), &config.directory);
     command.arg("-D").arg(scratch).env("LC_ALL", "C").stdin(Stdio::null());
     command.args(settings.iter().flat_map(|setting| ["-c", setting]));
     command

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-use pg_settings::LIBRARY_PATH;
+use pg_settings::version::strip_library;
 use pgrx::pg_sys;
 
 use crate::{aws, query};
@@ -29,7 +29,7 @@ static PRELOAD: OnceLock<(OsString, io::Result<PathBuf>)> = OnceLock::new();
 /// The process must have only one thread.
 pub unsafe fn take_preload() -> bool {
     let value = env::var_os(VARIABLE).unwrap_or_default();
-    let Some(others) = value.as_bytes().strip_suffix(LIBRARY_PATH.as_bytes()) else {
+    let Some(others) = strip_library(value.as_bytes()) else {
         return false;
     };
     // SAFETY: no other thread reads the environment.

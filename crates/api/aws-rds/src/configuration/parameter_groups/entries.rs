@@ -125,6 +125,9 @@ fn update(call: &Call<'_>, level: &Level, change: impl Fn(&mut Group, &Definitio
             None,
             CheckParameters {
                 engine,
+                engine_version: Some(
+                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
+                ),
                 parameters: group.parameters(),
             },
         );
@@ -203,7 +206,15 @@ fn row(name: &str, definition: Option<&Definition>, entry: Option<&Entry>) -> Va
 /// The engine's parameters by Aurora's names.
 fn definitions(host: &Host, engine: EngineName) -> Result<Definitions> {
     let named = host
-        .run(None, ListEngineParameters { engine })?
+        .run(
+            None,
+            ListEngineParameters {
+                engine,
+                engine_version: Some(
+                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
+                ),
+            },
+        )?
         .into_iter()
         .map(|mut one| {
             one.refusal.take_if(|_| source_of(engine, &one.name).is_some());

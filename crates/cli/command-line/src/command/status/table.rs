@@ -47,12 +47,13 @@ pub(super) fn of(status: &Status) -> String {
 
 fn of_cluster(status: &Status, volume: &Volume) -> String {
     let mut out = format!(
-        "volume {}  epoch {}  durable {}  {} MiB  {}\n",
+        "volume {}  epoch {}  durable {}  {} MiB  {} {}\n",
         word(&volume.id),
         word(&volume.epoch),
         word(&volume.durable_lsn),
         word(&volume.size_bytes.map(|bytes| bytes >> 20)),
         volume.engine.title(),
+        word(&volume.engine_version),
     );
     out += &match status.is_down() {
         true => "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned(),

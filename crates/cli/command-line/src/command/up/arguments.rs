@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use control_api::engine::EngineName;
+use control_api::engine::{EngineName, EngineVersion};
 use control_api::hosts::{CreationOptions, PortRange, Setting, StartHost};
 use control_api::storage::ZONES;
 
@@ -22,6 +22,7 @@ consistent nevertheless: if they come from an atomic file system snapshot, or we
 Examples:
   borealis up                                        in the default directory, on port 5433
   borealis up --dir ~/test --port 5611               in another directory
+  borealis up --engine-version 17                    with PostgreSQL 17
   borealis up --engine mariadb                       with MariaDB, on port 3307
   borealis up --ports 20000-20099                    with all ports but the cluster endpoint's in this range
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a PostgreSQL setting, which is stored
@@ -117,6 +118,9 @@ struct CreationArguments {
     /// The database engine: postgresql or mariadb [default: postgresql]
     #[arg(long, value_name = "ENGINE")]
     engine: Option<EngineName>,
+    /// The engine's version, such as 17; 17.10 requires that release or a later 17 [default: the newest installed]
+    #[arg(long, value_name = "VERSION")]
+    engine_version: Option<EngineVersion>,
     /// An additional argument for initdb. The option may be repeated.
     #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     initdb_arg: Vec<String>,
@@ -174,6 +178,7 @@ impl UpArguments {
         let creation = self.creation;
         Ok(StartHost {
             engine: creation.engine,
+            engine_version: creation.engine_version,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,

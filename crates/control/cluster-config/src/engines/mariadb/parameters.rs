@@ -12,7 +12,7 @@ use compute::memory::Room;
 use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::SERVER;
-use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
+use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, refusal, size};
 use compute_mariadb::time_zones::Zone;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::managed_settings::lines;
@@ -53,7 +53,7 @@ const ARGUMENTS: [&str; 8] = [
     "--innodb-buffer-pool-size=16M",
 ];
 
-pub(super) struct Rules;
+pub(in crate::engines) struct Rules;
 
 /// Reads an instance's class and parameters whenever its server needs them.
 pub(super) fn source(config: &InstanceConfig) -> InstanceSource {
@@ -79,10 +79,6 @@ pub(super) fn memory(config: &InstanceConfig) -> MemorySource {
 }
 
 impl ParameterRules for Rules {
-    fn file(&self) -> &'static str {
-        MANAGED_FILE
-    }
-
     fn has_audit_extension(&self) -> bool {
         audit::is_installed()
     }

@@ -1,6 +1,7 @@
 //! SQL auditing with pgaudit.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Result;
 use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
@@ -13,8 +14,7 @@ use crate::layout::Layout;
 pub(super) const LIBRARY: &str = "pgaudit";
 pub(super) const PRELOAD: &str = "shared_preload_libraries";
 
-pub(super) fn is_installed() -> bool {
-    let programs = Layout::postgresql_bin();
+pub(super) fn is_installed(programs: &Path) -> bool {
     ["../lib", "../lib/postgresql"]
         .iter()
         .any(|folder| programs.join(folder).join("pgaudit.so").exists())
@@ -25,7 +25,6 @@ pub(super) fn parameters(layout: &Layout, classes: &BTreeSet<SqlClass>) -> Resul
     let files = SettingsFiles::read(layout.directory());
     let mut parameters = Parameters::from([("pgaudit.log".to_owned(), "none".to_owned())]);
     if !classes.is_empty() {
-        require!(is_installed(), Unsupported, "pgaudit is not installed"; "run `apt-get install postgresql-15-pgaudit` on every host");
         parameters.insert(
             "pgaudit.log".to_owned(),
             Vec::from_iter(classes.iter().map(word)).join(","),

@@ -3,21 +3,23 @@
 use std::collections::BTreeSet;
 use std::ffi::CStr;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::{async_commit, batching, parallel_query, refusal};
-use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
+use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
 use super::audit::{self, PRELOAD};
+use crate::engine_name::Major;
 use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
 use crate::files::make_folder;
+use crate::installed;
 use crate::layout::{Layout, write_atomically};
 
 /// These modules come with PostgreSQL, and define their parameters only when they are loaded.
@@ -42,26 +44,46 @@ const DEFINITIONS: &str = "SELECT lo_from_bytea(1, convert_to(json_agg(json_buil
     'allowed_values', coalesce(min_val || '-' || max_val, array_to_string(enumvals, ',')),
     'is_static', context IN ('postmaster', 'internal'),
     'refusal', CASE context WHEN 'internal' THEN 'it is read-only' END))::text, 'UTF8'))
-    FROM pg_settings WHERE name NOT LIKE 'transaction%';
+    FROM pg_settings WHERE name NOT IN ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable');
     SELECT lo_export(1, 'definitions.json')";
 
-pub(super) struct Rules;
+pub(in crate::engines) struct Rules {
+    major: Major,
+    bin: PathBuf,
+}
 
-impl ParameterRules for Rules {
-    fn file(&self) -> &'static str {
-        MANAGED_SETTINGS
+impl Rules {
+    pub(in crate::engines) fn new(layout: &Layout, major: Major) -> Rules {
+        let bin = installed::postgresql_bin(layout, major);
+        Rules { major, bin }
     }
 
+    fn program(&self, name: &str) -> Command {
+        Command::new(self.bin.join(name))
+    }
+
+    /// The libraries whose parameters are described and validated.
+    fn modules(&self) -> Vec<&'static str> {
+        MODULES
+            .into_iter()
+            .chain(self.has_audit_extension().then_some(audit::LIBRARY))
+            .collect()
+    }
+}
+
+impl ParameterRules for Rules {
     fn has_audit_extension(&self) -> bool {
-        audit::is_installed()
+        audit::is_installed(&self.bin)
     }
 
     fn audit_parameters(&self, layout: &Layout, classes: &BTreeSet<SqlClass>) -> Result<Parameters> {
+        require!(classes.is_empty() || self.has_audit_extension(), Unsupported, "pgaudit is not installed";
+            "install it for {} on every host; Debian's package is postgresql-{}-pgaudit", self.bin.display(), self.major);
         audit::parameters(layout, classes)
     }
 
     fn definitions(&self, scratch: &Path, cache: &Path) -> Result<Vec<Definition>> {
-        let preload = format!("--{PRELOAD}={}", modules().join(","));
+        let preload = format!("--{PRELOAD}={}", self.modules().join(","));
         for (name, arguments) in [
             (
                 "initdb",
@@ -73,7 +95,11 @@ impl ParameterRules for Rules {
             ),
         ] {
             // With a time zone, initdb does not search for the host's.
-            let (output, log) = run_trial(program(name).args(arguments).env("TZ", "UTC"), scratch, DEFINITIONS)?;
+            let (output, log) = run_trial(
+                self.program(name).args(arguments).env("TZ", "UTC"),
+                scratch,
+                DEFINITIONS,
+            )?;
             ensure!(output.is_some(), "{name} has failed: {log}");
         }
         let data = scratch.join("data");
@@ -137,7 +163,7 @@ impl ParameterRules for Rules {
         of_stock.retain(|name, _| !is_switch(name));
         fs::write(scratch.join(SETTINGS), lines(&of_stock))?;
         fs::write(scratch.join(AUTO_SETTINGS), "")?;
-        let mut libraries = modules();
+        let mut libraries = self.modules();
         libraries.extend(
             parameters
                 .get(PRELOAD)
@@ -145,7 +171,7 @@ impl ParameterRules for Rules {
                 .filter(|names| !names.is_empty()),
         );
         let trial = |mode: [&str; 2]| {
-            let mut command = program("postgres");
+            let mut command = self.program("postgres");
             command
                 .args(mode)
                 .args(["-D.", &format!("--{PRELOAD}={}", libraries.join(","))]);
@@ -208,14 +234,6 @@ fn async_commit_window() -> Definition {
     }
 }
 
-/// The libraries whose parameters are described and validated.
-fn modules() -> Vec<&'static str> {
-    MODULES
-        .into_iter()
-        .chain(audit::is_installed().then_some(audit::LIBRARY))
-        .collect()
-}
-
 /// The chosen lines of a log, without their severity.
 fn messages(log: &str, is_chosen: impl Fn(&&str) -> bool) -> Vec<String> {
     let lines = log.split('\n').filter(is_chosen);
@@ -224,12 +242,8 @@ fn messages(log: &str, is_chosen: impl Fn(&&str) -> bool) -> Vec<String> {
         .collect()
 }
 
-fn program(name: &str) -> Command {
-    Command::new(Layout::postgresql_bin().join(name))
-}
-
 fn is_of_host(Definition { name, data_type, .. }: &Definition) -> bool {
-    let is_path = ["file", "dir", "directory", "command", "provider"]
+    let is_path = ["file", "dir", "directory", "command", "provider", "control_path"]
         .iter()
         .any(|end| name.ends_with(end));
     let prefixes = ["huge_page", "primary_", "recovery_target", "unix_socket_"];

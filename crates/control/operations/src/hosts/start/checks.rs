@@ -3,8 +3,9 @@
 use std::io::ErrorKind;
 
 use anyhow::Result;
-use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::engine_name::{EngineFacts, EngineName, Feature, Series};
 use cluster_config::hosts::Hosts;
+use cluster_config::installed::{self, Installed};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::Network;
 use cluster_config::setup::region;
@@ -22,8 +23,8 @@ use crate::membership::token::{self, Token};
 
 /// What follows from a start that is accepted.
 pub(super) struct Checked {
-    /// The first cluster's engine. For a restore it is provisional, because the backup decides.
-    pub(super) engine: EngineName,
+    /// The first cluster's engine and version. For a restore it is provisional, because the backup decides.
+    pub(super) series: Series,
     /// The remote access settings to start with.
     pub(super) network: Network,
     /// An earlier start is in progress, and this one only waits for it.
@@ -50,7 +51,8 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     // The member that admits a new host compares the versions of its engines.
     let runs_instances = hosts.map_or(!is_join, |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
-    let engine = engine(request, cluster.as_ref().map(|cluster| cluster.engine))?;
+    let existing = cluster.as_ref().map(Cluster::series);
+    let engine = engine(request, existing)?;
     require!(
         !is_join || request.writers.is_none(),
         Unsupported,
@@ -68,8 +70,12 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     if first_restore::make_way(home, is_restore)? && !context.is_dry_run {
         stop::stop_all(home)?;
     }
-    if !is_restore && !is_main_removed && runs_instances {
-        engines::of(engine).check_programs()?;
+    let series = match !is_restore && !is_main_removed && runs_instances {
+        true => series(context, request, existing)?,
+        false => existing.unwrap_or(Series::new(engine, Series::default().major())),
+    };
+    if existing.is_some() && runs_instances {
+        installation::require_libraries(home, context.libraries)?;
     }
     let agent = processes::find(home, "agent").filter(|_| !(is_restore && context.is_dry_run));
     if let Some(agent) = agent {
@@ -82,14 +88,23 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
         .map_err(|invalid| error!(InvalidArgument, "{invalid}"; "correct or unset the variable"))?;
     installation::require_executable_mount(home, context.libraries)?;
     Ok(Checked {
-        engine,
+        series,
         network,
         is_starting: agent.is_some(),
     })
 }
 
+/// The first cluster's engine and version, which are the `existing` ones if those are known. Fails unless this host can run them.
+pub(super) fn series(context: &Context<'_>, request: &StartHost, existing: Option<Series>) -> Result<Series> {
+    let (engine, wanted) = (
+        engine(request, existing)?,
+        request.engine_version.or(existing.map(Series::version)),
+    );
+    Installed::for_start(context.home, context.libraries)?.choose(engine, wanted)
+}
+
 /// The first cluster's engine, which is the `existing` one if that is known. Refuses options that it cannot have.
-pub(super) fn engine(request: &StartHost, existing: Option<EngineName>) -> Result<EngineName> {
+fn engine(request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
     require!(
         request.readers <= Some(READERS_MAX),
         LimitExceeded,
@@ -100,12 +115,16 @@ pub(super) fn engine(request: &StartHost, existing: Option<EngineName>) -> Resul
         InvalidArgument,
         "--ports: a range of at least {PORTS_COUNT_MIN} ports"
     );
-    let engine = existing.or(request.engine).unwrap_or_default();
+    let engine = existing.map(Series::engine).or(request.engine).unwrap_or_default();
     if let Some(wanted) = request.engine.filter(|wanted| *wanted != engine) {
         fail!(InvalidArgument, "the cluster runs {}, not {}", engine.facts().title, wanted.facts().title;
             "leave out --engine; `borealis cluster create NAME --engine ENGINE` adds a cluster with another engine");
     }
-    if let Some((count, engine)) = request.writers.zip(existing) {
+    if let Some((series, wanted)) = existing.zip(request.engine_version) {
+        require!(installed::series_of(engine, wanted)? == series, InvalidArgument, "the cluster runs {series}, not {wanted}";
+            "leave out --engine-version; `borealis upgrade --engine-version` upgrades a cluster that runs");
+    }
+    if let Some(count) = request.writers.filter(|_| existing.is_some()) {
         cluster_config::setup::writers::check_count(engine, count, request.readers)?;
     }
     if !request.creation.initdb_arguments.is_empty() {

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
 use cluster_config::daemon;
-use cluster_config::engine_name::{EngineFacts, EngineName};
+use cluster_config::engine_name::{EngineFacts, Series};
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, Ports};
@@ -31,12 +31,12 @@ const STRIPES_PER_GROUP_MIN: u64 = 4;
 pub(super) fn check_new(
     home: &Layout,
     request: &StartHost,
-    engine: EngineName,
+    series: Series,
     network: &Network,
 ) -> Result<(u16, NewVolume)> {
-    let port = request.port.unwrap_or(engine.facts().usual_port);
+    let port = request.port.unwrap_or(series.engine().facts().usual_port);
     check_port(network, port)?;
-    let volume = new_volume(&request.creation, engine)?;
+    let volume = new_volume(&request.creation, series)?;
     if home.directory().exists() {
         setup::refuse_others(home.directory())?;
     }
@@ -47,12 +47,12 @@ pub(super) fn check_new(
 pub(super) fn create(
     context: &Context<'_>,
     request: &StartHost,
-    engine: EngineName,
+    series: Series,
     network: &Network,
     restoring: Option<&Restoring>,
 ) -> Result<Cluster> {
     let home = context.home;
-    let (port, mut volume) = check_new(home, request, engine, network)?;
+    let (port, mut volume) = check_new(home, request, series, network)?;
     volume.keys = super::master_key::first_version(context, request)?;
     context.step(format!("creating a cluster in {}", home.directory().display()));
     let (ports, initdb_arguments) = (request.ports.map(stored_ports), &request.creation.initdb_arguments);
@@ -171,10 +171,10 @@ fn note_creation_options(context: &Context<'_>, options: &CreationOptions) {
     }
 }
 
-fn new_volume(options: &CreationOptions, engine: EngineName) -> Result<NewVolume> {
+fn new_volume(options: &CreationOptions, series: Series) -> Result<NewVolume> {
     let stripe = options.stripe_bytes.unwrap_or(DEFAULT_STRIPE_BYTES);
     let group = options.group_bytes.unwrap_or(DEFAULT_GROUP_BYTES);
-    let page = engine.facts().id.page_bytes() as u64;
+    let page = series.id().page_bytes() as u64;
     require!(
         (STRIPE_BYTES_MIN..=STRIPE_BYTES_MAX).contains(&stripe) && stripe.is_multiple_of(page),
         InvalidArgument,
@@ -187,7 +187,7 @@ fn new_volume(options: &CreationOptions, engine: EngineName) -> Result<NewVolume
         "--group-size: a multiple of --stripe-size, at least {STRIPES_PER_GROUP_MIN} times as large"
     );
     Ok(NewVolume {
-        engine,
+        series,
         group_bytes: options.group_bytes,
         stripe_bytes: options.stripe_bytes,
         keys: None,

@@ -10,8 +10,9 @@ use anyhow::{Context, Result};
 use control_api::require;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
-use cluster_config::engine_name::EngineName;
-use cluster_config::engines::{self, Libraries};
+use cluster_config::engine_name::Series;
+use cluster_config::files::{make_folder, remove_file};
+use cluster_config::installed::{Installed, Libraries, library_path};
 use cluster_config::layout::{Layout, write_atomically};
 use cluster_config::programs::Programs;
 
@@ -25,15 +26,13 @@ pub(super) fn program(layout: &Layout) -> PathBuf {
     layout.directory().join(PROGRAM)
 }
 
-fn library_files(libraries: Libraries) -> impl Iterator<Item = (&'static str, &'static [u8])> {
-    EngineName::ALL
-        .iter()
-        .map(move |name| engines::of(*name).library(libraries))
-}
-
 /// Refuses a directory from which the program and the libraries could not run. The directory need not exist yet.
 pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) -> Result<()> {
-    for name in library_files(libraries).map(|(name, _)| name).chain([PROGRAM]) {
+    for name in libraries
+        .built()
+        .map(|(series, _)| library_path(series))
+        .chain([PROGRAM.to_owned()])
+    {
         let path = layout.directory().join(name);
         let mount = path.ancestors().find_map(|ancestor| statvfs(ancestor).ok());
         require!(mount.is_none_or(|mount| !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)), PermissionDenied,
@@ -44,15 +43,34 @@ pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) ->
     Ok(())
 }
 
+/// Refuses a program that would remove the library of one of the directory's clusters.
+pub(crate) fn require_libraries(home: &Layout, libraries: Libraries) -> Result<()> {
+    let installed = Installed::for_start(home, libraries)?;
+    for (layout, cluster) in home.clusters()? {
+        if cluster.exists() && home.directory().join(library_path(cluster.series())).exists() {
+            installed
+                .require_library(cluster.series())
+                .with_context(|| format!("the cluster {}", layout.name()))?;
+        }
+    }
+    Ok(())
+}
+
 /// Puts the libraries into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Additional clusters may
 /// have any engine.
 pub(crate) fn install_libraries(layout: &Layout, libraries: Libraries) -> Result<()> {
-    for (path, library) in library_files(libraries) {
-        let path = layout.directory().join(path);
+    for series in Series::all() {
+        let path = layout.directory().join(library_path(series));
+        let Some((_, library)) = libraries.built().find(|(built, _)| *built == series) else {
+            // The library of another build does not fit these daemons.
+            remove_file(&path)?;
+            continue;
+        };
         if !File::open(&path)
             .and_then(|file| is_same(file, library))
             .unwrap_or(false)
         {
+            path.parent().map_or(Ok(()), make_folder)?;
             write_atomically(&path, library)?;
         }
     }

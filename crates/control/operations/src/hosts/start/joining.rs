@@ -52,7 +52,7 @@ pub(super) fn check_new(home: &Layout, options: &JoinOptions, network: &Network)
         setup::refuse_others(home.directory())?;
     }
     let attempt = joining::earlier_attempt(home)?;
-    let JoinReply::Acceptable { mut endpoint_ports } = ask(options, network, attempt, None)? else {
+    let JoinReply::Acceptable { mut endpoint_ports } = ask(home, options, network, attempt, None)? else {
         bail!("the member has answered another request");
     };
     if options.roles == [HostRole::Storage].into() {
@@ -86,7 +86,7 @@ pub(super) fn create(
     }
     let _lock = lock(directory)?;
     let (attempt, keys) = (joining::begin(home)?, Keys::generate()?);
-    let JoinReply::Admitted(admitted) = ask(options, network, Some(attempt), Some(keys.public()))? else {
+    let JoinReply::Admitted(admitted) = ask(home, options, network, Some(attempt), Some(keys.public()))? else {
         bail!("the member has answered another request");
     };
     context.step(format!("joining as {} in {}", admitted.hosts.own, directory.display()));
@@ -151,6 +151,7 @@ fn note_shared_file_systems(context: &Context<'_>, options: &JoinOptions) -> Res
 }
 
 fn ask(
+    home: &Layout,
     options: &JoinOptions,
     network: &Network,
     attempt: Option<String>,
@@ -164,7 +165,7 @@ fn ask(
         attempt,
         format_version: FORMAT_VERSION,
         supports_encryption: true,
-        host: Host::local(network, options.roles.clone())?,
+        host: Host::local(home, network, options.roles.clone())?,
         disks: options.disks.iter().map(|disk| disk.display().to_string()).collect(),
         keys,
     };

@@ -5,7 +5,7 @@
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::crash_points::crash_point;
-use cluster_config::engine_name::{EngineFacts, EngineName};
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::hosts::{FIRST_HOST, Host};
 use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
 use cluster_config::network::Network;
@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use super::{backup_seed, checks, directory, joining, master_key};
 use crate::context::Context;
 use crate::membership::token::{self, INVITE_REGION_AGAIN, Token};
-use crate::regions::protocol::{Abilities, JoinRequest, NewRegion};
+use crate::regions::protocol::{Abilities, JoinRequest, NewRegion, PrimaryEngine};
 
 /// The join of a directory that has no cluster yet.
 pub(super) struct Join<'a> {
@@ -46,7 +46,7 @@ impl<'a> Join<'a> {
         if home.directory().exists() {
             setup::refuse_others(home.directory())?;
         }
-        let host = Host::local(network, HostRole::ALL.into())?;
+        let host = Host::local(home, network, HostRole::ALL.into())?;
         Ok(Some(Join {
             request,
             address,
@@ -56,12 +56,12 @@ impl<'a> Join<'a> {
     }
 
     /// Asks the primary whether it would admit this region, and checks the options against its engine. Returns the cluster's port.
-    pub(super) fn check(&self, home: &Layout, network: &Network) -> Result<u16> {
-        let engine: EngineName = self.ask(JoinRequest::CheckRegion, &Attempt::resume_or_generate(home)?)?;
-        checks::engine(self.request, Some(engine))?;
-        engines::of(engine).check_programs()?;
-        engines::of(engine).environment()?;
-        let (port, _) = directory::check_new(home, self.request, engine, network)?;
+    pub(super) fn check(&self, context: &Context<'_>, network: &Network) -> Result<u16> {
+        let home = context.home;
+        let primary: PrimaryEngine = self.ask(JoinRequest::CheckRegion, &Attempt::resume_or_generate(home)?)?;
+        let series = checks::series(context, self.request, Some(primary.into()))?;
+        engines::of(series.engine()).environment()?;
+        let (port, _) = directory::check_new(home, self.request, series, network)?;
         require!(
             port != self.host.port,
             InvalidArgument,
@@ -77,7 +77,10 @@ impl<'a> Join<'a> {
     /// Becomes a member, and creates the directory. The `network` gets the primary's access rules unless the request has its own.
     pub(super) fn create(self, context: &Context<'_>, network: &mut Network) -> Result<Cluster> {
         let (home, request) = (context.home, self.request);
-        let (port, keys) = (self.check(home, network)?, master_key::first_version(context, request)?);
+        let (port, keys) = (
+            self.check(context, network)?,
+            master_key::first_version(context, request)?,
+        );
         let awaits_backup = backup_seed::find(context, request)?.is_some();
         let _lock = joining::lock(home.directory())?;
         let attempt = Attempt::resume_or_generate(home)?;

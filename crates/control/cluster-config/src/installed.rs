@@ -1,0 +1,131 @@
+//! The engine versions that a host can run: their programs are installed, and Borealis was built with their libraries.
+
+mod builds;
+mod folders;
+
+use anyhow::{Context, Result};
+use control_api::engine::{EngineName, EngineVersion};
+use control_api::{Error, ErrorCode, error, fail, require};
+
+use crate::engine_name::{Major, Series};
+use crate::layout::Layout;
+pub use folders::{postgresql_bin, postgresql_folders, remember, remember_at_start};
+
+/// The libraries that the servers preload. They travel inside the program, so that neither meets another version of the other.
+#[derive(Clone, Copy, Default)]
+pub struct Libraries {
+    /// The shared libraries for PostgreSQL, in the order of [`Major::ALL`]. One that was not built is empty.
+    pub postgresql: [&'static [u8]; Major::ALL.len()],
+    /// The shared library for MariaDB.
+    pub mariadb: &'static [u8],
+}
+
+impl Libraries {
+    /// The libraries that were built.
+    pub fn built(self) -> impl Iterator<Item = (Series, &'static [u8])> {
+        let libraries = self.postgresql.into_iter().chain([self.mariadb]);
+        Series::all().zip(libraries).filter(|(_, bytes)| !bytes.is_empty())
+    }
+}
+
+/// The path of a library in a host's directory.
+pub fn library_path(series: Series) -> String {
+    match series {
+        Series::Postgresql(major) => compute_postgresql::settings::library_path(major),
+        Series::Mariadb => compute_mariadb::config::LIBRARY.to_owned(),
+    }
+}
+
+/// Fails with the reason unless a directory that has been started can run this series.
+pub fn require(home: &Layout, series: Series) -> Result<()> {
+    Installed::in_directory(home)?.require(series)
+}
+
+/// See [`Installed::choose`], for a directory that has been started.
+pub fn choose(home: &Layout, engine: EngineName, wanted: Option<EngineVersion>) -> Result<Series> {
+    Installed::in_directory(home)?.choose(engine, wanted)
+}
+
+/// The series of a version, whether or not it is installed.
+pub fn series_of(engine: EngineName, version: EngineVersion) -> Result<Series> {
+    Series::of_version(engine, version).with_context(|| {
+        let known = Series::all().filter(|series| series.engine() == engine);
+        let known = Vec::from_iter(known.map(|series| series.version().to_string())).join(", ");
+        error!(Unsupported, "Borealis does not support {} {version}", engine.title(); "the supported versions are {known}")
+    })
+}
+
+/// The programs and libraries that are available to a directory.
+pub struct Installed {
+    folders: pg_programs::Folders,
+    built: Vec<Series>,
+}
+
+impl Installed {
+    /// What the directory has once this program has started it.
+    pub fn for_start(home: &Layout, libraries: Libraries) -> Result<Installed> {
+        Ok(Installed {
+            folders: folders::at_start(home)?,
+            built: libraries.built().map(|(series, _)| series).collect(),
+        })
+    }
+
+    /// What it has now. Its daemons may be of another build than this program.
+    pub fn in_directory(layout: &Layout) -> Result<Installed> {
+        let home = layout.home();
+        let is_built = |series: &Series| home.directory().join(library_path(*series)).exists();
+        Ok(Installed {
+            folders: postgresql_folders(&home)?,
+            built: Series::all().filter(is_built).collect(),
+        })
+    }
+
+    /// The series of the `wanted` version, or else the newest usable one. Fails with the reason if it cannot run.
+    pub fn choose(&self, engine: EngineName, wanted: Option<EngineVersion>) -> Result<Series> {
+        let series = match (wanted, engine) {
+            (Some(version), _) => series_of(engine, version)?,
+            (None, EngineName::Mariadb) => Series::Mariadb,
+            (None, EngineName::Postgresql) => return self.newest_postgresql(),
+        };
+        match series {
+            Series::Postgresql(major) => self.require_postgresql(major, wanted.and_then(|version| version.minor))?,
+            Series::Mariadb => compute_mariadb::programs::check()
+                .map_err(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text))?,
+        }
+        Ok(series)
+    }
+
+    /// Fails with the reason unless this series can run.
+    pub fn require(&self, series: Series) -> Result<()> {
+        self.choose(series.engine(), Some(series.version())).map(drop)
+    }
+
+    /// Fails unless Borealis was built with the library for this series.
+    pub fn require_library(&self, series: Series) -> Result<()> {
+        require!(self.built.contains(&series), Unsupported, "this build of Borealis has no library for {series}";
+            "build it again with BOREALIS_POSTGRESQL_MAJORS=all; `borealis upgrade` installs a new build in a running directory");
+        Ok(())
+    }
+
+    fn newest_postgresql(&self) -> Result<Series> {
+        let mut first_refusal = None;
+        for major in pg_programs::defaults(&self.folders) {
+            match self.require_postgresql(major, None) {
+                Ok(()) => return Ok(Series::Postgresql(major)),
+                Err(error) => first_refusal = first_refusal.or(Some(error)),
+            }
+        }
+        builds::check_listed()?;
+        let missing = || error!(InvalidConfiguration, "no supported version of PostgreSQL is installed"; "{}", builds::remedy(None));
+        Err(first_refusal.unwrap_or_else(|| missing().into()))
+    }
+
+    fn require_postgresql(&self, major: Major, minor_min: Option<u32>) -> Result<()> {
+        builds::check_listed()?;
+        let Some(folder) = self.folders.get(&major) else {
+            fail!(InvalidConfiguration, "PostgreSQL {major} is not installed"; "{}", builds::remedy(Some(major)));
+        };
+        builds::check(folder, major, minor_min)?;
+        self.require_library(Series::Postgresql(major))
+    }
+}
