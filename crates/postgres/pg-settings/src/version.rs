@@ -42,6 +42,15 @@ pub fn fixed_settings(major: Major, is_standby: bool) -> impl Iterator<Item = (&
     known.map(|(_, setting, value)| (setting.name, *value)).chain(trigger)
 }
 
+/// The settings of the instance's own sessions that not every version has. They override the defaults of roles and databases.
+pub fn session_settings(major: Major) -> &'static [(&'static str, &'static str)] {
+    match major {
+        Major::V15 => &[("force_parallel_mode", "off")],
+        Major::V16 => &[("debug_parallel_query", "off")],
+        Major::V17 | Major::V18 => &[("debug_parallel_query", "off"), ("transaction_timeout", "0")],
+    }
+}
+
 /// The arguments of `initdb` that not every version has. The volume has checksums of its own, and PostgreSQL's would log hint bits.
 pub fn initdb_arguments(major: Major) -> &'static [&'static str] {
     if Major::V18 <= major {

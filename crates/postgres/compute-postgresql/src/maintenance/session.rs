@@ -6,13 +6,14 @@
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 
+use pg_settings::version::session_settings;
 use replication_protocol::request;
 
 use crate::config::InstanceConfig;
 use crate::replication::{LET_IN, USER_BYTES};
 
 /// These take precedence over the defaults of roles and databases.
-const SETTINGS: [(&str, &str); 18] = [
+const SETTINGS: [(&str, &str); 17] = [
     ("application_name", "borealis maintenance"),
     ("role", "none"),
     ("search_path", "pg_catalog"),
@@ -22,7 +23,6 @@ const SETTINGS: [(&str, &str); 18] = [
     ("default_transaction_read_only", "off"),
     ("default_transaction_isolation", "read committed"),
     ("synchronous_commit", "on"),
-    ("force_parallel_mode", "off"),
     ("exit_on_error", "off"),
     ("statement_timeout", "0"),
     ("idle_session_timeout", "0"),
@@ -55,7 +55,7 @@ impl Session {
         let mut stream = UnixStream::connect(config.postgresql_socket(config.port))
             .map_err(|error| io::Error::new(error.kind(), format!("connect to PostgreSQL: {error}")))?;
         server_user::verify_peer(&stream)?;
-        let parameters = [&[LET_IN], parameters, &SETTINGS].concat();
+        let parameters = [&[LET_IN], parameters, &SETTINGS, session_settings(config.major)].concat();
         stream.write_all(&request::startup(&format!("{user:_<USER_BYTES$}"), &parameters))?;
         let mut session = Session {
             stream: BufReader::new(stream),

@@ -130,6 +130,19 @@ pub fn replace_import(name: &str, stock: *const (), ours: *const ()) {
 
 /// The one place in the main program's data where these words stand.
 fn find_words(what: &str, words: &[usize]) -> *mut usize {
+    let found = search(words);
+    if found.count != 1 {
+        errors::die(format!("found {} {what} instead of one", found.count), REFUSED);
+    }
+    found.place
+}
+
+/// Whether the server imports the function at this address.
+pub fn has_import(stock: *const ()) -> bool {
+    search(&[stock as usize]).count != 0
+}
+
+fn search(words: &[usize]) -> Found<'_> {
     let mut found = Found {
         words,
         place: ptr::null_mut(),
@@ -137,10 +150,7 @@ fn find_words(what: &str, words: &[usize]) -> *mut usize {
     };
     // SAFETY: `look_into` has the type asked for and gets a pointer to `found`, which outlives the call.
     unsafe { libc::dl_iterate_phdr(Some(look_into), (&raw mut found).cast()) };
-    if found.count != 1 {
-        errors::die(format!("found {} {what} instead of one", found.count), REFUSED);
-    }
-    found.place
+    found
 }
 
 struct Found<'a> {
