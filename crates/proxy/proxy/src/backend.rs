@@ -1,9 +1,11 @@
 //! A connection to the writer's PostgreSQL, up to the moment at which it and the client go on by themselves.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use metadata_store::message::Instance;
+use supervision::Listener;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::Ends;
@@ -29,6 +31,7 @@ pub(crate) struct Backend {
     pub(crate) sent: usize,
     /// Bytes of its answers that the client has.
     pub(crate) answered: usize,
+    server: SocketAddr,
     _awake: AwakeLock,
 }
 
@@ -50,9 +53,10 @@ impl Backend {
     ) -> io::Result<Backend> {
         let awake = postmasters.keep_awake(instance)?;
         let stream = postmasters.connect(instance, origin.is_some()).await?;
+        let server = stream.peer_addr()?;
         let ends = Ends {
             endpoint: stream.local_addr()?,
-            server_port: stream.peer_addr()?.port(),
+            server_port: server.port(),
         };
         let session = handovers.register(ends, origin);
         Ok(Backend {
@@ -60,6 +64,7 @@ impl Backend {
             session,
             sent: 0,
             answered: 0,
+            server,
             _awake: awake,
         })
     }
@@ -74,10 +79,14 @@ impl Backend {
         self.sent += startup.message().len();
         let mut answer = vec![0; ANSWER_BYTES_MAX];
         let count = tokio::select! {
-            count = self.stream.read(&mut answer) => count?,
+            count = self.stream.read(&mut answer) => count,
             wanted = self.session.wanted() => return Ok(First::Wanted(wanted)),
         };
-        answer.truncate(count);
+        // A server that lacks direct TLS closes the connection without an answer. Unlike one that has died, it still listens.
+        if startup.is_direct_tls() && !matches!(count, Ok(1..)) && Listener::at(self.server)?.is_some() {
+            return Ok(First::Answered(Vec::new()));
+        }
+        answer.truncate(count?);
         let says = |code: &[u8]| answer.windows(code.len()).any(|part| part == code);
         let is_error = answer.first() == Some(&pg_session::message::ERROR);
         let starting = match is_error {

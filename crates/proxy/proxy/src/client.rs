@@ -19,7 +19,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::Instant;
@@ -36,7 +35,6 @@ use crate::hosts::relay::Relayed;
 use crate::lock::locked;
 use crate::logins::Logins;
 use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS};
-use crate::origin::Origin;
 use crate::passage::OneWay;
 use crate::pool::{PoolSlot, Pools};
 use crate::pooled_session::{Notes, PooledSession};
@@ -45,13 +43,11 @@ use crate::refusals;
 use crate::shared_state_file::SharedStateFile;
 use crate::shutdown::Shutdown;
 use crate::spread::Spread;
-use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
+use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError, decline};
 use attachment::{Attached, Next};
 use forwarding::Remote;
 use routing::{Found, Refusal, RouteRequest, Routed};
 
-/// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
-const STARTUP_LIMIT: Duration = Duration::from_secs(60);
 /// How long what a backend has sent may take to reach a client before its handover is given up.
 const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
@@ -200,7 +196,7 @@ impl Endpoint {
     ) -> Result<Admission, StartupError> {
         let (mut declined, mut declined_at, mut held) = (None, None, Duration::ZERO);
         let is_answer_known = locked(&self.declines_until).is_some_and(|until| Instant::now() < until);
-        if startup.asks_for_encryption() && has_place && !is_answer_known {
+        if has_place && (startup.is_direct_tls() || (startup.asks_for_encryption() && !is_answer_known)) {
             let place = self.doorway.enter(self.hold / 3).await;
             // PostgreSQL's answer is the endpoint's.
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
@@ -213,7 +209,9 @@ impl Endpoint {
                 }
             };
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
-            self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
+            if startup.asks_for_encryption() {
+                self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
+            }
             if !answered(DECLINED) {
                 let _counted = self.place(&routed.instance, startup.relayed());
                 return self
@@ -292,7 +290,7 @@ impl Endpoint {
         let (instance, declined) = declined.map(|routed| (routed.instance, routed.backend)).unzip();
         let route_request = RouteRequest {
             startup,
-            pool_key: Some(&pool_key).filter(|_| !startup.is_cancel() && !startup.asks_for_encryption()),
+            pool_key: Some(&pool_key).filter(|_| startup.begins_session()),
             may_be_superuser: true,
             instance,
             declined,
@@ -445,19 +443,6 @@ impl Endpoint {
         startup::refuse(&mut client, refusal.reason.code(), &refusal.text).await?;
         Ok(Admission::Local(None))
     }
-}
-
-/// Tells a client that there is no encryption. Gives what it says then: it goes on in plain, or goes.
-async fn decline(client: &mut TcpStream, request: &Startup) -> Result<Startup, StartupError> {
-    client.write_all(DECLINED).await?;
-    next_message(client, request.origin.clone()).await
-}
-
-async fn next_message(client: &mut TcpStream, origin: Option<Origin>) -> Result<Startup, StartupError> {
-    let startup = tokio::time::timeout(STARTUP_LIMIT, Startup::read(client)).await;
-    let mut startup = startup.map_err(io::Error::from)??;
-    startup.origin = origin;
-    Ok(startup)
 }
 
 /// Passes bytes both ways until the server ends, or wants the client for itself. A client that only ended its own side still

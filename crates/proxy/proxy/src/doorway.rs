@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Beyond its backends PostgreSQL has room for 40 processes at least (`MaxLivePostmasterChildren`, postmaster.c).
+/// PostgreSQL has room for at least twice `max_connections` and `max_wal_senders` processes, and 18 for no more (`InitPostmasterChildSlots`).
 const PLACES_COUNT: usize = 32;
 /// How long the line may stand still, and a handshake may keep its place.
 pub(crate) const STILL_LIMIT: Duration = Duration::from_secs(1);

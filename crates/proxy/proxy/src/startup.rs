@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pg_session::message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -13,6 +14,10 @@ use crate::logins::PendingLogin;
 use crate::origin::Origin;
 use crate::slots::PoolKey;
 
+/// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
+const STARTUP_LIMIT: Duration = Duration::from_secs(60);
+/// The first byte of a TLS handshake record. No length of a startup message begins with it.
+const HANDSHAKE: u8 = 0x16;
 /// 3.0.
 const PROTOCOL: u32 = 3 << 16;
 const SSL_REQUEST: u32 = 80_877_103;
@@ -37,7 +42,8 @@ pub(crate) enum StartupError {
 /// A message with which a client begins, whole.
 pub(crate) struct Startup {
     message: Arc<[u8]>,
-    code: u32,
+    /// `None` for the `ClientHello` of a client that begins with TLS (`sslnegotiation=direct`).
+    code: Option<u32>,
     /// The client was let in with it before, and has lost its backend.
     pub(crate) is_returning: bool,
     /// `None` for a client from 127.0.0.1, and for a returning one, which is not authenticated again.
@@ -49,7 +55,7 @@ impl Startup {
     pub(crate) async fn read(client: &mut TcpStream) -> Result<Startup, StartupError> {
         loop {
             let startup = Startup::read_any(client).await?;
-            if startup.code != GSS_REQUEST {
+            if startup.code != Some(GSS_REQUEST) {
                 return Ok(startup);
             }
             client.write_all(DECLINED).await?;
@@ -59,6 +65,9 @@ impl Startup {
     /// Reads it, whatever it asks for.
     pub(crate) async fn read_any(client: &mut (impl AsyncRead + Unpin)) -> Result<Startup, StartupError> {
         let length = client.read_u32().await?;
+        if let start @ [HANDSHAKE, ..] = length.to_be_bytes() {
+            return Startup::of(read_hello(start.chain(client)).await?).ok_or(StartupError::Length(length));
+        }
         if !(8..=STARTUP_BYTES_MAX as u32).contains(&length) {
             return Err(StartupError::Length(length));
         }
@@ -71,7 +80,7 @@ impl Startup {
     /// `None` if it is too short for a code.
     pub(crate) fn of(message: Vec<u8>) -> Option<Startup> {
         Some(Startup {
-            code: u32::from_be_bytes(*message.get(4..)?.first_chunk()?),
+            code: Some(u32::from_be_bytes(*message.get(4..)?.first_chunk()?)).filter(|_| message[0] != HANDSHAKE),
             message: message.into(),
             is_returning: false,
             origin: None,
@@ -116,9 +125,9 @@ impl Startup {
         !self.is_returning && self.origin.is_none()
     }
 
-    /// Whose query it asks to cancel.
+    /// Whose query it asks to cancel. Of a longer key of protocol 3.2, the proxy knows as much as protocol 3.0 has.
     pub(crate) fn cancel_key(&self) -> Option<CancelKey> {
-        let key = self.message[8..].try_into().ok().filter(|_| self.is_cancel());
+        let key = self.message[8..].first_chunk().copied().filter(|_| self.is_cancel());
         key.map(CancelKey::from_be_bytes)
     }
 
@@ -141,25 +150,71 @@ impl Startup {
         }
     }
 
-    /// Whether PostgreSQL answers it by telling which version and options of the protocol it lacks. Only a new process does that.
+    /// Whether it asks for another version of the protocol than 3.0, or for options. Only a new process answers that.
     pub(crate) fn needs_negotiation(&self) -> bool {
         let mut texts = self.message[8..].split(|byte| *byte == 0);
-        self.code != PROTOCOL || texts.any(|text| text.starts_with(b"_pq_."))
+        self.code != Some(PROTOCOL) || texts.any(|text| text.starts_with(b"_pq_."))
     }
 
     /// Whether it asks to cancel another connection's query. PostgreSQL answers by closing the connection.
     pub(crate) fn is_cancel(&self) -> bool {
-        self.code == CANCEL_REQUEST
+        self.code == Some(CANCEL_REQUEST)
     }
 
     /// Whether it asks for encryption, which PostgreSQL begins or declines: then the client goes on in plain, or goes.
     pub(crate) fn asks_for_encryption(&self) -> bool {
-        self.code == SSL_REQUEST
+        self.code == Some(SSL_REQUEST)
+    }
+
+    /// Whether the client has begun its TLS handshake without asking, which PostgreSQL accepts from version 17 on.
+    pub(crate) fn is_direct_tls(&self) -> bool {
+        self.code.is_none()
+    }
+
+    /// Whether it names a role and a database.
+    pub(crate) fn begins_session(&self) -> bool {
+        !self.is_cancel() && !self.asks_for_encryption() && !self.is_direct_tls()
     }
 
     pub(crate) fn message(&self) -> &Arc<[u8]> {
         &self.message
     }
+}
+
+/// Reads the TLS records of a `ClientHello`, all of which the server needs before it answers (RFC 8446, sections 4 and 5.1).
+async fn read_hello(mut client: impl AsyncRead + Unpin) -> Result<Vec<u8>, StartupError> {
+    let (mut records, mut hello) = (Vec::new(), Vec::new());
+    loop {
+        let mut header = [0; 5];
+        client.read_exact(&mut header).await?;
+        records.extend(header);
+        let start = records.len();
+        let end = start + usize::from(u16::from_be_bytes([header[3], header[4]]));
+        if STARTUP_BYTES_MAX < end {
+            return Err(StartupError::Length(end as u32));
+        }
+        records.resize(end, 0);
+        client.read_exact(&mut records[start..]).await?;
+        hello.extend_from_slice(&records[start..]);
+        if let [_, high, middle, low, ref body @ ..] = hello[..]
+            && u32::from_be_bytes([0, high, middle, low]) as usize <= body.len()
+        {
+            return Ok(records);
+        }
+    }
+}
+
+/// Tells a client that there is no encryption. Gives what it says then: it goes on in plain, or goes.
+pub(crate) async fn decline(client: &mut TcpStream, request: &Startup) -> Result<Startup, StartupError> {
+    client.write_all(DECLINED).await?;
+    next_message(client, request.origin.clone()).await
+}
+
+pub(crate) async fn next_message(client: &mut TcpStream, origin: Option<Origin>) -> Result<Startup, StartupError> {
+    let startup = tokio::time::timeout(STARTUP_LIMIT, Startup::read(client)).await;
+    let mut startup = startup.map_err(std::io::Error::from)??;
+    startup.origin = origin;
+    Ok(startup)
 }
 
 /// An error that ends a session, whole.

@@ -8,12 +8,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::routing::Refusal;
-use super::{Endpoint, Protocol, mysql, next_message};
+use super::{Endpoint, Protocol, mysql};
 use crate::hosts::relay::Relayed;
 use crate::metrics::Reason;
 use crate::origin::Origin;
 use crate::refusals;
-use crate::startup::{self, Startup, StartupError};
+use crate::startup::{self, Startup, StartupError, next_message};
 
 /// How long a client that is refused may take for its first message.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);

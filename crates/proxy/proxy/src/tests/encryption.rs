@@ -70,3 +70,40 @@ async fn without_place_or_writer_the_reason_is_told_in_plain() {
         serving.await.expect("no panic").expect("a clean end");
     }
 }
+
+/// A `ClientHello` with a body of three bytes, in two records.
+const HELLO: &[u8] = b"\x16\x03\x01\0\x02\x01\0\x16\x03\x01\0\x05\0\x03abc";
+
+#[tokio::test]
+async fn a_direct_handshake_is_held_and_then_passes_untouched() {
+    let instances = Instances::new("direct");
+    let (told, known) = watch::channel(None);
+    let (mut client, _serving) = saying(&instances.endpoint(known, 10_000), true, HELLO).await;
+    let dying = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    told.send_replace(writer("instance-1", &dying));
+    let stream = accept(&dying, HELLO).await;
+    drop((dying, stream));
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    told.send_replace(writer("instance-2", &server));
+    let mut stream = accept(&server, HELLO).await;
+    stream.write_all(b"\x16 server").await.unwrap();
+    hears(&mut client, b"\x16 server").await;
+    client.write_all(b"\x17 client").await.unwrap();
+    hears(&mut stream, b"\x17 client").await;
+}
+
+#[tokio::test]
+async fn a_rejected_or_oversized_direct_handshake_is_closed_at_once() {
+    let instances = Instances::new("rejected");
+    let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (_told, known) = watch::channel(writer("instance-1", &server));
+    let endpoint = instances.endpoint(known, 10_000);
+    let (mut client, _serving) = saying(&endpoint, true, HELLO).await;
+    drop(accept(&server, HELLO).await);
+    assert_eq!(client.read(&mut [0]).await.expect("an end"), 0);
+    for endless in [b"\x16\x03\x01\xff\xff".to_vec(), b"\x16\x03\x01\0\0".repeat(2001)] {
+        let (_client, serving) = saying(&endpoint, true, &endless).await;
+        assert!(matches!(serving.await, Ok(Err(StartupError::Length(_)))));
+    }
+}
