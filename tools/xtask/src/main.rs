@@ -2,6 +2,7 @@
 
 mod audit_plugin;
 mod bench_redo;
+mod bindings;
 mod circles;
 mod dependencies;
 mod examples;
@@ -22,6 +23,8 @@ usage: cargo xtask COMMAND
   build          build everything, in the one profile
   check          formatting, clippy with warnings denied, the arrows between crates
   tidy           only the arrows, the layout, and the manual's lengths and links
+  bindings       write the library's declarations of PostgreSQL's names from the installed server headers (FOLDER …: from these;
+                 --check: only compare)
   test           check, and every scenario once with a fixed seed (--area NAME: one feature's tests; --test TEXT: those whose
                  names contain it)
   test-long      the same tests with all repetitions, time limits and a fresh seed, and those that take minutes (same options)
@@ -73,6 +76,8 @@ fn main() -> Result<()> {
         ["dependencies"] => dependencies::install(),
         ["build"] => steps::build(),
         ["check"] => steps::check(),
+        ["bindings", "--check", folders @ ..] => bindings::check(folders),
+        ["bindings", folders @ ..] => bindings::generate(folders),
         ["tidy"] => tidy::check(),
         ["test", options @ ..] => test(suite::Tier::Short, options),
         ["test-long", options @ ..] => {

@@ -171,6 +171,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pg-extension",
         &[
+            "pg-guard",
+            "pg-version",
             "server-user",
             "audit-report",
             "load-sample",
@@ -209,7 +211,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "lease-deadline",
         ],
     ),
-    ("pgrx-pg-config", &[]),
+    ("pg-guard", &[]),
     ("shipped-library", &[]),
     ("build-version", &[]),
     // What front ends see, and what decides. Neither knows any internals.
@@ -322,8 +324,15 @@ pub fn check() -> Result<()> {
     let (crates, mut broken) = (crates()?, Vec::new());
     for (name, (_, folder)) in &crates {
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).with_context(|| format!("manifest of {name}"))?;
-        check_arrows(name, &manifest, &crates, &mut broken);
-        check_sources(folder, name, &mut broken)?;
+        match name.as_str() {
+            // These crates compile the sources of `pg-extension`, which depends on them only for its tests.
+            thin if thin.starts_with("pg-extension-") => check_arrows("pg-extension", &manifest, &crates, &mut broken),
+            "pg-extension" => check_sources(folder, name, &mut broken)?,
+            _ => {
+                check_arrows(name, &manifest, &crates, &mut broken);
+                check_sources(folder, name, &mut broken)?;
+            }
+        }
     }
     for name in ["sim", "specification"] {
         check_sources(&Path::new("tests").join(name), name, &mut broken)?;
@@ -416,7 +425,7 @@ fn check_sources(folder: &Path, name: &str, broken: &mut Vec<String>) -> Result<
     Ok(())
 }
 
-fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
+pub fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
         let path = entry?.path();

@@ -7,7 +7,12 @@ use std::process::ExitCode;
 use cluster_config::engines::Libraries;
 
 const LIBRARIES: Libraries = Libraries {
-    postgresql: [shipped_library::bytes!(borealis_postgresql), &[], &[], &[]],
+    postgresql: [
+        shipped_library::bytes!(borealis_postgresql_15, Pg_magic_func),
+        shipped_library::bytes!(borealis_postgresql_16, Pg_magic_func),
+        shipped_library::bytes!(borealis_postgresql_17, Pg_magic_func),
+        shipped_library::bytes!(borealis_postgresql_18, Pg_magic_func),
+    ],
     mariadb: shipped_library::bytes!(borealis_mariadb),
 };
 
@@ -21,7 +26,7 @@ mod tests {
 
     #[test]
     fn the_program_carries_both_libraries() {
-        assert!(LIBRARIES.postgresql[0].starts_with(b"\x7fELF"));
+        assert!(LIBRARIES.postgresql.iter().any(|one| one.starts_with(b"\x7fELF")));
         assert!(LIBRARIES.mariadb.starts_with(b"\x7fELF"));
     }
 }

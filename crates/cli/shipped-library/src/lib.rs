@@ -4,20 +4,28 @@
 //! dependencies are unstable. It does tell the compiler where the dependency's `.rlib` is, and puts both into one folder under one
 //! name. So one `cargo build` or `cargo install` makes the program with its library, from the same sources, in the same profile.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use proc_macro::TokenStream;
 
-/// `bytes!(borealis_postgresql)`: the shared library of that dependency, as a byte string.
+/// `bytes!(borealis_mariadb)`: the shared library of that dependency, as a byte string.
 ///
-/// Empty where nothing is linked, so that `cargo check`, clippy and editors do not have to build it.
+/// Empty where nothing is linked, so that `cargo check`, clippy and editors do not have to build it. `bytes!(library, symbol)` is also
+/// empty if the library lacks that symbol, because its sources were configured out.
 #[proc_macro]
-pub fn bytes(library: TokenStream) -> TokenStream {
-    let expression = match linked(&library.to_string(), std::env::args()) {
-        Some(archive) => format!("include_bytes!({:?})", archive.with_extension("so")),
-        None => "b\"\"".to_owned(),
+pub fn bytes(arguments: TokenStream) -> TokenStream {
+    let mut names = arguments.into_iter().step_by(2).map(|name| name.to_string());
+    let (library, symbol) = (names.next().expect("the name of a library"), names.next());
+    let expression = match linked(&library, std::env::args()).map(|archive| archive.with_extension("so")) {
+        Some(file) if symbol.is_none_or(|symbol| mentions(&file, &symbol)) => format!("include_bytes!({file:?})"),
+        _ => "b\"\"".to_owned(),
     };
     expression.parse().expect("a macro's call or a literal")
+}
+
+fn mentions(file: &Path, symbol: &str) -> bool {
+    let contents = std::fs::read(file).expect("cargo builds the shared library with the archive");
+    contents.windows(symbol.len()).any(|bytes| bytes == symbol.as_bytes())
 }
 
 /// The archive that the compiler links for a dependency: `--extern NAME=PATH.rlib`. If it only checks, it is given `PATH.rmeta`.

@@ -16,13 +16,22 @@
 //! | `load` | the samples and query counts of Performance Insights |
 //! | `configuration` | settings |
 //! | `memory`, `server` | shared memory, and access to PostgreSQL's internals |
+//! | `binding`, `version` | PostgreSQL's C interface, and what differs between its major versions |
 //!
 //! Invariants:
 //! - With an empty `borealis.broker_socket` nothing of PostgreSQL is changed.
 //! - A page of a permanent relation is never written to a file of the cluster (but for `borealis.compare`).
 //! - This is the only crate with `unsafe`; every block says why it is sound.
 
+// A version that the build has not selected compiles to nothing (see build.rs).
+#![cfg(any(selected, clippy))]
+#![allow(clashing_extern_declarations)]
+
+extern crate self as pgrx;
+use binding::*;
+
 mod aws;
+mod binding;
 mod configuration;
 mod hooks;
 mod load;
@@ -33,9 +42,8 @@ mod server;
 mod session;
 mod sql;
 mod storage;
+mod version;
 mod wal;
-
-use pgrx::pg_sys;
 
 use configuration::{auto_settings, protected_settings, reserved_name, settings, trial_start};
 use memory::huge_pages;
@@ -45,12 +53,11 @@ use session::{builtin_hba, client_address, handover, pooling, read_lease};
 use sql::{cluster_functions, initial_privileges, physical_backups, relation_bytes, subscriptions};
 use storage::{file_numbers, final_pages, spill_file, storage_manager, tablespaces};
 
-pgrx::pg_module_magic!();
-
 /// What PostgreSQL calls when it loads the library: in the postmaster, before shared memory exists.
 ///
 /// Loaded any other way (`LOAD`, a SQL function in a server that did not preload it) it defines nothing.
 #[pgrx::pg_guard]
+#[unsafe(no_mangle)]
 pub extern "C-unwind" fn _PG_init() {
     // SAFETY: a plain flag, read on the only thread of the process.
     if !unsafe { pg_sys::process_shared_preload_libraries_in_progress } {

@@ -18,7 +18,7 @@ use crate::verdicts::Verdicts;
 use crate::visibility::visible_items;
 
 /// Scans the heap pages in the volumes of one major version. All versions have the same page format.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct HeapScanner(pub EngineId);
 
 struct HeapScan {
@@ -32,7 +32,7 @@ struct HeapScan {
 
 impl Scanner for HeapScanner {
     fn engine(&self) -> EngineId {
-        self.0
+        self.0.clone()
     }
 
     fn begin(&self, context: &[Bytes]) -> Result<Box<dyn PageScan>, ScanError> {

@@ -32,7 +32,7 @@ const AREAS: &[Area] = &[
     Area::new("pooling", "proxy"),
     Area::new(
         "postgresql",
-        "async-commit compute-postgresql load-sample page-cache pg-datadir pg-extension replication-protocol commit-channel suites",
+        "async-commit compute-postgresql load-sample page-cache pg-datadir pg-extension pg-guard replication-protocol commit-channel suites",
     ),
     Area::new("query", "pg-scan"),
     Area::new("readers", "compute lease-deadline"),
@@ -49,10 +49,7 @@ const AREAS: &[Area] = &[
         "engine io node-core page-store quorum segment storage-node units volume wire-format",
     ),
     Area::new("time", "timeline"),
-    Area::new(
-        "tools",
-        "bench fuzz harness pgrx-pg-config shipped-library stock support xtask",
-    ),
+    Area::new("tools", "bench fuzz harness shipped-library stock support xtask"),
     Area::new("upgrade", "upgrade"),
 ];
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use load_sample::Sample;
-use pgrx::bgworkers::{BackgroundWorkerBuilder, BgWorkerStartTime};
+use pgrx::bgworkers::Worker;
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, GucContext, GucSource};
 
@@ -31,13 +31,10 @@ pub fn install() {
     remove_socket();
     // SAFETY: a plain variable that is fixed when the server starts.
     if settings::insights() && WORKER_SLOTS_MIN <= unsafe { pg_sys::max_worker_processes } {
-        BackgroundWorkerBuilder::new("borealis load sampler")
-            .set_library("borealis")
-            .set_function("borealis_sample_load")
-            .enable_shmem_access(None)
-            .set_start_time(BgWorkerStartTime::ConsistentState)
-            .set_restart_time(Some(RESTART_PAUSE))
-            .load();
+        Worker::new("borealis load sampler", "borealis_sample_load", Datum::null())
+            .also_in_recovery()
+            .restarted_after(RESTART_PAUSE)
+            .register();
     }
 }
 

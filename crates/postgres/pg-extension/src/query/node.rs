@@ -3,7 +3,7 @@
 use std::ffi::{CStr, c_int, c_void};
 
 use pgrx::pg_sys::{self, CustomExecMethods, CustomScan, CustomScanState, EState, ParallelContext, TupleTableSlot};
-use pgrx::{PgMemoryContexts, pg_guard};
+use pgrx::{give_to_context, pg_guard};
 
 use crate::query::explain;
 use crate::query::page_scan::{PageScan, Shared};
@@ -73,9 +73,8 @@ pub unsafe fn create<T>(methods: &'static Methods<CustomExecMethods>, state: T) 
         serial_plan: None,
         state,
     };
-    PgMemoryContexts::CurrentMemoryContext
-        .leak_and_drop_on_delete(node)
-        .cast()
+    // SAFETY: the current context exists.
+    unsafe { give_to_context(pg_sys::CurrentMemoryContext, node) }.cast()
 }
 
 /// Connects the node with its table.

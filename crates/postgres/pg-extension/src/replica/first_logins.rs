@@ -7,7 +7,7 @@
 //!
 //! Source: relcache.c (`RelationCacheInitializePhase3`) of PostgreSQL 15.
 
-use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BgWorkerStartTime};
+use pgrx::bgworkers::{self, Worker};
 use pgrx::pg_guard;
 use pgrx::pg_sys::Datum;
 
@@ -20,11 +20,11 @@ const DATABASES_MAX: usize = 8;
 /// Has the first worker start as soon as the reader takes queries; in the startup process.
 pub fn start() {
     // The postmaster tells only backends of a worker's end.
-    let _ = worker(0).set_notify_pid(0).load_dynamic();
+    let _ = worker(0).notifying(0).start();
 }
 
-fn worker(database: u32) -> BackgroundWorkerBuilder {
-    warm_start::worker("borealis_log_in_first", database.into()).set_start_time(BgWorkerStartTime::ConsistentState)
+fn worker(database: u32) -> Worker {
+    warm_start::worker("borealis_log_in_first", database.into()).also_in_recovery()
 }
 
 /// What a worker does. That for no database starts the others, one after the other.
@@ -35,12 +35,12 @@ pub extern "C-unwind" fn borealis_log_in_first(database: Datum) {
     if database.value() != 0 {
         return;
     }
-    let open = BackgroundWorker::transaction(|| {
+    let open = bgworkers::transaction(|| {
         let mut open = Vec::new();
         databases(|row| open.extend((row.datallowconn && !row.datistemplate).then_some(row.oid.to_u32())));
         open
     });
     for database in open.into_iter().take(DATABASES_MAX).take_while(|_| !is_told_to_end()) {
-        let _ = worker(database).load_dynamic().map(|worker| worker.wait_for_shutdown());
+        worker(database).run();
     }
 }

@@ -1,6 +1,6 @@
 //! Functions of PostgreSQL that raise no error, and that every statement or transaction calls.
 //!
-//! pgrx's bindings wrap each call in a thread check and a `sigsetjmp`, which cost more than these functions do.
+//! The binding wraps each call in a `sigsetjmp`, which costs more than these functions do.
 
 use std::ffi::c_int;
 

@@ -121,7 +121,10 @@ pub extern "C-unwind" fn borealis_stall(call: FunctionCallInfo) -> Datum {
     };
     let session = match argument::<String>(call, 2).as_str() {
         "" => 0,
-        reader => match Spi::get_one_with_args::<i64>(SESSION, &[reader.into()]).expect("an aggregate has one row") {
+        reader => match Spi::column::<i64>(SESSION, &[reader])
+            .expect("the query is valid")
+            .pop()
+        {
             Some(session) => session as u32,
             None => refuse(
                 format!("no reader {reader:?} follows this writer"),

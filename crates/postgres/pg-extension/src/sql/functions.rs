@@ -100,16 +100,9 @@ pub extern "C-unwind" fn borealis_evict_all(_call: FunctionCallInfo) -> Datum {
     require_shared_memory();
     let relations =
         "select oid from pg_class where relpersistence = 'p' and relkind in ('r', 'i', 't', 'm', 'S') and oid >= 16384";
-    let relations: Result<Vec<Oid>, _> = Spi::connect(|client| {
-        client
-            .select(relations, None, &[])?
-            .map(|row| row.get(1))
-            .filter_map(Result::transpose)
-            .collect()
-    });
-    let relations = match relations {
+    let relations = match Spi::column::<Oid>(relations, &[]) {
         Ok(relations) => relations,
-        Err::<_, pgrx::spi::SpiError>(error) => errors::raise(
+        Err(error) => errors::raise(
             PgSqlErrorCode::ERRCODE_INTERNAL_ERROR,
             format!("cannot list relations: {error}"),
             "",

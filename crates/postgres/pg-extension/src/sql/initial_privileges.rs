@@ -9,7 +9,7 @@
 use std::ffi::c_int;
 use std::time::Duration;
 
-use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder};
+use pgrx::bgworkers::{self, Worker};
 use pgrx::pg_sys::{self, Datum, GucContext, GucSource, Oid};
 use pgrx::{Spi, pg_guard};
 
@@ -41,17 +41,18 @@ unsafe extern "C-unwind" {
 pub fn install() {
     // A server without an instance process has no volume that anybody would dump.
     if settings::instance_pid().is_some() {
-        worker(0).load();
+        worker(0).register();
     }
 }
 
 /// The worker for a database; 0 for the one that looks whether there is anything to do.
-fn worker(database: u32) -> BackgroundWorkerBuilder {
-    BackgroundWorkerBuilder::new("borealis initial privileges")
-        .set_library("borealis")
-        .set_function("borealis_record_initial_privileges")
-        .set_argument(Some(Datum::from(database)))
-        .enable_spi_access()
+fn worker(database: u32) -> Worker {
+    Worker::new(
+        "borealis initial privileges",
+        "borealis_record_initial_privileges",
+        database.into(),
+    )
+    .with_database()
 }
 
 /// What a worker does; `database` is its argument.
@@ -76,10 +77,10 @@ pub extern "C-unwind" fn borealis_record_initial_privileges(database: Datum) {
     let next = if database == 0 {
         // Of the places that users count, what the server starts with takes one only.
         warm_start::start();
-        BackgroundWorker::transaction(first_database)
+        bgworkers::transaction(first_database)
     } else {
         leave_settings_of_users();
-        BackgroundWorker::transaction(|| record(database))
+        bgworkers::transaction(|| record(database))
     };
     if let Some(next) = next {
         start(next);
@@ -160,7 +161,7 @@ fn record(database: u32) -> Option<u32> {
 
 fn start(database: u32) {
     for _ in 0..ATTEMPTS_MAX {
-        if worker(database).load_dynamic().is_ok() || !BackgroundWorker::wait_latch(Some(Duration::from_secs(1))) {
+        if worker(database).start().is_some() || !bgworkers::wait_latch(Duration::from_secs(1)) {
             return;
         }
     }

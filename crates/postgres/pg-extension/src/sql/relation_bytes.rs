@@ -108,7 +108,7 @@ fn total_bytes(relation: Relation) -> i64 {
 /// An argument of a strict function.
 fn argument<T: FromDatum>(call: FunctionCallInfo, index: usize) -> T {
     // SAFETY: PostgreSQL calls these functions with arguments of the types declared for them, none of them null.
-    unsafe { T::from_datum(pgrx::pg_getarg_datum_raw(call, index), false) }.expect("the functions are strict")
+    unsafe { pgrx::pg_getarg(call, index) }.expect("the functions are strict")
 }
 
 fn answer(call: FunctionCallInfo, bytes: Option<i64>) -> Datum {

@@ -15,7 +15,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
-use pgrx::{FromDatum, IntoDatum, PgSqlErrorCode, pg_guard};
+use pgrx::{IntoDatum, PgSqlErrorCode, pg_guard};
 use wire_format::broker::TABLESPACE_LOCATIONS;
 
 use crate::server::{builtin_functions, errors};
@@ -101,7 +101,7 @@ fn directory(tablespace: u32) -> PathBuf {
 }
 
 fn version_directory() -> String {
-    format!("PG_{}_{}", pg_sys::PG_VERSION_NUM / 10_000, pg_sys::CATALOG_VERSION_NO)
+    format!("PG_{}_{}", pg_sys::PG_MAJORVERSION_NUM, pg_sys::CATALOG_VERSION_NO)
 }
 
 /// The file that notes the location.
@@ -120,7 +120,7 @@ fn noted(tablespace: u32) -> Option<PathBuf> {
 unsafe extern "C-unwind" fn location(call: FunctionCallInfo) -> Datum {
     // SAFETY: PostgreSQL calls this strict function with one OID; zero stands for the database's tablespace.
     let tablespace = unsafe {
-        let asked = Oid::from_datum(pgrx::pg_getarg_datum_raw(call, 0), false).expect("the function is strict");
+        let asked = pgrx::pg_getarg::<Oid>(call, 0).expect("the function is strict");
         match asked {
             Oid::INVALID => pg_sys::MyDatabaseTableSpace,
             asked => asked,

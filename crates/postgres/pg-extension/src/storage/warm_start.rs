@@ -14,12 +14,11 @@
 //! Source: autoprewarm.c, relfilenodemap.c of PostgreSQL 15.
 
 use std::ffi::c_int;
-use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
-use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder};
+use pgrx::bgworkers::{self, Worker};
 use pgrx::pg_sys::{self, Datum, ForkNumber, GucContext, GucSource, Oid};
-use pgrx::{PgSqlErrorCode, PgTryBuilder, pg_guard};
+use pgrx::{PgSqlErrorCode, pg_guard};
 use units::{PageKey, RelationKey, fork};
 
 use crate::configuration::settings;
@@ -49,19 +48,15 @@ unsafe extern "C-unwind" {
 pub fn start() {
     if settings::warm_start() && cache::takes_over() {
         // Without a place, pages come when a backend reads them.
-        let _ = worker("borealis_warm_start", 0).load_dynamic();
+        let _ = worker("borealis_warm_start", 0).start();
     }
 }
 
 /// A worker that begins in this function, and tells this process of its end.
-pub fn worker(function: &str, argument: u64) -> BackgroundWorkerBuilder {
-    let pid = process::pid();
-    BackgroundWorkerBuilder::new("borealis warm start")
-        .set_library("borealis")
-        .set_function(function)
-        .set_argument(Some(Datum::from(argument)))
-        .set_notify_pid(pid)
-        .enable_spi_access()
+pub fn worker(function: &str, argument: u64) -> Worker {
+    Worker::new("borealis warm start", function, argument.into())
+        .notifying(process::pid())
+        .with_database()
 }
 
 /// Ends this process as if it had done its work: PostgreSQL's log tells of every other end of a worker, and a database may be
@@ -128,18 +123,17 @@ fn work_off(list: &PageList) {
         && !is_told_to_end()
     {
         let rest = list.rest().len();
-        let is_open = BackgroundWorker::transaction(|| is_open(database));
+        let is_open = bgworkers::transaction(|| is_open(database));
         if is_open == Some(true) {
             let argument = u64::from(database) << 32 | u64::from(list.handle());
-            let started = worker("borealis_warm_database", argument).load_dynamic();
-            let _ = started.map(|worker| worker.wait_for_shutdown());
+            worker("borealis_warm_database", argument).run();
         }
         attempts = if list.rest().len() < rest { 0 } else { attempts + 1 };
         if is_open == Some(false) || attempts == ATTEMPTS_MAX {
             leave_out(list, |page| [0, database].contains(&page.fork.relation.database));
             attempts = 0;
         } else if attempts != 0 {
-            BackgroundWorker::wait_latch(Some(PAUSE));
+            bgworkers::wait_latch(PAUSE);
         }
     }
 }
@@ -206,10 +200,7 @@ fn in_transaction(body: impl FnOnce()) -> bool {
         unsafe { pg_sys::CommitTransactionCommand() };
         None
     };
-    let error = PgTryBuilder::new(AssertUnwindSafe(all))
-        .catch_when(PgSqlErrorCode::ERRCODE_QUERY_CANCELED, |_| Some(false))
-        .catch_others(|_| Some(true))
-        .execute();
+    let error = pgrx::catch(all).unwrap_or_else(|error| Some(!error.has_code(PgSqlErrorCode::ERRCODE_QUERY_CANCELED)));
     if error.is_some() {
         // SAFETY: gives back whatever the transaction had: locks, buffers, a read that had begun.
         unsafe { pg_sys::AbortCurrentTransaction() };

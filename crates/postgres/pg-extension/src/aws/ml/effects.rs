@@ -70,8 +70,8 @@ impl Effects {
 
     unsafe fn in_node(self, plan: *mut Plan) -> bool {
         macro_rules! in_fields {
-            ($kind:ident: $($field:ident),+) => {
-                $(self.in_expression((*plan.cast::<pg_sys::$kind>()).$field.cast()))||+
+            ($kind:ty: $($field:ident),+) => {
+                $(self.in_expression((*plan.cast::<$kind>()).$field.cast()))||+
             };
         }
         // SAFETY: the plan is cast to the type of its tag, or to one with which that type begins.
@@ -100,26 +100,28 @@ impl Effects {
                 | NodeTag::T_Gather
                 | NodeTag::T_GatherMerge => false,
                 NodeTag::T_CteScan => self.in_subplans,
-                NodeTag::T_Result => in_fields!(Result: resconstantqual),
-                NodeTag::T_SampleScan => in_fields!(SampleScan: tablesample),
-                NodeTag::T_IndexScan => in_fields!(IndexScan: indexqual, indexorderby),
-                NodeTag::T_IndexOnlyScan => in_fields!(IndexOnlyScan: indexqual, indexorderby),
-                NodeTag::T_BitmapHeapScan => in_fields!(BitmapHeapScan: bitmapqualorig),
-                NodeTag::T_TidScan => in_fields!(TidScan: tidquals),
-                NodeTag::T_TidRangeScan => in_fields!(TidRangeScan: tidrangequals),
-                NodeTag::T_FunctionScan => in_fields!(FunctionScan: functions),
-                NodeTag::T_ValuesScan => in_fields!(ValuesScan: values_lists),
-                NodeTag::T_NestLoop => in_fields!(Join: joinqual),
-                NodeTag::T_HashJoin => in_fields!(Join: joinqual) || in_fields!(HashJoin: hashclauses),
-                NodeTag::T_MergeJoin => in_fields!(Join: joinqual) || in_fields!(MergeJoin: mergeclauses),
-                NodeTag::T_WindowAgg => in_fields!(WindowAgg: startOffset, endOffset, runCondition),
-                NodeTag::T_Limit => in_fields!(Limit: limitOffset, limitCount),
+                NodeTag::T_Result => in_fields!(pg_sys::Result: resconstantqual),
+                NodeTag::T_SampleScan => in_fields!(pg_sys::SampleScan: tablesample),
+                NodeTag::T_IndexScan => in_fields!(pg_sys::IndexScan: indexqual, indexorderby),
+                NodeTag::T_IndexOnlyScan => in_fields!(pg_sys::IndexOnlyScan: indexqual, indexorderby),
+                NodeTag::T_BitmapHeapScan => in_fields!(pg_sys::BitmapHeapScan: bitmapqualorig),
+                NodeTag::T_TidScan => in_fields!(pg_sys::TidScan: tidquals),
+                NodeTag::T_TidRangeScan => in_fields!(pg_sys::TidRangeScan: tidrangequals),
+                NodeTag::T_FunctionScan => in_fields!(pg_sys::FunctionScan: functions),
+                NodeTag::T_ValuesScan => in_fields!(pg_sys::ValuesScan: values_lists),
+                NodeTag::T_NestLoop => in_fields!(pg_sys::Join: joinqual),
+                NodeTag::T_HashJoin => in_fields!(pg_sys::Join: joinqual) || in_fields!(pg_sys::HashJoin: hashclauses),
+                NodeTag::T_MergeJoin => {
+                    in_fields!(pg_sys::Join: joinqual) || in_fields!(pg_sys::MergeJoin: mergeclauses)
+                }
+                NodeTag::T_WindowAgg => in_fields!(pg_sys::WindowAgg: startOffset, endOffset, runCondition),
+                NodeTag::T_Limit => in_fields!(pg_sys::Limit: limitOffset, limitCount),
                 NodeTag::T_CustomScan if (*plan.cast::<pg_sys::CustomScan>()).custom_plans.is_null() => {
-                    in_fields!(CustomScan: custom_exprs, custom_scan_tlist)
+                    in_fields!(pg_sys::CustomScan: custom_exprs, custom_scan_tlist)
                 }
                 _ => true,
             };
-            in_own_fields || in_fields!(Plan: targetlist, qual)
+            in_own_fields || in_fields!(pg_sys::Plan: targetlist, qual)
         }
     }
 }

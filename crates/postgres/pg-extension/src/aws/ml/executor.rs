@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use pgrx::pg_sys::{
     self, CustomScan, CustomScanState, FuncExpr, MinimalTuple, NullableDatum, PlanState, TupleTableSlot,
 };
-use pgrx::{PgMemoryContexts, pg_guard};
+use pgrx::{give_to_context, pg_guard};
 use service_messages::config::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, FIRST_BATCH_ROWS};
 
 use super::call::{Call, Function};
@@ -99,17 +99,19 @@ unsafe extern "C-unwind" fn create(_plan: *mut CustomScan) -> *mut pg_sys::Node 
     let mut base = CustomScanState::default();
     base.ss.ps.type_ = pg_sys::NodeTag::T_CustomScanState;
     base.methods = &METHODS.0;
-    let mut memory = PgMemoryContexts::CurrentMemoryContext;
+    // SAFETY: a plain variable of this process.
+    let memory = unsafe { pg_sys::CurrentMemoryContext };
     let node = BatchNode {
         base,
-        execution: Execution::find_or_create(memory.value()),
+        execution: Execution::find_or_create(memory),
         sites: Vec::new(),
         rows: VecDeque::new(),
         row_slot: null_mut(),
         next_rows_max: FIRST_BATCH_ROWS,
         is_exhausted: false,
     };
-    memory.leak_and_drop_on_delete(node).cast()
+    // SAFETY: the current context exists.
+    unsafe { give_to_context(memory, node) }.cast()
 }
 
 unsafe extern "C-unwind" fn begin(state: *mut CustomScanState, estate: *mut pg_sys::EState, flags: c_int) {

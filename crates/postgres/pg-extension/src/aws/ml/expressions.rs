@@ -12,7 +12,6 @@ use crate::server::lists;
 
 /// Returns the replacement of a node, or `None` to copy the node and visit its operands.
 type Replace<'a> = &'a mut dyn FnMut(*mut Node) -> Option<*mut Node>;
-type Mutator = unsafe extern "C-unwind" fn(*mut Node, *mut c_void) -> *mut Node;
 
 /// Whether the node itself is the call of a model.
 pub unsafe fn is_call(node: *mut Node) -> bool {
@@ -71,9 +70,8 @@ unsafe extern "C-unwind" fn mutate(node: *mut Node, context: *mut c_void) -> *mu
     }
     // SAFETY: the context is that of `replace`. PostgreSQL 15 declares the callback without its parameters.
     unsafe {
-        let callback = std::mem::transmute::<Mutator, unsafe extern "C-unwind" fn() -> *mut Node>(mutate);
         (*context.cast::<Replace>())(node)
-            .unwrap_or_else(|| pg_sys::expression_tree_mutator(node, Some(callback), context))
+            .unwrap_or_else(|| pg_sys::expression_tree_mutator(node, Some(mutate), context))
     }
 }
 

@@ -6,8 +6,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_char, c_int};
+use std::sync::atomic::{AtomicI32, Ordering};
 
-use pgrx::{GucContext, GucFlags, GucRegistry, GucSetting, PgSqlErrorCode, pg_sys};
+use pgrx::{PgSqlErrorCode, pg_sys};
 use service_messages::s3::{self, Next, PIECE_BYTES};
 use service_messages::{Failure, Request};
 
@@ -26,7 +27,7 @@ const COPY_DONE: u8 = b'c';
 /// A file of this size and one more row fit into the 10,000 parts of an upload.
 const FILE_KB_MAX: c_int = 64 << 20;
 
-static FILE_KB: GucSetting<c_int> = GucSetting::<c_int>::new(6 << 20);
+static FILE_KB: AtomicI32 = AtomicI32::new(6 << 20);
 /// The innermost export. Its query can start another one.
 static CURRENT: ProcessLocal<RefCell<Option<Export>>> = ProcessLocal(RefCell::new(None));
 /// The way to the client during an export, for notices and fatal errors.
@@ -44,16 +45,23 @@ struct Export {
 
 /// Defines `borealis.s3_export_file_size`. Runs in the postmaster.
 pub fn define() {
-    GucRegistry::define_int_guc(
-        c"borealis.s3_export_file_size",
-        c"Sets the size at which an export to S3 continues in another file.",
-        c"A file always ends with a whole row.",
-        &FILE_KB,
-        1,
-        FILE_KB_MAX,
-        GucContext::Userset,
-        GucFlags::UNIT_KB,
-    );
+    // SAFETY: the texts and the variable are static.
+    unsafe {
+        pg_sys::DefineCustomIntVariable(
+            c"borealis.s3_export_file_size".as_ptr(),
+            c"Sets the size at which an export to S3 continues in another file.".as_ptr(),
+            c"A file always ends with a whole row.".as_ptr(),
+            FILE_KB.as_ptr(),
+            FILE_KB.load(Ordering::Relaxed),
+            1,
+            FILE_KB_MAX,
+            pg_sys::GucContext::PGC_USERSET,
+            pg_sys::GUC_UNIT_KB as c_int,
+            None,
+            None,
+            None,
+        );
+    }
 }
 
 /// Returns the numbers of rows, files and bytes.
@@ -140,7 +148,7 @@ impl Export {
     }
 
     fn add_row(&mut self, row: &[u8]) -> Result<(), Failure> {
-        if (FILE_KB.get() as u64) << 10 <= self.file_bytes {
+        if (FILE_KB.load(Ordering::Relaxed) as u64) << 10 <= self.file_bytes {
             self.end_file(Next::File)?;
         }
         for piece in row.chunks(PIECE_BYTES) {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 
 use pg_scan::bloom::{self, BloomFilter, Builder, JoinEstimate, KeyHash};
-use pgrx::PgMemoryContexts;
+use pgrx::give_to_context;
 use pgrx::pg_sys::{self, Datum, ExprState, HashJoinState, HashState, PlanState};
 
 use super::keys::Key;
@@ -87,7 +87,7 @@ impl Collector {
                 row: Cell::new(None),
                 progress: RefCell::new(Progress::Collecting),
             });
-            let mut memory = PgMemoryContexts::For((*(*join).js.ps.state).es_query_cxt);
+            let memory = (*(*join).js.ps.state).es_query_cxt;
             for (index, &key) in keys.iter().enumerate() {
                 let cell = (*(*hash).hashkeys).elements.add(key.position);
                 let original = (*cell).ptr_value.cast::<ExprState>();
@@ -102,7 +102,7 @@ impl Collector {
                     is_last: index + 1 == keys.len(),
                     collector: Rc::clone(&collector),
                 };
-                (*cell).ptr_value = memory.leak_and_drop_on_delete(wrapper).cast();
+                (*cell).ptr_value = give_to_context(memory, wrapper).cast();
             }
             collector
         }

@@ -143,7 +143,7 @@ unsafe extern "C-unwind" fn execute(node: *mut CustomScanState) -> *mut TupleTab
                 && let Some((rows, page)) = pages.rows()
             {
                 scan.filler.store_evaluated(rows, row, page);
-                pgrx::itemptr::item_pointer_set_all(&mut (*scan_slot).tts_tid, *block, rows.item(row));
+                pg_sys::ItemPointerSet(&mut (*scan_slot).tts_tid, *block, rows.item(row));
             } else if let Source::HandedBack(tuples) = scan.source
                 && heap_getnextslot(tuples, ScanDirection::ForwardScanDirection, scan.tuple_slot)
             {

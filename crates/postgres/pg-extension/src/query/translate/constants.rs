@@ -4,11 +4,8 @@
 //! built-in functions are called. If one fails, PostgreSQL's executor does the scan, and raises the error if and when it is due.
 //! A subquery is never run here: the scan hands pages back until PostgreSQL's executor has run it.
 
-use std::panic::AssertUnwindSafe;
-
-use pgrx::pg_sys::panic::CaughtError;
 use pgrx::pg_sys::{self, Datum, EState, ParamKind};
-use pgrx::{PgSqlErrorCode, PgTryBuilder};
+use pgrx::{ErrorReport, PgSqlErrorCode};
 
 use super::tree::{Kind, Tree};
 use super::{functions, values};
@@ -68,17 +65,12 @@ impl<'a> Constant<'a> {
             let previous = pg_sys::MemoryContextSwitchTo((*context).ecxt_per_tuple_memory);
             let state = pg_sys::ExecInitExprWithParams(self.tree.as_ptr(), (*execution).es_param_list_info);
             let evaluate = (*state).evalfunc.expect("an initialized expression has a function");
-            let attempt = AssertUnwindSafe(|| {
-                let mut is_null = false;
-                let datum = pg_sys::ffi::pg_guard_ffi_boundary(|| evaluate(state, context, &mut is_null));
-                Some((!is_null).then_some(datum))
-            });
-            let datum = PgTryBuilder::new(attempt)
-                .catch_others(|error| match &error {
-                    CaughtError::PostgresError(report) if rejects_arguments(report.sql_error_code()) => None,
-                    _ => error.rethrow(),
-                })
-                .execute();
+            let mut is_null = false;
+            let datum = match pgrx::catch(|| pgrx::pg_guard_ffi_boundary(|| evaluate(state, context, &mut is_null))) {
+                Ok(datum) => Some((!is_null).then_some(datum)),
+                Err(error) if rejects_arguments(&error) => None,
+                Err(error) => error.raise(),
+            };
             let copied = datum.and_then(copy);
             pg_sys::MemoryContextSwitchTo(previous);
             pg_sys::FreeExprContext(context, true);
@@ -88,10 +80,9 @@ impl<'a> Constant<'a> {
 }
 
 /// Whether an error is about the expression, unlike a cancellation or a lack of memory.
-fn rejects_arguments(code: PgSqlErrorCode) -> bool {
+fn rejects_arguments(error: &ErrorReport) -> bool {
     use PgSqlErrorCode::*;
-    /// The first two characters of an SQLSTATE (`ERRCODE_TO_CATEGORY`).
-    const CLASS_MASK: isize = (1 << 12) - 1;
+
     let classes = [
         ERRCODE_DATA_EXCEPTION,
         ERRCODE_FEATURE_NOT_SUPPORTED,
@@ -99,8 +90,6 @@ fn rejects_arguments(code: PgSqlErrorCode) -> bool {
         ERRCODE_PROGRAM_LIMIT_EXCEEDED,
     ];
     // PL/pgSQL reports a field of an unassigned record with this code.
-    code == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE
-        || classes
-            .into_iter()
-            .any(|class| code as isize & CLASS_MASK == class as isize)
+    error.has_code(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE)
+        || classes.into_iter().any(|class| error.is_in_class(class))
 }

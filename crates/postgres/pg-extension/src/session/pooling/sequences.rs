@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
-use pgrx::{PgSqlErrorCode, PgTryBuilder};
 
 use super::attachment;
 use crate::server::guard::guarded;
@@ -190,11 +190,11 @@ fn last_value() -> Option<i64> {
         pg_sys::GetUserIdAndSecContext(&raw mut role, &raw mut context);
         pg_sys::SetUserIdAndSecContext(Oid::from_u32(pg_sys::BOOTSTRAP_SUPERUSERID), context);
         let stock = stock(1);
-        let value = PgTryBuilder::new(|| {
-            Some(pg_sys::ffi::pg_guard_ffi_boundary(|| stock(std::ptr::null_mut())).value() as i64)
-        })
-        .catch_when(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, |_| None)
-        .execute();
+        let value = match pgrx::catch(|| pgrx::pg_guard_ffi_boundary(|| stock(std::ptr::null_mut()))) {
+            Ok(value) => Some(value.value() as i64),
+            Err(error) if error.has_code(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE) => None,
+            Err(error) => error.raise(),
+        };
         pg_sys::SetUserIdAndSecContext(role, context);
         (pg_sys::InterruptHoldoffCount, pg_sys::QueryCancelHoldoffCount) = holdoffs;
         value
