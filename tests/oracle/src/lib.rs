@@ -13,6 +13,7 @@ mod events;
 pub mod generator;
 pub mod replay;
 pub mod run;
+pub mod samples;
 mod seed;
 pub mod state;
 pub mod workload;

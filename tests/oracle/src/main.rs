@@ -12,7 +12,8 @@ use oracle::{complete, coverage};
 
 /// Compares every page that redo makes with the one that PostgreSQL made.
 ///
-/// Starts a stock PostgreSQL 15 in a temporary folder, runs scenarios on it (each a file of tests/oracle/workload, in a
+/// Starts a stock PostgreSQL (BOREALIS_TEST_POSTGRESQL selects its version) in a temporary folder,
+/// runs scenarios on it (each a file of tests/oracle/workload, in a
 /// database of its own), stops it, follows its log, and prints what was seen of each kind of record: how many records,
 /// how many pages compared with after-images, how many copied from images, how many different. Fails if anything differs.
 #[derive(Parser)]
@@ -46,6 +47,9 @@ struct Arguments {
     /// Copy the stopped server's folder, its log included, and what was generated to this place, which must not exist.
     #[arg(long)]
     keep: Option<PathBuf>,
+    /// Run everything with after-images, write one record of each form to this file, and end. The tests of pg-redo read such files.
+    #[arg(long, conflicts_with_all = ["scenarios", "seed"])]
+    samples: Option<PathBuf>,
     /// List the scenarios and end.
     #[arg(long)]
     list: bool,
@@ -73,6 +77,9 @@ fn main() -> Result<()> {
         "not as it should be:\n{}",
         contradictions.join("\n")
     );
+    if let Some(path) = &arguments.samples {
+        return outcome.samples.write(path);
+    }
     report(&complete::as_in_production(&mut told)?)?;
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(coverage::COMMITTED);
     std::fs::write(&file, coverage::markdown()).with_context(|| format!("write {}", file.display()))

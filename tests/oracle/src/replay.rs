@@ -9,6 +9,7 @@ use pg_redo::mask::mask;
 use pg_wal::{Checkpoint, DecodedRecord, Kind, Major, Marks, StateChange, state_changes};
 use units::{Page, PageKey, fork};
 
+use crate::samples::Samples;
 use crate::state::ClusterState;
 
 /// Of so many differences the place is told; of the others, the number.
@@ -54,6 +55,8 @@ pub struct Replay {
     /// a new database's template as one with a hole between its pointers and its rows, and a map is all hole: redo, ours
     /// as PostgreSQL's, then has a page without bits where the server has the template's.
     pub hollow_maps: BTreeSet<PageKey>,
+    /// One record of each form.
+    pub samples: Samples,
 }
 
 impl Replay {
@@ -65,6 +68,7 @@ impl Replay {
             tallies: BTreeMap::new(),
             differences: Vec::new(),
             hollow_maps: BTreeSet::new(),
+            samples: Samples::default(),
         }
     }
 
@@ -73,6 +77,13 @@ impl Replay {
         let decoded = DecodedRecord::decode(&record.bytes).with_context(|| format!("record at {}", record.start))?;
         let kind = decoded.kind()?;
         self.tallies.entry(kind).or_default().seen += 1;
+        if let Err(error) = pg_redo::check_layout(&decoded) {
+            self.differ(
+                kind,
+                format!("the record at {} would be refused: {error}", record.start),
+            );
+        }
+        self.samples.note(&decoded, &record.bytes, record.end, &self.state);
         let mut touches = Vec::new();
         PostgreSql(decoded.header.major).touches(&record.bytes, record.end, &mut touches)?;
         for touch in touches {
@@ -155,7 +166,17 @@ impl Replay {
         }
         let difference = match (applied, &after) {
             (Err(error), _) => Some(error.to_string()),
-            // Bits of a visibility map are cleared before it is logged: an image may be ahead of its place in the log.
+            // A release that refers to the map when it clears a bit keeps the map locked until it has logged that.
+            (Ok(()), Some(after))
+                if key.fork.fork == fork::VISIBILITY
+                    && block.is_some_and(|block| block.id != 0)
+                    && !self.hollow_maps.contains(&key) =>
+            {
+                tally.compared += 1;
+                let is_equal = page.bytes()[10..] == after.bytes()[10..];
+                (!is_equal).then(|| format!("{kind} ending at {}: {key} has other bits", record.end))
+            }
+            // Other releases clear bits before they log that: an image may be ahead of its place in the log.
             (Ok(()), Some(_)) if key.fork.fork == fork::VISIBILITY => None,
             // Nor is it locked: it may have taken what is logged later.
             (Ok(()), Some(_)) if is_only_pinned(decoded, key) => None,

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pg_wal::{Kind, Marks, StreamDecoder, record_end, record_start};
-use stock_postgresql::{Scratch, Server};
+use stock_postgresql::{Scratch, Server, command, run, without_checksums};
 use units::Lsn;
 
 use crate::comparison::{Catalog, Comparison, compare};
 use crate::generator::Plan;
 use crate::replay::{Replay, Tally};
+use crate::samples::Samples;
 use crate::state::{ClusterState, control_file};
 use crate::workload::{Connection, Scenario};
 use crate::{events, generator, wraparound};
@@ -31,7 +32,6 @@ max_wal_size = 20GB
 wal_keep_size = 20GB
 bgwriter_lru_maxpages = 0
 allow_in_place_tablespaces = on
-wal_compression = lz4
 ";
 /// Every record carries the pages as PostgreSQL left them, and none replaces redo by a copy.
 const CHECKED: &str = "
@@ -60,6 +60,8 @@ pub struct Outcome {
     pub differences: Vec<String>,
     /// The end beside the files.
     pub files: Comparison,
+    /// One record of each form.
+    pub samples: Samples,
 }
 
 impl Outcome {
@@ -68,6 +70,7 @@ impl Outcome {
         for (kind, tally) in other.tallies {
             self.tallies.entry(kind).or_default().add(tally);
         }
+        self.samples.add(other.samples);
         self.differences.extend(other.differences);
         self.files.differences.extend(other.files.differences);
         for (sort, equal) in other.files.equal {
@@ -109,7 +112,14 @@ impl Oracle {
             Logging::Checked => CHECKED,
             Logging::AsInProduction => AS_IN_PRODUCTION,
         };
-        let server = Server::initdb(scratch.path("data"), &[], &format!("{SETTINGS}{logging}"));
+        // After-images make most of the log. Not every build has LZ4, and pglz would take longer than writing them.
+        let has_lz4 = run(command("pg_config").arg("--configure")).contains("--with-lz4");
+        let compression = if has_lz4 { "wal_compression = lz4" } else { "" };
+        let server = Server::initdb(
+            scratch.path("data"),
+            without_checksums(),
+            &format!("{SETTINGS}{logging}{compression}"),
+        );
         if counters == Counters::BeforeWrap {
             wraparound::move_before_wrap(&server)?;
         }
@@ -225,6 +235,7 @@ impl Oracle {
         Ok(Outcome {
             tallies: replay.tallies,
             differences: replay.differences,
+            samples: replay.samples,
             files,
         })
     }

@@ -94,5 +94,10 @@ DELETE FROM copied WHERE id > 20000; VACUUM (TRUNCATE) copied;
 TRUNCATE keys; INSERT INTO keys VALUES ('after'); CREATE TABLE gone (i int); INSERT INTO gone VALUES (1); DROP TABLE gone;
 ALTER TABLE plain ADD COLUMN added int DEFAULT 7; ALTER TABLE plain ALTER other TYPE bigint; VACUUM FULL plain;
 CREATE DATABASE copy_of TEMPLATE template0 STRATEGY wal_log; DROP DATABASE copy_of;
-SET wal_compression = pglz; CREATE INDEX c1 ON plain (filler); SET wal_compression = lz4; CREATE INDEX c2 ON plain (other);
-SET wal_compression = zstd; CREATE INDEX c3 ON plain (id, other); RESET wal_compression;
+-- Page images in each compression that this build has.
+DO $$ DECLARE method text; BEGIN
+  FOREACH method IN ARRAY (SELECT enumvals FROM pg_settings WHERE name = 'wal_compression') LOOP
+    PERFORM set_config('wal_compression', method, true);
+    CREATE INDEX ON plain (filler, other);
+  END LOOP;
+END $$;

@@ -20,4 +20,6 @@ INSERT INTO plain VALUES (1, 'conflict') ON CONFLICT (id) DO UPDATE SET v = 'upd
 BEGIN; INSERT INTO plain VALUES (2, 'prepared'); PREPARE TRANSACTION 'logical'; COMMIT PREPARED 'logical';
 SELECT 0 < count(*) FROM pg_logical_slot_get_changes('logical_slot', NULL, NULL);
 SELECT pg_drop_replication_slot('logical_slot');
+-- From PostgreSQL 16 on, the records of a vacuum say that their relation is a catalog.
+DELETE FROM user_catalog WHERE id % 3 = 0; CALL oracle.settle(); VACUUM FREEZE user_catalog;
 SELECT * FROM plain ORDER BY id;

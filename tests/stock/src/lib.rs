@@ -32,6 +32,15 @@ pub fn major() -> Major {
     *MAJOR
 }
 
+/// The arguments with which that version's `initdb` leaves data checksums off, as they are in a volume.
+pub fn without_checksums() -> &'static [&'static str] {
+    if major() < Major::V18 {
+        &[]
+    } else {
+        &["--no-data-checksums"]
+    }
+}
+
 /// The folder of that version's programs.
 pub fn bin() -> &'static str {
     static BIN: LazyLock<String> = LazyLock::new(|| bin_of(major()).display().to_string());

@@ -48,6 +48,13 @@ impl<'a> Action<'a> {
     }
 }
 
+/// Whether `data` is a list of actions as [`recompress`] takes it.
+pub(crate) fn are_actions(data: &[u8]) -> Result<bool, Fault> {
+    let count = u16_at(data, 0)?;
+    let rest = (0..count).try_fold(&data[2..], |rest, _| Action::at_head(rest).map(|(_, rest)| rest))?;
+    Ok(count != 0 && rest.is_empty())
+}
+
 /// The segments of a page, while they are put together.
 struct Contents {
     bytes: [u8; DATA_BYTES_MAX],

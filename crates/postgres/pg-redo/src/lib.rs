@@ -3,6 +3,7 @@
 //! [`PostgreSql`] is what storage nodes ask. Each module follows one part of PostgreSQL's own redo code and is named after
 //! it; each function names the one it follows. What PostgreSQL does besides to pages (files, shared memory, conflicts with
 //! readers) is not here: `pg_wal::touches` and `pg_wal::state_changes` say which of it matters to the volume.
+//! [`check_layout`] tells the writer whether redo will understand a record.
 //!
 //! Invariants:
 //! - Total: any record on any page gives a page or an error.
@@ -26,6 +27,7 @@ mod heapam;
 mod image;
 mod index_items;
 mod itup;
+mod layout;
 mod maps;
 pub mod mask;
 mod multixact;
@@ -45,6 +47,7 @@ use bufpage::PageMut;
 use fault::{Applied, Fault};
 
 pub use image::{ImageError, restore};
+pub use layout::{Deviation, UnknownLayout, check_layout};
 pub use pg_wal::Major;
 
 /// The engine of the volumes of one major version. It applies each record by the version that the record names, because an upgraded
