@@ -21,6 +21,9 @@ use crate::writer_group::WriterGroup;
 
 /// Readers of one volume.
 pub const READERS_MAX: usize = 15;
+/// The flushes of 128 pages that a load keeps in memory until the storage nodes have them.
+pub const LOAD_FLUSHES_MAX: u64 = 32;
+
 /// The default rate of seeding and catch-ups in a global database, which is about half of a gigabit link.
 pub const TRANSFER_BYTES_PER_SECOND_DEFAULT: u64 = 64 << 20;
 /// The lowest such rate.

@@ -13,27 +13,28 @@ use std::time::Duration;
 use metadata_store::message::StoredVolume;
 use metadata_store::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
-use units::{EngineId, Epoch, Lsn, PageKey, Position, SegmentId, VolumeId};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
 use volume::descriptor::MemberDescriptor;
-use volume::growth::GroupPlacer;
+use volume::growth::{self, GroupPlacer};
 use volume::placement::{StorageNode, spans_hosts};
 use volume::retention::WINDOW_USUAL;
-use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeDescriptor, creation};
-use wire_format::{Item, Refusal, Request, Response, SentPage};
+use volume::stripes::{STRIPES_BEYOND_SIZE, Stripes};
+use volume::{GroupMembers, Shipper, ShipperLimits, VolumeDescriptor, creation};
+use wire_format::{Refusal, Request, Response};
 
+use crate::catalog::Catalog;
 use crate::config::Instance;
 use crate::copies::Copies;
 use crate::database::{Database, FirstContents};
 use crate::ended::{Ended, broken};
 use crate::fleet::storage_node;
+use crate::loading;
 use crate::pages::ReadCopy;
 use crate::shipping::Shipping;
 use crate::status::SharedStatus;
-use crate::system::{now_us, random_bytes};
+use crate::system::random_bytes;
 
-/// Pages in one flush of the import.
-const PAGES_PER_FLUSH: usize = 128;
-/// How long the storage nodes may take to be there, and then to take any more of the import.
+/// How long the storage nodes may take to answer.
 const NODES_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -66,9 +67,9 @@ pub(crate) async fn create<D: Database>(
     if taken.plan.is_none() {
         keep_plan(control, &plan).await?;
     }
-    create_segments(&descriptor, &copies, deadline).await?;
+    create_segments(&descriptor, &copies).await?;
     told("creating the volume: importing the first pages");
-    ship(&descriptor, copies, contents, status).await?;
+    ship(&descriptor, copies, (contents, Stripes::default()), &mut drop).await?;
     match control.create(taken.epoch, descriptor.to_text()).await {
         Ok(_) => {}
         Err(ControlError::Refused(_)) => {
@@ -78,6 +79,46 @@ pub(crate) async fn create<D: Database>(
     }
     told("the volume is made");
     Ok(())
+}
+
+/// Fills a volume for a cluster whose instances do not run yet, with enough groups for forks of these sizes. It stays a planned fork
+/// until the caller adopts it, in the epoch of its timeline. `progress` gets the number of pages so far. An error of the contents is
+/// [`Ended::Refused`].
+pub async fn import(
+    instance: &Instance,
+    engine: EngineId,
+    fork_blocks: &[u32],
+    contents: impl FnOnce(&mut Catalog) -> FirstContents,
+    progress: &mut dyn FnMut(u64),
+) -> Result<VolumeDescriptor, Ended> {
+    let (control, plan) = (&instance.control, new_descriptor(instance, engine)?);
+    let blocks: u64 = fork_blocks.iter().copied().map(u64::from).sum();
+    let in_whole_stripes = |blocks: &u32| u64::from(*blocks).next_multiple_of(plan.stripe_blocks.into());
+    let reserved = fork_blocks.iter().map(in_whole_stripes).sum::<u64>() / STRIPES_BEYOND_SIZE;
+    let groups_count = (blocks.max(reserved) / plan.group_blocks) as usize + 1;
+    let deadline = Instant::now() + NODES_LIMIT;
+    let plan = loop {
+        // The daemons of a new directory are still starting.
+        match storage_nodes(control)
+            .await
+            .and_then(|nodes| place(plan.clone(), nodes, groups_count))
+        {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+            placed => break placed?,
+        }
+    };
+    let unplanned = |error: ControlError| broken("plan the new volume", &error);
+    let epoch = control.take_epoch().await.map_err(unplanned)?.epoch;
+    let descriptor = creation::begun_anew(&plan, Epoch::from_raw(epoch));
+    control
+        .plan_fork(epoch, descriptor.to_text())
+        .await
+        .map_err(unplanned)?;
+    let copies = Copies::connect(&descriptor.members(), &instance.caller);
+    create_segments(&descriptor, &copies).await?;
+    let mut catalog = Catalog::new(descriptor.geometry(), groups_count);
+    ship(&descriptor, copies, (contents(&mut catalog), catalog.stripes), progress).await?;
+    Ok(descriptor)
 }
 
 /// Before anything is made that only the plan names.
@@ -123,23 +164,38 @@ fn new_descriptor(instance: &Instance, engine: EngineId) -> Result<VolumeDescrip
 }
 
 /// On several hosts, the first group is placed like any other instead of on the configured nodes.
-async fn place_on_hosts(mut plan: VolumeDescriptor, control: &Client) -> Result<VolumeDescriptor, Ended> {
+async fn place_on_hosts(plan: VolumeDescriptor, control: &Client) -> Result<VolumeDescriptor, Ended> {
+    let nodes = storage_nodes(control).await?;
+    if spans_hosts(&nodes) {
+        place(plan, nodes, 1)
+    } else {
+        Ok(plan)
+    }
+}
+
+async fn storage_nodes(control: &Client) -> Result<Vec<StorageNode>, Ended> {
     let roster = control
         .storage()
         .await
         .map_err(|error| broken("list the storage nodes", &error))?;
-    let mut nodes: Vec<StorageNode> = roster.nodes.iter().filter_map(storage_node).collect();
-    if !spans_hosts(&nodes) {
-        return Ok(plan);
-    }
+    Ok(roster.nodes.iter().filter_map(storage_node).collect())
+}
+
+fn place(
+    mut plan: VolumeDescriptor,
+    mut nodes: Vec<StorageNode>,
+    groups_count: usize,
+) -> Result<VolumeDescriptor, Ended> {
     // The import needs all six segments, so nodes that are down do not count for their zone.
     nodes.retain(|node| node.is_alive);
     plan.groups.clear();
-    let identities = (0..quorum::COPIES_COUNT).map(|_| random_bytes().map(SegmentId::from_bytes));
     let mut placer = GroupPlacer::new(&plan, &nodes);
-    let group = placer.place(0, identities.collect::<Result<Vec<_>, _>>()?);
-    let too_few = || Ended::Broken("a zone has fewer than two running storage nodes with free space".to_owned());
-    plan.groups.push(group.ok_or_else(too_few)?);
+    for number in (0..).take(groups_count) {
+        let identities = (0..quorum::COPIES_COUNT).map(|_| random_bytes().map(SegmentId::from_bytes));
+        let group = placer.place(number, identities.collect::<Result<Vec<_>, _>>()?);
+        let too_few = || Ended::Broken("a zone has fewer than two running storage nodes with free space".to_owned());
+        plan.groups.push(group.ok_or_else(too_few)?);
+    }
     plan.segments = placer.kinds();
     Ok(plan)
 }
@@ -187,34 +243,36 @@ async fn refuse_other_volumes(descriptor: &VolumeDescriptor, copies: &Copies, de
 }
 
 /// Makes those of the planned segments that an earlier attempt has not made.
-async fn create_segments(descriptor: &VolumeDescriptor, copies: &Copies, deadline: Instant) -> Result<(), Ended> {
-    for copy in &copies.reads {
-        let request =
-            creation::create_segment(descriptor, copy.segment).map_err(|error| broken("the new volume", &error))?;
-        match ask(copy, &request, deadline).await? {
-            Response::SegmentCreated => {}
-            _ => return Err(other_answer(copy)),
+async fn create_segments(descriptor: &VolumeDescriptor, copies: &Copies) -> Result<(), Ended> {
+    let path = descriptor.path().map_err(|error| broken("the new volume", &error))?;
+    let mut links = copies.read_links.clone();
+    for group in &descriptor.groups {
+        for member in &group.members {
+            let copy = links.copy(GroupId::from_raw(group.group), &member.member());
+            let request = growth::create_segment(descriptor, &path, group, member.segment);
+            if ask(&copy, &request, Instant::now() + NODES_LIMIT).await? != Response::SegmentCreated {
+                return Err(other_answer(&copy));
+            }
         }
     }
     Ok(())
 }
 
-/// The pages as flushes at the lowest LSNs, far below where the engine's log begins; the last one stands at its end and
-/// carries the catalog and the marks.
+/// Sends the contents at the lowest LSNs, far below where the engine's log begins.
 async fn ship(
     descriptor: &VolumeDescriptor,
     copies: Copies,
-    contents: FirstContents,
-    status: &SharedStatus,
+    (contents, stripes): (FirstContents, Stripes),
+    progress: &mut dyn FnMut(u64),
 ) -> Result<(), Ended> {
     let path = descriptor.path().map_err(|error| broken("the new volume", &error))?;
     let limits = ShipperLimits {
-        window_bytes_max: 64,
+        window_bytes_max: u64::MAX,
         small_flushes_max: usize::MAX,
         full_lag_max: Duration::ZERO,
-        retained_bytes_max: 256 << 20,
+        retained_bytes_max: 96 << 20,
     };
-    let shipper = Shipper::new(
+    let mut shipper = Shipper::new(
         descriptor.volume,
         path,
         descriptor.members(),
@@ -222,55 +280,29 @@ async fn ship(
         Lsn::ZERO,
         limits,
     );
-    let mut shipping = Shipping::new(shipper, copies)?;
-    let flushes = contents.pages.chunks(PAGES_PER_FLUSH).count();
-    let mut parts: Vec<FlushParts> = Vec::with_capacity(flushes + 1);
-    for (pages, end) in contents.pages.chunks(PAGES_PER_FLUSH).zip(1..) {
-        let end = Lsn::from_raw(end);
-        let image = |(key, page): &(PageKey, SentPage)| Item::Image {
-            end,
-            key: *key,
-            page: page.clone(),
-        };
-        parts.push(FlushParts {
-            end,
-            boundary: end,
-            lead: Share::of(pages.iter().map(image).collect()),
-            marks: contents.marks.clone(),
-            written_at_us: now_us().unsigned_abs(),
-            ..FlushParts::default()
+    for group in &descriptor.groups[1..] {
+        shipper.add_group(GroupMembers {
+            group: GroupId::from_raw(group.group),
+            membership: group.membership(),
+            members: group.members.iter().map(MemberDescriptor::member).collect(),
+            last: Some(Position::ZERO),
         });
     }
-    parts.push(FlushParts {
-        end: contents.end,
-        boundary: contents.end,
-        marks: contents.marks,
-        catalog: contents.catalog,
-        written_at_us: now_us().unsigned_abs(),
-        ..FlushParts::default()
-    });
-    let mut ticks = tokio::time::interval(PAUSE);
-    let count = parts.len();
-    let mut parts = parts.into_iter().enumerate().peekable();
-    let (mut complete, mut moved) = (shipping.shipper.all_complete(), Instant::now());
-    // Every copy, not only four: a new volume begins with all it can have.
-    while shipping.shipper.all_complete() < contents.end {
-        while shipping.shipper.can_submit()
-            && let Some((at, flush)) = parts.next()
-        {
-            status.borrow_mut().activity =
-                format!("creating the volume: importing the first pages, {} %", 100 * at / count);
-            shipping.submit(flush)?;
-        }
-        shipping.go_on(&mut ticks).await?;
-        let now_complete = shipping.shipper.all_complete();
-        if complete != now_complete {
-            (complete, moved) = (now_complete, Instant::now());
-        } else if NODES_LIMIT < moved.elapsed() {
-            return Err(Ended::Broken(
-                "a storage node takes nothing of the first pages".to_owned(),
-            ));
-        }
+    let mut shipping = Shipping::new(shipper, copies)?;
+    // The load waits for all six segments of group 0, so the slowest of their nodes sets its pace.
+    let reached = |shipper: &Shipper| shipper.all_complete().min(shipper.durable());
+    loading::ship(
+        &mut shipping,
+        contents.into_flushes(Lsn::ZERO, stripes),
+        reached,
+        progress,
+    )
+    .await?;
+    // The other groups hear nothing more until they are used. Without this, their segments keep the journal until then.
+    if 1 < descriptor.groups.len() && !shipping.until(NODES_LIMIT, Shipper::has_told_the_end).await? {
+        return Err(Ended::Broken(
+            "a storage node does not confirm the last pages".to_owned(),
+        ));
     }
     Ok(())
 }

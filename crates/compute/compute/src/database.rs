@@ -8,32 +8,21 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use telemetry::metrics::Scrape;
-use units::{EngineId, Epoch, Lsn, PageKey, Position, VolumeId};
+use units::{EngineId, Epoch, Lsn, Position, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
+use wire_format::CatalogEntry;
 use wire_format::feed::{Drain, StartingPoint};
-use wire_format::{CatalogEntry, SentPage};
 
 use crate::activity::Inspector;
 use crate::catalog::Catalog;
 use crate::ended::Ended;
+pub use crate::loading::FirstContents;
 use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
 use crate::pin::DurableEnd;
 pub use crate::replay::ReplayProgress;
 use crate::state::StateReader;
 use crate::status::{InstanceStatus, Role};
-
-/// What a new volume begins with.
-pub struct FirstContents {
-    /// Every page that is not zeros.
-    pub pages: Vec<(PageKey, SentPage)>,
-    /// The catalog, as of `end`.
-    pub catalog: Vec<CatalogEntry>,
-    /// The engine's marks, as of `end`.
-    pub marks: Bytes,
-    /// Where the engine's log goes on. The pages take one LSN for each 128 of them, from 1 on: it has to be above those.
-    pub end: Lsn,
-}
 
 /// The volume as of the end of its log.
 pub struct VolumeEnd<'a> {

@@ -15,6 +15,7 @@
 //! | [`writer_group`], [`fencing`] | an instance that is one of several writers, and how it fences another one |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
+//! | `loading`, [`volume_reader`] | page images into a volume, and all pages out of it |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
 //! | `recovery`, `shipping`, `holding` | the state machines of `volume`, carried out |
 //! | `group_commit`, `cpu_idle` | when the next flush is cut |
@@ -42,7 +43,7 @@ pub mod catalog;
 pub mod config;
 mod copies;
 mod cpu_idle;
-mod creation;
+pub mod creation;
 pub mod database;
 pub mod discarded;
 pub mod drain;
@@ -66,6 +67,7 @@ mod keeping;
 mod latency;
 pub mod lease;
 mod lines;
+mod loading;
 pub mod log;
 mod log_links;
 mod maintenance;
@@ -99,6 +101,7 @@ pub mod system;
 pub mod target_search;
 pub mod task;
 pub mod topology;
+pub mod volume_reader;
 mod writer_epoch;
 pub mod writer_group;
 

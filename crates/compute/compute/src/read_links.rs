@@ -2,13 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use node_link::{Caller, NodeLink};
-use units::GroupId;
-use wire_format::Member;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use units::{GroupId, SegmentId};
+use volume::descriptor::GroupDescriptor;
+use wire_format::{Member, Request, Response};
 
 use crate::pages::ReadCopy;
 use crate::scan_link::ScanLink;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// See the module. A clone shares the connections that there are.
 #[derive(Clone)]
@@ -35,6 +41,26 @@ impl ReadLinks {
         };
         let (link, scan_link) = self.by_node.entry(member.node.clone()).or_insert_with(start);
         ReadCopy::new(group, member, link.clone(), scan_link.clone())
+    }
+
+    /// Asks all members at once, and returns the answers that arrive in time.
+    pub(crate) async fn ask_all(
+        &mut self,
+        group: &GroupDescriptor,
+        request: impl Fn(SegmentId) -> Request,
+    ) -> BTreeMap<SegmentId, Response> {
+        let mut calls = JoinSet::new();
+        for member in group.all_members() {
+            let (copy, request) = (
+                self.copy(GroupId::from_raw(group.group), &member.member()),
+                request(member.segment),
+            );
+            calls.spawn_local(async move {
+                let answer = timeout(ANSWER_TIMEOUT, copy.link.call(request)).await;
+                Some((copy.segment, answer.ok()?.ok()?))
+            });
+        }
+        calls.join_all().await.into_iter().flatten().collect()
     }
 
     /// Forgets the nodes that have none of these copies.

@@ -124,7 +124,7 @@ fn read(data: &Path) -> io::Result<FirstContents> {
         }
     }
     Ok(FirstContents {
-        pages,
+        pages: Box::new(pages.into_iter().map(Ok)),
         catalog: entries,
         marks: encode_marks(innodb_lsn),
         end,

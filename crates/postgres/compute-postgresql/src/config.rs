@@ -30,6 +30,9 @@ pub const CACHE_MEMORY: &str = "BOREALIS_CACHE_MEMORY";
 /// The same, of its file on disk.
 pub const CACHE_DISK: &str = "BOREALIS_CACHE_DISK";
 
+/// The reads of 1 MiB that an export has at the storage nodes.
+pub const EXPORT_READS_MAX: usize = 8;
+
 /// The configuration of one instance process: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
 /// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
 /// have it, to no effect. Unknown keys are refused.

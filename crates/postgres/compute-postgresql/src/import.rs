@@ -6,7 +6,6 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use supervision::{kill_until_gone, working_for};
-use units::{Page, PageKey};
 
 use crate::config::InstanceConfig;
 
@@ -47,14 +46,6 @@ pub enum ImportError {
         status: std::process::ExitStatus,
         /// What it said.
         output: String,
-    },
-    /// A file that is not as `initdb` leaves it.
-    #[error("{path} of the new cluster cannot be imported: {what}")]
-    File {
-        /// The file, relative to the data directory.
-        path: String,
-        /// What is wrong with it.
-        what: String,
     },
 }
 
@@ -149,17 +140,19 @@ fn add_functions(config: &InstanceConfig, data: &Path, database: &str) -> Result
         .spawn()
         .map_err(io_error("start postgres --single"))?;
     let mut stdin = child.stdin.take().expect("standard input was asked for as a pipe");
-    // With -j a statement ends at a semicolon followed by an empty line.
-    let view = if database == PRISTINE { "" } else { LIBRARY_VIEW };
-    let statements = format!("SET search_path = pg_catalog;\n{LIBRARY_FUNCTIONS}{view}{INITIAL_PRIVILEGES}");
-    let statements = statements.replace(";\n", ";\n\n");
-    let written = stdin.write_all(statements.as_bytes());
+    let written = stdin.write_all(function_statements(database).as_bytes());
     drop(stdin);
     let output = child
         .wait_with_output()
         .map_err(io_error("wait for postgres --single"))?;
     succeeded("postgres --single", &output)?;
     written.map_err(io_error("write to postgres --single"))
+}
+
+/// Creates or replaces the library's objects in a database. Each statement ends with a semicolon and an empty line, for `postgres -j`.
+pub fn function_statements(database: &str) -> String {
+    let view = if database == PRISTINE { "" } else { LIBRARY_VIEW };
+    format!("SET search_path = pg_catalog;\n{LIBRARY_FUNCTIONS}{view}{INITIAL_PRIVILEGES}").replace(";\n", ";\n\n")
 }
 
 fn succeeded(program: &'static str, output: &std::process::Output) -> Result<(), ImportError> {
@@ -172,48 +165,4 @@ fn succeeded(program: &'static str, output: &std::process::Output) -> Result<(),
         status: output.status,
         output: String::from_utf8_lossy(&text).into_owned(),
     })
-}
-
-/// Every file below `data`, as a path relative to it, in name order, so that an import is repeatable.
-pub fn files(data: &Path) -> Result<Vec<String>, ImportError> {
-    let mut found = Vec::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        let absolute = data.join(&folder);
-        let list = || io_error(format!("list {}", absolute.display()));
-        for entry in std::fs::read_dir(&absolute).map_err(list())? {
-            let entry = entry.map_err(list())?;
-            let relative = folder.join(entry.file_name());
-            if entry.file_type().map_err(list())?.is_dir() {
-                folders.push(relative);
-            } else {
-                let name = relative.to_str().ok_or_else(|| ImportError::File {
-                    path: relative.display().to_string(),
-                    what: "its name is not plain text".into(),
-                })?;
-                found.push(name.to_owned());
-            }
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// Cuts a file into pages; all-zero pages are left out, because pages begin as zeros.
-pub fn pages(first: PageKey, path: &str, bytes: &[u8]) -> Result<Vec<(PageKey, Page)>, ImportError> {
-    if !bytes.len().is_multiple_of(units::PAGE_BYTES) {
-        let what = format!("its {} bytes are not whole pages", bytes.len());
-        return Err(ImportError::File {
-            path: path.to_owned(),
-            what,
-        });
-    }
-    let pages = bytes
-        .chunks_exact(units::PAGE_BYTES)
-        .zip(first.block..)
-        .filter_map(|(bytes, block)| {
-            let page = Page::from_bytes(bytes).filter(|page| !page.is_zeroed())?;
-            Some((first.fork.page(block), page))
-        });
-    Ok(pages.collect())
 }

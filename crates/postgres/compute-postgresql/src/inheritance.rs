@@ -221,6 +221,33 @@ pub(crate) fn end(
     write(None)
 }
 
+/// Makes the writer that opens the volume at `last` keep the unlogged relations and the statistics that were put into this directory.
+/// The caller has synced them.
+pub fn note_orderly_end(
+    data: &Path,
+    volume: VolumeId,
+    last: Position,
+    unlogged_lsn: Lsn,
+) -> Result<(), DirectoryError> {
+    let end = End {
+        lsn: last.lsn.raw(),
+        unlogged_lsn: unlogged_lsn.raw(),
+        boot: None,
+        next: None,
+    };
+    Note {
+        volume: volume.to_string(),
+        epoch: last.epoch.raw(),
+        end: Some(end),
+    }
+    .write(data)
+}
+
+/// The next LSN for unlogged indexes, if this directory has the unlogged relations as of `last`.
+pub(crate) fn orderly_end(data: &Path, volume: VolumeId, last: Position) -> Option<Lsn> {
+    Some(Lsn::from_raw(Note::read(data)?.end_at(volume, last)?.unlogged_lsn))
+}
+
 /// The data directories of the other instances that are no readers.
 fn others(config: &InstanceConfig) -> Result<Vec<PathBuf>, DirectoryError> {
     let (instances, own) = (config.directory.join("instances"), config.data_directory());

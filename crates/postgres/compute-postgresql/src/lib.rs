@@ -10,6 +10,7 @@
 //! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
 //! | `derived_settings`, `first_start` | settings that a start needs, and what the first start on a fork changes |
 //! | [`import`], `first_contents` | what a new volume begins with |
+//! | [`data_files`], [`export`], [`standalone`] | a stock data directory: read, written, and changed in single-user mode |
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
 //! | `data_directory`, `inheritance` | the bootstrap data directory on disk, and what one data directory leaves to the next |
@@ -26,8 +27,10 @@ mod chain;
 mod channel;
 pub mod config;
 mod data_directory;
+pub mod data_files;
 mod database;
 mod derived_settings;
+pub mod export;
 mod first_contents;
 mod first_flush;
 mod first_start;
@@ -54,6 +57,7 @@ pub mod settings_check;
 pub mod settings_files;
 pub mod settings_that_worked;
 mod shared_memory;
+pub mod standalone;
 mod standby;
 mod standby_feed;
 mod starting_point;
@@ -61,6 +65,7 @@ pub mod state;
 pub mod user_settings;
 mod wal_reader;
 
+pub use inheritance::note_orderly_end;
 pub use server::log_needed_from;
 
 use std::net::SocketAddr;

@@ -74,7 +74,16 @@ impl SettingsFiles {
         SettingsFiles::read_from(&Disk, directory)
     }
 
-    /// The same, from elsewhere.
+    /// Reads these files of another server, in this order.
+    pub fn read_files(paths: impl IntoIterator<Item = PathBuf>) -> SettingsFiles {
+        let mut read = SettingsFiles::default();
+        paths
+            .into_iter()
+            .for_each(|path| read.file(&Disk, path, &mut Vec::new()));
+        read
+    }
+
+    /// Reads the settings of a cluster from elsewhere.
     pub fn read_from(source: &impl Source, directory: &Path) -> SettingsFiles {
         let mut read = SettingsFiles::default();
         for name in [SETTINGS, MANAGED_SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS] {

@@ -59,9 +59,6 @@ pub enum ControlFileError {
     /// WAL files of a size that PostgreSQL does not have.
     #[error("pg_control speaks of WAL files of {0} bytes, but no cluster has such files")]
     WalFileSize(u32),
-    /// Data checksums are on.
-    #[error("the cluster was made with data checksums, which the volume has no use for: omit --data-checksums")]
-    DataChecksums,
 }
 
 /// A control file whose checksum, version and sizes are right.
@@ -109,9 +106,6 @@ impl ControlFile {
         if !is_wal_file_size(file.wal_file_bytes()) {
             return Err(ControlFileError::WalFileSize(file.u32(WAL_FILE_BYTES_AT)));
         }
-        if file.u32(CHECKSUM_VERSION_AT) != 0 {
-            return Err(ControlFileError::DataChecksums);
-        }
         Ok(file)
     }
 
@@ -142,6 +136,23 @@ impl ControlFile {
     /// Whether the cluster was shut down cleanly.
     pub fn is_shut_down(&self) -> bool {
         self.u32(STATE_AT) == SHUT_DOWN
+    }
+
+    /// If it belongs to a standby that was shut down cleanly: the position up to which that has to replay.
+    pub fn stopped_standby_position(&self) -> Option<Lsn> {
+        (self.u32(STATE_AT) == SHUT_DOWN_IN_RECOVERY).then(|| Lsn::from_raw(self.u64(RECOVERY_AT.start)))
+    }
+
+    /// Whether its pages have data checksums.
+    pub fn has_checksums(&self) -> bool {
+        self.u32(CHECKSUM_VERSION_AT) != 0
+    }
+
+    /// The same file with data checksums off. The volume has checksums of its own, and redo computes none.
+    pub fn without_checksums(&self) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        bytes[CHECKSUM_VERSION_AT..CHECKSUM_VERSION_AT + 4].fill(0);
+        sealed(self.major, bytes)
     }
 
     /// Whether its server takes writes.
@@ -281,7 +292,9 @@ pub(crate) mod tests {
         assert_eq!(refusal(BLOCKS_PER_FILE_AT, 1), Some(RelationFileSize(1)));
         assert_eq!(refusal(WAL_FILE_BYTES_AT, 0), Some(WalFileSize(0)));
         assert_eq!(refusal(WAL_FILE_BYTES_AT, 3 << 20), Some(WalFileSize(3 << 20)));
-        assert_eq!(refusal(CHECKSUM_VERSION_AT, 1), Some(DataChecksums));
+        let with_checksums = ControlFile::parse(&file(&[(CHECKSUM_VERSION_AT, 1)])).expect("a control file");
+        assert!(with_checksums.has_checksums());
+        assert_eq!(with_checksums.without_checksums(), file(&[]));
         let mut damaged = file(&[]);
         damaged[CHECKPOINT_AT] ^= 1;
         assert_eq!(ControlFile::parse(&damaged), Err(Checksum));

@@ -1,7 +1,8 @@
-//! Taking the directory apart that `initdb` made.
+//! What each file of a data directory is to the volume.
 
 use units::{ForkKey, RelationKey, fork};
 
+use crate::version::is_tablespace_directory;
 use crate::{blob, status_files};
 
 /// `RELSEG_SIZE`: blocks in one file of a fork.
@@ -36,7 +37,7 @@ pub enum ImportedFile {
 
 /// A file that nobody knows how to keep.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0} is not known as part of a fresh data directory")]
+#[error("{0} is not known as part of a data directory")]
 pub struct UnknownFile(pub String);
 
 /// What the file at this relative path is.
@@ -47,21 +48,40 @@ pub fn classify(path: &str) -> Result<ImportedFile, UnknownFile> {
         let first_page = status_files::first_page_of_file(name).ok_or_else(unknown)?;
         return Ok(ImportedFile::Status { array, first_page });
     }
-    let (tablespace, database) = match folder {
-        "global" => (GLOBAL_TABLESPACE, 0),
-        _ if is_rebuilt(folder, name) => return Ok(ImportedFile::Ignored),
-        _ => {
-            let database = folder.strip_prefix("base/").and_then(number);
-            (DEFAULT_TABLESPACE, database.ok_or_else(unknown)?)
+    let place = match Vec::from_iter(folder.split('/'))[..] {
+        ["global"] => Some((GLOBAL_TABLESPACE, 0)),
+        ["base", database] => Some(DEFAULT_TABLESPACE).zip(number(database)),
+        ["pg_tblspc", tablespace, version, database] if is_tablespace_directory(version) => {
+            number(tablespace).zip(number(database))
         }
+        // The name may begin with the transaction's epoch.
+        ["pg_twophase"] if [8, 16].contains(&name.len()) => {
+            let transaction = u64::from_str_radix(name, 16).map_err(|_| unknown())?;
+            return Ok(ImportedFile::Blob(blob::two_phase(transaction as u32)));
+        }
+        _ if is_rebuilt(folder, name) => return Ok(ImportedFile::Ignored),
+        _ => None,
     };
+    let (tablespace, database) = place.ok_or_else(unknown)?;
     match name {
         "pg_control" => Ok(ImportedFile::Blob(blob::CONTROL_FILE.to_owned())),
         "pg_filenode.map" => Ok(ImportedFile::Blob(blob::relation_map(tablespace, database))),
         "PG_VERSION" => Ok(ImportedFile::Blob(blob::database(tablespace, database))),
-        "pg_internal.init" => Ok(ImportedFile::Ignored),
+        _ if name.starts_with("pg_internal.init") || is_temporary(name) => Ok(ImportedFile::Ignored),
         _ => fork_file(name, tablespace, database).ok_or_else(unknown),
     }
+}
+
+/// The contents of a file that ends with their CRC-32C, such as a prepared transaction's. `None` if it does not match.
+pub fn without_checksum(file: &[u8]) -> Option<&[u8]> {
+    let (contents, checksum) = file.split_last_chunk()?;
+    (crc32c::crc32c(contents).to_le_bytes() == *checksum).then_some(contents)
+}
+
+/// A file of a temporary relation, such as `t3_16384`.
+fn is_temporary(name: &str) -> bool {
+    let parts = name.strip_prefix('t').and_then(|rest| rest.split_once('_'));
+    parts.is_some_and(|(backend, rest)| number(backend).is_some() && fork_file(rest, 0, 0).is_some())
 }
 
 /// Files of the data directory itself that say nothing about its contents.
@@ -74,8 +94,7 @@ const SETTINGS: &[&str] = &[
     "postmaster.opts",
 ];
 /// Folders whose files are of no use once the server is shut down: its log, whose end the control file tells; caches;
-/// statistics; what running transactions need. Prepared transactions, slots and tablespaces are not among them: a
-/// directory that has some is refused, because they would be lost.
+/// statistics; what running transactions need.
 const REBUILT: &[&str] = &[
     "pg_dynshmem",
     "pg_logical",
@@ -167,7 +186,15 @@ mod tests {
         });
         assert_eq!(classify("pg_xact/0000"), status);
         assert_eq!(classify("pg_wal/000000010000000000000001"), Ok(ImportedFile::Ignored));
+        assert_eq!(
+            classify("pg_tblspc/16385/PG_15_202209061/5/7_init"),
+            fork(relation(16385, 5, 7).fork(3), 0)
+        );
+        for path in ["pg_twophase/000002F1", "pg_twophase/00000005000002F1"] {
+            assert_eq!(classify(path), Ok(ImportedFile::Blob(blob::two_phase(0x2F1))));
+        }
         let others = [
+            "base/5/t3_16384",
             "pg_wal",
             "pg_wal/archive_status/0.done",
             "pg_stat/pgstat.stat",
@@ -186,12 +213,11 @@ mod tests {
             "base/5/1259.x",
             "base/5/1259_fsm_vm",
             "base/5/1259.4294967295",
-            "base/5/t3_16384",
             "base/other/1259",
             "base/pgsql_tmp/pgsql_tmp1.0",
             "pg_replslot/mine/state",
-            "pg_tblspc/16385/PG_15_202209061/5/16386",
-            "pg_twophase/000002F1",
+            "pg_tblspc/16385/PG_14_202107181/5/16386",
+            "pg_twophase/2F1",
             "pg_xact/0",
             "pg_xact/000g",
             "pg_multixact/members/FFFFFFFF",

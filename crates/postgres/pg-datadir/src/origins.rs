@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use units::Lsn;
 
+use crate::import::without_checksum;
+
 /// Where PostgreSQL reads it from.
-pub(crate) const PATH: &str = "pg_logical/replorigin_checkpoint";
+pub const PATH: &str = "pg_logical/replorigin_checkpoint";
 /// `REPLICATION_STATE_MAGIC`.
 const MAGIC: u32 = 0x1257_DADE;
 
@@ -22,6 +24,16 @@ pub(crate) fn file(origins: &BTreeMap<u16, Lsn>) -> Vec<u8> {
     bytes
 }
 
+/// The positions in such a file, or `None` if it is damaged.
+pub fn parse(bytes: &[u8]) -> Option<BTreeMap<u16, Lsn>> {
+    let entries = without_checksum(bytes)?.strip_prefix(&MAGIC.to_le_bytes())?;
+    let entry = |entry: &[u8]| {
+        let position = u64::from_le_bytes(entry.get(8..)?.try_into().ok()?);
+        Some((u16::from_le_bytes(*entry.first_chunk()?), Lsn::from_raw(position)))
+    };
+    entries.chunks(16).map(entry).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -29,6 +41,8 @@ mod tests {
     #[test]
     fn an_origin_has_sixteen_bytes() {
         let bytes = file(&BTreeMap::from([(7, Lsn::from_raw(0x0102_0304_0506))]));
+        assert_eq!(parse(&bytes).map(|origins| file(&origins)).as_ref(), Some(&bytes));
+        assert_eq!(parse(&bytes[..20]), None);
         assert_eq!(bytes.len(), 4 + 16 + 4);
         assert_eq!(bytes[..4], [0xDE, 0xDA, 0x57, 0x12]);
         assert_eq!(bytes[4..12], [7, 0, 0, 0, 0, 0, 0, 0]);

@@ -5,9 +5,9 @@
 //! in one directory.
 
 use pg_wal::Major;
-use units::RelationKey;
+use units::{PageKey, RelationKey, fork};
 
-use crate::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE};
+use crate::import::{BLOCKS_PER_FILE, DEFAULT_TABLESPACE, GLOBAL_TABLESPACE};
 use crate::version::tablespace_directory;
 
 /// The directory of a tablespace.
@@ -31,6 +31,21 @@ pub fn file(major: Major, relation: RelationKey) -> String {
         folder(major, relation.tablespace, relation.database),
         relation.relation
     )
+}
+
+/// The file that has a page of a relation.
+pub fn file_of(major: Major, page: PageKey) -> String {
+    let suffix = match page.fork.fork {
+        fork::FREE_SPACE => "_fsm",
+        fork::VISIBILITY => "_vm",
+        fork::INIT => "_init",
+        _ => "",
+    };
+    let first = file(major, page.fork.relation) + suffix;
+    match page.block / BLOCKS_PER_FILE {
+        0 => first,
+        number => format!("{first}.{number}"),
+    }
 }
 
 /// Whether the relation is in a tablespace that a user made.

@@ -4,12 +4,11 @@
 //! - It changes nothing on the storage nodes or in the metadata store.
 //! - What it learns about a group holds only for the log known at that time, and is forgotten when a writer is heard.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use units::{GroupId, Lsn, SegmentId};
 use volume::VolumeDescriptor;
@@ -29,7 +28,6 @@ use crate::state::said;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How often a reader without a writer checks whether a read waits for a group.
 const WAKE_INTERVAL: Duration = Duration::from_millis(20);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Subscription<'_> {
     /// Returns only if it has started the reader. It does so if there is no write quorum or no metadata store, because no writer
@@ -139,7 +137,7 @@ impl Subscription<'_> {
             path: view.path.clone(),
             cut: durable.lsn,
         };
-        let mut reaches = ask_all(links, group, request).await;
+        let mut reaches = links.ask_all(group, request).await;
         reaches.retain(|segment, _| standings.iter().any(|standing| standing.segment == *segment));
         let last = group.last_batch(|member| match reaches.get(&member.segment)? {
             Response::Reach { last, .. } => Some(*last),
@@ -169,10 +167,10 @@ fn reaches_write_quorums(links: &mut ReadLinks, descriptor: &VolumeDescriptor) -
 
 /// A saved descriptor may have missed a membership change. A segment then counts only if the descriptor has all its peers.
 async fn standings(links: &mut ReadLinks, group: &GroupDescriptor, is_saved: bool) -> Vec<Standing> {
-    let mut answers = ask_all(links, group, |segment| Request::TellStanding { segment }).await;
+    let mut answers = links.ask_all(group, |segment| Request::TellStanding { segment }).await;
     if is_saved {
         let listed: BTreeSet<SegmentId> = group.membership().segments();
-        let peers = ask_all(links, group, |segment| Request::ListMembers { segment }).await;
+        let peers = links.ask_all(group, |segment| Request::ListMembers { segment }).await;
         answers.retain(|segment, _| match peers.get(segment) {
             Some(Response::Members(peers)) => peers.iter().all(|peer| listed.contains(&peer.segment)),
             _ => false,
@@ -183,24 +181,4 @@ async fn standings(links: &mut ReadLinks, group: &GroupDescriptor, is_saved: boo
         _ => None,
     });
     standings.collect()
-}
-
-/// Asks all members at once, and returns the answers that arrive in time.
-async fn ask_all(
-    links: &mut ReadLinks,
-    group: &GroupDescriptor,
-    request: impl Fn(SegmentId) -> Request,
-) -> BTreeMap<SegmentId, Response> {
-    let mut calls = JoinSet::new();
-    for member in group.all_members() {
-        let (copy, request) = (
-            links.copy(GroupId::from_raw(group.group), &member.member()),
-            request(member.segment),
-        );
-        calls.spawn_local(async move {
-            let answer = timeout(ANSWER_TIMEOUT, copy.link.call(request)).await;
-            Some((copy.segment, answer.ok()?.ok()?))
-        });
-    }
-    calls.join_all().await.into_iter().flatten().collect()
 }
