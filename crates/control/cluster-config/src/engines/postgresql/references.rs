@@ -1,5 +1,7 @@
 //! The files that PostgreSQL's settings refer to.
 
+use std::ops::Range;
+
 use compute_postgresql::settings_files::{
     AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, MANAGED_SETTINGS, SETTINGS, assignment, is_included,
 };
@@ -27,21 +29,19 @@ const CONFIGURATION: Syntax = Syntax {
     own_certificate: "",
 };
 
-/// Of `pg_hba.conf`, `pg_ident.conf` and the lists that they include.
+/// Of `pg_hba.conf`, `pg_ident.conf` and the files that they include.
 const RULES: Syntax = Syntax {
     references: lists,
-    quote: |_, path| format!("@\"{}\"", path.replace('"', "\"\"")),
+    quote: |_, path| format!("\"{}\"", path.replace('"', "\"\"")),
     ..CONFIGURATION
 };
 
 /// The span is the rest of the line after the setting's name.
 fn setting(line: &[u8]) -> Option<Reference> {
     let (name, value) = assignment(line)?;
-    let (kind, base) = match name.as_str() {
-        "include" => (Kind::Include, Base::ReferringFile),
-        "include_if_exists" => (Kind::OptionalInclude, Base::ReferringFile),
-        "include_dir" => (Kind::IncludeFolder, Base::ReferringFile),
-        name => (kind_of(name)?, Base::DataDirectory),
+    let (kind, base) = match directive(name.as_bytes()) {
+        Some(kind) => (kind, Base::ReferringFile),
+        None => (kind_of(&name)?, Base::DataDirectory),
     };
     let value = value
         .strip_prefix(b"FILE:")
@@ -49,6 +49,15 @@ fn setting(line: &[u8]) -> Option<Reference> {
         .unwrap_or(&value);
     let start = line.len() - line.trim_ascii_start().len() + name.len();
     Reference::new(kind, base, value.to_vec(), start..line.trim_ascii_end().len())
+}
+
+fn directive(name: &[u8]) -> Option<Kind> {
+    match name {
+        b"include" => Some(Kind::Include),
+        b"include_if_exists" => Some(Kind::OptionalInclude),
+        b"include_dir" => Some(Kind::IncludeFolder),
+        _ => None,
+    }
 }
 
 fn kind_of(setting: &str) -> Option<Kind> {
@@ -66,11 +75,27 @@ fn kind_of(setting: &str) -> Option<Kind> {
     }
 }
 
-/// The tokens that begin with an unquoted `@` (PostgreSQL 15, `next_token` and `next_field_expand` in hba.c).
+/// The tokens that begin with an unquoted `@`, and the path of an include directive, which exists from PostgreSQL 16 on
+/// (`next_field_expand` and `tokenize_auth_file` in hba.c).
 fn lists(line: &[u8]) -> Vec<Reference> {
+    let tokens = tokens(line);
+    let reference = |kind, path: &[u8], span| Reference::new(kind, Base::ReferringFile, path.to_vec(), span);
+    if let [(name, _), (path, span)] = &tokens[..]
+        && let Some(kind) = directive(name)
+    {
+        return reference(kind, path, span.clone()).into_iter().collect();
+    }
+    let lists = tokens.iter().filter(|(_, span)| line[span.start] == b'@');
+    lists
+        .filter_map(|(token, span)| reference(Kind::Include, &token[1..], span.start + 1..span.end))
+        .collect()
+}
+
+/// Each token without its quotes, and its span (`next_token` in hba.c).
+fn tokens(line: &[u8]) -> Vec<(Vec<u8>, Range<usize>)> {
     let line = line.trim_ascii_end();
     let line = line.strip_suffix(b"\\").unwrap_or(line);
-    let (mut references, mut token, mut start, mut is_quoted) = (Vec::new(), Vec::new(), 0, false);
+    let (mut tokens, mut token, mut start, mut is_quoted) = (Vec::new(), Vec::new(), 0, false);
     for (index, byte) in line.iter().chain(b" ").enumerate() {
         match byte {
             b'"' => {
@@ -79,14 +104,7 @@ fn lists(line: &[u8]) -> Vec<Reference> {
                 token.extend((is_quoted && line[..index].ends_with(b"\"")).then_some(b'"'));
             }
             b' ' | b'\t' | b'\r' | b',' | b'#' if !is_quoted => {
-                if line[start..index].starts_with(b"@") {
-                    references.extend(Reference::new(
-                        Kind::Include,
-                        Base::ReferringFile,
-                        token.split_off(1),
-                        start..index,
-                    ));
-                }
+                tokens.extend((start < index).then_some((token, start..index)));
                 if *byte == b'#' {
                     break;
                 }
@@ -95,7 +113,7 @@ fn lists(line: &[u8]) -> Vec<Reference> {
             _ => token.push(*byte),
         }
     }
-    references
+    tokens
 }
 
 #[cfg(test)]
@@ -115,6 +133,9 @@ mod tests {
             (r#"host "@no" me@no,@,@"a ""b"", #" trust"#, &[r#"a "b", #"#]),
             ("@a#@no", &["a"]),
             ("local all @a \\\r\n", &["a"]),
+            ("include  \"more rules\" # x\n", &["more rules"]),
+            ("include_dir hba.d", &["hba.d"]),
+            ("include system_user role", &[]),
             ("", &[]),
         ] {
             let found: Vec<String> = lists(line.as_bytes())
