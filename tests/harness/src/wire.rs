@@ -25,6 +25,9 @@ const VERIFIED: &str = "?sslmode=verify-full&sslrootcert=";
 /// At the end of an [`encrypted`] URL, this limits the client to TLS 1.2.
 pub const TLS_1_2: &str = "&ssl_max_protocol_version=TLSv1.2";
 
+/// At the end of an [`encrypted`] URL, this makes the client begin with its TLS handshake.
+pub const DIRECT_TLS: &str = "&sslnegotiation=direct";
+
 /// One connection.
 pub struct Wire {
     stream: TcpStream,
@@ -72,6 +75,8 @@ pub fn settings(url: &str) -> Result<(Config, Option<Arc<ClientConfig>>)> {
     let Some((url, authority)) = url.split_once(VERIFIED) else {
         return Ok((url.parse()?, None));
     };
+    let direct = authority.strip_suffix(DIRECT_TLS);
+    let authority = direct.unwrap_or(authority);
     let (authority, version) = match authority.strip_suffix(TLS_1_2) {
         Some(authority) => (authority, &rustls::version::TLS12),
         None => (authority, &rustls::version::TLS13),
@@ -83,7 +88,9 @@ pub fn settings(url: &str) -> Result<(Config, Option<Arc<ClientConfig>>)> {
     let trust = trust
         .with_protocol_versions(&[version])?
         .with_root_certificates(authorities);
-    Ok((url.parse()?, Some(Arc::new(trust.with_no_client_auth()))))
+    let mut trust = trust.with_no_client_auth();
+    trust.alpn_protocols.extend(direct.map(|_| b"postgresql".to_vec()));
+    Ok((url.parse()?, Some(Arc::new(trust))))
 }
 
 trait Stream: Read + Write {}
@@ -105,11 +112,13 @@ impl Wire {
             parameters: BTreeSet::new(),
         };
         if let Some(trust) = trust {
-            let mut answer = [0];
             wire.stream.set_nodelay(true)?;
-            wire.send(&first_message(SSL_REQUEST, &[]))?;
-            wire.stream.read_exact(&mut answer)?;
-            ensure!(answer == *b"S", "the server does not encrypt");
+            if trust.alpn_protocols.is_empty() {
+                let mut answer = [0];
+                wire.send(&first_message(SSL_REQUEST, &[]))?;
+                wire.stream.read_exact(&mut answer)?;
+                ensure!(answer == *b"S", "the server does not encrypt");
+            }
             wire.encryption = Some((ClientConnection::new(trust.clone(), address.ip().into())?, trust));
         }
         Ok(wire)
@@ -124,6 +133,10 @@ impl Wire {
 
     /// Connects, and sends a startup message with these further bytes.
     pub fn knock(url: &str, options: &[u8]) -> Result<Wire> {
+        Wire::knock_speaking(0, url, options)
+    }
+
+    fn knock_speaking(minor: u32, url: &str, options: &[u8]) -> Result<Wire> {
         let (config, trust) = settings(url)?;
         let (user, database) = config.get_user().zip(config.get_dbname()).context("a URL names both")?;
         let body = [
@@ -138,7 +151,7 @@ impl Wire {
         };
         let host = host.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         let mut wire = Wire::connect((host, config.get_ports()[0]).into(), trust)?;
-        wire.send(&first_message(PROTOCOL, &body))?;
+        wire.send(&first_message(PROTOCOL | minor, &body))?;
         Ok(wire)
     }
 
@@ -149,7 +162,12 @@ impl Wire {
 
     /// The same with these bytes in the startup message.
     pub fn open_with(url: &str, options: &[u8]) -> Result<Wire> {
-        let mut wire = Wire::knock(url, options)?;
+        Wire::open_speaking(0, url, options)
+    }
+
+    /// The same with this minor version of protocol 3.
+    pub fn open_speaking(minor: u32, url: &str, options: &[u8]) -> Result<Wire> {
+        let mut wire = Wire::knock_speaking(minor, url, options)?;
         let (config, _) = settings(url)?;
         let mut scram = ScramSha256::new(config.get_password().unwrap_or_default(), ChannelBinding::unsupported());
         loop {

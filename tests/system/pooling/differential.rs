@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::wire::{Wire, execute, parse, query, sync};
-use harness::{Cluster, Ports, SOON};
+use harness::{Cluster, Major, Ports, SOON, postgresql_major};
 use serde_json::json;
 use stock_postgresql::{Scratch, Server};
 use test_support::{scaled, seed};
@@ -53,6 +53,17 @@ const STATEMENTS: &[&str] = &[
     "SELECT isn_weak()",
     "SELECT pg_advisory_lock_shared({n}) || ' ' || pg_advisory_unlock_shared({n})",
     "SELECT string_agg(name, ' ' ORDER BY name) FROM pg_prepared_statements",
+];
+/// Further statements, each with the first version that has it.
+const LATER_STATEMENTS: &[(Major, &str)] = &[
+    (Major::V16, "SELECT random_normal({n}, 2.5)"),
+    (Major::V16, "SELECT pg_input_is_valid('{tenant}', 'own_name')"),
+    (
+        Major::V17,
+        "SELECT concat_ws(' ', random(-{n}, {n}), random(-1, {n}0000000000), random(-0.{n}, 1e30))",
+    ),
+    (Major::V17, "SELECT random({n}, 0) -- fails"),
+    (Major::V17, "SELECT random(0.5, 'NaN') -- fails"),
 ];
 /// Only sessions of [`Style::Set`] run these, so that the others keep equal settings.
 const CHANGES: &[&str] = &[
@@ -138,7 +149,11 @@ impl Twins {
     /// Runs one transaction: as a simple query, with the unnamed statement, or with a named one.
     fn step(&mut self) -> Result<()> {
         let changes = if self.style == Style::Set { CHANGES } else { &[] };
-        let templates = [STATEMENTS, changes].concat();
+        let mut templates = [STATEMENTS, changes].concat();
+        let later = LATER_STATEMENTS
+            .iter()
+            .filter(|(since, _)| *since <= postgresql_major());
+        templates.extend(later.map(|(_, text)| text));
         let index = self.draw(templates.len());
         let text = templates[index]
             .replace("{tenant}", &format!("t{}", self.number))

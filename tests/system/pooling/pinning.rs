@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use harness::wire::{Wire, execute, parse, query};
-use harness::{Cluster, SOON};
+use harness::{Cluster, Major, SOON, postgresql_major};
 use serde_json::{Value, json};
 
 use crate::pooling::isolation::run;
@@ -53,7 +53,10 @@ fn a_session_is_pinned_by_what_it_really_holds() -> Result<()> {
         ("BEGIN; SAVEPOINT s; UNLISTEN *; ROLLBACK TO s; COMMIT", "listen"),
         ("SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL", ""),
         ("BEGIN; LISTEN jobs; ROLLBACK", ""),
-        ("SELECT isn_weak(true)", "library"),
+        (
+            "SELECT isn_weak(true)",
+            if postgresql_major() < Major::V18 { "library" } else { "" },
+        ),
         ("SELECT isn_weak(false)", ""),
         ("SELECT pg_replication_origin_session_setup('elsewhere')", "replication"),
         ("SELECT pg_replication_origin_session_reset()", ""),
@@ -84,7 +87,13 @@ fn a_session_is_pinned_by_what_it_really_holds() -> Result<()> {
 
 /// Compiles a library that counts its calls in a static variable. Returns its path.
 fn compile_counter(cluster: &Cluster) -> Result<String> {
-    let headers = String::from_utf8(Command::new("pg_config").arg("--includedir-server").output()?.stdout)?;
+    let headers = String::from_utf8(
+        cluster
+            .client_command("pg_config")
+            .arg("--includedir-server")
+            .output()?
+            .stdout,
+    )?;
     let [source, library] = ["counter.c", "counter.so"].map(|name| cluster.directory().with_file_name(name));
     std::fs::write(&source, COUNTER)?;
     let output = Command::new("cc")

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{Cluster, SOON, random_below};
+use harness::{Cluster, Major, SOON, postgresql_major, random_below};
 use rustix::process::{Pid, Signal, kill_process};
 use stock_postgresql::{Scratch, Server};
 
@@ -402,7 +402,7 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
     publisher.server.query("INSERT INTO whole VALUES (-2, 0)");
     publisher.server.query("COMMIT PREPARED 'two'");
     let waiting = "SELECT count(*) FROM pg_stat_activity
-                   WHERE wait_event = 'SyncRep' AND backend_type = 'logical replication worker'";
+                   WHERE wait_event = 'SyncRep' AND backend_type LIKE 'logical replication%worker'";
     cluster.wait_for("both to wait", SOON, |cluster| Ok(cluster.sql(waiting)? == "2"))?;
     cluster.borealis(&["kill", "writer"])?;
     let senders = "SELECT count(*) FROM pg_stat_replication";
@@ -416,7 +416,36 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
     }
     cluster.regain_quorum()?;
     publisher.wait_until_equal(&cluster, &TABLES)?;
+    if Major::V16 <= postgresql_major() {
+        check_parallel_worker(&cluster, &publisher)?;
+    }
     Ok(())
+}
+
+/// A parallel apply worker has no connection to the publisher, and waits like its leader.
+fn check_parallel_worker(cluster: &Cluster, publisher: &Publisher) -> Result<()> {
+    const WORKER: &str = "FROM pg_stat_activity WHERE backend_type = 'logical replication parallel worker'";
+    let insert = |n| {
+        publisher.server.query(&format!(
+            "INSERT INTO whole_heard SELECT {n} FROM generate_series(1, 2000)"
+        ))
+    };
+    cluster.sql("ALTER SUBSCRIPTION whole SET (streaming = parallel)")?;
+    cluster.wait_for("a parallel worker", SOON, |cluster| {
+        insert(-1);
+        publisher.wait_until_equal(cluster, &["whole_heard"])?;
+        Ok(cluster.sql(&format!("SELECT count(*) {WORKER}"))? == "1")
+    })?;
+    cluster.lose_quorum()?;
+    insert(-2);
+    let interrupt =
+        format!("SELECT pg_cancel_backend(pid), pg_terminate_backend(pid) {WORKER} AND wait_event = 'SyncRep'");
+    for _ in 0..3 {
+        cluster.wait_for("it to wait", SOON, |cluster| Ok(cluster.sql(&interrupt)? == "t|t"))?;
+    }
+    assert_eq!(cluster.sql("SELECT count(*) FROM whole_heard WHERE n = -2")?, "0");
+    cluster.regain_quorum()?;
+    publisher.wait_until_equal(cluster, &["whole_heard"])
 }
 
 /// Then the worker begins no transaction, whose end would let go of what it holds for one.

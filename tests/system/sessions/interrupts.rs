@@ -17,7 +17,9 @@ fn a_request_that_waits_for_a_backend_is_cancelled_and_its_session_goes_on() -> 
     cluster.sql("CREATE TABLE t (n int)")?;
     cluster.configure_proxy(json!({ "role_backends_max": 1 }))?;
     for url in [cluster.url().to_owned(), encrypted(cluster.url(), cluster.directory())] {
-        let (mut wire, mut busy) = (Wire::open(&url)?, Wire::open(&url)?);
+        // With protocol 3.2, the key is longer from PostgreSQL 18 on. Earlier versions negotiate 3.0.
+        let minor = if url == cluster.url() { 0 } else { 2 };
+        let (mut wire, mut busy) = (Wire::open_speaking(minor, &url, b"")?, Wire::open(&url)?);
         wire.sql("SET work_mem = '7MB'")?;
         busy.sql("BEGIN")?;
         wire.cancel()?;

@@ -4,6 +4,7 @@ mod detached;
 mod endpoint;
 mod interrupts;
 pub mod kept_clients;
+mod later_versions;
 mod lost_clients;
 mod lost_requests;
 mod pooling_off;

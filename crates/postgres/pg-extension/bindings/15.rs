@@ -83,7 +83,6 @@ function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetFlushRecPtr(insertTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetHeapamTableAmRoutine() -> *const TableAmRoutine }
 function! { fn GetNamedLWLockTranche(tranche_name: *const c_char) -> *mut LWLockPadded }
-function! { fn GetNumConfigOptions() -> i32 }
 function! { fn GetOldestActiveTransactionId() -> TransactionId }
 function! { fn GetOuterUserId() -> Oid }
 function! { fn GetRelationPath(dbNode: Oid, spcNode: Oid, relNode: Oid, backendId: i32, forkNumber: ForkNumber::Type) -> *mut c_char }
@@ -177,6 +176,8 @@ function! { fn SyncRepWaitForLSN(lsn: XLogRecPtr, commit: bool) }
 function! { fn SysCacheGetAttr(cacheId: i32, tup: HeapTuple, attributeNumber: AttrNumber, isNull: *mut bool) -> Datum }
 function! { fn TransactionIdDidCommit(transactionId: TransactionId) -> bool }
 function! { fn TransactionIdIsCurrentTransactionId(xid: TransactionId) -> bool }
+function! { fn TupleDescInitEntry(desc: TupleDesc, attributeNumber: AttrNumber, attributeName: *const c_char, oidtypeid: Oid, typmod: i32, attdim: i32) }
+function! { fn TupleDescInitEntryCollation(desc: TupleDesc, attributeNumber: AttrNumber, collationid: Oid) }
 function! { fn UnlockRelationOid(relid: Oid, lockmode: LOCKMODE) }
 function! { fn UnlockReleaseBuffer(buffer: Buffer) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
@@ -263,6 +264,7 @@ function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid 
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
+function! { fn get_typisdefined(typid: Oid) -> bool }
 function! { fn get_typlenbyvalalign(typid: Oid, typlen: *mut i16, typbyval: *mut bool, typalign: *mut c_char) }
 function! { fn geterrposition() -> i32 }
 function! { fn getmissingattr(tupleDesc: TupleDesc, attnum: i32, isnull: *mut bool) -> Datum }
@@ -271,8 +273,9 @@ function! { fn grouping_is_sortable(groupClause: *mut List) -> bool }
 function! { fn has_privs_of_role(member: Oid, role: Oid) -> bool }
 function! { fn hash_search(hashp: *mut HTAB, keyPtr: *const c_void, action: HASHACTION::Type, foundPtr: *mut bool) -> *mut c_void }
 function! { fn hash_seq_init(status: *mut HASH_SEQ_STATUS, hashp: *mut HTAB) }
-function! { fn hash_seq_search(status: *mut HASH_SEQ_STATUS) -> *mut c_void }
 function! { fn have_free_buffer() -> bool }
+function! { fn hba_authname(auth_method: UserAuth::Type) -> *const c_char }
+function! { fn hba_getauthmethod(port: *mut hbaPort) }
 function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32, key: ScanKey, parallel_scan: ParallelTableScanDesc, flags: u32) -> TableScanDesc }
 function! { fn heap_copytuple(tuple: HeapTuple) -> HeapTuple }
 function! { fn heap_endscan(scan: TableScanDesc) }
@@ -308,6 +311,7 @@ function! { fn mark_partial_aggref(agg: *mut Aggref, aggsplit: AggSplit::Type) }
 function! { fn on_proc_exit(function: pg_on_exit_callback, arg: Datum) }
 function! { fn palloc(size: usize) -> *mut c_void }
 function! { fn palloc0(size: usize) -> *mut c_void }
+function! { fn parse_scram_secret(secret: *const c_char, iterations: *mut i32, salt: *mut *mut c_char, stored_key: *mut u8, server_key: *mut u8) -> bool }
 function! { fn pfree(pointer: *mut c_void) }
 function! { fn pg_analyze_and_rewrite_fixedparams(parsetree: *mut RawStmt, query_string: *const c_char, paramTypes: *const Oid, numParams: i32, queryEnv: *mut QueryEnvironment) -> *mut List }
 function! { fn pg_any_to_server(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
@@ -327,6 +331,7 @@ function! { fn pgstat_fetch_stat_numbackends() -> i32 }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
 function! { fn planstate_tree_walker(planstate: *mut PlanState, walker: Option<unsafe extern "C-unwind" fn() -> bool>, context: *mut c_void) -> bool }
+function! { fn pq_buffer_has_data() -> bool }
 function! { fn pqsignal(signo: i32, func: pqsigfunc) -> pqsigfunc }
 function! { fn proc_exit(code: i32) }
 function! { fn pstrdup(in_: *const c_char) -> *mut c_char }
@@ -766,6 +771,7 @@ pub const F_UUID_LE: u32 = 2955;
 pub const F_UUID_LT: u32 = 2954;
 pub const F_UUID_NE: u32 = 2959;
 pub const F_VARCHAR_VARCHAR_INT4_BOOL: u32 = 669;
+pub const FirstGenbkiObjectId: u32 = 10000;
 pub const FirstLowInvalidHeapAttributeNumber: i32 = -7;
 pub const FirstNormalObjectId: u32 = 16384;
 pub const GLOBALTABLESPACE_OID: Oid = Oid::from_u32(1664);
@@ -1597,19 +1603,22 @@ values! { mod ForkNumber: i32;
     INIT_FORKNUM = 3,
 }
 record! { struct FormData_pg_attribute, align 4, size 112;
-    pub _gap0: Gap<68> = 0,
+    pub _gap0: Gap<4> = 0,
+    pub attname: NameData = 4,
     pub atttypid: Oid = 68,
     pub _gap72: Gap<4> = 72,
     pub attlen: i16 = 76,
     pub attnum: i16 = 78,
-    pub _gap80: Gap<12> = 80,
+    pub _gap80: Gap<8> = 80,
+    pub atttypmod: i32 = 88,
     pub attbyval: bool = 92,
     pub attalign: c_char = 93,
     pub _gap94: Gap<4> = 94,
     pub atthasmissing: bool = 98,
     pub _gap99: Gap<2> = 99,
     pub attisdropped: bool = 101,
-    pub _gap102: Gap<10> = 102,
+    pub _gap102: Gap<6> = 102,
+    pub attcollation: Oid = 108,
 }
 record! { struct FormData_pg_authid, align 4, size 80;
     pub oid: Oid = 0,
@@ -1748,6 +1757,7 @@ pub type GucStringAssignHook = Option<unsafe extern "C-unwind" fn(*const c_char,
 pub type GucStringCheckHook = Option<unsafe extern "C-unwind" fn(*mut *mut c_char, *mut *mut c_void, GucSource::Type) -> bool>;
 values! { mod HASHACTION: u32;
     HASH_FIND = 0,
+    HASH_REMOVE = 2,
 }
 record! { struct HASH_SEQ_STATUS, align 8, size 24;
     pub _gap0: Gap<24> = 0,
@@ -1792,7 +1802,9 @@ record! { struct HbaLine, align 8, size 528;
     pub addr: sockaddr_storage = 40,
     pub _gap168: Gap<8> = 168,
     pub mask: sockaddr_storage = 176,
-    pub _gap304: Gap<224> = 304,
+    pub _gap304: Gap<16> = 304,
+    pub auth_method: UserAuth::Type = 320,
+    pub _gap324: Gap<204> = 324,
 }
 record! { struct HeapScanDescData, align 8, size 712;
     pub rs_base: TableScanDescData = 0,
@@ -2488,29 +2500,25 @@ record! { struct PlannerInfo, align 8, size 624;
 pub type Pointer = *mut c_char;
 record! { struct Port, align 8, size 472;
     pub sock: pgsocket = 0,
-    pub noblock: bool = 4,
-    pub proto: ProtocolVersion = 8,
+    pub _gap4: Gap<12> = 4,
     pub laddr: SockAddr = 16,
     pub raddr: SockAddr = 152,
     pub remote_host: *mut c_char = 288,
     pub remote_hostname: *mut c_char = 296,
-    pub remote_hostname_resolv: i32 = 304,
-    pub remote_hostname_errcode: i32 = 308,
+    pub _gap304: Gap<8> = 304,
     pub remote_port: *mut c_char = 312,
     pub _gap320: Gap<8> = 320,
     pub database_name: *mut c_char = 328,
     pub user_name: *mut c_char = 336,
-    pub cmdline_options: *mut c_char = 344,
-    pub guc_options: *mut List = 352,
+    pub _gap344: Gap<16> = 344,
     pub application_name: *mut c_char = 360,
     pub hba: *mut HbaLine = 368,
     pub authn_id: *const c_char = 376,
     pub _gap384: Gap<28> = 384,
     pub tcp_user_timeout: i32 = 412,
-    pub gss: *mut pg_gssinfo = 416,
+    pub _gap416: Gap<8> = 416,
     pub ssl_in_use: bool = 424,
-    pub peer_cn: *mut c_char = 432,
-    pub peer_dn: *mut c_char = 440,
+    pub _gap425: Gap<23> = 425,
     pub peer_cert_valid: bool = 448,
     pub ssl: *mut SSL = 456,
     pub peer: *mut X509 = 464,
@@ -2564,7 +2572,6 @@ record! { struct ProjectionPath, align 8, size 88;
     pub subpath: *mut Path = 72,
     pub _gap80: Gap<8> = 80,
 }
-pub type ProtocolVersion = u32;
 record! { struct QualCost, align 8, size 16;
     pub startup: Cost = 0,
     pub per_tuple: Cost = 8,
@@ -2763,6 +2770,10 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
     pub _gap76: Gap<4> = 76,
     pub restart_lsn: XLogRecPtr = 80,
     pub _gap88: Gap<96> = 88,
+}
+pub type ResourceOwner = *mut ResourceOwnerData;
+record! { struct ResourceOwnerData, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 record! { struct RestrictInfo, align 8, size 224;
     pub type_: NodeTag = 0,
@@ -3043,6 +3054,12 @@ record! { struct TidScan, align 8, size 120;
     pub tidquals: *mut List = 112,
 }
 pub type TimeLineID = u32;
+values! { mod TimeoutId: u32;
+    STARTUP_PACKET_TIMEOUT = 0,
+    STATEMENT_TIMEOUT = 3,
+    IDLE_SESSION_TIMEOUT = 8,
+    USER_TIMEOUT = 12,
+}
 pub type TimestampTz = i64;
 record! { struct TransactionStmt, align 8, size 40;
     pub type_: NodeTag = 0,
@@ -3095,6 +3112,17 @@ values! { mod TypeFuncClass: u32;
 }
 values! { mod UpperRelationKind: u32;
     UPPERREL_GROUP_AGG = 2,
+}
+values! { mod UserAuth: u32;
+    uaReject = 0,
+    uaImplicitReject = 1,
+    uaTrust = 2,
+    uaIdent = 3,
+    uaPassword = 4,
+    uaMD5 = 5,
+    uaSCRAM = 6,
+    uaPAM = 9,
+    uaCert = 12,
 }
 record! { struct ValuesScan, align 8, size 120;
     pub scan: Scan = 0,
@@ -3293,10 +3321,6 @@ record! { struct dsm_segment, align 1, size 0;
 }
 pub type emit_log_hook_type = Option<unsafe extern "C-unwind" fn(*mut ErrorData)>;
 pub type fmNodePtr = *mut Node;
-record! { struct gss_name_struct, align 1, size 0;
-    pub _gap0: Gap<0> = 0,
-}
-pub type gss_name_t = *mut gss_name_struct;
 record! { struct guc_stack, align 8, size 72;
     pub prev: *mut guc_stack = 0,
     pub _gap8: Gap<4> = 8,
@@ -3307,6 +3331,7 @@ record! { struct guc_stack, align 8, size 72;
     pub srole: Oid = 28,
     pub _gap32: Gap<40> = 32,
 }
+pub type hbaPort = Port;
 pub type instr_time = timespec;
 record! { struct nameData, align 1, size 64;
     pub data: [c_char; 64] = 0,
@@ -3319,11 +3344,6 @@ record! { struct pg_atomic_uint32, align 4, size 4;
 values! { mod pg_enc: u32;
     PG_SQL_ASCII = 0,
     PG_UTF8 = 6,
-}
-record! { struct pg_gssinfo, align 8, size 56;
-    pub _gap0: Gap<32> = 0,
-    pub name: gss_name_t = 32,
-    pub _gap40: Gap<16> = 40,
 }
 pub type pg_on_exit_callback = Option<unsafe extern "C-unwind" fn(i32, Datum)>;
 record! { struct pg_prng_state, align 8, size 16;

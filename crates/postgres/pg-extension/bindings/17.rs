@@ -85,6 +85,7 @@ function! { fn GetOldestActiveTransactionId() -> TransactionId }
 function! { fn GetOuterUserId() -> Oid }
 function! { fn GetRelationPath(dbOid: Oid, spcOid: Oid, relNumber: RelFileNumber, procNumber: i32, forkNumber: ForkNumber::Type) -> *mut c_char }
 function! { fn GetSessionUserId() -> Oid }
+function! { fn GetSystemUser() -> *const c_char }
 function! { fn GetTempNamespaceState(tempNamespaceId: *mut Oid, tempToastNamespaceId: *mut Oid) }
 function! { fn GetTopTransactionIdIfAny() -> TransactionId }
 function! { fn GetTransactionSnapshot() -> Snapshot }
@@ -93,6 +94,7 @@ function! { fn GetUserIdAndSecContext(userid: *mut Oid, sec_context: *mut i32) }
 function! { fn GetUserNameFromId(roleid: Oid, noerr: bool) -> *mut c_char }
 function! { fn GetXLogInsertRecPtr() -> XLogRecPtr }
 function! { fn HeapTupleHeaderGetDatum(tuple: HeapTupleHeader) -> Datum }
+function! { fn InitializeSystemUser(authn_id: *const c_char, auth_method: *const c_char) }
 function! { fn InvalidateCatalogSnapshot() }
 function! { fn IsLogicalWorker() -> bool }
 function! { fn IsSubTransaction() -> bool }
@@ -172,6 +174,8 @@ function! { fn SyncRepWaitForLSN(lsn: XLogRecPtr, commit: bool) }
 function! { fn SysCacheGetAttr(cacheId: i32, tup: HeapTuple, attributeNumber: AttrNumber, isNull: *mut bool) -> Datum }
 function! { fn TransactionIdDidCommit(transactionId: TransactionId) -> bool }
 function! { fn TransactionIdIsCurrentTransactionId(xid: TransactionId) -> bool }
+function! { fn TupleDescInitEntry(desc: TupleDesc, attributeNumber: AttrNumber, attributeName: *const c_char, oidtypeid: Oid, typmod: i32, attdim: i32) }
+function! { fn TupleDescInitEntryCollation(desc: TupleDesc, attributeNumber: AttrNumber, collationid: Oid) }
 function! { fn UnlockRelationOid(relid: Oid, lockmode: LOCKMODE) }
 function! { fn UnlockReleaseBuffer(buffer: Buffer) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
@@ -192,6 +196,7 @@ function! { fn add_to_flat_tlist(tlist: *mut List, exprs: *mut List) -> *mut Lis
 function! { fn adjust_appendrel_attrs_multilevel(root: *mut PlannerInfo, node: *mut Node, childrel: *mut RelOptInfo, parentrel: *mut RelOptInfo) -> *mut Node }
 function! { fn array_create_iterator(arr: *mut ArrayType, slice_ndim: i32, mstate: *mut ArrayMetaState) -> ArrayIterator }
 function! { fn array_iterate(iterator: ArrayIterator, value: *mut Datum, isnull: *mut bool) -> bool }
+function! { fn assign_default_text_search_config(newval: *const c_char, extra: *mut c_void) }
 function! { fn assign_expr_collations(pstate: *mut ParseState, expr: *mut Node) }
 function! { fn assign_synchronous_commit(newval: i32, extra: *mut c_void) }
 function! { fn before_shmem_exit(function: pg_on_exit_callback, arg: Datum) }
@@ -257,16 +262,19 @@ function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid 
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
+function! { fn get_typisdefined(typid: Oid) -> bool }
 function! { fn get_typlenbyvalalign(typid: Oid, typlen: *mut i16, typbyval: *mut bool, typalign: *mut c_char) }
 function! { fn geterrposition() -> i32 }
 function! { fn getmissingattr(tupleDesc: TupleDesc, attnum: i32, isnull: *mut bool) -> Datum }
 function! { fn grouping_is_hashable(groupClause: *mut List) -> bool }
 function! { fn grouping_is_sortable(groupClause: *mut List) -> bool }
+function! { fn guc_free(ptr: *mut c_void) }
 function! { fn has_privs_of_role(member: Oid, role: Oid) -> bool }
 function! { fn hash_search(hashp: *mut HTAB, keyPtr: *const c_void, action: HASHACTION::Type, foundPtr: *mut bool) -> *mut c_void }
 function! { fn hash_seq_init(status: *mut HASH_SEQ_STATUS, hashp: *mut HTAB) }
-function! { fn hash_seq_search(status: *mut HASH_SEQ_STATUS) -> *mut c_void }
 function! { fn have_free_buffer() -> bool }
+function! { fn hba_authname(auth_method: UserAuth::Type) -> *const c_char }
+function! { fn hba_getauthmethod(port: *mut hbaPort) }
 function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32, key: ScanKey, parallel_scan: ParallelTableScanDesc, flags: u32) -> TableScanDesc }
 function! { fn heap_copytuple(tuple: HeapTuple) -> HeapTuple }
 function! { fn heap_endscan(sscan: TableScanDesc) }
@@ -298,9 +306,11 @@ function! { fn makeVarFromTargetEntry(varno: i32, tle: *mut TargetEntry) -> *mut
 function! { fn make_ands_implicit(clause: *mut Expr) -> *mut List }
 function! { fn make_parsestate(parentParseState: *mut ParseState) -> *mut ParseState }
 function! { fn mark_partial_aggref(agg: *mut Aggref, aggsplit: AggSplit::Type) }
+function! { fn object_aclcheck(classid: Oid, objectid: Oid, roleid: Oid, mode: AclMode) -> AclResult::Type }
 function! { fn on_proc_exit(function: pg_on_exit_callback, arg: Datum) }
 function! { fn palloc(size: usize) -> *mut c_void }
 function! { fn palloc0(size: usize) -> *mut c_void }
+function! { fn parse_scram_secret(secret: *const c_char, iterations: *mut i32, hash_type: *mut pg_cryptohash_type::Type, key_length: *mut i32, salt: *mut *mut c_char, stored_key: *mut u8, server_key: *mut u8) -> bool }
 function! { fn pfree(pointer: *mut c_void) }
 function! { fn pg_analyze_and_rewrite_fixedparams(parsetree: *mut RawStmt, query_string: *const c_char, paramTypes: *const Oid, numParams: i32, queryEnv: *mut QueryEnvironment) -> *mut List }
 function! { fn pg_any_to_server(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
@@ -318,6 +328,7 @@ function! { fn pgstat_fetch_stat_numbackends() -> i32 }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
 function! { fn planstate_tree_walker_impl(planstate: *mut PlanState, walker: planstate_tree_walker_callback, context: *mut c_void) -> bool }
+function! { fn pq_buffer_remaining_data() -> isize }
 function! { fn pqsignal(signo: i32, func: pqsigfunc) -> pqsigfunc }
 function! { fn proc_exit(code: i32) }
 function! { fn pstrdup(in_: *const c_char) -> *mut c_char }
@@ -755,6 +766,7 @@ pub const F_UUID_LE: u32 = 2955;
 pub const F_UUID_LT: u32 = 2954;
 pub const F_UUID_NE: u32 = 2959;
 pub const F_VARCHAR_VARCHAR_INT4_BOOL: u32 = 669;
+pub const FirstGenbkiObjectId: u32 = 10000;
 pub const FirstLowInvalidHeapAttributeNumber: i32 = -7;
 pub const FirstNormalObjectId: u32 = 16384;
 pub const GLOBALTABLESPACE_OID: Oid = Oid::from_u32(1664);
@@ -807,6 +819,7 @@ pub const ROLE_PG_EXECUTE_SERVER_PROGRAM: u32 = 4571;
 pub const ROLE_PG_READ_ALL_DATA: u32 = 6181;
 pub const ROLE_PG_READ_SERVER_FILES: u32 = 4569;
 pub const ROLE_PG_SIGNAL_BACKEND: u32 = 4200;
+pub const ROLE_PG_USE_RESERVED_CONNECTIONS: u32 = 4550;
 pub const ROLE_PG_WRITE_SERVER_FILES: u32 = 4570;
 pub const RowExclusiveLock: u32 = 3;
 pub const SECURITY_LOCAL_USERID_CHANGE: u32 = 1;
@@ -875,6 +888,8 @@ unsafe extern "C" { pub static mut MaxConnections: i32; }
 unsafe extern "C" { pub static mut MyBEEntry: *mut PgBackendStatus; }
 unsafe extern "C" { pub static mut MyBackendType: BackendType::Type; }
 unsafe extern "C" { pub static mut MyCancelKey: i32; }
+unsafe extern "C" { pub static mut MyClientConnectionInfo: ClientConnectionInfo; }
+unsafe extern "C" { pub static mut MyDatabaseHasLoginEventTriggers: bool; }
 unsafe extern "C" { pub static mut MyDatabaseId: Oid; }
 unsafe extern "C" { pub static mut MyDatabaseTableSpace: Oid; }
 unsafe extern "C" { pub static mut MyLatch: *mut Latch; }
@@ -898,11 +913,14 @@ unsafe extern "C" { pub static mut ProcessUtility_hook: ProcessUtility_hook_type
 unsafe extern "C" { pub static mut QueryCancelHoldoffCount: u32; }
 unsafe extern "C" { pub static mut QueryCancelPending: sig_atomic_t; }
 unsafe extern "C" { pub static mut ReplicationSlotCtl: *mut ReplicationSlotCtlData; }
+unsafe extern "C" { pub static mut ReservedConnections: i32; }
 unsafe extern "C" { pub static mut RmgrTable: [RmgrData; 0]; }
 unsafe extern "C" { pub static mut SPI_tuptable: *mut SPITupleTable; }
 unsafe extern "C" { pub static mut ShutdownRequestPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut SuperuserReservedConnections: i32; }
 unsafe extern "C" { pub static mut SyncRepStandbyNames: *mut c_char; }
 unsafe extern "C" { pub static mut TopMemoryContext: MemoryContext; }
+unsafe extern "C" { pub static mut TransactionTimeoutPending: sig_atomic_t; }
 unsafe extern "C" { pub static mut WalReceiverFunctions: *mut WalReceiverFunctionsType; }
 unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
 unsafe extern "C" { pub static mut XactIsoLevel: i32; }
@@ -918,6 +936,7 @@ unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
 unsafe extern "C" { pub static mut enable_parallel_append: bool; }
 unsafe extern "C" { pub static mut enable_seqscan: bool; }
 unsafe extern "C" { pub static mut error_context_stack: *mut ErrorContextCallback; }
+unsafe extern "C" { pub static mut event_triggers: bool; }
 unsafe extern "C" { pub static mut jit_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_inline_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
@@ -1233,6 +1252,10 @@ record! { struct CaseWhen, align 8, size 32;
 }
 values! { mod CheckEnableRlsResult: u32;
     RLS_ENABLED = 2,
+}
+record! { struct ClientConnectionInfo, align 8, size 16;
+    pub authn_id: *const c_char = 0,
+    pub auth_method: UserAuth::Type = 8,
 }
 values! { mod CmdType: u32;
     CMD_SELECT = 1,
@@ -1589,18 +1612,22 @@ values! { mod ForkNumber: i32;
     INIT_FORKNUM = 3,
 }
 record! { struct FormData_pg_attribute, align 4, size 104;
-    pub _gap0: Gap<68> = 0,
+    pub _gap0: Gap<4> = 0,
+    pub attname: NameData = 4,
     pub atttypid: Oid = 68,
     pub attlen: i16 = 72,
     pub attnum: i16 = 74,
-    pub _gap76: Gap<10> = 76,
+    pub _gap76: Gap<4> = 76,
+    pub atttypmod: i32 = 80,
+    pub _gap84: Gap<2> = 84,
     pub attbyval: bool = 86,
     pub attalign: c_char = 87,
     pub _gap88: Gap<4> = 88,
     pub atthasmissing: bool = 92,
     pub _gap93: Gap<2> = 93,
     pub attisdropped: bool = 95,
-    pub _gap96: Gap<8> = 96,
+    pub _gap96: Gap<4> = 96,
+    pub attcollation: Oid = 100,
 }
 record! { struct FormData_pg_authid, align 4, size 80;
     pub oid: Oid = 0,
@@ -1632,7 +1659,7 @@ record! { struct FormData_pg_database, align 4, size 96;
     pub _gap76: Gap<1> = 76,
     pub datistemplate: bool = 77,
     pub datallowconn: bool = 78,
-    pub _gap79: Gap<1> = 79,
+    pub dathasloginevt: bool = 79,
     pub datconnlimit: i32 = 80,
     pub _gap84: Gap<12> = 84,
 }
@@ -1740,6 +1767,7 @@ pub type GucStringAssignHook = Option<unsafe extern "C-unwind" fn(*const c_char,
 pub type GucStringCheckHook = Option<unsafe extern "C-unwind" fn(*mut *mut c_char, *mut *mut c_void, GucSource::Type) -> bool>;
 values! { mod HASHACTION: u32;
     HASH_FIND = 0,
+    HASH_REMOVE = 2,
 }
 record! { struct HASH_SEQ_STATUS, align 8, size 24;
     pub _gap0: Gap<24> = 0,
@@ -1784,7 +1812,9 @@ record! { struct HbaLine, align 8, size 536;
     pub addr: sockaddr_storage = 48,
     pub _gap176: Gap<8> = 176,
     pub mask: sockaddr_storage = 184,
-    pub _gap312: Gap<224> = 312,
+    pub _gap312: Gap<16> = 312,
+    pub auth_method: UserAuth::Type = 328,
+    pub _gap332: Gap<204> = 332,
 }
 record! { struct HeapScanDescData, align 8, size 736;
     pub rs_base: TableScanDescData = 0,
@@ -2163,7 +2193,9 @@ record! { struct PGPROC, align 8, size 888;
     pub xid: TransactionId = 52,
     pub xmin: TransactionId = 56,
     pub pid: i32 = 60,
-    pub _gap64: Gap<84> = 64,
+    pub _gap64: Gap<4> = 64,
+    pub vxid: PGPROC__bindgen_ty_1 = 68,
+    pub _gap76: Gap<72> = 76,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2174,6 +2206,10 @@ record! { struct PGPROC, align 8, size 888;
     pub _gap716: Gap<132> = 716,
     pub lockGroupLeader: *mut PGPROC = 848,
     pub _gap856: Gap<32> = 856,
+}
+record! { struct PGPROC__bindgen_ty_1, align 4, size 8;
+    pub _gap0: Gap<4> = 0,
+    pub lxid: LocalTransactionId = 4,
 }
 record! { struct PLpgSQL_datum, align 4, size 8;
     pub _gap0: Gap<8> = 0,
@@ -2470,27 +2506,23 @@ record! { struct PlannerInfo, align 8, size 696;
 }
 record! { struct Port, align 8, size 480;
     pub sock: pgsocket = 0,
-    pub noblock: bool = 4,
-    pub proto: ProtocolVersion = 8,
+    pub _gap4: Gap<12> = 4,
     pub laddr: SockAddr = 16,
     pub raddr: SockAddr = 152,
     pub remote_host: *mut c_char = 288,
     pub remote_hostname: *mut c_char = 296,
-    pub remote_hostname_resolv: i32 = 304,
-    pub remote_hostname_errcode: i32 = 308,
+    pub _gap304: Gap<8> = 304,
     pub remote_port: *mut c_char = 312,
     pub database_name: *mut c_char = 320,
     pub user_name: *mut c_char = 328,
-    pub cmdline_options: *mut c_char = 336,
-    pub guc_options: *mut List = 344,
+    pub _gap336: Gap<16> = 336,
     pub application_name: *mut c_char = 352,
     pub hba: *mut HbaLine = 360,
     pub _gap368: Gap<28> = 368,
     pub tcp_user_timeout: i32 = 396,
-    pub gss: *mut pg_gssinfo = 400,
+    pub _gap400: Gap<8> = 400,
     pub ssl_in_use: bool = 408,
-    pub peer_cn: *mut c_char = 416,
-    pub peer_dn: *mut c_char = 424,
+    pub _gap409: Gap<23> = 409,
     pub peer_cert_valid: bool = 432,
     pub _gap433: Gap<7> = 433,
     pub ssl: *mut SSL = 440,
@@ -2547,7 +2579,6 @@ record! { struct ProjectionPath, align 8, size 88;
     pub subpath: *mut Path = 72,
     pub _gap80: Gap<8> = 80,
 }
-pub type ProtocolVersion = u32;
 record! { struct QualCost, align 8, size 16;
     pub startup: Cost = 0,
     pub per_tuple: Cost = 8,
@@ -3025,6 +3056,13 @@ record! { struct TidScan, align 8, size 120;
     pub tidquals: *mut List = 112,
 }
 pub type TimeLineID = u32;
+values! { mod TimeoutId: u32;
+    STARTUP_PACKET_TIMEOUT = 0,
+    STATEMENT_TIMEOUT = 3,
+    TRANSACTION_TIMEOUT = 8,
+    IDLE_SESSION_TIMEOUT = 9,
+    USER_TIMEOUT = 13,
+}
 pub type TimestampTz = i64;
 record! { struct TransactionStmt, align 8, size 40;
     pub type_: NodeTag = 0,
@@ -3078,6 +3116,17 @@ values! { mod TypeFuncClass: u32;
 }
 values! { mod UpperRelationKind: u32;
     UPPERREL_GROUP_AGG = 2,
+}
+values! { mod UserAuth: u32;
+    uaReject = 0,
+    uaImplicitReject = 1,
+    uaTrust = 2,
+    uaIdent = 3,
+    uaPassword = 4,
+    uaMD5 = 5,
+    uaSCRAM = 6,
+    uaPAM = 9,
+    uaCert = 12,
 }
 record! { struct ValuesScan, align 8, size 120;
     pub scan: Scan = 0,
@@ -3228,7 +3277,8 @@ record! { struct config_generic, align 8, size 144;
     pub _gap64: Gap<8> = 64,
     pub stack: *mut GucStack = 72,
     pub extra: *mut c_void = 80,
-    pub _gap88: Gap<56> = 88,
+    pub nondef_link: dlist_node = 88,
+    pub _gap104: Gap<40> = 104,
 }
 values! { mod config_group: u32;
     CUSTOM_OPTIONS = 43,
@@ -3270,10 +3320,6 @@ record! { struct dsm_segment, align 1, size 0;
 }
 pub type emit_log_hook_type = Option<unsafe extern "C-unwind" fn(*mut ErrorData)>;
 pub type fmNodePtr = *mut Node;
-record! { struct gss_name_struct, align 1, size 0;
-    pub _gap0: Gap<0> = 0,
-}
-pub type gss_name_t = *mut gss_name_struct;
 record! { struct guc_stack, align 8, size 72;
     pub prev: *mut guc_stack = 0,
     pub _gap8: Gap<4> = 8,
@@ -3284,6 +3330,7 @@ record! { struct guc_stack, align 8, size 72;
     pub srole: Oid = 28,
     pub _gap32: Gap<40> = 32,
 }
+pub type hbaPort = Port;
 record! { struct instr_time, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
@@ -3295,14 +3342,11 @@ pub type object_access_hook_type = Option<unsafe extern "C-unwind" fn(ObjectAcce
 record! { struct pg_atomic_uint32, align 4, size 4;
     pub value: u32 = 0,
 }
+values! { mod pg_cryptohash_type: u32;
+}
 values! { mod pg_enc: u32;
     PG_SQL_ASCII = 0,
     PG_UTF8 = 6,
-}
-record! { struct pg_gssinfo, align 8, size 56;
-    pub _gap0: Gap<32> = 0,
-    pub name: gss_name_t = 32,
-    pub _gap40: Gap<16> = 40,
 }
 pub type pg_on_exit_callback = Option<unsafe extern "C-unwind" fn(i32, Datum)>;
 record! { struct pg_prng_state, align 8, size 16;

@@ -14,6 +14,7 @@ pub mod endpoint;
 pub mod handover;
 pub mod iam;
 pub mod introduction;
+pub mod login_triggers;
 pub mod pause;
 pub mod pooling;
 pub mod read_lease;

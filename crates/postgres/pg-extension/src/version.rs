@@ -1,5 +1,14 @@
 //! What differs between PostgreSQL's major versions, with a file for each topic. No other module but `binding` has a `cfg` for them.
 
+pub mod access;
+pub mod backends;
+pub mod caches;
+pub mod login;
+pub mod random;
+pub mod saved_columns;
+pub mod scram;
+pub mod settings;
+
 use pg_version::Major;
 
 /// The version that this library is compiled for.

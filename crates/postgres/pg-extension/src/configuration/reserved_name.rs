@@ -22,18 +22,15 @@ pub fn install() {
     }
     // SAFETY: a setting that is a text begins with the common part.
     unsafe {
-        match crate::configuration::settings::places()
-            .iter()
-            .find(|setting| CStr::from_ptr((***setting).name) == c"application_name")
-        {
-            Some(setting) if (**setting).vartype == pg_sys::config_type::PGC_STRING => {
+        match settings::find(c"application_name") {
+            Some(setting) if (*setting).vartype == pg_sys::config_type::PGC_STRING => {
                 let setting = setting.cast::<pg_sys::config_string>();
                 STOCK_CHECK = (*setting).check_hook;
                 (*setting).check_hook = Some(check);
             }
             _ => errors::die(
                 "PostgreSQL has no setting application_name".to_owned(),
-                "Use PostgreSQL 15.",
+                "Use an unmodified PostgreSQL.",
             ),
         }
     }

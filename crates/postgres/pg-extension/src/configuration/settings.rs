@@ -10,6 +10,8 @@ use pg_settings::library::{self, Range};
 use pgrx::pg_sys;
 use units::{Lsn, VolumeId};
 
+use crate::version;
+
 static mut BROKER_SOCKET: *mut c_char = ptr::null_mut();
 static mut SPILL_FILE: *mut c_char = ptr::null_mut();
 static mut VOLUME: *mut c_char = ptr::null_mut();
@@ -370,8 +372,8 @@ pub fn cache_layout() -> Layout {
     Layout::new(cache_pages(), disk_pages)
 }
 
-/// Of all of PostgreSQL's settings. Valid until one is defined or changed.
-pub fn places() -> &'static [*mut pg_sys::config_generic] {
-    // SAFETY: PostgreSQL's list exists once libraries are loaded, with this many entries.
-    unsafe { std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize) }
+/// The setting of PostgreSQL that has exactly this name.
+pub fn find(name: &CStr) -> Option<*mut pg_sys::config_generic> {
+    // SAFETY: each setting has a name.
+    version::settings::all().find(|setting| unsafe { CStr::from_ptr((**setting).name) } == name)
 }

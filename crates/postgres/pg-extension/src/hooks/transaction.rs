@@ -8,7 +8,7 @@ use pgrx::pg_sys::{self, XactEvent};
 
 use crate::load::accounting;
 use crate::server::guard::guarded;
-use crate::session::{audit, commit_guard, pooling};
+use crate::session::{audit, commit_guard, login_triggers, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, logged_later};
 
@@ -33,5 +33,6 @@ fn handle(event: XactEvent::Type) {
     commit_guard::on_transaction_event(event);
     file_numbers::on_transaction_event(event);
     accounting::on_transaction_event(event);
+    login_triggers::on_transaction_event(event);
     audit::on_transaction_event(event);
 }

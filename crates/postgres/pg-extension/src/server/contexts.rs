@@ -1,28 +1,33 @@
 //! What PostgreSQL keeps to itself, found by the names of its memory contexts.
 
-use std::ffi::{CStr, c_char};
+use std::ffi::{CStr, c_char, c_void};
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-use pgrx::pg_sys::{self, MemoryContext, MemoryContextData};
+use pgrx::pg_sys::{self, MemoryContextData};
 
 /// The bytes of PostgreSQL's `HTAB`, behind which its name stands, and where it points to that (`hash_create`, dynahash.c).
 const TABLE_BYTES: usize = 96;
 const NAME_AT: usize = 56;
 
+// Without the guard of the binding: it raises no error, and the table of settings has hundreds of entries.
+unsafe extern "C" {
+    fn hash_seq_search(scan: *mut pg_sys::HASH_SEQ_STATUS) -> *mut c_void;
+}
+
 /// An empty context, which stands in the list only as a place.
 static MARK: AtomicPtr<MemoryContextData> = AtomicPtr::new(null_mut());
 
 /// Those right below `parent`. Valid until one is made or deleted.
-fn children(parent: MemoryContext) -> impl Iterator<Item = &'static MemoryContextData> {
+pub fn children(parent: &MemoryContextData) -> impl Iterator<Item = &'static MemoryContextData> {
     // SAFETY: this process's own tree of contexts.
-    unsafe { std::iter::successors((*parent).firstchild.as_ref(), |child| child.nextchild.as_ref()) }
+    unsafe { std::iter::successors(parent.firstchild.as_ref(), |child| child.nextchild.as_ref()) }
 }
 
 /// Those that live as long as the process.
-fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
+pub fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
     // SAFETY: set when the process begins.
-    children(unsafe { pg_sys::TopMemoryContext })
+    children(unsafe { &*pg_sys::TopMemoryContext })
 }
 
 /// Those of them that were made since the last [`mark`]: PostgreSQL puts a new one first.
@@ -63,15 +68,20 @@ pub fn table_among(mut contexts: impl Iterator<Item = &'static MemoryContextData
 }
 
 /// One of PostgreSQL's private hash tables. It is used at once, before PostgreSQL can destroy it.
+#[derive(Clone, Copy)]
 pub struct Table(*mut pg_sys::HTAB);
 
 impl Table {
+    pub fn as_ptr(self) -> *mut pg_sys::HTAB {
+        self.0
+    }
+
     pub fn entries<Entry>(self) -> Vec<*mut Entry> {
         // SAFETY: the table exists, and the scan is run to its end.
         unsafe {
             let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
-            pg_sys::hash_seq_init(&raw mut scan, self.0);
-            let entries = std::iter::repeat_with(|| pg_sys::hash_seq_search(&raw mut scan).cast::<Entry>());
+            pg_sys::hash_seq_init(&raw mut scan, self.as_ptr());
+            let entries = std::iter::repeat_with(|| hash_seq_search(&raw mut scan).cast::<Entry>());
             entries.take_while(|entry| !entry.is_null()).collect()
         }
     }
@@ -90,7 +100,7 @@ impl Table {
 }
 
 /// Whether a context's name, or its further one, is this.
-fn is(name: *const c_char, wanted: &CStr) -> bool {
+pub fn is(name: *const c_char, wanted: &CStr) -> bool {
     // SAFETY: both of a context's names are null or texts.
     !name.is_null() && unsafe { libc::strcmp(name, wanted.as_ptr()) } == 0
 }

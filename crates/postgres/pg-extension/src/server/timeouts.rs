@@ -3,14 +3,14 @@
 
 use std::ffi::c_int;
 
-/// `STARTUP_PACKET_TIMEOUT`.
-pub const STARTUP: c_int = 0;
-/// `STATEMENT_TIMEOUT`, which also limits an authentication.
-pub const STATEMENT: c_int = 3;
-/// `IDLE_SESSION_TIMEOUT`.
-pub const IDLE_SESSION: c_int = 8;
-/// `USER_TIMEOUT`: whichever is free.
-pub const ANY: c_int = 12;
+use pgrx::pg_sys::TimeoutId;
+
+pub const STARTUP: c_int = TimeoutId::STARTUP_PACKET_TIMEOUT as c_int;
+/// It also limits an authentication.
+pub const STATEMENT: c_int = TimeoutId::STATEMENT_TIMEOUT as c_int;
+pub const IDLE_SESSION: c_int = TimeoutId::IDLE_SESSION_TIMEOUT as c_int;
+/// Whichever is free.
+pub const ANY: c_int = TimeoutId::USER_TIMEOUT as c_int;
 
 unsafe extern "C-unwind" {
     /// In seconds.

@@ -2,8 +2,6 @@
 //!
 //! The binding wraps each call in a `sigsetjmp`, which costs more than these functions do.
 
-use std::ffi::c_int;
-
 use pgrx::pg_sys::{FullTransactionId, TimestampTz};
 
 // SAFETY: each takes no argument, and only reads variables of this process that are valid from its start.
@@ -11,6 +9,5 @@ unsafe extern "C" {
     /// The size of the list of loaded libraries, which only grows.
     pub safe fn EstimateLibraryStateSpace() -> usize;
     pub safe fn GetCurrentStatementStartTimestamp() -> TimestampTz;
-    pub safe fn GetNumConfigOptions() -> c_int;
     pub safe fn GetTopFullTransactionIdIfAny() -> FullTransactionId;
 }

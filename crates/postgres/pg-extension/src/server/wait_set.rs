@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use pgrx::pg_sys;
 
+use crate::version::backends::create_wait_set;
+
 /// See the module.
 pub struct WaitSet(*mut pg_sys::WaitEventSet);
 
@@ -19,7 +21,7 @@ impl WaitSet {
                 (pg_sys::WL_EXIT_ON_PM_DEATH, pg_sys::PGINVALID_SOCKET, null_mut()),
                 (pg_sys::WL_SOCKET_READABLE, file, null_mut()),
             ];
-            let set = pg_sys::CreateWaitEventSet(pg_sys::TopMemoryContext, events.len() as c_int);
+            let set = create_wait_set(events.len() as c_int);
             for (event, file, latch) in events {
                 pg_sys::AddWaitEventToSet(set, event, file, latch, null_mut());
             }

@@ -1,7 +1,7 @@
 //! Reports logins, refusals and pgaudit's messages to the instance process, which writes the audit log.
 //!
 //! A login has succeeded when its transaction commits, because PostgreSQL checks the role and the database after the authentication.
-//! Any fatal error before that is a refusal.
+//! With login event triggers, their transaction has to commit as well. Any fatal error before that is a refusal.
 //!
 //! Invariant: a message counts as pgaudit's by the C function that raised it, which SQL cannot choose, and never by its text.
 //!
@@ -22,18 +22,15 @@ use rustix::net::SocketAddrAny;
 use crate::configuration::settings;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{c_string, errors};
-use crate::session::client_socket::Port;
+use crate::version::login::triggers;
 
 /// How far the login of this process's client is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Begun,
     Authenticated,
+    InTriggers,
     Reported,
-}
-
-unsafe extern "C" {
-    fn hba_authname(method: c_int) -> *const c_char;
 }
 
 /// The instance's socket, and the count of lost reports that all processes of the server share.
@@ -78,9 +75,9 @@ pub fn begin_login() {
 ///
 /// # Safety
 /// `method` must be a value of `UserAuth`.
-pub unsafe fn note_configured_method(method: c_int) {
+pub unsafe fn note_configured_method(method: pg_sys::UserAuth::Type) {
     // SAFETY: the function returns a static name from a table that has every method.
-    note_method(c_string::text(unsafe { hba_authname(method) }));
+    note_method(c_string::text(unsafe { pg_sys::hba_authname(method) }));
 }
 
 /// The client is authenticated by a method of this library.
@@ -95,8 +92,11 @@ pub fn note_authenticated() {
 
 /// Reports the login when its transaction commits.
 pub fn on_transaction_event(event: XactEvent::Type) {
-    if event == XactEvent::XACT_EVENT_COMMIT && STAGE.get() == Stage::Authenticated {
-        report_login(None);
+    match STAGE.get() {
+        _ if event != XactEvent::XACT_EVENT_COMMIT => {}
+        Stage::Authenticated if triggers::will_run() => STAGE.set(Stage::InTriggers),
+        Stage::Authenticated | Stage::InTriggers => report_login(None),
+        Stage::Begun | Stage::Reported => {}
     }
 }
 
@@ -143,7 +143,7 @@ fn send(event: Event) {
     // SAFETY: this process's own `Port`, which a background worker lacks. Its names are null or C strings, and its address has the
     // length that stands beside it.
     let session = unsafe {
-        pg_sys::MyProcPort.cast::<Port>().as_ref().map(|port| {
+        pg_sys::MyProcPort.as_ref().map(|port| {
             let address = SocketAddrAny::read((&raw const port.raddr.addr).cast(), port.raddr.salen);
             let client = SocketAddr::try_from(address).map_or("local".to_owned(), |address| address.ip().to_string());
             [

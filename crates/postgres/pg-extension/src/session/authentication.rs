@@ -8,45 +8,25 @@
 //! Source: auth.c (`ClientAuthentication`, `auth_failed`), hba.h of PostgreSQL 15.
 
 use std::cell::Cell;
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::{CStr, c_int};
 
+use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::{PgSqlErrorCode, pg_sys};
+use pgrx::pg_sys::{self, HbaLine, UserAuth};
 
 use crate::session::client_socket::{AuthenticationHook, Port};
 use crate::session::{audit, iam};
+use crate::version::login;
 
-/// `uaTrust`.
-const TRUST: c_int = 2;
-/// `uaReject`, `uaImplicitReject`, `uaCert`: the methods that apply to every client.
-const MANDATORY_METHODS: [c_int; 3] = [0, 1, 12];
+/// The methods that apply to every client.
+const MANDATORY_METHODS: [UserAuth::Type; 3] = [UserAuth::uaReject, UserAuth::uaImplicitReject, UserAuth::uaCert];
 const STATUS_OK: c_int = pg_sys::STATUS_OK as c_int;
-
-/// The beginning of `HbaLine`.
-#[repr(C)]
-pub struct HbaLine {
-    number: c_int,
-    text: *const c_void,
-    kind: c_int,
-    databases_and_roles: [*const c_void; 2],
-    address: libc::sockaddr_storage,
-    address_bytes: c_int,
-    mask: libc::sockaddr_storage,
-    mask_bytes: c_int,
-    comparison: c_int,
-    host: *const c_void,
-    pub method: c_int,
-}
 
 /// A line whose method a token replaces.
 #[derive(Clone, Copy)]
 struct Replacement {
     line: *mut HbaLine,
-    configured: c_int,
-}
-
-unsafe extern "C-unwind" {
-    fn hba_getauthmethod(port: *mut Port);
+    configured: UserAuth::Type,
 }
 
 thread_local! {
@@ -60,8 +40,8 @@ thread_local! {
 pub unsafe fn matching_line(port: *mut Port) -> *mut HbaLine {
     // SAFETY: see above.
     unsafe {
-        pg_guard_ffi_boundary(|| hba_getauthmethod(port));
-        (*port).hba.cast()
+        pg_sys::hba_getauthmethod(port);
+        (*port).hba
     }
 }
 
@@ -74,10 +54,10 @@ pub unsafe fn begin(port: *mut Port) {
     unsafe {
         if iam::is_required(&*port) {
             let line = matching_line(port);
-            let configured = (*line).method;
+            let configured = (*line).auth_method;
             REPLACEMENT.set(Some(Replacement { line, configured }));
             if !MANDATORY_METHODS.contains(&configured) {
-                (*line).method = TRUST;
+                (*line).auth_method = UserAuth::uaTrust;
             }
         }
     }
@@ -91,17 +71,23 @@ pub unsafe fn begin(port: *mut Port) {
 pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: AuthenticationHook) {
     // SAFETY: see above. A line lives at least until the end of the login.
     unsafe {
-        audit::note_configured_method((*(*port).hba.cast::<HbaLine>()).method);
+        let method = (*(*port).hba).auth_method;
+        audit::note_configured_method(method);
+        login::note_method(method);
         let mut outcome = status;
         if let Some(replacement) = REPLACEMENT.take() {
-            (*replacement.line).method = replacement.configured;
+            (*replacement.line).auth_method = replacement.configured;
             if status == STATUS_OK {
                 audit::note_method("iam");
                 outcome = iam::authenticate(port);
+                // A null `SYSTEM_USER` would say that the client is unauthenticated. PAM stands for an external verifier.
+                if outcome == STATUS_OK && login::identity().is_none() {
+                    login::set_identity(Some((UserAuth::uaPAM, CStr::from_ptr((*port).user_name))));
+                }
             }
         }
         if let Some(hook) = other_hook {
-            pg_guard_ffi_boundary(|| hook(port.cast(), outcome));
+            pg_guard_ffi_boundary(|| hook(port, outcome));
         }
         if outcome != status {
             fail(CStr::from_ptr((*port).user_name), outcome);

@@ -58,7 +58,7 @@ unsafe extern "C-unwind" fn name_of_address(
     static IS_DONE: AtomicBool = AtomicBool::new(false);
     // SAFETY: the arguments are PostgreSQL's. `MyProcPort` is null or this process's `Port`, which nothing else uses meanwhile.
     unsafe {
-        let (port, mut address_bytes) = (pg_sys::MyProcPort.cast::<Port>(), address_bytes);
+        let (port, mut address_bytes) = (pg_sys::MyProcPort, address_bytes);
         if !port.is_null()
             && address == (&raw const (*port).raddr.addr).cast()
             && !IS_DONE.swap(true, Ordering::Relaxed)

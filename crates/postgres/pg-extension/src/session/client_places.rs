@@ -2,6 +2,8 @@
 
 use pgrx::pg_sys::{self, PGPROC};
 
+use crate::version::backends::local_transaction;
+
 /// One client's backend.
 pub struct Client {
     /// Its process.
@@ -22,7 +24,7 @@ pub fn all() -> impl Iterator<Item = Option<Client>> {
             let pid = (&raw const (*place).procLatch.owner_pid).read_volatile();
             (pid != 0).then(|| Client {
                 pid,
-                transaction: (&raw const (*place).lxid).read_volatile(),
+                transaction: local_transaction(place),
                 waits_for: (&raw const (*place).wait_event_info).read_volatile(),
             })
         })

@@ -2,7 +2,7 @@
 //!
 //! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`, `StreamConnection`), latch.c (`WaitEventSet`) of PostgreSQL 15.
 
-use std::ffi::{CString, c_char, c_int, c_void};
+use std::ffi::{CString, c_char, c_int};
 use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
@@ -12,53 +12,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use pgrx::pg_sys;
+pub use pgrx::pg_sys::Port;
 use rustix::net::SocketAddrAny;
 use wire_format::handover::Ends;
 
 use crate::server::{errors, process};
-
-/// The beginning of `WaitEventSet`.
-#[repr(C)]
-struct WaitSet {
-    events_count: [c_int; 2],
-    /// The first is the client's socket (`FeBeWaitSetSocketPos`, libpq.h).
-    events: *mut pg_sys::WaitEvent,
-    latch: *mut pg_sys::Latch,
-    latch_position: c_int,
-    exits_with_postmaster: bool,
-    epoll: c_int,
-}
-
-/// PostgreSQL's `Port`.
-#[repr(C)]
-pub struct Port {
-    sock: c_int,
-    noblock: bool,
-    proto: u32,
-    pub laddr: pg_sys::SockAddr,
-    pub raddr: pg_sys::SockAddr,
-    pub remote_host: *mut c_char,
-    remote_hostname: *mut c_char,
-    remote_hostname_resolv: c_int,
-    remote_hostname_errcode: c_int,
-    remote_port: *mut c_char,
-    can_accept_connections: c_int,
-    pub database_name: *mut c_char,
-    pub user_name: *mut c_char,
-    cmdline_options: *mut c_char,
-    guc_options: *mut pg_sys::List,
-    application_name: *mut c_char,
-    pub hba: *mut c_void,
-    pub authn_id: *const c_char,
-    keepalives: [c_int; 8],
-    gss: *mut c_void,
-    pub ssl_in_use: bool,
-    peer_cn: *mut c_char,
-    peer_dn: *mut c_char,
-    pub peer_cert_valid: bool,
-    pub ssl: *mut c_void,
-    pub peer: *mut c_void,
-}
+use crate::version::backends::WaitSetFields;
+use crate::version::login;
 
 /// `ClientAuthentication_hook_type` (auth.h).
 pub type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut pg_sys::Port, c_int)>;
@@ -76,7 +36,7 @@ static HAS_CLIENT: AtomicBool = AtomicBool::new(true);
 pub fn own() -> Option<c_int> {
     // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
     unsafe {
-        let port = (&raw const pg_sys::MyProcPort).read_volatile().cast::<Port>();
+        let port = (&raw const pg_sys::MyProcPort).read_volatile();
         port.as_ref().map(|port| port.sock).filter(|socket| 0 <= *socket)
     }
 }
@@ -130,7 +90,8 @@ fn change_wait_set(operation: c_int) -> io::Result<()> {
     // SAFETY: nobody waits on the set now. Before each wait PostgreSQL names the events that it wants, and tells the kernel if they
     // are not those that stand here.
     unsafe {
-        let set = &*FeBeWaitSet.cast::<WaitSet>();
+        let set = &*FeBeWaitSet.cast::<WaitSetFields>();
+        // The first event is the client's socket (`FeBeWaitSetSocketPos`, libpq.h).
         assert_eq!(Some((*set.events).fd), own());
         (*set.events).events = 0;
         let mut event = libc::epoll_event {
@@ -154,7 +115,7 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
     change_wait_set(libc::EPOLL_CTL_ADD)?;
     // SAFETY: this process's own `Port`, whose texts nobody else keeps.
     unsafe {
-        let port = pg_sys::MyProcPort.cast::<Port>();
+        let port = pg_sys::MyProcPort;
         keep_alive(socket);
         let stream = ManuallyDrop::new(TcpStream::from_raw_fd(socket));
         address_of(&mut (*port).laddr, |address, length| {
@@ -189,7 +150,7 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
             }
             (*port).remote_host = lasting(&peer.ip().to_string());
             (*port).remote_port = lasting(&peer.port().to_string());
-            (*port).remote_hostname = std::ptr::null_mut();
+            login::forget_host_names(&mut *port);
         }
     }
     Ok(())
@@ -198,7 +159,7 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
 /// Whether the client that the proxy has attached is on a Unix socket, because it is connected to another host.
 pub fn is_relayed() -> bool {
     // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
-    let port = unsafe { pg_sys::MyProcPort.cast::<Port>().as_ref() };
+    let port = unsafe { pg_sys::MyProcPort.as_ref() };
     port.is_some_and(|port| c_int::from(port.laddr.addr.ss_family) == libc::AF_UNIX)
 }
 

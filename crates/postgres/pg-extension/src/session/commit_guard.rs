@@ -11,6 +11,8 @@
 //! - a process whose wait the postmaster's death cut short, a moment before the kernel kills it as well (`parent_death`), ends at once:
 //!   it would go on, and a subscription's worker would tell its publisher that it needs the transaction no more.
 //!
+//! `transaction_timeout` needs no guard: it sets neither of the flags that end the wait.
+//!
 //! Invariants:
 //! - Between `hold` and `release` neither `QueryCancelPending` nor `ProcDiePending` becomes set by a signal.
 //! - A process whose wait for the quorum was cut short does nothing any more, not even a worker of a subscription.

@@ -9,6 +9,7 @@ use pgrx::{pg_guard, pg_sys};
 use crate::memory::shared_memory;
 use crate::server::process;
 use crate::session::pause::{self, State};
+use crate::version::access;
 
 /// This backend is one of those, until it ends. A walsender has a place of another kind.
 pub fn count_in() {
@@ -36,11 +37,19 @@ unsafe extern "C-unwind" fn count_out(_code: c_int, _argument: pg_sys::Datum) {
 pub fn room() -> u32 {
     // SAFETY: set before the first fork.
     let all = unsafe { pg_sys::MaxConnections }.cast_unsigned();
-    all.saturating_sub(reserve() + shared_memory::direct_clients().load(Ordering::Relaxed))
+    all.saturating_sub(access::reserved_connections() + shared_memory::direct_clients().load(Ordering::Relaxed))
 }
 
-/// `superuser_reserved_connections`.
-pub fn reserve() -> u32 {
-    // SAFETY: as above.
-    unsafe { pg_sys::ReservedBackends }.cast_unsigned()
+/// Whether the role may use `reserved_connections`.
+///
+/// # Safety
+/// A transaction must have begun.
+pub unsafe fn may_use_reserved(role: pg_sys::Oid) -> bool {
+    // SAFETY: see above.
+    access::role_with_reserved_connections().is_some_and(|group| unsafe {
+        let may = pg_sys::has_privs_of_role(role, group);
+        // This evicts the role's memberships from PostgreSQL's cache. They lack `pg_database_owner` until a database is selected.
+        pg_sys::has_privs_of_role(group, role);
+        may
+    })
 }

@@ -87,18 +87,21 @@ unsafe extern "C" fn on_message(
 /// The `Port` of this process, if its client has TLS.
 fn port() -> Option<&'static Port> {
     // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
-    unsafe { pg_sys::MyProcPort.cast::<Port>().as_ref() }.filter(|port| port.ssl_in_use)
+    unsafe { pg_sys::MyProcPort.as_ref() }.filter(|port| port.ssl_in_use)
 }
 
 /// The cipher suite of this process's client, if that has TLS.
 pub fn suite() -> Option<u16> {
     // SAFETY: a connection has its cipher once the handshake has ended.
-    port().map(|port| unsafe { SSL_CIPHER_get_protocol_id(SSL_get_current_cipher(port.ssl)) })
+    port().map(|port| unsafe { SSL_CIPHER_get_protocol_id(SSL_get_current_cipher(port.ssl.cast())) })
 }
 
 /// The certificate that the client has shown, in DER; empty if there is none.
 pub fn certificate() -> Vec<u8> {
-    let Some(peer) = port().map(|port| port.peer).filter(|peer| !peer.is_null()) else {
+    let Some(peer) = port()
+        .map(|port| port.peer.cast::<c_void>())
+        .filter(|peer| !peer.is_null())
+    else {
         return Vec::new();
     };
     // SAFETY: the first call tells how much the second one writes.
@@ -117,7 +120,7 @@ pub fn certificate() -> Vec<u8> {
 /// Those of a client whose records the shared state can make: it has TLS 1.3, and takes records of any length.
 pub fn secrets() -> Option<Secrets> {
     // SAFETY: a connection has its session once the handshake has ended. 1 to 4 name a limit (RFC 6066, section 4).
-    if let 1..=4 = unsafe { SSL_SESSION_get_max_fragment_length(SSL_get_session(port()?.ssl)) } {
+    if let 1..=4 = unsafe { SSL_SESSION_get_max_fragment_length(SSL_get_session(port()?.ssl.cast())) } {
         return None;
     }
     OBSERVER.with_borrow(|observer| observer.secrets(suite()?))
@@ -126,7 +129,7 @@ pub fn secrets() -> Option<Secrets> {
 /// Whether OpenSSL has no bytes of the client that PostgreSQL has not read, and still has the first keys.
 pub fn is_settled() -> bool {
     // SAFETY: PostgreSQL's own connection.
-    let has_pending = port().is_some_and(|port| unsafe { SSL_has_pending(port.ssl) } != 0);
+    let has_pending = port().is_some_and(|port| unsafe { SSL_has_pending(port.ssl.cast()) } != 0);
     !has_pending && OBSERVER.with_borrow(Observer::has_first_keys)
 }
 
@@ -134,7 +137,7 @@ pub fn is_settled() -> bool {
 pub fn take() -> Option<(Secrets, [Number; 2])> {
     let port = port()?;
     // SAFETY: PostgreSQL's own connection. Its last record would have a number that the shared state has used.
-    unsafe { SSL_set_quiet_shutdown(port.ssl, 1) };
+    unsafe { SSL_set_quiet_shutdown(port.ssl.cast(), 1) };
     let secrets = secrets().expect("the endpoint gives a shared state only for a client that was introduced");
     let numbers = OBSERVER.with_borrow(Observer::numbers);
     Some((secrets, numbers))
@@ -155,15 +158,16 @@ pub fn show(suite: u16, certificate: &[u8]) {
         SSL_SESSION_set_cipher(session, made(SSL_CIPHER_find(connection, &suite.to_be_bytes())));
         assert_eq!(SSL_set_session(connection, session), 1, "the connection has its method");
         SSL_set_quiet_shutdown(connection, 1);
-        let port = pg_sys::MyProcPort.cast::<Port>();
+        let port = pg_sys::MyProcPort;
         if !certificate.is_empty() {
             (*port).peer = made(d2i_X509(
                 null_mut(),
                 &mut certificate.as_ptr(),
                 certificate.len() as c_long,
-            ));
+            ))
+            .cast();
             (*port).peer_cert_valid = true;
         }
-        ((*port).ssl, (*port).ssl_in_use) = (connection, true);
+        ((*port).ssl, (*port).ssl_in_use) = (connection.cast(), true);
     }
 }

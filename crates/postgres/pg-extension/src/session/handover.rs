@@ -23,6 +23,7 @@ use crate::server::{errors, process};
 use crate::session::client_socket::{Port, connection};
 use crate::session::pooling::{self, SharedChannel};
 use crate::session::{client_address, client_socket, direct_clients, encryption, endpoint};
+use crate::version::{access, login};
 
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
 /// (linux/tcp.h), which libc knows in part only.
@@ -30,10 +31,6 @@ const BYTES_RECEIVED_AT: usize = 128;
 const BYTES_SENT_AT: usize = 200;
 const BYTES_RETRANSMITTED_AT: usize = 208;
 const TCP_INFO_BYTES: usize = 216;
-
-unsafe extern "C-unwind" {
-    fn pq_buffer_has_data() -> bool;
-}
 
 /// The client was let in without a password, since the endpoint has brought it back.
 static IS_RETURNING: AtomicBool = AtomicBool::new(false);
@@ -89,9 +86,12 @@ pub fn refuse_foreign_trust() {
 /// `port` must be this process's, and a transaction must have begun.
 pub unsafe fn take_client(port: *mut Port) {
     // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
-    let is_superuser = || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port).user_name, true)) };
-    let is_superuser = connection().is_some() && is_superuser();
-    let given = ask(is_superuser).unwrap_or_else(|error| {
+    let (is_superuser, may_use_reserve) = connection().map_or((false, false), |_| unsafe {
+        let role = pg_sys::get_role_oid((*port).user_name, true);
+        let is_superuser = pg_sys::superuser_arg(role);
+        (is_superuser, is_superuser || direct_clients::may_use_reserved(role))
+    });
+    let given = ask(may_use_reserve).unwrap_or_else(|error| {
         pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
         None
     });
@@ -117,29 +117,27 @@ pub unsafe fn take_client(port: *mut Port) {
 }
 
 /// The client, if it came through the endpoint and nothing is on its way.
-fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
+fn ask(may_use_reserve: bool) -> io::Result<Option<Given>> {
     let Some((client, ends)) = connection() else {
         return Ok(None);
     };
     let Some((received, sent)) = transferred(&client)? else {
         return Ok(None);
     };
-    // SAFETY: reads two plain variables of this process.
-    let buffered = unsafe { pq_buffer_has_data() };
     let is_quiet = matches!(client.peek(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-    if buffered || !is_quiet || !encryption::is_settled() {
+    if login::has_buffered_input() || !is_quiet || !encryption::is_settled() {
         return Ok(None);
     }
-    // SAFETY: plain variables of this process.
-    let key = unsafe { cancel_key(process::pid(), pg_sys::MyCancelKey) };
+    let key = cancel_key(process::pid(), login::cancel_secret());
     let handover = Handover {
         ends,
         sent,
         received,
         key,
         room: direct_clients::room(),
-        reserve: direct_clients::reserve(),
-        is_superuser,
+        reserve: access::reserved_connections(),
+        // The proxy has one reserve, and PostgreSQL decides which part of it a role gets.
+        is_superuser: may_use_reserve,
     };
     let Some(endpoint) = endpoint::call(Call::Handover(handover), &[])? else {
         return Ok(None);

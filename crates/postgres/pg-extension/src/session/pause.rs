@@ -62,8 +62,8 @@ impl State {
 
 /// Publishes the state of this backend.
 pub fn publish(state: State) {
-    // SAFETY: a backend with a client has a `PGPROC`, whose number never changes.
-    let number = unsafe { (*pg_sys::MyProc).pgprocno };
+    // SAFETY: a backend with a client has a `PGPROC`, which is in PostgreSQL's array.
+    let number = unsafe { pg_sys::MyProc.offset_from((*pg_sys::ProcGlobal).allProcs) };
     if let Some(own) = shared_memory::client_states().get(number as usize) {
         own.0.store(state.encode(process::pid()), SeqCst);
     }

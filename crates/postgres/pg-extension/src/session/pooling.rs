@@ -14,11 +14,13 @@ mod attachment;
 mod caches;
 mod channel;
 pub mod connected;
+mod credentials;
 mod idleness;
 mod last_async_commit;
 mod libraries;
 mod library_names;
 mod login;
+mod major_upgrade;
 mod multiplexing;
 mod pins;
 mod placeholders;
@@ -54,6 +56,7 @@ pub use routines::note_function_use;
 pub use statements::{Utility, before_execution, before_external_effect, note_completion, on_transaction_event};
 
 use crate::session::{drain, encryption, send_guard};
+use crate::version;
 
 /// The name under which a session has its client's certificate.
 const CERTIFICATE: &[u8] = b"certificate";
@@ -83,7 +86,17 @@ pub fn begin(channel: SharedChannel, endpoint: UnixStream, is_superuser: bool) {
         let certificate = shared_state.session().get(Topic::Identity, CERTIFICATE);
         (suite, certificate.expect("the first backend has noted it").to_vec())
     });
+    let kept = shared_state.session();
+    // A session of a later version is about to be closed, and may name a method that this one lacks.
+    let is_later = major_upgrade::other_version(&kept).is_some_and(|other| version::MAJOR.number() < other);
+    let saved = credentials::of(&kept).filter(|_| !is_later).map(<[u8]>::to_vec);
     attachment::begin(shared_state, left.has_begun());
+    match saved {
+        Some(saved) => credentials::restore(&saved),
+        None if left.has_begun() => {}
+        None => credentials::save(),
+    }
+    version::backends::exempt_own_transactions_from_timeout();
     if let Some((suite, certificate)) = shown {
         encryption::show(suite, &certificate);
     }

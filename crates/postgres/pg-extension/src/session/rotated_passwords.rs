@@ -9,7 +9,7 @@
 //! Source: auth-scram.c (`scram_exchange`), sasl.h, crypt.c (`get_role_password`) of PostgreSQL 15.
 
 use std::ffi::{CStr, CString, c_char, c_int};
-use std::ptr::{null, null_mut};
+use std::ptr::null;
 use std::sync::OnceLock;
 
 use pg_settings::roles::{pending_password_holder, previous_password_holders};
@@ -17,12 +17,11 @@ use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
 use pgrx::pg_sys::{self, panic::pgrx_extern_c_guard as guarded};
 
 use crate::server::memory_access;
-use crate::session::client_socket::Port;
+use crate::version::scram::{self, Key, State};
 
 /// `PG_SASL_EXCHANGE_FAILURE`.
 const FAILURE: c_int = 2;
 
-type Key = [u8; 32];
 type Exchange = unsafe extern "C-unwind" fn(
     *mut State,
     *const c_char,
@@ -32,34 +31,15 @@ type Exchange = unsafe extern "C-unwind" fn(
     *mut *const c_char,
 ) -> c_int;
 
-/// `pg_be_sasl_mech`.
+/// The beginning of `pg_be_sasl_mech`.
 #[repr(C)]
 struct Mechanism {
     get_mechanisms_and_init: [usize; 2],
     exchange: Exchange,
 }
 
-/// The beginning of `scram_state`.
-#[repr(C)]
-struct State {
-    stage: c_int,
-    user: *const c_char,
-    port: *const Port,
-    has_channel_binding: bool,
-    iterations: c_int,
-    salt: *const c_char,
-    stored_and_server_key: [Key; 2],
-}
-
 unsafe extern "C-unwind" {
     static mut pg_be_scram_mech: Mechanism;
-    fn parse_scram_secret(
-        secret: *const c_char,
-        iterations: *mut c_int,
-        salt: *mut *mut c_char,
-        stored_key: *mut Key,
-        server_key: *mut Key,
-    ) -> bool;
 }
 
 static STOCK: OnceLock<Exchange> = OnceLock::new();
@@ -109,7 +89,7 @@ unsafe fn other_keys(state: &State) -> Vec<[Key; 2]> {
     unsafe {
         assert_eq!(
             state.port,
-            pg_sys::MyProcPort.cast_const().cast(),
+            pg_sys::MyProcPort.cast_const(),
             "scram_state has another layout"
         );
         let user = CStr::from_ptr((*state.port).user_name);
@@ -126,16 +106,11 @@ unsafe fn other_keys(state: &State) -> Vec<[Key; 2]> {
 /// # Safety
 /// As for [`other_keys`].
 unsafe fn keys_of(holder: &CStr, state: &State) -> Option<[Key; 2]> {
-    let (mut iterations, mut salt, mut stored, mut server) = (0, null_mut(), Key::default(), Key::default());
     // SAFETY: see above. PostgreSQL allocates the verifier and its salt in the transaction's memory.
     unsafe {
         pg_sys::AcceptInvalidationMessages();
         let verifier = pg_sys::get_role_password(holder.as_ptr(), &mut null());
-        let is_usable = !verifier.is_null()
-            && pg_guard_ffi_boundary(|| {
-                parse_scram_secret(verifier, &mut iterations, &mut salt, &mut stored, &mut server)
-            })
-            && (iterations, CStr::from_ptr(salt)) == (state.iterations, CStr::from_ptr(state.salt));
-        is_usable.then_some([stored, server])
+        let (iterations, salt, keys) = scram::parse((!verifier.is_null()).then(|| CStr::from_ptr(verifier))?)?;
+        ((iterations, salt) == (state.iterations, CStr::from_ptr(state.salt))).then_some(keys)
     }
 }

@@ -15,7 +15,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::server::postmaster;
 use crate::session::drain;
 
-/// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.
+/// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`. That also covers
+/// the messages that bypass the buffer from 17 on.
 const BUFFER_BYTES: usize = 8192;
 /// Its kind and its length, before what a message holds.
 const MESSAGE_HEAD_BYTES: usize = 5;

@@ -5,6 +5,8 @@
 //! the publisher's comes through `walrcv_receive`, though, one of a table of functions that a worker has for itself. So
 //! the commit guard holds from there on.
 //!
+//! A parallel apply worker has no such table, and needs none: it commits and prepares, and only its leader ends a prepared transaction.
+//!
 //! In between, the worker may set `synchronous_commit` to what the subscription says (`maybe_reread_subscription`).
 //! PostgreSQL passes over that where the session's own value is set, which has a higher rank (`set_config_option` in guc.c).
 //!

@@ -1,6 +1,6 @@
 //! The backend's caches whose contents depend on the session that filled them, and their reset between two sessions.
 //!
-//! Compiled PL/pgSQL functions never pass to another session. Plans and simplified expressions do, but only while they are known to
+//! Compiled functions never pass to another session. Plans and simplified expressions do, but only while they are known to
 //! follow from the catalog and from settings that both sessions have. Equal settings at the change do not prove that: a plan may have
 //! been made under `SET LOCAL`, or may hold the result of a function that is only declared `IMMUTABLE`.
 //!
@@ -17,6 +17,7 @@ use pgrx::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
 
 use super::libraries;
 use crate::server::contexts;
+use crate::version::caches::{FUNCTION_TABLE, FunctionEntry, HAS_SQL_FUNCTIONS, forget_text_search_configuration};
 
 /// What the caches may have absorbed since their last reset. Each level includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,13 +40,6 @@ const NAME_CACHES: [SysCacheIdentifier::Type; 7] = [
     SysCacheIdentifier::TSDICTNAMENSP,
 ];
 
-/// PostgreSQL's `plpgsql_HashEnt`.
-#[repr(C)]
-struct FunctionEntry {
-    key: pg_sys::PLpgSQL_func_hashkey,
-    function: *mut pg_sys::PLpgSQL_function,
-}
-
 /// PostgreSQL's `RelIdCacheEnt`.
 #[repr(C)]
 struct RelationEntry {
@@ -53,11 +47,10 @@ struct RelationEntry {
     relation: pg_sys::Relation,
 }
 
-/// The beginning of `PartitionKeyData` (partcache.h).
+/// The beginning of `PartitionKeyData` (partcache.h). The first word has the strategy and the number of columns.
 #[repr(C)]
 struct PartitionKey {
-    strategy: u8,
-    columns_count: i16,
+    header: u64,
     columns: *mut i16,
     expressions: *mut pg_sys::List,
 }
@@ -98,7 +91,7 @@ pub(super) fn expose(exposure: Exposure) {
 
 /// Resets what no two sessions share, outside of a transaction. Returns whether anything was lost that is expensive to rebuild.
 pub(super) fn leave_session() -> bool {
-    let had_functions = libraries::has_plpgsql() && invalidate_plpgsql_functions();
+    let had_functions = (HAS_SQL_FUNCTIONS || libraries::has_plpgsql()) && invalidate_functions();
     libraries::close_foreign_connections() || had_functions
 }
 
@@ -127,9 +120,9 @@ pub(super) fn enter_session(has_same_settings: bool) -> bool {
 }
 
 /// Makes each function look as if it had been replaced, so that its next call frees it and compiles it again.
-fn invalidate_plpgsql_functions() -> bool {
+fn invalidate_functions() -> bool {
     let mut had_any = false;
-    for entry in contexts::entries_of::<FunctionEntry>(c"PLpgSQL function hash") {
+    for entry in contexts::entries_of::<FunctionEntry>(FUNCTION_TABLE) {
         // SAFETY: each entry has its function, and none is running. No row of `pg_proc` has the line number 0.
         had_any |= unsafe { std::mem::take(&mut (*(*entry).function).fn_tid.ip_posid) } != 0;
     }
@@ -159,9 +152,9 @@ fn invalidate_relation_expressions() {
 
 /// The default configuration and the subdictionary of a thesaurus are found through the search path.
 fn invalidate_text_search() {
-    // SAFETY: both only mark something as invalid. The function ignores its arguments.
+    forget_text_search_configuration();
+    // SAFETY: the table has such entries, which are only marked as invalid.
     unsafe {
-        pg_sys::assign_TSCurrentConfig(std::ptr::null(), std::ptr::null_mut());
         for entry in contexts::entries_of::<pg_sys::TSDictionaryCacheEntry>(c"Tsearch dictionary cache") {
             (*entry).isvalid &= (*entry).lexizeOid.to_u32() != pg_sys::F_THESAURUS_LEXIZE;
         }

@@ -24,6 +24,7 @@ use crate::server::c_string::text;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{catalog, errors, own_transaction, process};
 use crate::session::endpoint;
+use crate::version::access::TERMINATION_REFUSALS;
 
 /// As long as PostgreSQL waits for other backends to end.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -164,9 +165,9 @@ fn require_right_to_terminate(database: Oid) {
         .filter(|group| group.database == database)
     {
         let message = if outranks_user(group.role) {
-            "must be a superuser to terminate superuser process"
+            TERMINATION_REFUSALS[0]
         } else if !has_rights_of(group.role) && !has_rights_of(pg_sys::ROLE_PG_SIGNAL_BACKEND.into()) {
-            "must be a member of the role whose process is being terminated or member of pg_signal_backend"
+            TERMINATION_REFUSALS[1]
         } else {
             continue;
         };

@@ -20,6 +20,7 @@ use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, unguarded};
+use crate::version::caches::HAS_ISN_SETTING;
 
 /// Every server has preloaded this library, from its own cluster's directory.
 const OWN_NAME: &str = "borealis";
@@ -80,7 +81,7 @@ pub(super) fn load(paths: &[u8]) {
 }
 
 /// The name and the path of each library in a list.
-fn names_and_paths(paths: &[u8]) -> Vec<(String, CString)> {
+pub(super) fn names_and_paths(paths: &[u8]) -> Vec<(String, CString)> {
     let both = |path: &[u8]| {
         let name = name_of(&String::from_utf8_lossy(path)).to_owned();
         (name, CString::new(path).expect("the list was split at its zeros"))
@@ -144,7 +145,9 @@ fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
         has_unknown,
         uses_unknown: !pinning.is_empty(),
         has_plpgsql: path_of("plpgsql").is_some(),
-        isn_is_weak: path_of("isn").map(|path| function(path, c"weak_input_status")),
+        isn_is_weak: path_of("isn")
+            .filter(|_| !HAS_ISN_SETTING)
+            .map(|path| function(path, c"weak_input_status")),
         fdw_disconnect: path_of("postgres_fdw").map(|path| function(path, c"postgres_fdw_disconnect_all")),
     });
     if !pinning.is_empty() && !before.uses_unknown {

@@ -5,7 +5,7 @@
 /// These keep nothing for a session but settings, or have state that `caches` resets or `libraries` watches.
 ///
 /// `dblink` (connections), `refint` (plans with values in them) and `sepgsql` (the client's label) are absent on purpose.
-const KNOWN: &str = "borealis plpgsql llvmjit dict_snowball libpqwalreceiver pgoutput pgaudit
+const KNOWN: &str = "borealis plpgsql llvmjit dict_snowball libpqwalreceiver pgoutput pgaudit pg_logicalinspect pg_overexplain
     _int adminpack amcheck auth_delay auto_explain autoinc basebackup_to_shell basic_archive bloom btree_gin btree_gist citext cube
     dict_int dict_xsyn earthdistance file_fdw fuzzystrmatch hstore insert_username isn lo ltree moddatetime old_snapshot pageinspect
     passwordcheck pg_buffercache pg_freespacemap pg_prewarm pg_stat_statements pg_surgery pg_trgm pg_visibility pg_walinspect pgcrypto

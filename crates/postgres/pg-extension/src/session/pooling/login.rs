@@ -18,23 +18,28 @@ use std::sync::OnceLock;
 
 use pg_session::{Change, Session, Topic};
 use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier};
+use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier, UserAuth};
 use wire_format::handover::CancelKey;
 
 use super::settings::{self, APPLICATION};
-use super::{attachment, pins, session};
+use super::{attachment, credentials, pins, session};
 use crate::server::catalog::row;
 use crate::server::process_local::ProcessLocal;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::server::{own_transaction, process};
-use crate::session::audit;
-use crate::session::authentication::{self, HbaLine};
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
+use crate::session::{audit, authentication};
+use crate::version::{access, login};
 
-/// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
-const REPEATABLE_METHODS: [c_int; 4] = [2, 4, 5, 6];
-/// `uaTrust`, `uaIdent`: the methods that rely on where a client is.
-const LOCATION_METHODS: [c_int; 2] = [2, 3];
+/// The methods that leave nothing behind in a process but `credentials`.
+const REPEATABLE_METHODS: [UserAuth::Type; 4] = [
+    UserAuth::uaTrust,
+    UserAuth::uaPassword,
+    UserAuth::uaMD5,
+    UserAuth::uaSCRAM,
+];
+/// The methods that rely on where a client is.
+const LOCATION_METHODS: [UserAuth::Type; 2] = [UserAuth::uaTrust, UserAuth::uaIdent];
 /// Every database has it, and `caches` resets all that it keeps.
 const USUAL_LIBRARY: &[u8] = b"/plpgsql.so";
 /// PostgreSQL counts its microseconds from 2000.
@@ -83,14 +88,14 @@ pub fn note_own_authentication_hook() {
 
 fn port() -> *mut Port {
     // SAFETY: a plain variable of this process.
-    unsafe { pg_sys::MyProcPort.cast() }
+    unsafe { pg_sys::MyProcPort }
 }
 
 /// Whether the `pg_hba.conf` line that has admitted the client asks for no credentials.
 pub fn was_admitted_by_location() -> bool {
     // SAFETY: this process's own `Port`, whose line is null or lives until the end of the login.
-    let line = unsafe { (*port()).hba.cast::<HbaLine>().as_ref() };
-    line.is_none_or(|line| LOCATION_METHODS.contains(&line.method))
+    let line = unsafe { (*port()).hba.as_ref() };
+    line.is_none_or(|line| LOCATION_METHODS.contains(&line.auth_method))
 }
 
 /// The first client has passed `pg_hba.conf`, and its socket is still the endpoint's.
@@ -146,12 +151,12 @@ fn has_same_rules(first: &First) -> bool {
         let [own, last] = [OWN_HOOK.get().copied().flatten(), CLIENT_AUTHENTICATION_HOOK];
         changed_at.is_ok_and(|changed_at| changed_at < first.reloaded_at)
             && (pg_sys::PgReloadTime, pg_sys::ConfigReloadPending) == (first.reloaded_at, 0)
-            && !pg_sys::Log_connections
+            && !login::is_logged()
             && own.map(|hook| hook as usize) == last.map(|hook| hook as usize)
     }
 }
 
-/// Whether the login's name still means the same role, which may connect to this database.
+/// Whether the login's name still means the same role, which may connect to this database. Only a new process runs login triggers.
 fn may_connect() -> bool {
     // SAFETY: in a transaction; each cache has such rows.
     unsafe {
@@ -164,12 +169,12 @@ fn may_connect() -> bool {
             (role.rolconnlimit < 0 || pg_sys::CountUserBackends(role.oid) <= role.rolconnlimit)
                 && (database.datconnlimit == -1 || pg_sys::CountDBConnections(database.oid) <= database.datconnlimit)
         };
-        let right = pg_sys::pg_database_aclcheck(database.oid, role.oid, pg_sys::ACL_CONNECT);
         role.oid == pg_sys::GetAuthenticatedUserId()
             && role.rolcanlogin
             && attachment::IS_SUPERUSER.get() == Some(&role.rolsuper)
             && database.datallowconn
-            && right == pg_sys::AclResult::ACLCHECK_OK
+            && !login::triggers::exist_in(&database)
+            && access::may_connect(database.oid, role.oid)
             && (role.rolsuper || has_room())
     }
 }
@@ -185,11 +190,12 @@ fn at_first_address<R>(first: &First, step: impl FnOnce(*mut Port) -> R) -> R {
     }
 }
 
-/// Another line may count by now, if the role has joined or left a group.
+/// Another line may count by now, if the role has joined or left a group. Whether `SYSTEM_USER` is null must not change.
 fn has_repeatable_method(first: &First) -> bool {
     // SAFETY: in a transaction, with the lines that `keep_rules` has kept.
     at_first_address(first, |port| unsafe {
-        REPEATABLE_METHODS.contains(&(*authentication::matching_line(port)).method)
+        let method = (*authentication::matching_line(port)).auth_method;
+        REPEATABLE_METHODS.contains(&method) && login::has_system_user() != Some(method == UserAuth::uaTrust)
     })
 }
 
@@ -212,12 +218,10 @@ pub(super) fn authenticate() -> Option<CancelKey> {
     let Stage::Prologue(key) = STAGE.get() else { return None };
     STAGE.set(Stage::Proof);
     audit::begin_login();
+    credentials::clear();
     // SAFETY: as `PerformAuthentication` does it, without our dispatcher, which has done its work for this process. PostgreSQL has begun
     // to read a message, and has nothing of it yet: so it stands again in the end. Every error ends the process.
     let prove = |port: *mut Port| unsafe {
-        if let Some(name) = std::mem::replace(&mut (*port).authn_id, std::ptr::null()).as_ref() {
-            pg_sys::pfree(std::ptr::from_ref(name).cast_mut().cast());
-        }
         (pg_sys::ExitOnAnyError, pg_sys::ClientAuthInProgress) = (true, true);
         CLIENT_AUTHENTICATION_HOOK = Some(conclude);
         enable_timeout_after(timeouts::STATEMENT, AuthenticationTimeout * 1000);
@@ -237,6 +241,7 @@ pub(super) fn authenticate() -> Option<CancelKey> {
         let first = first.as_ref().expect("it has offered the login");
         own_transaction::run(|| at_first_address(first, prove));
     });
+    credentials::save();
     audit::report_login(None);
     STAGE.set(Stage::Over);
     Some(key)
@@ -245,7 +250,7 @@ pub(super) fn authenticate() -> Option<CancelKey> {
 #[pgrx::pg_guard]
 unsafe extern "C-unwind" fn conclude(port: *mut pg_sys::Port, status: c_int) {
     // SAFETY: PostgreSQL calls its authentication hook with this process's `Port`.
-    unsafe { authentication::conclude(port.cast(), status, None) }
+    unsafe { authentication::conclude(port, status, None) }
 }
 
 /// What PostgreSQL reads within [`authenticate`]; `None` at any other time.

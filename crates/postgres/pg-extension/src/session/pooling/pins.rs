@@ -51,11 +51,13 @@ unsafe extern "C-unwind" fn lock<const AT: usize>(call: FunctionCallInfo) -> Dat
 /// Outside of a transaction, where any lock is the session's.
 pub(super) fn holds_a_lock() -> bool {
     // SAFETY: this process's own lists. PostgreSQL looks without a lock whether they are empty, too (`LockReleaseAll`, lock.c).
+    // The head of a list has the two pointers of a `dlist_node` in every version.
     unsafe {
         (*pg_sys::MyProc)
             .myProcLocks
             .iter()
-            .any(|list| !std::ptr::eq(list.next, list))
+            .map(|list| std::ptr::from_ref(list).cast::<pg_sys::dlist_node>())
+            .any(|head| !std::ptr::eq((*head).next, head))
     }
 }
 

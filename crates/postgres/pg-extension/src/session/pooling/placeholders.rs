@@ -1,22 +1,16 @@
 //! Custom settings that only a session has named, such as `app.tenant`. Such a name stays known to its session, and to no other.
 //!
-//! PostgreSQL keeps a *placeholder* for it until the process ends, and has no function that only removes one. Its count of settings is
-//! static, so it is found by the one instruction that reads it. In a server that was compiled otherwise, placeholders stay, empty.
-//!
-//! Source: guc.c (`add_placeholder_variable`, `MarkGUCPrefixReserved`, `GetNumConfigOptions`) of PostgreSQL 15.
+//! PostgreSQL keeps a *placeholder* for it until the process ends, and has no function that only removes one.
 
 use std::cell::Cell;
-use std::ffi::{CStr, c_int};
+use std::ffi::CStr;
 
 use pgrx::pg_sys::{self, GucSource, config_generic};
 
 use crate::server::process_local::ProcessLocal;
-use crate::server::unguarded::GetNumConfigOptions;
+use crate::version::settings;
 
-/// `endbr64`, with which a function may begin.
-const LANDING: [u8; 4] = [0xF3, 0x0F, 0x1E, 0xFA];
-
-static KNOWN_COUNT: ProcessLocal<Cell<c_int>> = ProcessLocal(Cell::new(0));
+static KNOWN_COUNT: ProcessLocal<Cell<usize>> = ProcessLocal(Cell::new(0));
 
 /// It stays, empty, after `SET LOCAL` and `RESET`.
 pub(super) fn is_one(setting: &config_generic) -> bool {
@@ -30,47 +24,16 @@ pub(super) fn is_of_session(setting: &config_generic) -> bool {
 
 /// Whether settings have come or gone since the last call. A function's own `SET` clause names one without any statement.
 pub(super) fn have_changed() -> bool {
-    let count = GetNumConfigOptions();
+    let count = settings::count();
     KNOWN_COUNT.replace(count) != count
 }
 
 /// Removes those of the last session that the next one lacks. No transaction has set any.
 pub(super) fn remove_but(is_wanted: impl Fn(&CStr) -> bool) {
-    let Some(count) = count() else { return };
-    // SAFETY: PostgreSQL's list has so many entries, which stay in their order. Outside of it only a transaction that has set a
-    // placeholder refers to that. It, its name and its value are each from `malloc`.
+    // SAFETY: a session's placeholder has no default, and no transaction has set one without a stack. Each setting has a name.
     unsafe {
-        let (all, mut kept_count) = (pg_sys::get_guc_variables(), 0);
-        for at in 0..*count as usize {
-            let setting = &**all.add(at);
-            if is_of_session(setting) && setting.stack.is_null() && !is_wanted(CStr::from_ptr(setting.name)) {
-                let placeholder = (*all.add(at)).cast::<pg_sys::config_string>();
-                libc::free((*(*placeholder).variable).cast());
-                libc::free(setting.name.cast_mut().cast());
-                libc::free(placeholder.cast());
-            } else {
-                *all.add(kept_count) = *all.add(at);
-                kept_count += 1;
-            }
-        }
-        *count = kept_count as c_int;
-    }
-}
-
-/// `num_guc_variables`, if its function is `mov eax, [rip + distance]; ret`.
-fn count() -> Option<*mut c_int> {
-    // SAFETY: the server's code can be read, and more of it follows this function.
-    unsafe {
-        let start = GetNumConfigOptions as *const u8;
-        let start = start.add(if *start.cast::<[u8; 4]>() == LANDING {
-            LANDING.len()
-        } else {
-            0
+        settings::remove_placeholders(|setting| {
+            is_of_session(setting) && setting.stack.is_null() && !is_wanted(CStr::from_ptr(setting.name))
         });
-        let [0x8B, 0x05, distance @ .., 0xC3] = *start.cast::<[u8; 7]>() else {
-            return None;
-        };
-        let address = start.wrapping_offset(6 + i32::from_le_bytes(distance) as isize);
-        Some(address.cast_mut().cast())
     }
 }

@@ -13,10 +13,11 @@ use std::mem::offset_of;
 use std::ptr::null_mut;
 
 use pg_session::{PinReason, fields};
-use pgrx::pg_sys::{self, CachedPlanSource, FormData_pg_attribute, Oid, RawStmt};
+use pgrx::pg_sys::{self, CachedPlanSource, Oid, RawStmt};
 
 use super::attachment;
 use crate::server::errors;
+use crate::version::caches::{descriptor_of, first_column};
 
 /// Whether `PREPARE` made it, whether it gives rows, and whether backslashes in its literals were plain.
 type Flags = [u8; 3];
@@ -98,6 +99,16 @@ unsafe fn bytes_of<'a, T>(first: *const T, count: c_int) -> &'a [u8] {
 }
 
 /// # Safety
+/// The descriptor must be null, or outlive the result.
+pub(super) unsafe fn column_bytes<'a>(descriptor: pg_sys::TupleDesc) -> &'a [u8] {
+    match descriptor.is_null() {
+        true => &[],
+        // SAFETY: see above.
+        false => unsafe { bytes_of(first_column(descriptor), (*descriptor).natts) },
+    }
+}
+
+/// # Safety
 /// The statement must be complete.
 unsafe fn encode(source: &CachedPlanSource, from_sql: bool) -> Vec<u8> {
     // SAFETY: see above; an empty statement has no tree.
@@ -110,11 +121,7 @@ unsafe fn encode(source: &CachedPlanSource, from_sql: bool) -> Vec<u8> {
             CStr::from_ptr(source.query_string).to_bytes_with_nul(),
             &location.to_le_bytes(),
             bytes_of(source.param_types, source.num_params),
-            if columns.is_null() {
-                &[]
-            } else {
-                bytes_of((*columns).attrs.as_ptr(), (*columns).natts)
-            },
+            column_bytes(columns),
         ])
     }
 }
@@ -190,10 +197,7 @@ unsafe fn fill(source: &mut CachedPlanSource, mut statement: &[u8]) -> bool {
         std::ptr::copy_nonoverlapping(types.as_ptr(), source.param_types.cast(), types.len());
         source.num_params = (types.len() / size_of::<Oid>()) as c_int;
         if has_columns {
-            let count = columns.len() / size_of::<FormData_pg_attribute>();
-            source.resultDesc = pg_sys::CreateTemplateTupleDesc(count as c_int);
-            let first = (*source.resultDesc).attrs.as_mut_ptr();
-            std::ptr::copy_nonoverlapping(columns.as_ptr(), first.cast(), columns.len());
+            source.resultDesc = descriptor_of(columns);
         }
         source.is_valid = !is_analysed_at_use;
         pg_sys::CurrentMemoryContext = context;
@@ -228,8 +232,9 @@ unsafe fn tree_at(trees: *mut pg_sys::List, location: c_int, from_sql: bool) -> 
     unsafe {
         let count = trees.as_ref().map_or(0, |trees| trees.length as usize);
         let mut trees = (0..count).map(|at| (*(*trees).elements.add(at)).ptr_value.cast::<RawStmt>());
+        // Before 18 a statement begins with the blanks and comments that precede it, so an upgrade can increase its location.
         let is_it = |tree: &*mut RawStmt| {
-            (**tree).stmt_location == location
+            location <= (**tree).stmt_location
                 && (!from_sql || (*(**tree).stmt).type_ == pg_sys::NodeTag::T_PrepareStmt)
         };
         let tree = match trees.find(is_it) {

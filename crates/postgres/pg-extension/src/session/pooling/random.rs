@@ -1,4 +1,4 @@
-//! Each session has its own generator for `random()`, so none can predict or repeat another's numbers.
+//! Each session has its own generator for `random()` and its variants, so none can predict or repeat another's numbers.
 //!
 //! After `setseed` the generator's state moves with the session. Any other generator starts from 128 new random bits on each backend,
 //! when it is first used there.
@@ -6,7 +6,7 @@
 //! Source: float.c (`drandom`, `setseed`), variable.c (`assign_random_seed`) of PostgreSQL 15.
 
 use std::cell::Cell;
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::{c_int, c_void};
 use std::sync::OnceLock;
 
 use pg_session::{Change, Topic};
@@ -15,13 +15,14 @@ use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::attachment;
 use crate::configuration::settings;
+use crate::server::builtin_functions::{self, Function};
+use crate::server::errors;
 use crate::server::guard::guarded;
 use crate::server::process_local::ProcessLocal;
-use crate::server::{builtin_functions, errors};
+use crate::version::random::FUNCTIONS;
 
-// Without the guard of the binding: these raise no errors, and `random()` is called for each row.
+// Without the guard of the binding: these raise no errors.
 unsafe extern "C" {
-    safe fn pg_prng_double(state: &mut pg_prng_state) -> f64;
     safe fn pg_prng_fseed(state: &mut pg_prng_state, seed: f64);
     safe fn pg_prng_seed_check(state: &mut pg_prng_state) -> bool;
 }
@@ -33,7 +34,12 @@ struct Generator {
     is_seeded: bool,
 }
 
-static STOCK: OnceLock<[PGFunction; 2]> = OnceLock::new();
+/// There is one for each of the `FUNCTIONS` of the latest version.
+const REPLACEMENTS: [Function; 5] = [draw::<0>, draw::<1>, draw::<2>, draw::<3>, draw::<4>];
+const _: () = assert!(FUNCTIONS.len() <= REPLACEMENTS.len());
+
+static STOCK_DRAWS: OnceLock<[PGFunction; FUNCTIONS.len()]> = OnceLock::new();
+static STOCK_SETSEED: OnceLock<[PGFunction; 1]> = OnceLock::new();
 static STOCK_ASSIGN: OnceLock<pg_sys::GucRealAssignHook> = OnceLock::new();
 
 /// `None` until the session uses it on this backend.
@@ -45,38 +51,45 @@ static GLOBAL_AT_START: ProcessLocal<Cell<[u8; 16]>> = ProcessLocal(Cell::new([0
 
 /// Runs in the postmaster.
 pub(super) fn install() {
-    STOCK.get_or_init(|| builtin_functions::replace([(c"drandom", random), (c"setseed", setseed)]));
+    STOCK_DRAWS
+        .get_or_init(|| builtin_functions::replace(std::array::from_fn(|at| (FUNCTIONS[at].0, REPLACEMENTS[at]))));
+    STOCK_SETSEED.get_or_init(|| builtin_functions::replace([(c"setseed", setseed)]));
     // SAFETY: PostgreSQL's own settings, of which `seed` is a real number; this is the postmaster with its one thread.
     STOCK_ASSIGN.get_or_init(|| unsafe {
-        let seed = settings::places()
-            .iter()
-            .find(|setting| CStr::from_ptr((***setting).name) == c"seed");
-        let seed = seed.expect("PostgreSQL has this setting").cast::<pg_sys::config_real>();
+        let seed = settings::find(c"seed")
+            .expect("PostgreSQL has this setting")
+            .cast::<pg_sys::config_real>();
         (*seed).assign_hook.replace(assign_seed)
     });
 }
 
-fn stock(at: usize) -> builtin_functions::Function {
-    STOCK.get().and_then(|stock| stock[at]).expect("it was replaced")
+fn stock<const COUNT: usize>(functions: &OnceLock<[PGFunction; COUNT]>, at: usize) -> Function {
+    functions.get().and_then(|stock| stock[at]).expect("it was replaced")
 }
 
 /// An error of PostgreSQL's function passes over this frame, and the next two, as it was raised.
-unsafe extern "C-unwind" fn random(call: FunctionCallInfo) -> Datum {
-    // SAFETY: called from PostgreSQL.
-    let Some(mut generator) = GENERATOR.get().or_else(|| unsafe { guarded(load) }) else {
-        // SAFETY: PostgreSQL's own function, with its own arguments.
-        return unsafe { stock(0)(call) };
-    };
-    let number = pg_prng_double(&mut generator.state);
-    keep(generator);
-    number.to_bits().into()
+unsafe extern "C-unwind" fn draw<const AT: usize>(call: FunctionCallInfo) -> Datum {
+    // SAFETY: PostgreSQL's call of the strict function that this one replaces.
+    unsafe {
+        if let Some(mut generator) = GENERATOR.get().or_else(|| guarded(load))
+            && let Some(result) = FUNCTIONS[AT].1(&mut generator.state, (*call).args.as_ptr())
+        {
+            keep(generator);
+            return result;
+        }
+        stock(&STOCK_DRAWS, AT)(call)
+    }
 }
 
 unsafe extern "C-unwind" fn setseed(call: FunctionCallInfo) -> Datum {
     // SAFETY: PostgreSQL's call, with one argument that is not null.
     unsafe {
         let seed = f64::from_bits((*(*call).args.as_ptr()).value.value() as u64);
-        if try_seed(seed) { Datum::null() } else { stock(1)(call) }
+        if try_seed(seed) {
+            Datum::null()
+        } else {
+            stock(&STOCK_SETSEED, 0)(call)
+        }
     }
 }
 

@@ -15,7 +15,6 @@ use pgrx::pg_sys::SysCacheIdentifier::{self, AUTHNAME, AUTHOID, DATABASEOID};
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, NameData, Oid};
 
 use crate::server::{catalog, shared_catalogs};
-use crate::session::client_socket::Port;
 
 const UNLIMITED: i32 = -1;
 
@@ -28,7 +27,7 @@ thread_local! {
 pub fn reserve_names() {
     // SAFETY: this process's own `Port`, whose names are texts or null. The copies end with a zero, and live as long as the process.
     unsafe {
-        let port = &mut *pg_sys::MyProcPort.cast::<Port>();
+        let port = &mut *pg_sys::MyProcPort;
         let has_database = port.database_name.as_ref().is_some_and(|first| *first != 0);
         let database = if has_database {
             port.database_name
@@ -50,7 +49,7 @@ pub(super) fn begin(identity: Identity) -> bool {
     // SAFETY: in the login's transaction, after `reserve_names`. Each cache has such rows, and can be read without a database.
     unsafe {
         pg_sys::QueryCancelHoldoffCount += 1;
-        let (port, mut database) = (pg_sys::MyProcPort.cast::<Port>(), None);
+        let (port, mut database) = (pg_sys::MyProcPort, None);
         shared_catalogs::databases(|row| {
             if row.oid.to_u32() == identity.database {
                 database = Some((row.oid, row.datname, row.datconnlimit));

@@ -15,7 +15,9 @@ use pgrx::pg_sys;
 use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{last_async_commit, libraries, placeholders, prepared, readmission, session, settings};
+use super::{
+    credentials, last_async_commit, libraries, major_upgrade, placeholders, prepared, readmission, session, settings,
+};
 use crate::server::{errors, log_position, own_transaction};
 
 /// How long a reader may take to come as far as the session was.
@@ -70,20 +72,13 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
         session::note_lineage();
     }
     let kept = Session::read(&journal).expect("a session has written it");
-    last_async_commit::verify(&kept);
-    if conversation.identity != session::identity() {
-        errors::die(
-            "the session's role or database was replaced".to_owned(),
-            "Connect again.",
-        );
-    }
-    if log_position::replayed().is_some()
-        && !log_position::wait_for(units::Lsn::from_raw(conversation.seen), REPLAY_LIMIT)
-    {
-        errors::die(
-            "no reader has replayed the WAL that this session has already seen".to_owned(),
-            "Connect again.",
-        );
+    let converted = major_upgrade::other_version(&kept).map(|from| major_upgrade::convert(&kept, from));
+    let kept = converted.as_deref().map_or(kept, |journal| {
+        Session::read(journal).expect("the conversion has written it")
+    });
+    require_same_data(&conversation, &kept);
+    if let Some(saved) = credentials::of(&kept).filter(|saved| Some(*saved) != credentials::of(previous)) {
+        credentials::restore(saved);
     }
     let is_same = |topic, name: &[u8]| kept.get(topic, name) == previous.get(topic, name);
     // Analysis reads constants by the settings of the moment.
@@ -142,12 +137,32 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
     differs
 }
 
+/// Closes the session unless this server has its commits, its role, its database and all that it has seen.
+fn require_same_data(conversation: &Conversation, kept: &Session<'_>) {
+    last_async_commit::verify(kept);
+    if conversation.identity != session::identity() {
+        errors::die(
+            "the session's role or database was replaced".to_owned(),
+            "Connect again.",
+        );
+    }
+    if log_position::replayed().is_some()
+        && !log_position::wait_for(units::Lsn::from_raw(conversation.seen), REPLAY_LIMIT)
+    {
+        errors::die(
+            "no reader has replayed the WAL that this session has already seen".to_owned(),
+            "Connect again.",
+        );
+    }
+}
+
 /// How far the client is on this server's volume, and whether it comes from another one.
 fn enter_volume() -> (Conversation, bool) {
     let volume = attachment::volume();
     let left = attachment::with(|attachment| *attachment.shared_state.conversation()).expect("there is a prologue");
     let has_moved = left.has_begun() && left.volume != volume;
     if has_moved {
+        major_upgrade::admit(&left);
         close_if_data_is_lost(&left);
         last_async_commit::require_none();
     }

@@ -110,7 +110,7 @@ fn known_before(sequence: impl FnOnce(&Known) -> u32, is_newer: impl Fn(&Entry) 
             .get_key_value(&sequence(&attachment.sequences))
             .map(|(id, value)| (*id, *value))
     })??;
-    let (mut is_gone, rights) = (false, pg_sys::ACL_SELECT | pg_sys::ACL_USAGE);
+    let (mut is_gone, rights) = (false, (pg_sys::ACL_SELECT | pg_sys::ACL_USAGE) as pg_sys::AclMode);
     // SAFETY: in a transaction.
     let verdict =
         unsafe { pg_sys::pg_class_aclcheck_ext(sequence.into(), pg_sys::GetUserId(), rights, &raw mut is_gone) };

@@ -12,7 +12,9 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
-use super::{attachment, connected, last_async_commit, libraries, pins, placeholders, random, sequences, settings};
+use super::{
+    attachment, connected, last_async_commit, libraries, major_upgrade, pins, placeholders, random, sequences, settings,
+};
 use crate::server::{async_commits, builtin_functions, log_position, own_transaction, process, unguarded};
 
 /// The name under which a session has the lineage of its global database.
@@ -52,6 +54,7 @@ pub(super) fn note_identity(application: &CStr) {
             .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
     });
     note_lineage();
+    major_upgrade::note_version();
 }
 
 /// The session belongs to this server's lineage, if there is one.

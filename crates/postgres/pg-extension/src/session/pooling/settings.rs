@@ -13,9 +13,9 @@ use pg_session::fields;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 
 use super::{placeholders, socket_options};
-use crate::configuration::settings::places;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, process, unguarded};
+use crate::version;
 
 /// The one setting of a login in which the clients of a backend may differ.
 pub(super) const APPLICATION: &CStr = c"application_name";
@@ -49,7 +49,7 @@ static FOUND_FOR_BYTES: ProcessLocal<Cell<usize>> = ProcessLocal(Cell::new(0));
 /// Valid until a setting is defined or changed.
 fn all() -> impl Iterator<Item = &'static config_generic> {
     // SAFETY: each begins with the common part.
-    places().iter().map(|setting| unsafe { &**setting })
+    version::settings::all().map(|setting| unsafe { &*setting })
 }
 
 fn name_of(setting: &config_generic) -> &CStr {
@@ -93,7 +93,7 @@ fn find_those_of_extensions() {
 }
 
 /// Names and values of those that the login has given: by its startup message, its role and its database. Before any is changed.
-pub(super) fn of_login() -> Vec<(CString, Vec<u8>)> {
+pub(super) fn of_login() -> BTreeSet<(CString, Vec<u8>)> {
     let sources = GucSource::PGC_S_GLOBAL..=GucSource::PGC_S_CLIENT;
     let given = all().filter(|setting| sources.contains(&setting.source) && name_of(setting) != APPLICATION);
     given
@@ -114,9 +114,9 @@ pub(super) fn take_defaults_anew() -> bool {
     }
     // SAFETY: PostgreSQL's own settings, whose sources only say who may override them. The catalog and its snapshot are given back.
     unsafe {
-        for &setting in places() {
+        for setting in version::settings::all() {
             if (GucSource::PGC_S_GLOBAL..=GucSource::PGC_S_DATABASE_USER).contains(&(*setting).source) {
-                ((*setting).source, (*setting).reset_source) = (GucSource::PGC_S_DEFAULT, GucSource::PGC_S_DEFAULT);
+                version::settings::forget_source(&mut *setting);
             }
         }
         let (database, role, any) = (process::database(), pg_sys::GetSessionUserId(), pg_sys::InvalidOid);
@@ -180,7 +180,14 @@ pub(super) fn of_session() -> Vec<u8> {
             (is_made(setting) || placeholders::is_of_session(setting)) && !PASSING.contains(&name_of(setting))
         })
         .collect();
-    made.sort_by_key(|setting| LAST.iter().position(|last| *last == name_of(setting)));
+    // Equal settings must give equal bytes on every backend.
+    made.sort_by_cached_key(|setting| {
+        let name = name_of(setting);
+        (
+            LAST.iter().position(|last| *last == name),
+            name.to_bytes().to_ascii_lowercase(),
+        )
+    });
     let mut bytes = Vec::new();
     for setting in made {
         let value = if is_made(setting) {

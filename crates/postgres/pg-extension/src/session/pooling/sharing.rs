@@ -21,6 +21,7 @@ use super::{
 };
 use crate::server::{errors, process, timeouts};
 use crate::session::{client_socket, encryption};
+use crate::version;
 
 /// A change of clients costs as much as a short transaction. So a client that goes on at once keeps its backend for so many,
 const TIME_SLICE_TRANSACTIONS_MAX: u32 = 16;
@@ -63,6 +64,8 @@ fn login_hash() -> u64 {
     // SAFETY: a plain variable of this process. A default may name a role, and the name may pass to another one.
     let role = unsafe { pg_sys::GetOuterUserId() }.to_u32();
     (session::identity(), is_superuser, role, settings::of_login()).hash(&mut hasher);
+    // `SYSTEM_USER` moves with a session, but cannot become null again.
+    version::login::has_system_user().hash(&mut hasher);
     // PostgreSQL goes on showing those of the backend's first client.
     (encryption::suite(), encryption::certificate()).hash(&mut hasher);
     hasher.finish()
