@@ -130,6 +130,7 @@ function! { fn ProcessClientWriteInterrupt(blocked: bool) }
 function! { fn ProcessCopyOptions(pstate: *mut ParseState, ops_out: *mut CopyFormatOptions, is_from: bool, options: *mut List) }
 function! { fn ProcessInterrupts() }
 function! { fn PushActiveSnapshot(snapshot: Snapshot) }
+function! { fn ReadBuffer(reln: Relation, blockNum: BlockNumber) -> Buffer }
 function! { fn ReadBufferExtended(reln: Relation, forkNum: ForkNumber::Type, blockNum: BlockNumber, mode: ReadBufferMode::Type, strategy: BufferAccessStrategy) -> Buffer }
 function! { fn ReadBufferWithoutRelcache(rnode: RelFileNode, forkNum: ForkNumber::Type, blockNum: BlockNumber, mode: ReadBufferMode::Type, strategy: BufferAccessStrategy, permanent: bool) -> Buffer }
 function! { fn ReadNextFullTransactionId() -> FullTransactionId }
@@ -144,6 +145,7 @@ function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
 function! { fn RelationGetIndexList(relation: Relation) -> *mut List }
 function! { fn RelationGetNumberOfBlocksInFork(relation: Relation, forkNum: ForkNumber::Type) -> BlockNumber }
 function! { fn ReleaseBuffer(buffer: Buffer) }
+function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
 function! { fn ReportChangedGUCOptions() }
@@ -153,8 +155,6 @@ function! { fn ResetAllOptions() }
 function! { fn ResetLatch(latch: *mut Latch) }
 function! { fn ResetPlanCache() }
 function! { fn ResolveRecoveryConflictWithSnapshot(latestRemovedXid: TransactionId, node: RelFileNode) }
-function! { fn SHMQueueDelete(queue: *mut SHM_QUEUE) }
-function! { fn SHMQueueNext(queue: *const SHM_QUEUE, curElem: *const SHM_QUEUE, linkOffset: usize) -> Pointer }
 function! { fn SPI_connect() -> i32 }
 function! { fn SPI_execute_with_args(src: *const c_char, nargs: i32, argtypes: *mut Oid, Values: *mut Datum, Nulls: *const c_char, read_only: bool, tcount: i64) -> i32 }
 function! { fn SPI_finish() -> i32 }
@@ -163,6 +163,7 @@ function! { fn SPI_gettypeid(tupdesc: TupleDesc, fnumber: i32) -> Oid }
 function! { fn SaveCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn ScanKeyInit(entry: ScanKey, attributeNumber: AttrNumber, strategy: StrategyNumber, procedure: RegProcedure, argument: Datum) }
 function! { fn SearchSysCache1(cacheId: i32, key1: Datum) -> HeapTuple }
+function! { fn SearchSysCacheList(cacheId: i32, nkeys: i32, key1: Datum, key2: Datum, key3: Datum) -> *mut catclist }
 function! { fn SerializeLibraryState(maxsize: usize, start_address: *mut c_char) }
 function! { fn SetConfigOption(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type) }
 function! { fn SetCurrentStatementStartTimestamp() }
@@ -277,11 +278,9 @@ function! { fn have_free_buffer() -> bool }
 function! { fn hba_authname(auth_method: UserAuth::Type) -> *const c_char }
 function! { fn hba_getauthmethod(port: *mut hbaPort) }
 function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32, key: ScanKey, parallel_scan: ParallelTableScanDesc, flags: u32) -> TableScanDesc }
-function! { fn heap_copytuple(tuple: HeapTuple) -> HeapTuple }
 function! { fn heap_endscan(scan: TableScanDesc) }
 function! { fn heap_form_tuple(tupleDescriptor: TupleDesc, values: *mut Datum, isnull: *mut bool) -> HeapTuple }
 function! { fn heap_free_minimal_tuple(mtup: MinimalTuple) }
-function! { fn heap_inplace_update(relation: Relation, tuple: HeapTuple) }
 function! { fn heap_rescan(scan: TableScanDesc, key: ScanKey, set_params: bool, allow_strat: bool, allow_sync: bool, allow_pagemode: bool) }
 function! { fn heapgetpage(scan: TableScanDesc, page: BlockNumber) }
 function! { fn internalerrposition(cursorpos: i32) -> i32 }
@@ -308,6 +307,17 @@ function! { fn makeVarFromTargetEntry(varno: i32, tle: *mut TargetEntry) -> *mut
 function! { fn make_ands_implicit(clause: *mut Expr) -> *mut List }
 function! { fn make_parsestate(parentParseState: *mut ParseState) -> *mut ParseState }
 function! { fn mark_partial_aggref(agg: *mut Aggref, aggsplit: AggSplit::Type) }
+function! { fn mdcreate(reln: SMgrRelation, forknum: ForkNumber::Type, isRedo: bool) }
+function! { fn mdexists(reln: SMgrRelation, forknum: ForkNumber::Type) -> bool }
+function! { fn mdextend(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffer: *mut c_char, skipFsync: bool) }
+function! { fn mdimmedsync(reln: SMgrRelation, forknum: ForkNumber::Type) }
+function! { fn mdnblocks(reln: SMgrRelation, forknum: ForkNumber::Type) -> BlockNumber }
+function! { fn mdprefetch(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber) -> bool }
+function! { fn mdread(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffer: *mut c_char) }
+function! { fn mdtruncate(reln: SMgrRelation, forknum: ForkNumber::Type, old_blocks: BlockNumber, nblocks: BlockNumber) }
+function! { fn mdunlink(rnode: RelFileNodeBackend, forknum: ForkNumber::Type, isRedo: bool) }
+function! { fn mdwrite(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffer: *mut c_char, skipFsync: bool) }
+function! { fn mdwriteback(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, nblocks: BlockNumber) }
 function! { fn on_proc_exit(function: pg_on_exit_callback, arg: Datum) }
 function! { fn palloc(size: usize) -> *mut c_void }
 function! { fn palloc0(size: usize) -> *mut c_void }
@@ -339,6 +349,7 @@ function! { fn pull_varattnos(node: *mut Node, varno: Index, varattnos: *mut *mu
 function! { fn raw_parser(str_: *const c_char, mode: RawParseMode::Type) -> *mut List }
 function! { fn relation_close(relation: Relation, lockmode: LOCKMODE) }
 function! { fn repalloc(pointer: *mut c_void, size: usize) -> *mut c_void }
+function! { fn s_lock(lock: *mut slock_t, file: *const c_char, line: i32, func: *const c_char) -> i32 }
 function! { fn set_config_option(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type, action: GucAction::Type, changeVal: bool, elevel: i32, is_reload: bool) -> i32 }
 function! { fn set_config_option_ext(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type, srole: Oid, action: GucAction::Type, changeVal: bool, elevel: i32, is_reload: bool) -> i32 }
 function! { fn set_pathtarget_cost_width(root: *mut PlannerInfo, target: *mut PathTarget) -> *mut PathTarget }
@@ -351,7 +362,6 @@ function! { fn smgrcreate(reln: SMgrRelation, forknum: ForkNumber::Type, isRedo:
 function! { fn smgrexists(reln: SMgrRelation, forknum: ForkNumber::Type) -> bool }
 function! { fn smgrnblocks(reln: SMgrRelation, forknum: ForkNumber::Type) -> BlockNumber }
 function! { fn smgropen(rnode: RelFileNode, backend: BackendId) -> SMgrRelation }
-function! { fn smgrread(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffer: *mut c_char) }
 function! { fn smgrsetowner(owner: *mut SMgrRelation, reln: SMgrRelation) }
 function! { fn stmt_requires_parse_analysis(parseTree: *mut RawStmt) -> bool }
 function! { fn superuser() -> bool }
@@ -399,6 +409,7 @@ pub const BOOLOID: Oid = Oid::from_u32(16);
 pub const BOOTSTRAP_SUPERUSERID: u32 = 10;
 pub const BPCHAROID: Oid = Oid::from_u32(1042);
 pub const BTEqualStrategyNumber: u32 = 3;
+pub const BUFFER_LOCK_EXCLUSIVE: u32 = 2;
 pub const BUFFER_LOCK_SHARE: u32 = 1;
 pub const BUFFER_MAPPING_LWLOCK_OFFSET: u32 = 48;
 pub const BUF_REFCOUNT_MASK: u32 = 262143;
@@ -791,7 +802,6 @@ pub const INT8OID: Oid = Oid::from_u32(20);
 pub const INTEGER_BTREE_FAM_OID: Oid = Oid::from_u32(1976);
 pub const INTERVALOID: Oid = Oid::from_u32(1186);
 pub const Int4LessOperator: u32 = 97;
-pub const InvalidBackendId: i32 = -1;
 pub const InvalidBuffer: u32 = 0;
 pub const LOG: u32 = 15;
 pub const LOG_SERVER_ONLY: u32 = 16;
@@ -889,6 +899,7 @@ unsafe extern "C" { pub static mut IsUnderPostmaster: bool; }
 unsafe extern "C" { pub static mut LocalBufferBlockPointers: *mut Block; }
 unsafe extern "C" { pub static mut Log_connections: bool; }
 unsafe extern "C" { pub static mut MainLWLockArray: *mut LWLockPadded; }
+unsafe extern "C" { pub static mut MaxBackends: i32; }
 unsafe extern "C" { pub static mut MaxConnections: i32; }
 unsafe extern "C" { pub static mut MyBEEntry: *mut PgBackendStatus; }
 unsafe extern "C" { pub static mut MyBackendType: BackendType::Type; }
@@ -934,6 +945,7 @@ unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
 unsafe extern "C" { pub static mut cpu_tuple_cost: f64; }
 unsafe extern "C" { pub static mut create_upper_paths_hook: create_upper_paths_hook_type; }
 unsafe extern "C" { pub static mut debug_query_string: *const c_char; }
+unsafe extern "C" { pub static mut effective_io_concurrency: i32; }
 unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
 unsafe extern "C" { pub static mut enable_parallel_append: bool; }
 unsafe extern "C" { pub static mut enable_seqscan: bool; }
@@ -1252,6 +1264,8 @@ record! { struct CaseWhen, align 8, size 32;
     pub result: *mut Expr = 16,
     pub location: i32 = 24,
 }
+pub type CatCList = catclist;
+pub type CatCTup = catctup;
 values! { mod CheckEnableRlsResult: u32;
     RLS_ENABLED = 2,
 }
@@ -1822,7 +1836,7 @@ record! { struct HeapScanDescData, align 8, size 712;
 pub type HeapTuple = *mut HeapTupleData;
 record! { struct HeapTupleData, align 8, size 24;
     pub t_len: u32 = 0,
-    pub _gap4: Gap<8> = 4,
+    pub t_self: ItemPointerData = 4,
     pub t_tableOid: Oid = 12,
     pub t_data: HeapTupleHeader = 16,
 }
@@ -2180,7 +2194,8 @@ record! { struct OverrideSearchPath, align 8, size 24;
 }
 pub type PGFunction = Option<unsafe extern "C-unwind" fn(FunctionCallInfo) -> Datum>;
 record! { struct PGPROC, align 8, size 880;
-    pub _gap0: Gap<36> = 0,
+    pub links: SHM_QUEUE = 0,
+    pub _gap16: Gap<20> = 16,
     pub procLatch: Latch = 36,
     pub xid: TransactionId = 52,
     pub xmin: TransactionId = 56,
@@ -2188,7 +2203,9 @@ record! { struct PGPROC, align 8, size 880;
     pub pid: i32 = 64,
     pub _gap68: Gap<4> = 68,
     pub pgprocno: i32 = 72,
-    pub _gap76: Gap<72> = 76,
+    pub _gap76: Gap<28> = 76,
+    pub cvWaitLink: proclist_node = 104,
+    pub _gap112: Gap<36> = 112,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2497,7 +2514,6 @@ record! { struct PlannerInfo, align 8, size 624;
     pub tuple_fraction: Selectivity = 504,
     pub _gap512: Gap<112> = 512,
 }
-pub type Pointer = *mut c_char;
 record! { struct Port, align 8, size 472;
     pub sock: pgsocket = 0,
     pub _gap4: Gap<12> = 4,
@@ -2752,7 +2768,7 @@ record! { struct RenameStmt, align 8, size 56;
 }
 pub type RepOriginId = u16;
 record! { struct ReplicationSlot, align 8, size 264;
-    pub _gap0: Gap<1> = 0,
+    pub mutex: slock_t = 0,
     pub in_use: bool = 1,
     pub active_pid: pid_t = 4,
     pub _gap8: Gap<16> = 8,
@@ -2985,6 +3001,7 @@ values! { mod SyncCommitLevel: u32;
     SYNCHRONOUS_COMMIT_REMOTE_FLUSH = 3,
 }
 values! { mod SysCacheIdentifier: u32;
+    AUTHMEMMEMROLE = 8,
     AUTHNAME = 10,
     AUTHOID = 11,
     CASTSOURCETARGET = 12,
@@ -3168,7 +3185,9 @@ record! { struct WaitEvent, align 8, size 24;
     pub _gap12: Gap<12> = 12,
 }
 values! { mod WaitEventIO: u32;
+    WAIT_EVENT_DATA_FILE_EXTEND = 167772173,
     WAIT_EVENT_DATA_FILE_READ = 167772177,
+    WAIT_EVENT_DATA_FILE_WRITE = 167772180,
     WAIT_EVENT_WAL_INIT_WRITE = 167772228,
     WAIT_EVENT_WAL_READ = 167772229,
 }
@@ -3196,7 +3215,8 @@ record! { struct WalSnd, align 8, size 96;
     pub write: XLogRecPtr = 24,
     pub flush: XLogRecPtr = 32,
     pub apply: XLogRecPtr = 40,
-    pub _gap48: Gap<32> = 48,
+    pub _gap48: Gap<28> = 48,
+    pub mutex: slock_t = 76,
     pub latch: *mut Latch = 80,
     pub _gap88: Gap<8> = 88,
 }
@@ -3260,6 +3280,24 @@ record! { struct buftag, align 4, size 20;
     pub rnode: RelFileNode = 0,
     pub forkNum: ForkNumber::Type = 12,
     pub blockNum: BlockNumber = 16,
+}
+record! { struct catclist, align 8, size 80;
+    pub _gap0: Gap<24> = 0,
+    pub keys: [Datum; 4] = 24,
+    pub _gap56: Gap<5> = 56,
+    pub ordered: bool = 61,
+    pub _gap62: Gap<2> = 62,
+    pub n_members: i32 = 64,
+    pub _gap68: Gap<12> = 68,
+    pub members: FlexibleArray<*mut CatCTup> = 80,
+}
+record! { struct catctup, align 8, size 104;
+    pub _gap0: Gap<8> = 0,
+    pub keys: [Datum; 4] = 8,
+    pub _gap40: Gap<21> = 40,
+    pub negative: bool = 61,
+    pub tuple: HeapTupleData = 64,
+    pub _gap88: Gap<16> = 88,
 }
 record! { struct config_enum_entry, align 8, size 16;
     pub name: *const c_char = 0,
@@ -3358,6 +3396,10 @@ pub type pgsocket = i32;
 pub type pid_t = __pid_t;
 pub type planner_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query, *const c_char, i32, ParamListInfo) -> *mut PlannedStmt>;
 pub type pqsigfunc = Option<unsafe extern "C-unwind" fn(i32)>;
+record! { struct proclist_node, align 4, size 8;
+    pub next: i32 = 0,
+    pub prev: i32 = 4,
+}
 pub type regproc = Oid;
 pub type sa_family_t = u16;
 pub type set_rel_pathlist_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, *mut RelOptInfo, Index, *mut RangeTblEntry)>;
@@ -3375,6 +3417,7 @@ pub type sigjmp_buf = [__jmp_buf_tag; 1];
 record! { struct slist_node, align 8, size 8;
     pub next: *mut slist_node = 0,
 }
+pub type slock_t = u8;
 record! { struct sockaddr_storage, align 8, size 128;
     pub ss_family: sa_family_t = 0,
     pub _gap2: Gap<126> = 2,

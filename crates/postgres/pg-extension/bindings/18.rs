@@ -41,6 +41,7 @@ function! { fn DefineCustomStringVariable(name: *const c_char, short_desc: *cons
 function! { fn DropCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn DropDatabaseBuffers(dbid: Oid) }
 function! { fn DropPreparedStatement(stmt_name: *const c_char, showError: bool) }
+function! { fn DropRelationBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *mut ForkNumber::Type, nforks: i32, firstDelBlock: *mut BlockNumber) }
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn EstimateLibraryStateSpace() -> usize }
@@ -130,6 +131,7 @@ function! { fn ProcessClientWriteInterrupt(blocked: bool) }
 function! { fn ProcessCopyOptions(pstate: *mut ParseState, opts_out: *mut CopyFormatOptions, is_from: bool, options: *mut List) }
 function! { fn ProcessInterrupts() }
 function! { fn PushActiveSnapshot(snapshot: Snapshot) }
+function! { fn ReadBuffer(reln: Relation, blockNum: BlockNumber) -> Buffer }
 function! { fn ReadBufferExtended(reln: Relation, forkNum: ForkNumber::Type, blockNum: BlockNumber, mode: ReadBufferMode::Type, strategy: BufferAccessStrategy) -> Buffer }
 function! { fn ReadBufferWithoutRelcache(rlocator: RelFileLocator, forkNum: ForkNumber::Type, blockNum: BlockNumber, mode: ReadBufferMode::Type, strategy: BufferAccessStrategy, permanent: bool) -> Buffer }
 function! { fn ReadNextFullTransactionId() -> FullTransactionId }
@@ -144,6 +146,7 @@ function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
 function! { fn RelationGetIndexList(relation: Relation) -> *mut List }
 function! { fn RelationGetNumberOfBlocksInFork(relation: Relation, forkNum: ForkNumber::Type) -> BlockNumber }
 function! { fn ReleaseBuffer(buffer: Buffer) }
+function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
 function! { fn ReportChangedGUCOptions() }
@@ -161,6 +164,7 @@ function! { fn SPI_gettypeid(tupdesc: TupleDesc, fnumber: i32) -> Oid }
 function! { fn SaveCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn ScanKeyInit(entry: ScanKey, attributeNumber: AttrNumber, strategy: StrategyNumber, procedure: RegProcedure, argument: Datum) }
 function! { fn SearchSysCache1(cacheId: i32, key1: Datum) -> HeapTuple }
+function! { fn SearchSysCacheList(cacheId: i32, nkeys: i32, key1: Datum, key2: Datum, key3: Datum) -> *mut catclist }
 function! { fn SerializeLibraryState(maxsize: usize, start_address: *mut c_char) }
 function! { fn SetConfigOption(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type) }
 function! { fn SetCurrentStatementStartTimestamp() }
@@ -276,7 +280,6 @@ function! { fn have_free_buffer() -> bool }
 function! { fn hba_authname(auth_method: UserAuth::Type) -> *const c_char }
 function! { fn hba_getauthmethod(port: *mut hbaPort) }
 function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32, key: ScanKey, parallel_scan: ParallelTableScanDesc, flags: u32) -> TableScanDesc }
-function! { fn heap_copytuple(tuple: HeapTuple) -> HeapTuple }
 function! { fn heap_endscan(sscan: TableScanDesc) }
 function! { fn heap_form_tuple(tupleDescriptor: TupleDesc, values: *const Datum, isnull: *const bool) -> HeapTuple }
 function! { fn heap_free_minimal_tuple(mtup: MinimalTuple) }
@@ -305,6 +308,20 @@ function! { fn makeVarFromTargetEntry(varno: i32, tle: *mut TargetEntry) -> *mut
 function! { fn make_ands_implicit(clause: *mut Expr) -> *mut List }
 function! { fn make_parsestate(parentParseState: *mut ParseState) -> *mut ParseState }
 function! { fn mark_partial_aggref(agg: *mut Aggref, aggsplit: AggSplit::Type) }
+function! { fn mdcreate(reln: SMgrRelation, forknum: ForkNumber::Type, isRedo: bool) }
+function! { fn mdexists(reln: SMgrRelation, forknum: ForkNumber::Type) -> bool }
+function! { fn mdextend(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffer: *const c_void, skipFsync: bool) }
+function! { fn mdimmedsync(reln: SMgrRelation, forknum: ForkNumber::Type) }
+function! { fn mdnblocks(reln: SMgrRelation, forknum: ForkNumber::Type) -> BlockNumber }
+function! { fn mdprefetch(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, nblocks: i32) -> bool }
+function! { fn mdreadv(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffers: *mut *mut c_void, nblocks: BlockNumber) }
+function! { fn mdregistersync(reln: SMgrRelation, forknum: ForkNumber::Type) }
+function! { fn mdstartreadv(ioh: *mut PgAioHandle, reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffers: *mut *mut c_void, nblocks: BlockNumber) }
+function! { fn mdtruncate(reln: SMgrRelation, forknum: ForkNumber::Type, curnblk: BlockNumber, nblocks: BlockNumber) }
+function! { fn mdunlink(rlocator: RelFileLocatorBackend, forknum: ForkNumber::Type, isRedo: bool) }
+function! { fn mdwriteback(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, nblocks: BlockNumber) }
+function! { fn mdwritev(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, buffers: *mut *const c_void, nblocks: BlockNumber, skipFsync: bool) }
+function! { fn mdzeroextend(reln: SMgrRelation, forknum: ForkNumber::Type, blocknum: BlockNumber, nblocks: i32, skipFsync: bool) }
 function! { fn object_aclcheck(classid: Oid, objectid: Oid, roleid: Oid, mode: AclMode) -> AclResult::Type }
 function! { fn on_proc_exit(function: pg_on_exit_callback, arg: Datum) }
 function! { fn palloc(size: usize) -> *mut c_void }
@@ -321,6 +338,10 @@ function! { fn pg_listening_channels(fcinfo: FunctionCallInfo) -> Datum }
 function! { fn pg_next_dst_boundary(timep: *const pg_time_t, before_gmtoff: *mut i64, before_isdst: *mut i32, boundary: *mut pg_time_t, after_gmtoff: *mut i64, after_isdst: *mut i32, tz: *const pg_tz) -> i32 }
 function! { fn pg_parse_query(query_string: *const c_char) -> *mut List }
 function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
+function! { fn pgaio_io_get_iovec(ioh: *mut PgAioHandle, iov: *mut *mut iovec) -> i32 }
+function! { fn pgaio_io_set_flag(ioh: *mut PgAioHandle, flag: PgAioHandleFlags::Type) }
+function! { fn pgaio_io_set_target_smgr(ioh: *mut PgAioHandle, smgr: *mut SMgrRelationData, forknum: ForkNumber::Type, blocknum: BlockNumber, nblocks: i32, skip_fsync: bool) }
+function! { fn pgaio_io_start_readv(ioh: *mut PgAioHandle, fd: i32, iovcnt: i32, offset: u64) }
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dboid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_numbackends() -> i32 }
@@ -336,6 +357,7 @@ function! { fn pull_varattnos(node: *mut Node, varno: Index, varattnos: *mut *mu
 function! { fn raw_parser(str_: *const c_char, mode: RawParseMode::Type) -> *mut List }
 function! { fn relation_close(relation: Relation, lockmode: LOCKMODE) }
 function! { fn repalloc(pointer: *mut c_void, size: usize) -> *mut c_void }
+function! { fn s_lock(lock: *mut slock_t, file: *const c_char, line: i32, func: *const c_char) -> i32 }
 function! { fn set_config_option(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type, action: GucAction::Type, changeVal: bool, elevel: i32, is_reload: bool) -> i32 }
 function! { fn set_config_option_ext(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type, srole: Oid, action: GucAction::Type, changeVal: bool, elevel: i32, is_reload: bool) -> i32 }
 function! { fn set_pathtarget_cost_width(root: *mut PlannerInfo, target: *mut PathTarget) -> *mut PathTarget }
@@ -348,6 +370,7 @@ function! { fn smgrcreate(reln: SMgrRelation, forknum: ForkNumber::Type, isRedo:
 function! { fn smgrexists(reln: SMgrRelation, forknum: ForkNumber::Type) -> bool }
 function! { fn smgrnblocks(reln: SMgrRelation, forknum: ForkNumber::Type) -> BlockNumber }
 function! { fn smgropen(rlocator: RelFileLocator, backend: ProcNumber) -> SMgrRelation }
+function! { fn smgrpin(reln: SMgrRelation) }
 function! { fn stmt_requires_parse_analysis(parseTree: *mut RawStmt) -> bool }
 function! { fn superuser() -> bool }
 function! { fn superuser_arg(roleid: Oid) -> bool }
@@ -394,6 +417,7 @@ pub const BOOLOID: Oid = Oid::from_u32(16);
 pub const BOOTSTRAP_SUPERUSERID: u32 = 10;
 pub const BPCHAROID: Oid = Oid::from_u32(1042);
 pub const BTEqualStrategyNumber: u32 = 3;
+pub const BUFFER_LOCK_EXCLUSIVE: u32 = 2;
 pub const BUFFER_LOCK_SHARE: u32 = 1;
 pub const BUFFER_MAPPING_LWLOCK_OFFSET: u32 = 54;
 pub const BUF_REFCOUNT_MASK: u32 = 262143;
@@ -815,6 +839,7 @@ pub const RELKIND_MATVIEW: u8 = 109u8;
 pub const RELKIND_RELATION: u8 = 114u8;
 pub const RELPERSISTENCE_PERMANENT: u8 = 112u8;
 pub const RELPERSISTENCE_UNLOGGED: u8 = 117u8;
+pub const ROLE_PG_CREATE_SUBSCRIPTION: u32 = 6304;
 pub const ROLE_PG_EXECUTE_SERVER_PROGRAM: u32 = 4571;
 pub const ROLE_PG_READ_ALL_DATA: u32 = 6181;
 pub const ROLE_PG_READ_SERVER_FILES: u32 = 4569;
@@ -883,6 +908,7 @@ unsafe extern "C" { pub static mut InterruptPending: sig_atomic_t; }
 unsafe extern "C" { pub static mut IsUnderPostmaster: bool; }
 unsafe extern "C" { pub static mut LocalBufferBlockPointers: *mut Block; }
 unsafe extern "C" { pub static mut MainLWLockArray: *mut LWLockPadded; }
+unsafe extern "C" { pub static mut MaxBackends: i32; }
 unsafe extern "C" { pub static mut MaxConnections: i32; }
 unsafe extern "C" { pub static mut MyBEEntry: *mut PgBackendStatus; }
 unsafe extern "C" { pub static mut MyBackendType: BackendType::Type; }
@@ -920,6 +946,7 @@ unsafe extern "C" { pub static mut SuperuserReservedConnections: i32; }
 unsafe extern "C" { pub static mut SyncRepStandbyNames: *mut c_char; }
 unsafe extern "C" { pub static mut TopMemoryContext: MemoryContext; }
 unsafe extern "C" { pub static mut TransactionTimeoutPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut TransamVariables: *mut TransamVariablesData; }
 unsafe extern "C" { pub static mut WalReceiverFunctions: *mut WalReceiverFunctionsType; }
 unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
 unsafe extern "C" { pub static mut XactIsoLevel: i32; }
@@ -931,11 +958,15 @@ unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
 unsafe extern "C" { pub static mut cpu_tuple_cost: f64; }
 unsafe extern "C" { pub static mut create_upper_paths_hook: create_upper_paths_hook_type; }
 unsafe extern "C" { pub static mut debug_query_string: *const c_char; }
+unsafe extern "C" { pub static mut effective_io_concurrency: i32; }
 unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
 unsafe extern "C" { pub static mut enable_parallel_append: bool; }
 unsafe extern "C" { pub static mut enable_seqscan: bool; }
 unsafe extern "C" { pub static mut error_context_stack: *mut ErrorContextCallback; }
 unsafe extern "C" { pub static mut event_triggers: bool; }
+unsafe extern "C" { pub static mut io_combine_limit: i32; }
+unsafe extern "C" { pub static mut io_combine_limit_guc: i32; }
+unsafe extern "C" { pub static mut io_max_combine_limit: i32; }
 unsafe extern "C" { pub static mut jit_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_inline_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
@@ -1260,6 +1291,8 @@ record! { struct CaseWhen, align 8, size 32;
     pub result: *mut Expr = 16,
     pub location: ParseLoc = 24,
 }
+pub type CatCList = catclist;
+pub type CatCTup = catctup;
 values! { mod CheckEnableRlsResult: u32;
     RLS_ENABLED = 2,
 }
@@ -1307,6 +1340,10 @@ record! { struct CompactAttribute, align 4, size 16;
     pub atthasmissing: bool = 8,
     pub attisdropped: bool = 9,
     pub _gap10: Gap<6> = 10,
+}
+record! { struct ConditionVariable, align 4, size 12;
+    pub mutex: slock_t = 0,
+    pub wakeup: proclist_head = 4,
 }
 record! { struct Const, align 8, size 40;
     pub xpr: Expr = 0,
@@ -1425,7 +1462,7 @@ record! { struct DeallocateStmt, align 8, size 24;
 }
 record! { struct DecodedBkpBlock, align 8, size 64;
     pub in_use: bool = 0,
-    pub _gap1: Gap<15> = 1,
+    pub rlocator: RelFileLocator = 4,
     pub forknum: ForkNumber::Type = 16,
     pub blkno: BlockNumber = 20,
     pub _gap24: Gap<4> = 24,
@@ -1849,7 +1886,7 @@ record! { struct HeapScanDescData, align 8, size 736;
 pub type HeapTuple = *mut HeapTupleData;
 record! { struct HeapTupleData, align 8, size 24;
     pub t_len: u32 = 0,
-    pub _gap4: Gap<8> = 4,
+    pub t_self: ItemPointerData = 4,
     pub t_tableOid: Oid = 12,
     pub t_data: HeapTupleHeader = 16,
 }
@@ -2204,14 +2241,17 @@ record! { struct OpExpr, align 8, size 48;
 }
 pub type PGFunction = Option<unsafe extern "C-unwind" fn(FunctionCallInfo) -> Datum>;
 record! { struct PGPROC, align 8, size 832;
-    pub _gap0: Gap<36> = 0,
+    pub links: dlist_node = 0,
+    pub _gap16: Gap<20> = 16,
     pub procLatch: Latch = 36,
     pub xid: TransactionId = 52,
     pub xmin: TransactionId = 56,
     pub pid: i32 = 60,
     pub _gap64: Gap<4> = 64,
     pub vxid: PGPROC__bindgen_ty_1 = 68,
-    pub _gap76: Gap<72> = 76,
+    pub _gap76: Gap<24> = 76,
+    pub cvWaitLink: proclist_node = 100,
+    pub _gap108: Gap<40> = 108,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2351,6 +2391,21 @@ record! { struct PathTarget, align 8, size 48;
     pub cost: QualCost = 24,
     pub width: i32 = 40,
     pub _gap44: Gap<4> = 44,
+}
+record! { struct PgAioHandle, align 8, size 144;
+    pub state: u8 = 0,
+    pub target: u8 = 1,
+    pub _gap2: Gap<1> = 2,
+    pub flags: u8 = 3,
+    pub _gap4: Gap<1> = 4,
+    pub callbacks: [u8; 4] = 5,
+    pub _gap9: Gap<11> = 9,
+    pub result: i32 = 20,
+    pub node: dlist_node = 24,
+    pub _gap40: Gap<104> = 40,
+}
+values! { mod PgAioHandleFlags: u32;
+    PGAIO_HF_SYNCHRONOUS = 1,
 }
 record! { struct PgBackendStatus, align 8, size 440;
     pub st_changecount: i32 = 0,
@@ -2684,7 +2739,13 @@ values! { mod ReadBufferMode: u32;
 }
 pub type RegProcedure = regproc;
 record! { struct RelFileLocator, align 4, size 12;
-    pub _gap0: Gap<12> = 0,
+    pub spcOid: Oid = 0,
+    pub dbOid: Oid = 4,
+    pub relNumber: RelFileNumber = 8,
+}
+record! { struct RelFileLocatorBackend, align 4, size 16;
+    pub locator: RelFileLocator = 0,
+    pub backend: ProcNumber = 12,
 }
 pub type RelFileNumber = Oid;
 record! { struct RelOptInfo, align 8, size 448;
@@ -2737,7 +2798,7 @@ record! { struct RelabelType, align 8, size 40;
 }
 pub type Relation = *mut RelationData;
 record! { struct RelationData, align 8, size 488;
-    pub _gap0: Gap<16> = 0,
+    pub rd_locator: RelFileLocator = 0,
     pub rd_smgr: SMgrRelation = 16,
     pub _gap24: Gap<4> = 24,
     pub rd_backend: ProcNumber = 28,
@@ -2770,9 +2831,10 @@ record! { struct RenameStmt, align 8, size 56;
 }
 pub type RepOriginId = u16;
 values! { mod ReplicationKind: u32;
+    REPLICATION_KIND_LOGICAL = 1,
 }
 record! { struct ReplicationSlot, align 8, size 288;
-    pub _gap0: Gap<1> = 0,
+    pub mutex: slock_t = 0,
     pub in_use: bool = 1,
     pub active_pid: pid_t = 4,
     pub _gap8: Gap<16> = 8,
@@ -2848,9 +2910,11 @@ record! { struct RowCompareExpr, align 8, size 48;
 }
 pub type SMgrRelation = *mut SMgrRelationData;
 record! { struct SMgrRelationData, align 8, size 112;
-    pub _gap0: Gap<20> = 0,
+    pub smgr_rlocator: RelFileLocatorBackend = 0,
+    pub _gap16: Gap<4> = 16,
     pub smgr_cached_nblocks: [BlockNumber; 4] = 20,
-    pub _gap36: Gap<60> = 36,
+    pub _gap36: Gap<52> = 36,
+    pub pincount: i32 = 88,
     pub node: dlist_node = 96,
 }
 record! { struct SPITupleTable, align 8, size 56;
@@ -3002,6 +3066,7 @@ values! { mod SyncCommitLevel: u32;
     SYNCHRONOUS_COMMIT_REMOTE_FLUSH = 3,
 }
 values! { mod SysCacheIdentifier: u32;
+    AUTHMEMMEMROLE = 8,
     AUTHNAME = 10,
     AUTHOID = 11,
     CASTSOURCETARGET = 12,
@@ -3099,6 +3164,13 @@ values! { mod TransactionStmtKind: u32;
     TRANS_STMT_COMMIT_PREPARED = 8,
     TRANS_STMT_ROLLBACK_PREPARED = 9,
 }
+record! { struct TransamVariablesData, align 8, size 72;
+    pub nextOid: Oid = 0,
+    pub oidCount: u32 = 4,
+    pub _gap8: Gap<8> = 8,
+    pub oldestXid: TransactionId = 16,
+    pub _gap20: Gap<52> = 20,
+}
 pub type TupleDesc = *mut TupleDescData;
 record! { struct TupleDescData, align 8, size 24;
     pub natts: i32 = 0,
@@ -3183,7 +3255,9 @@ record! { struct WaitEvent, align 8, size 24;
     pub _gap12: Gap<12> = 12,
 }
 values! { mod WaitEventIO: u32;
+    WAIT_EVENT_DATA_FILE_EXTEND = 167772177,
     WAIT_EVENT_DATA_FILE_READ = 167772181,
+    WAIT_EVENT_DATA_FILE_WRITE = 167772184,
     WAIT_EVENT_WAL_INIT_WRITE = 167772234,
     WAIT_EVENT_WAL_READ = 167772235,
 }
@@ -3211,13 +3285,17 @@ record! { struct WalSnd, align 8, size 96;
     pub write: XLogRecPtr = 24,
     pub flush: XLogRecPtr = 32,
     pub apply: XLogRecPtr = 40,
-    pub _gap48: Gap<40> = 48,
+    pub _gap48: Gap<28> = 48,
+    pub mutex: slock_t = 76,
+    pub _gap77: Gap<11> = 77,
     pub kind: ReplicationKind::Type = 88,
 }
 record! { struct WalSndCtlData, align 8, size 112;
     pub SyncRepQueue: [dlist_head; 3] = 0,
     pub lsn: [XLogRecPtr; 3] = 48,
-    pub _gap72: Gap<40> = 72,
+    pub _gap72: Gap<4> = 72,
+    pub wal_flush_cv: ConditionVariable = 76,
+    pub _gap88: Gap<24> = 88,
 }
 values! { mod WalSndState: u32;
 }
@@ -3270,9 +3348,29 @@ pub type __sig_atomic_t = i32;
 pub type __socklen_t = u32;
 pub type bitmapword = u64;
 record! { struct buftag, align 4, size 20;
-    pub _gap0: Gap<12> = 0,
+    pub spcOid: Oid = 0,
+    pub dbOid: Oid = 4,
+    pub relNumber: RelFileNumber = 8,
     pub forkNum: ForkNumber::Type = 12,
     pub blockNum: BlockNumber = 16,
+}
+record! { struct catclist, align 8, size 80;
+    pub _gap0: Gap<24> = 0,
+    pub keys: [Datum; 4] = 24,
+    pub _gap56: Gap<5> = 56,
+    pub ordered: bool = 61,
+    pub _gap62: Gap<2> = 62,
+    pub n_members: i32 = 64,
+    pub _gap68: Gap<12> = 68,
+    pub members: FlexibleArray<*mut CatCTup> = 80,
+}
+record! { struct catctup, align 8, size 104;
+    pub _gap0: Gap<8> = 0,
+    pub keys: [Datum; 4] = 8,
+    pub _gap40: Gap<21> = 40,
+    pub negative: bool = 61,
+    pub tuple: HeapTupleData = 64,
+    pub _gap88: Gap<16> = 88,
 }
 record! { struct config_enum_entry, align 8, size 16;
     pub name: *const c_char = 0,
@@ -3352,6 +3450,10 @@ pub type hbaPort = Port;
 record! { struct instr_time, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
+record! { struct iovec, align 8, size 16;
+    pub iov_base: *mut c_void = 0,
+    pub iov_len: usize = 8,
+}
 record! { struct nameData, align 1, size 64;
     pub data: [c_char; 64] = 0,
 }
@@ -3380,6 +3482,14 @@ pub type pid_t = __pid_t;
 pub type planner_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query, *const c_char, i32, ParamListInfo) -> *mut PlannedStmt>;
 pub type planstate_tree_walker_callback = Option<unsafe extern "C-unwind" fn(*mut PlanState, *mut c_void) -> bool>;
 pub type pqsigfunc = Option<unsafe extern "C-unwind" fn(i32)>;
+record! { struct proclist_head, align 4, size 8;
+    pub head: ProcNumber = 0,
+    pub tail: ProcNumber = 4,
+}
+record! { struct proclist_node, align 4, size 8;
+    pub next: ProcNumber = 0,
+    pub prev: ProcNumber = 4,
+}
 pub type regproc = Oid;
 pub type sa_family_t = u16;
 pub type set_rel_pathlist_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, *mut RelOptInfo, Index, *mut RangeTblEntry)>;
@@ -3397,6 +3507,7 @@ pub type sigjmp_buf = [__jmp_buf_tag; 1];
 record! { struct slist_node, align 8, size 8;
     pub next: *mut slist_node = 0,
 }
+pub type slock_t = u8;
 record! { struct sockaddr_storage, align 8, size 128;
     pub ss_family: sa_family_t = 0,
     pub _gap2: Gap<126> = 2,

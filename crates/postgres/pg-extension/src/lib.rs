@@ -48,10 +48,10 @@ mod wal;
 use configuration::{auto_settings, protected_settings, reserved_name, settings, trial_start};
 use memory::huge_pages;
 use replica::{promotion, replay};
-use server::{errors, parent_death, self_check};
+use server::{errors, parent_death};
 use session::{builtin_hba, client_address, handover, pooling, read_lease};
 use sql::{cluster_functions, initial_privileges, physical_backups, relation_bytes, subscriptions};
-use storage::{file_numbers, final_pages, spill_file, storage_manager, tablespaces};
+use storage::{file_numbers, final_pages, function_table, spill_file, tablespaces};
 
 /// What PostgreSQL calls when it loads the library: in the postmaster, before shared memory exists.
 ///
@@ -85,7 +85,7 @@ pub extern "C-unwind" fn _PG_init() {
     if let Err(error) = server::postmaster::install() {
         pgrx::log!("borealis: backends poll the postmaster's pipe, for lack of a robust futex: {error}");
     }
-    let table = self_check::find_storage_manager();
+    function_table::install();
     spill_file::create();
     huge_pages::install();
     memory::sizing::install();
@@ -93,11 +93,9 @@ pub extern "C-unwind" fn _PG_init() {
     wal::channel::install();
     if wal::channel::get().is_some() {
         wal::flush_notices::install();
-        wal::recycling::install();
     }
     session::audit::install();
     install_hooks();
-    storage_manager::install(table);
     relation_bytes::install();
     file_numbers::install();
     reserved_name::install();
@@ -133,6 +131,7 @@ fn install_hooks() {
     hooks::client_authentication::install();
     hooks::emit_log::install();
     hooks::epoll_wait::install();
+    hooks::file_io::install();
     hooks::planner::install();
     hooks::set_rel_pathlist::install();
     hooks::create_upper_paths::install();

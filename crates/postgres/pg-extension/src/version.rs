@@ -8,6 +8,14 @@ pub mod random;
 pub mod saved_columns;
 pub mod scram;
 pub mod settings;
+pub mod flush_wakeup;
+pub mod md;
+pub mod read_streams;
+pub mod relations;
+pub mod replay;
+pub mod roles;
+pub mod smgr;
+pub mod sync_queue;
 
 use pg_version::Major;
 

@@ -5,9 +5,11 @@ use std::ffi::c_int;
 use pgrx::pg_sys::{self, QueryDesc};
 
 use crate::load::accounting;
+use crate::memory::sizing;
 use crate::query::bloom;
 use crate::server::guard::guarded;
 use crate::session::{drain, pooling, read_lease};
+use crate::version::read_streams;
 
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
 
@@ -34,6 +36,7 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
             accounting::note_execution((*query).sourceText);
             drain::hold_if_late();
             read_lease::wait();
+            read_streams::fit(|| sizing::limits().buffer_pages);
         });
         PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
         if bloom::has_starting_scans() {

@@ -17,11 +17,12 @@ use pgrx::pg_sys::{
     self, BM_DIRTY, BM_LOCKED, BM_TAG_VALID, BM_VALID, BUF_REFCOUNT_MASK, BUF_REFCOUNT_ONE, BufferDesc, BufferTag,
     LWLockMode,
 };
-use units::{PAGE_BYTES, PageKey, RelationKey};
+use units::{PAGE_BYTES, PageKey};
 
 use crate::memory::buffer_runs::{self, Run};
 use crate::memory::shared_memory;
 use crate::server::memory_access::{self, HUGE_PAGE_BYTES};
+use crate::version::relations::{self, page_of};
 
 /// Moves towards using `limit` buffers, as long as that `is_wanted`. Returns whether it got there. It needs a transaction, unless
 /// no buffer has a page yet.
@@ -52,7 +53,7 @@ pub fn hot_pages() -> impl Iterator<Item = PageKey> {
     let hot = (0..count())
         .map(Buffer)
         .filter(|buffer| 1 < usage_count(buffer.state().load(Ordering::Relaxed)));
-    hot.map(|buffer| key_of(buffer.tag()))
+    hot.map(|buffer| page_of(buffer.tag()))
 }
 
 fn count() -> usize {
@@ -64,7 +65,7 @@ fn address_of(index: usize) -> usize {
     unsafe { pg_sys::BufferBlocks as usize + index * PAGE_BYTES }
 }
 
-/// The addresses of the huge pages in which buffers begin. PostgreSQL 15 aligns its buffers only to cache lines.
+/// The addresses of the huge pages in which buffers begin. A buffer may span two of them.
 fn huge_pages() -> impl Iterator<Item = Range<usize>> {
     let numbers = address_of(0) / HUGE_PAGE_BYTES..=address_of(count() - 1) / HUGE_PAGE_BYTES;
     numbers.map(|number| number * HUGE_PAGE_BYTES..(number + 1) * HUGE_PAGE_BYTES)
@@ -103,15 +104,6 @@ fn release_withdrawn(page: &Range<usize>) {
 
 fn usage_count(state: u32) -> usize {
     ((state & pg_sys::BUF_USAGECOUNT_MASK) >> pg_sys::BUF_USAGECOUNT_SHIFT) as usize
-}
-
-fn key_of(tag: BufferTag) -> PageKey {
-    let relation = RelationKey {
-        tablespace: tag.rnode.spcNode.to_u32(),
-        database: tag.rnode.dbNode.to_u32(),
-        relation: tag.rnode.relNode.to_u32(),
-    };
-    relation.fork(tag.forkNum as u8).page(tag.blockNum)
 }
 
 /// The index of a shared buffer. It is below `NBuffers`.
@@ -169,7 +161,7 @@ impl Buffer {
             let hash = pg_sys::BufTableHashCode(&raw mut tag);
             let lock = mapping_lock(hash);
             pg_sys::LWLockAcquire(lock, LWLockMode::LW_EXCLUSIVE);
-            let is_claimed = self.claim(Some(key_of(tag)));
+            let is_claimed = self.claim(Some(page_of(tag)));
             if is_claimed {
                 pg_sys::BufTableDelete(&raw mut tag, hash);
             }
@@ -181,7 +173,7 @@ impl Buffer {
     /// Marks the buffer as withdrawn if it is clean, has no pin, and has the `expected` page.
     fn claim(self, expected: Option<PageKey>) -> bool {
         self.with_header(|state| {
-            let page = (*state & BM_TAG_VALID != 0).then(|| key_of(self.tag()));
+            let page = (*state & BM_TAG_VALID != 0).then(|| page_of(self.tag()));
             let is_unused = page == expected && *state & (BUF_REFCOUNT_MASK | BM_DIRTY) == 0;
             if is_unused {
                 let cleared = BufferTag {
@@ -201,10 +193,11 @@ impl Buffer {
     /// Writes the page as an eviction does, which flushes its WAL first. It skips a page that is being changed.
     fn write(self, tag: BufferTag) {
         let number = self.0 as pg_sys::Buffer + 1;
+        let locator = relations::locator(page_of(tag).fork.relation);
         // SAFETY: the buffer is pinned only if it still has this page, and is written under its content lock. After an error, the
         // transaction releases both.
         unsafe {
-            if pg_sys::ReadRecentBuffer(tag.rnode, tag.forkNum, tag.blockNum, number) {
+            if pg_sys::ReadRecentBuffer(locator, tag.forkNum, tag.blockNum, number) {
                 let lock = &raw mut (*self.descriptor()).content_lock;
                 if pg_sys::LWLockConditionalAcquire(lock, LWLockMode::LW_SHARED) {
                     pg_sys::FlushOneBuffer(number);
@@ -225,14 +218,35 @@ impl Buffer {
 }
 
 /// Whether a shared buffer has this page, or is reading it.
-pub fn has(mut tag: BufferTag) -> bool {
+pub fn has(page: PageKey) -> bool {
+    index_of(page).is_some()
+}
+
+/// The index of that buffer.
+pub fn index_of(page: PageKey) -> Option<usize> {
+    let mut tag = relations::tag(page);
     // SAFETY: as in `PrefetchSharedBuffer`. The lookup has its partition locked.
     unsafe {
         let hash = pg_sys::BufTableHashCode(&raw mut tag);
         pg_sys::LWLockAcquire(mapping_lock(hash), LWLockMode::LW_SHARED);
         let index = pg_sys::BufTableLookup(&raw mut tag, hash);
         pg_sys::LWLockRelease(mapping_lock(hash));
-        0 <= index
+        usize::try_from(index).ok()
+    }
+}
+
+/// Changes a page in a critical section, and logs all its bytes.
+///
+/// # Safety
+/// The buffer must be pinned and locked exclusively, and `change` must not fail.
+pub unsafe fn change_and_log(buffer: pg_sys::Buffer, change: impl FnOnce()) {
+    // SAFETY: see above.
+    unsafe {
+        pg_sys::CritSectionCount += 1;
+        change();
+        pg_sys::MarkBufferDirty(buffer);
+        pg_sys::log_newpage_buffer(buffer, false);
+        pg_sys::CritSectionCount -= 1;
     }
 }
 

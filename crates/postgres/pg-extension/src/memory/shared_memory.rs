@@ -24,6 +24,7 @@ use crate::server::errors;
 use crate::storage::overlay_partition::{Kept, Partition, PartitionHeader, Slot};
 use crate::storage::page::PageBytes;
 use crate::storage::size_entry::{SizeEntry, SizesTable};
+use crate::version::flush_wakeup;
 
 /// Slots for last-written LSNs: 8 MiB, of which memory is taken where pages were written.
 const LAST_WRITTEN_SLOTS: usize = 1 << 20;
@@ -48,6 +49,7 @@ struct Shared {
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
     loss_window: *mut Window,
+    walsender_substitute: *mut u8,
     queries: *mut QueryTable,
     pushed_tables: *mut PushedTables,
     logins: *mut [Login],
@@ -149,6 +151,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         held_since: arena.take(1),
         direct_clients: arena.take(1),
         loss_window: arena.one(Window::default()),
+        walsender_substitute: arena.take(flush_wakeup::SHARED_BYTES),
         queries: arena.take(1),
         pushed_tables: arena.take(1),
         // SAFETY: a plain variable that is fixed when the server starts.
@@ -271,6 +274,11 @@ pub fn pause_state() -> &'static PauseState {
 pub fn client_states() -> &'static [ClientState] {
     // SAFETY: as in `counters`.
     unsafe { &*shared().client_states }
+}
+
+/// The memory for `version/flush_wakeup.rs`.
+pub fn walsender_substitute() -> *mut u8 {
+    shared().walsender_substitute
 }
 
 /// The last-written LSNs.

@@ -19,7 +19,7 @@ use pgrx::pg_sys;
 use units::fork;
 
 use crate::load::accounting;
-use crate::storage::storage_manager::relation_key;
+use crate::version::relations;
 use connection::Connection;
 use transactions::ServerTransactions;
 
@@ -53,7 +53,7 @@ impl StorageScan {
                 return None;
             }
             (
-                relation_key((*relation).rd_node).fork(fork::MAIN),
+                relations::key_of(&*relation).fork(fork::MAIN),
                 transactions::describe(snapshot, class.relfrozenxid),
             )
         };

@@ -18,12 +18,12 @@ use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
 use crate::memory::cache_memory;
 use crate::replica::{first_logins, last_log_file};
-use crate::server::c_string::text;
 use crate::server::{builtin_functions, errors, log_position};
-use crate::storage::{broker_client, free_space};
+use crate::storage::{broker_client, storage_manager};
+use crate::version::relations;
 
 /// How the startup process takes the signal to promote.
-static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();
+static STOCK_HANDLER: OnceLock<unsafe extern "C-unwind" fn(c_int)> = OnceLock::new();
 
 static BEGAN_AS_READER: AtomicBool = AtomicBool::new(false);
 
@@ -58,8 +58,14 @@ unsafe extern "C-unwind" fn refuse(_call: FunctionCallInfo) -> Datum {
 
 #[pg_guard]
 unsafe extern "C-unwind" fn begin_replay() {
-    // SAFETY: in the startup process, long before it is promoted.
-    STOCK_HANDLER.get_or_init(|| unsafe { pg_sys::pqsignal(libc::SIGUSR2, Some(hurry)) });
+    // SAFETY: in the startup process, long before it is promoted. It has installed a function that takes only the signal's number.
+    // `pqsignal` would not return that in PostgreSQL 18.
+    STOCK_HANDLER.get_or_init(|| unsafe {
+        std::mem::transmute::<libc::sighandler_t, unsafe extern "C-unwind" fn(c_int)>(libc::signal(
+            libc::SIGUSR2,
+            hurry as *const () as _,
+        ))
+    });
     first_logins::start();
 }
 
@@ -75,7 +81,7 @@ unsafe extern "C-unwind" fn hurry(signal: c_int) {
         (&raw mut pg_sys::max_standby_streaming_delay).write_volatile(0);
         (&raw mut pg_sys::max_standby_archive_delay).write_volatile(0);
         SetLatch(pg_sys::MyLatch);
-        if let Some(Some(stock)) = STOCK_HANDLER.get() {
+        if let Some(stock) = STOCK_HANDLER.get() {
             stock(signal);
         }
         *libc::__errno_location() = errno;
@@ -113,23 +119,14 @@ unsafe extern "C-unwind" fn end_replay() {
 
 /// An unlogged relation begins anew as its INIT fork. PostgreSQL would copy that from a file, which has none of its pages.
 fn reset_unlogged(init: ForkSize) -> io::Result<()> {
-    let node = free_space::node(init.fork.relation);
-    let mut pages = vec![[0; PAGE_BYTES]; init.blocks as usize];
-    // SAFETY: in the startup process; redo writes pages of INIT forks out at once, and each is read into room for one.
-    let path = unsafe {
-        let relation = pg_sys::smgropen(node, pg_sys::InvalidBackendId);
-        for (block, page) in (0..).zip(&mut pages) {
-            pg_sys::smgrread(relation, ForkNumber::INIT_FORKNUM, block, page.as_mut_ptr().cast());
-        }
-        text(pg_sys::GetRelationPath(
-            node.dbNode,
-            node.spcNode,
-            node.relNode,
-            pg_sys::InvalidBackendId,
-            ForkNumber::MAIN_FORKNUM,
-        ))
-        .to_string()
-    };
+    let (handle, path) = (
+        relations::handle(init.fork.relation),
+        relations::path(init.fork.relation),
+    );
+    let mut pages = vec![[0_u8; PAGE_BYTES]; init.blocks as usize];
+    // Redo writes the pages of INIT forks out at once, so no buffer has a newer one.
+    let places = Vec::from_iter(pages.iter_mut().map(|page| page.as_mut_ptr().cast()));
+    storage_manager::read(handle, ForkNumber::INIT_FORKNUM, 0, &places);
     match fs::remove_file(format!("{path}_init")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => fs::write(path, pages.as_flattened()),

@@ -13,13 +13,14 @@ use std::sync::OnceLock;
 
 use pg_wal::{SideEffect, resource_manager};
 use pgrx::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMode, RmgrData, XLogReaderState};
-use units::{Lsn, PageKey};
+use units::{Lsn, PageKey, fork};
 
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
 use crate::server::guard::guarded;
 use crate::server::log_position;
 use crate::storage::{cache, databases, last_written, overlay, storage_manager, tablespaces};
+use crate::version::{MAJOR, relations, replay};
 
 type Redo = unsafe extern "C-unwind" fn(*mut XLogReaderState);
 
@@ -46,6 +47,7 @@ struct Record<'a> {
     info: u8,
     data: &'a mut [u8],
     blocks: &'a [DecodedBkpBlock],
+    effect: SideEffect,
 }
 
 impl Record<'_> {
@@ -55,34 +57,32 @@ impl Record<'_> {
         // SAFETY: see above; the record says how much data and how many blocks it has.
         unsafe {
             let record = &*(*reader).record;
+            let (resource_manager, info) = (record.header.xl_rmid, record.header.xl_info);
+            let data = match record.main_data_len {
+                0 => &mut [],
+                bytes => std::slice::from_raw_parts_mut(record.main_data.cast(), bytes as usize),
+            };
             Record {
                 end: Lsn::from_raw((*reader).EndRecPtr),
-                resource_manager: record.header.xl_rmid,
-                info: record.header.xl_info,
-                data: match record.main_data_len {
-                    0 => &mut [],
-                    bytes => std::slice::from_raw_parts_mut(record.main_data.cast(), bytes as usize),
-                },
+                resource_manager,
+                info,
+                effect: SideEffect::of(MAJOR, resource_manager, info, data),
+                data,
                 blocks: record.blocks.as_slice((record.max_block_id + 1) as usize),
             }
         }
     }
 
-    fn tags(&self) -> impl Iterator<Item = BufferTag> {
-        let used = self.blocks.iter().filter(|block| block.in_use);
-        used.map(|block| BufferTag {
-            rnode: block.rnode,
-            forkNum: block.forknum,
-            blockNum: block.blkno,
-        })
+    /// Its pages, except those of the visibility map in which it clears bits. Recent minor releases name those, too. They are nearly
+    /// always buffered, which is no reason to read the heap page.
+    fn pages(&self) -> impl Iterator<Item = PageKey> {
+        let clears = matches!(self.effect, SideEffect::ClearsVisibility(_));
+        let named = self.blocks.iter().filter(|block| block.in_use).map(replay::page_of);
+        named.filter(move |page| !clears || page.fork.fork != fork::VISIBILITY)
     }
 
-    fn pages(&self) -> impl Iterator<Item = PageKey> {
-        self.tags().map(|tag| {
-            storage_manager::relation_key(tag.rnode)
-                .fork(tag.forkNum as u8)
-                .page(tag.blockNum)
-        })
+    fn tags(&self) -> impl Iterator<Item = BufferTag> {
+        self.pages().map(relations::tag)
     }
 
     /// The object id that its data begins with, and the rest of that, if it is of this kind.
@@ -129,40 +129,44 @@ fn after(mut record: Record<'_>) {
 
 /// Whether only the buffers could speak against it. If so, all that the record does beside its pages is done, which redo may do again.
 fn may_skip(record: &Record<'_>) -> bool {
-    let Some(first) = record.tags().next() else {
+    let Some(first) = record.pages().next() else {
         return false;
     };
-    let effect = SideEffect::of(pg_wal::Major::V15, record.resource_manager, record.info, record.data);
+    let effect = record.effect;
     let is_checked = u32::from(record.info) & pg_sys::XLR_CHECK_CONSISTENCY != 0;
     if effect == SideEffect::Other || is_checked || record.pages().any(|page| cache::has(&page)) {
         return false;
     }
-    if let SideEffect::Conflict { transaction, .. } = effect {
+    if let SideEffect::Conflict {
+        transaction,
+        is_catalog,
+    } = effect
+    {
         // SAFETY: in the startup process of a hot standby, which holds no lock.
-        unsafe { pg_sys::ResolveRecoveryConflictWithSnapshot(transaction.into(), first.rnode) };
+        unsafe { replay::resolve_conflict(transaction, is_catalog, first.fork.relation) };
     }
     if let SideEffect::ClearsVisibility(bits) = effect {
-        let pages = [first, record.tags().last().unwrap_or(first)];
+        let pages = [first, record.pages().last().unwrap_or(first)];
         pages
             .into_iter()
             .zip(bits)
             .filter(|(_, bits)| *bits != 0)
             .for_each(clear_visibility);
     }
-    record.tags().for_each(storage_manager::grow_to);
+    record.pages().for_each(storage_manager::grow_to);
     true
 }
 
 /// As the heap's redo does it before it looks at its page. One page of the map stands for 256 MB of the table.
-fn clear_visibility((page, bits): (BufferTag, u8)) {
+fn clear_visibility((page, bits): (PageKey, u8)) {
     // SAFETY: in the startup process, which holds no lock; the pin and the entry are given back.
     unsafe {
         let (relation, mut map) = (
-            pg_sys::CreateFakeRelcacheEntry(page.rnode),
+            pg_sys::CreateFakeRelcacheEntry(relations::locator(page.fork.relation)),
             pg_sys::InvalidBuffer as pg_sys::Buffer,
         );
-        pg_sys::visibilitymap_pin(relation, page.blockNum, &raw mut map);
-        pg_sys::visibilitymap_clear(relation, page.blockNum, map, bits);
+        pg_sys::visibilitymap_pin(relation, page.block, &raw mut map);
+        pg_sys::visibilitymap_clear(relation, page.block, map, bits);
         pg_sys::ReleaseBuffer(map);
         pg_sys::FreeFakeRelcacheEntry(relation);
     }

@@ -27,3 +27,13 @@ pub fn is_walsender() -> bool {
     // SAFETY: see the module.
     unsafe { pg_sys::am_walsender }
 }
+
+/// Whether this auxiliary process has been asked to end. PostgreSQL 18 asks the checkpointer only after the shutdown checkpoint, but
+/// every version sets `ExitOnAnyError` before that checkpoint.
+pub fn is_shutting_down() -> bool {
+    // SAFETY: plain variables of this process. A signal handler sets the first.
+    unsafe {
+        (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0
+            || (backend_type() == BackendType::B_CHECKPOINTER && pg_sys::ExitOnAnyError)
+    }
+}

@@ -1,28 +1,13 @@
-//! Finds what we replace inside the server: the storage manager's table of functions, of which it makes sure that replacing
-//! it is enough, and addresses of imported functions.
-//!
-//! The table (`smgrsw` in PostgreSQL's smgr.c) is static, so it is found by what stands in it: the exported `md*`
-//! functions. A compiler may also have turned calls through the table into direct ones; those would bypass us. The
-//! machine code of every exported `smgr*` is therefore scanned for calls of `md*`, and only the known ones are accepted:
-//! `smgrinit` and `smgropen` prepare md's own state, which we want, and `mdimmedsync` finds an empty file to sync.
+//! Finds what the library replaces inside the server: tables of functions, and the addresses of imported functions.
 //!
 //! Invariant: unless everything is as expected, the server refuses to start.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
 
 use crate::server::{errors, memory_access};
-use crate::storage::function_table::Table;
 
-// The functions are never called by these declarations: they only name addresses.
-#[rustfmt::skip]
 unsafe extern "C" {
-    fn mdinit(); fn mdopen(); fn mdclose(); fn mdcreate(); fn mdexists(); fn mdunlink(); fn mdextend(); fn mdprefetch();
-    fn mdread(); fn mdwrite(); fn mdwriteback(); fn mdnblocks(); fn mdtruncate(); fn mdimmedsync();
-    fn smgrinit(); fn smgropen(); fn smgrsetowner(); fn smgrclearowner(); fn smgrexists(); fn smgrclose();
-    fn smgrrelease(); fn smgrreleaseall(); fn smgrcloseall(); fn smgrclosenode(); fn smgrcreate(); fn smgrdosyncall();
-    fn smgrdounlinkall(); fn smgrextend(); fn smgrprefetch(); fn smgrread(); fn smgrwrite(); fn smgrwriteback();
-    fn smgrnblocks(); fn smgrnblocks_cached(); fn smgrtruncate(); fn smgrtruncate2(); fn smgrimmedsync();
     fn dladdr1(address: *const c_void, info: *mut libc::Dl_info, extra: *mut *mut c_void, flags: c_int) -> c_int;
 }
 
@@ -40,83 +25,36 @@ struct ElfSymbol {
 const RTLD_DL_SYMENT: c_int = 1;
 /// The largest exported function is a few hundred bytes; more than this is not what we know.
 const FUNCTION_BYTES_MAX: usize = 16 << 10;
-/// `smgr_shutdown` of md is null, so that entry names nobody.
-const SHUTDOWN: usize = 1;
 
-type Named = (&'static str, unsafe extern "C" fn());
+const REFUSED: &str = "Borealis does not support this build of PostgreSQL. Use a current minor release for x86-64 from Debian or conda-forge.";
 
-/// The entries of the table, in its order.
-const MD: [Named; 15] = [
-    ("mdinit", mdinit),
-    ("", mdinit),
-    ("mdopen", mdopen),
-    ("mdclose", mdclose),
-    ("mdcreate", mdcreate),
-    ("mdexists", mdexists),
-    ("mdunlink", mdunlink),
-    ("mdextend", mdextend),
-    ("mdprefetch", mdprefetch),
-    ("mdread", mdread),
-    ("mdwrite", mdwrite),
-    ("mdwriteback", mdwriteback),
-    ("mdnblocks", mdnblocks),
-    ("mdtruncate", mdtruncate),
-    ("mdimmedsync", mdimmedsync),
-];
-
-const SMGR: [Named; 23] = [
-    ("smgrinit", smgrinit),
-    ("smgropen", smgropen),
-    ("smgrsetowner", smgrsetowner),
-    ("smgrclearowner", smgrclearowner),
-    ("smgrexists", smgrexists),
-    ("smgrclose", smgrclose),
-    ("smgrrelease", smgrrelease),
-    ("smgrreleaseall", smgrreleaseall),
-    ("smgrcloseall", smgrcloseall),
-    ("smgrclosenode", smgrclosenode),
-    ("smgrcreate", smgrcreate),
-    ("smgrdosyncall", smgrdosyncall),
-    ("smgrdounlinkall", smgrdounlinkall),
-    ("smgrextend", smgrextend),
-    ("smgrprefetch", smgrprefetch),
-    ("smgrread", smgrread),
-    ("smgrwrite", smgrwrite),
-    ("smgrwriteback", smgrwriteback),
-    ("smgrnblocks", smgrnblocks),
-    ("smgrnblocks_cached", smgrnblocks_cached),
-    ("smgrtruncate", smgrtruncate),
-    ("smgrtruncate2", smgrtruncate2),
-    ("smgrimmedsync", smgrimmedsync),
-];
-
-/// Direct calls that do no harm.
-const KNOWN_DIRECT_CALLS: [(&str, &str); 4] = [
-    ("smgrinit", "mdinit"),
-    ("smgropen", "mdopen"),
-    ("smgrdosyncall", "mdimmedsync"),
-    ("smgrimmedsync", "mdimmedsync"),
-];
-
-const REFUSED: &str = "This build of PostgreSQL is not one that Borealis knows. Use PostgreSQL 15 (15.16 or later) for x86-64 as packaged by Debian.";
-
-/// The server's table of storage manager functions. Ends the server if it is not what we know.
-pub fn find_storage_manager() -> *mut Table {
-    for (name, function) in SMGR {
-        for called in direct_calls(name, function) {
-            if !KNOWN_DIRECT_CALLS.contains(&(name, called)) {
-                errors::die(
-                    format!("{name} calls {called} directly, past the storage manager's table"),
-                    REFUSED,
-                );
-            }
-        }
+/// The address of a function that the server exports. Ends the server if there is none.
+pub fn address_of(name: &CStr) -> usize {
+    // SAFETY: the name ends with zero.
+    let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
+    if address.is_null() {
+        errors::die(
+            format!("the server has no function {}", name.to_string_lossy()),
+            REFUSED,
+        );
     }
-    let functions: [usize; 15] = std::array::from_fn(|entry| match entry {
-        SHUTDOWN => 0,
-        entry => MD[entry].1 as usize,
-    });
-    find_words("tables of storage manager functions", &functions).cast()
+    address as usize
+}
+
+/// Ends the server if the machine code of `caller` calls one of these functions directly.
+pub fn refuse_direct_calls(caller: &CStr, functions: &[&CStr]) {
+    let name = caller.to_string_lossy();
+    let targets = direct_calls(&name, address_of(caller));
+    if let Some(called) = functions
+        .iter()
+        .find(|function| targets.contains(&address_of(function)))
+    {
+        let called = called.to_string_lossy();
+        errors::die(
+            format!("{name} calls {called} directly, past the storage manager's table"),
+            REFUSED,
+        );
+    }
 }
 
 /// Has this process and its children call `ours` for a function that the server imports. Ends it if it keeps no address of that.
@@ -129,7 +67,7 @@ pub fn replace_import(name: &str, stock: *const (), ours: *const ()) {
 }
 
 /// The one place in the main program's data where these words stand.
-fn find_words(what: &str, words: &[usize]) -> *mut usize {
+pub fn find_words(what: &str, words: &[usize]) -> *mut usize {
     let found = search(words);
     if found.count != 1 {
         errors::die(format!("found {} {what} instead of one", found.count), REFUSED);
@@ -187,10 +125,9 @@ unsafe extern "C" fn look_into(info: *mut libc::dl_phdr_info, _size: usize, foun
     }
 }
 
-/// Which `md*` functions the machine code of `function` calls or jumps to directly (`e8`, `e9`, and
+/// The addresses that the function at `start` calls or jumps to directly (`e8`, `e9`, and
 /// `0f 80` to `0f 8f`, each with a 32-bit distance).
-fn direct_calls(name: &str, function: unsafe extern "C" fn()) -> Vec<&'static str> {
-    let start = function as usize;
+fn direct_calls(name: &str, start: usize) -> Vec<usize> {
     // SAFETY: all-zero is a value of this plain C structure.
     let mut info: libc::Dl_info = unsafe { std::mem::zeroed() };
     let mut symbol: *mut c_void = ptr::null_mut();
@@ -213,12 +150,7 @@ fn direct_calls(name: &str, function: unsafe extern "C" fn()) -> Vec<&'static st
             continue;
         }
         let distance = i32::from_le_bytes([window[1], window[2], window[3], window[4]]);
-        let target = (start + at + 5).wrapping_add_signed(distance as isize);
-        called.extend(
-            MD.iter()
-                .filter(|(name, md)| !name.is_empty() && *md as usize == target)
-                .map(|(name, _)| *name),
-        );
+        called.push((start + at + 5).wrapping_add_signed(distance as isize));
     }
     called
 }

@@ -15,6 +15,7 @@ use pgrx::pg_sys::{self, InvalidOid};
 
 use crate::configuration::settings;
 use crate::session::client_socket::Port;
+use crate::version::roles;
 
 /// The role whose members log in with tokens.
 pub const ROLE: &CStr = c"rds_iam";
@@ -47,7 +48,7 @@ pub unsafe fn is_required(port: &Port) -> bool {
         if group == InvalidOid || role == InvalidOid {
             return false;
         }
-        let is_member = pg_sys::is_member_of_role_nosuper(role, group);
+        let is_member = roles::is_member(role, group);
         // PostgreSQL caches the memberships of the last role that it was asked about. The session must not inherit its own from here,
         // because they lack `pg_database_owner` until a database is selected.
         pg_sys::is_member_of_role_nosuper(group, role);

@@ -11,6 +11,7 @@ use crate::memory::{shared_memory, sizing};
 use crate::query;
 use crate::server::errors;
 use crate::storage::{cache, overlay, sizes, storage_manager};
+use crate::version::relations;
 
 macro_rules! export {
     ($information:ident) => {
@@ -124,10 +125,8 @@ fn evict(relation: Oid) -> bool {
         let opened = pg_sys::try_relation_open(relation, pg_sys::NoLock as pg_sys::LOCKMODE);
         if !opened.is_null() {
             pg_sys::FlushRelationBuffers(opened);
-            let mut forks = [0, 1, 2, 3];
-            let mut first_blocks = [0; 4];
-            let manager = storage_manager::open(opened);
-            pg_sys::DropRelFileNodeBuffers(manager, forks.as_mut_ptr(), 4, first_blocks.as_mut_ptr());
+            let manager = relations::handle_of(opened);
+            relations::drop_buffers(manager);
             storage_manager::forget_cached(manager);
             pg_sys::relation_close(opened, pg_sys::NoLock as pg_sys::LOCKMODE);
         }

@@ -1,6 +1,7 @@
 //! Keeps `CREATEROLE` from leading to the host, in a cluster that has `rds_superuser`.
 //!
-//! PostgreSQL 15 lets a role with `CREATEROLE` join, alter and drop every role that is not itself a superuser. Here a role is *protected*
+//! PostgreSQL 15 lets a role with `CREATEROLE` join, alter and drop every role that is not itself a superuser. Later versions
+//! limit that to the roles that it administers, but a superuser may have given privileges to one of those. Here a role is *protected*
 //! if it can become a superuser or a replication role, or can reach the server's files, programs or passwords.
 //!
 //! Invariant: only a superuser changes a protected role, its members or its memberships. A role may still alter itself.
@@ -14,14 +15,8 @@ use pgrx::pg_sys::{self, FormData_pg_authid, Node, NodeTag, Oid, RoleSpec, SysCa
 use crate::server::c_string::text;
 use crate::server::lists::pointers;
 use crate::server::{catalog, errors, shared_catalogs};
+use crate::version::roles;
 
-/// `pg_read_all_data` reads `pg_authid`, also through `pg_stats`, and an MD5 hash suffices to log in.
-const PRIVILEGED_ROLES: [u32; 4] = [
-    pg_sys::ROLE_PG_READ_ALL_DATA,
-    pg_sys::ROLE_PG_READ_SERVER_FILES,
-    pg_sys::ROLE_PG_WRITE_SERVER_FILES,
-    pg_sys::ROLE_PG_EXECUTE_SERVER_PROGRAM,
-];
 /// The options of `CREATE ROLE` and `ALTER GROUP` that list roles.
 const MEMBERSHIP_OPTIONS: [&str; 3] = ["addroleto", "rolemembers", "adminmembers"];
 
@@ -136,10 +131,10 @@ fn check_alteration(role: Oid) {
 }
 
 fn require_unprotected(role: Oid) {
-    let mut privileged = Vec::from(PRIVILEGED_ROLES.map(Oid::from_u32));
+    let mut privileged = Vec::from_iter(roles::PRIVILEGED.iter().copied().map(Oid::from_u32));
     shared_catalogs::roles(|row| privileged.extend((row.rolsuper || row.rolreplication).then_some(row.oid)));
     // SAFETY: `check` runs in a transaction.
-    let is_member = |group| unsafe { pg_sys::is_member_of_role_nosuper(role, group) };
+    let is_member = |group| unsafe { roles::is_member(role, group) };
     if role != Oid::INVALID && privileged.into_iter().any(is_member) {
         refuse(
             role,

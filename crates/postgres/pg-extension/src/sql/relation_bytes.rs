@@ -11,7 +11,8 @@ use pgrx::{FromDatum, IntoDatum, pg_guard};
 use units::{ForkKey, PAGE_BYTES};
 
 use crate::server::builtin_functions;
-use crate::storage::{broker_client, sizes, storage_manager};
+use crate::storage::{broker_client, sizes};
+use crate::version::relations;
 
 static STOCK_DATABASE_SIZE: OnceLock<[PGFunction; 2]> = OnceLock::new();
 static STOCK_TABLESPACE_SIZE: OnceLock<[PGFunction; 2]> = OnceLock::new();
@@ -42,10 +43,10 @@ pub fn install() {
 fn fork_bytes(relation: Relation, forks: &[pg_sys::ForkNumber::Type]) -> i64 {
     // SAFETY: the relation is open; those without storage (views, partitioned tables) have no file number.
     unsafe {
-        if (*relation).rd_node.relNode == Oid::INVALID {
+        if relations::key_of(&*relation).relation == 0 {
             return 0;
         }
-        let manager = storage_manager::open(relation);
+        let manager = relations::handle_of(relation);
         let existing = forks.iter().filter(|fork| pg_sys::smgrexists(manager, **fork));
         existing
             .map(|fork| i64::from(pg_sys::smgrnblocks(manager, *fork)) * PAGE_BYTES as i64)

@@ -19,6 +19,7 @@ use pgrx::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
 use units::Lsn;
 use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
+use crate::memory::buffers;
 use crate::server::errors;
 
 /// `SubscriptionRelationId`.
@@ -81,7 +82,7 @@ fn disable_all() -> (Lsn, BTreeSet<String>) {
         ..SnapshotData::default()
     };
     // SAFETY: a transaction is open, and every process can scan this catalog (relcache.c). The columns of `Subscription` are never
-    // null. The copy keeps its length, and no other process updates a row meanwhile.
+    // null. The row lies in a buffer that the scan has pinned, and no other process updates it meanwhile.
     unsafe {
         let relation = pg_sys::table_open(CATALOG, LOCK);
         let scan = pg_sys::systable_beginscan(
@@ -93,14 +94,16 @@ fn disable_all() -> (Lsn, BTreeSet<String>) {
             ptr::null_mut(),
         );
         while let Some(row) = pg_sys::systable_getnext(scan).as_mut() {
-            let copy = pg_sys::heap_copytuple(row);
-            let subscription = pg_sys::GETSTRUCT(copy).cast::<Subscription>();
+            let subscription = pg_sys::GETSTRUCT(row).cast::<Subscription>();
             names.insert(format!(
                 "{:?}",
                 CStr::from_ptr((*subscription).name.data.as_ptr()).to_string_lossy()
             ));
-            (*subscription).is_enabled = false;
-            pg_sys::heap_inplace_update(relation, copy);
+            let block = u32::from(row.t_self.ip_blkid.bi_hi) << 16 | u32::from(row.t_self.ip_blkid.bi_lo);
+            let buffer = pg_sys::ReadBuffer(relation, block);
+            pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_EXCLUSIVE as i32);
+            buffers::change_and_log(buffer, || (*subscription).is_enabled = false);
+            pg_sys::UnlockReleaseBuffer(buffer);
         }
         pg_sys::systable_endscan(scan);
         pg_sys::table_close(relation, LOCK);

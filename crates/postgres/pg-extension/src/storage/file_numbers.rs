@@ -16,17 +16,17 @@ use std::ffi::{CStr, c_char, c_int};
 use std::fs::OpenOptions;
 use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
 use std::ptr;
 
 use pgrx::pg_guard;
-use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
+use pgrx::pg_sys::{self, Oid, XactEvent};
 use units::{ForkKey, RelationKey};
 
 use crate::memory::shared_memory;
 use crate::server::unguarded;
 use crate::server::{errors, self_check};
 use crate::storage::{broker_client, storage_manager};
+use crate::version::relations::{self, Locator};
 
 /// `access` as the server calls it.
 type Access = unsafe extern "C-unwind" fn(*const c_char, c_int) -> c_int;
@@ -43,7 +43,7 @@ unsafe extern "C-unwind" fn access(path: *const c_char, mode: c_int) -> c_int {
     let relation = unsafe { CStr::from_ptr(path) }.to_str().ok().and_then(relation_at);
     if let Some(relation) = relation
         && shared_memory::exists()
-        && exists(relation)
+        && storage_manager::has_relation(relations::handle(relation))
     {
         pass_over_row(relation);
         return 0;
@@ -51,17 +51,6 @@ unsafe extern "C-unwind" fn access(path: *const c_char, mode: c_int) -> c_int {
     // Last: of a relation that was dropped since, there is a file by now.
     // SAFETY: the arguments of our caller.
     unsafe { libc::access(path, mode) }
-}
-
-/// Whether there is the relation.
-fn exists(relation: RelationKey) -> bool {
-    let node = RelFileNode {
-        spcNode: Oid::from_u32(relation.tablespace),
-        dbNode: Oid::from_u32(relation.database),
-        relNode: Oid::from_u32(relation.relation),
-    };
-    // SAFETY: called in a transaction, whose end closes what it opened.
-    storage_manager::has_relation(unsafe { pg_sys::smgropen(node, pg_sys::InvalidBackendId) })
 }
 
 /// The relation whose MAIN fork begins with this file (`GetRelationPath`).
@@ -110,12 +99,12 @@ fn advance_counter(from: u32, to: u32) {
     unsafe {
         let lock = &raw mut (*pg_sys::MainLWLockArray.add(OID_GEN_LOCK)).lock;
         pg_sys::LWLockAcquire(lock, pg_sys::LWLockMode::LW_EXCLUSIVE);
-        let counter = pg_sys::ShmemVariableCache;
-        let next = (*counter).nextOid.to_u32();
+        let (counter, logged) = relations::oid_counter();
+        let next = (*counter).to_u32();
         let (passed, row) = (next.wrapping_sub(from), to.wrapping_sub(from));
         if passed < row {
-            (*counter).nextOid = Oid::from_u32(to);
-            (*counter).oidCount = (*counter).oidCount.saturating_sub(row - passed);
+            *counter = Oid::from_u32(to);
+            *logged = (*logged).saturating_sub(row - passed);
         }
         pg_sys::LWLockRelease(lock);
     }
@@ -130,7 +119,7 @@ pub fn on_transaction_event(event: XactEvent::Type) {
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
     ) && has_written
     {
-        let mut dropped: *mut RelFileNode = ptr::null_mut();
+        let mut dropped: *mut Locator = ptr::null_mut();
         // SAFETY: gives an array of as many as it says, in memory of the transaction; none leaves the pointer null.
         let dropped = unsafe {
             match pg_sys::smgrGetPendingDeletes(true, &raw mut dropped) {
@@ -144,24 +133,9 @@ pub fn on_transaction_event(event: XactEvent::Type) {
 
 /// Makes the relation's empty file, if there is none.
 #[inline(never)]
-fn make_file(node: &RelFileNode) {
-    // SAFETY: gives a text that ends with zero, in memory of the transaction.
-    let path = unsafe {
-        let invalid = pg_sys::InvalidBackendId;
-        let path = pg_sys::GetRelationPath(
-            node.dbNode,
-            node.spcNode,
-            node.relNode,
-            invalid,
-            ForkNumber::MAIN_FORKNUM,
-        );
-        CStr::from_ptr(path).to_string_lossy()
-    };
-    let made = OpenOptions::new()
-        .append(true)
-        .create(true)
-        .mode(0o600)
-        .open(Path::new(&*path));
+fn make_file(locator: &Locator) {
+    let path = relations::path(relations::key(*locator));
+    let made = OpenOptions::new().append(true).create(true).mode(0o600).open(&path);
     if let Err(error) = made {
         // Without room on the disk, too, a relation can be dropped.
         errors::warn(format!(

@@ -20,7 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ffi::c_int;
 
-use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
+use pgrx::pg_sys::{self, ForkNumber, XactEvent};
 use units::{ForkKey, PageKey, RelationKey, fork};
 
 use crate::server::process_local::ProcessLocal;
@@ -29,6 +29,7 @@ use crate::storage::overlay_partition::Keep;
 use crate::storage::overlay_retention::until;
 use crate::storage::page::PageBytes;
 use crate::storage::{last_written, overlay_space};
+use crate::version::relations;
 
 /// `SizeOfPageHeaderData`.
 const HEADER_BYTES: usize = 24;
@@ -43,28 +44,19 @@ pub fn blank(key: &PageKey, page: &PageBytes) -> Option<Keep> {
     is_blank.then(|| until(last_written::needed(key).raw()))
 }
 
-/// PostgreSQL's name of the relation's files.
-pub fn node(relation: RelationKey) -> RelFileNode {
-    RelFileNode {
-        spcNode: Oid::from_u32(relation.tablespace),
-        dbNode: Oid::from_u32(relation.database),
-        relNode: Oid::from_u32(relation.relation),
-    }
-}
-
 /// Logs the page if it is one of a free space map. Until when it has to stay in the overlay; `None` if it was not logged.
 pub fn log(key: &PageKey, page: &PageBytes) -> Option<Keep> {
     if key.fork.fork != fork::FREE_SPACE || !may_log() {
         return None;
     }
-    let mut node = node(key.fork.relation);
+    let mut locator = relations::locator(key.fork.relation);
     // Logging sets the LSN of what it is given. The page in the buffer keeps its own, and so does the one in the overlay.
     let mut image = *page;
     let _compressed = Compressed::begin();
     // SAFETY: log may be inserted; the page is a whole one of ours. It is no standard page: its middle is in use.
     let end = unsafe {
         let image = image.as_mut_ptr().cast();
-        pg_sys::log_newpage(&raw mut node, ForkNumber::FSM_FORKNUM, key.block, image, false)
+        pg_sys::log_newpage(&raw mut locator, ForkNumber::FSM_FORKNUM, key.block, image, false)
     };
     Some(until(end))
 }
@@ -76,7 +68,7 @@ fn may_log() -> bool {
     unsafe {
         !overlay_space::is_critical()
             && !process::is_walsender()
-            && (&raw const pg_sys::ShutdownRequestPending).read_volatile() == 0
+            && !process::is_shutting_down()
             && pg_sys::XLogInsertAllowed()
     }
 }
@@ -132,17 +124,17 @@ pub fn on_transaction_event(event: XactEvent::Type) {
 /// Writes the pages of the relation's free space map that changed since they were written last, and thereby logs them.
 #[inline(never)]
 fn write_out(relation: RelationKey) {
-    let (node, map) = (node(relation), ForkNumber::FSM_FORKNUM);
+    let (locator, map) = (relations::locator(relation), ForkNumber::FSM_FORKNUM);
     // SAFETY: the transaction still holds its locks, so the relation stays. A buffer is pinned if `ReadRecentBuffer` says so, and
     // locked as `FlushOneBuffer` wants it, which does nothing to one that is clean. An error releases both.
     unsafe {
-        let manager = pg_sys::smgropen(node, pg_sys::InvalidBackendId);
+        let manager = relations::handle(relation);
         if !pg_sys::smgrexists(manager, map) {
             return;
         }
         for block in 0..pg_sys::smgrnblocks(manager, map) {
             let buffer = pg_sys::PrefetchSharedBuffer(manager, map, block).recent_buffer;
-            if buffer != pg_sys::InvalidBuffer as i32 && pg_sys::ReadRecentBuffer(node, map, block, buffer) {
+            if buffer != pg_sys::InvalidBuffer as i32 && pg_sys::ReadRecentBuffer(locator, map, block, buffer) {
                 pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
                 pg_sys::FlushOneBuffer(buffer);
                 pg_sys::UnlockReleaseBuffer(buffer);

@@ -1,38 +1,33 @@
-//! PostgreSQL's table of storage manager functions: its type, and changing it.
+//! Puts the library's functions into PostgreSQL's table of storage manager functions.
+//!
+//! The table (`smgrsw` in smgr.c) is static, so it is found by its contents, which are the exported `md*` functions. A compiler may
+//! have turned calls through the table into direct ones, so the machine code of its callers is checked first. `hooks/file_io.rs`
+//! catches what that check cannot see.
 
-use std::ffi::{c_char, c_void};
+use crate::server::{memory_access, self_check};
+use crate::version::smgr::{CALLERS, ENTRIES, Entry};
 
-use pgrx::pg_sys::{BlockNumber, ForkNumber, RelFileNodeBackend, SMgrRelation};
-
-use crate::server::memory_access;
-
-/// PostgreSQL's table of storage manager functions (`f_smgr` in smgr.c), which no header declares.
-#[repr(C)]
-#[derive(Clone, Copy)]
-pub struct Table {
-    pub init: unsafe extern "C-unwind" fn(),
-    pub shutdown: *mut c_void,
-    pub open: unsafe extern "C-unwind" fn(SMgrRelation),
-    pub close: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type),
-    pub create: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, bool),
-    pub exists: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type) -> bool,
-    pub unlink: unsafe extern "C-unwind" fn(RelFileNodeBackend, ForkNumber::Type, bool),
-    pub extend: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber, *mut c_char, bool),
-    pub prefetch: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber) -> bool,
-    pub read: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber, *mut c_char),
-    pub write: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber, *mut c_char, bool),
-    pub writeback: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber, BlockNumber),
-    pub blocks: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type) -> BlockNumber,
-    pub truncate: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type, BlockNumber, BlockNumber),
-    pub sync_now: unsafe extern "C-unwind" fn(SMgrRelation, ForkNumber::Type),
-}
-
-const _: () = assert!(size_of::<Table>() == 15 * size_of::<usize>());
-
-/// Changes entries of the server's table, in the postmaster: its children inherit them.
-pub fn change_table(table: *mut Table, change: impl FnOnce(&mut Table)) {
-    memory_access::make_writable(table.cast(), size_of::<Table>(), true);
-    // SAFETY: `self_check` found the server's table there, it was just made writable, and this process has one thread.
-    change(unsafe { &mut *table });
-    memory_access::make_writable(table.cast(), size_of::<Table>(), false);
+/// Runs in the postmaster. Ends the server if replacing the table would not be enough.
+pub fn install() {
+    let replaced = Vec::from_iter(ENTRIES.iter().filter_map(|entry| match entry {
+        Entry::Replaced(name, _) => Some(*name),
+        Entry::Null | Entry::Kept(_) | Entry::Sync(..) => None,
+    }));
+    for caller in CALLERS {
+        self_check::refuse_direct_calls(caller, &replaced);
+    }
+    let stock = Vec::from_iter(ENTRIES.iter().map(|entry| match entry {
+        Entry::Null => 0,
+        Entry::Kept(name) | Entry::Replaced(name, _) | Entry::Sync(name, _) => self_check::address_of(name),
+    }));
+    let table = self_check::find_words("tables of storage manager functions", &stock);
+    let table_bytes = size_of_val(stock.as_slice());
+    memory_access::make_writable(table.cast(), table_bytes, true);
+    for (index, entry) in ENTRIES.iter().enumerate() {
+        if let Entry::Replaced(_, ours) | Entry::Sync(_, ours) = entry {
+            // SAFETY: the table has this entry and is writable, and this process has one thread.
+            unsafe { table.add(index).write(*ours as usize) };
+        }
+    }
+    memory_access::make_writable(table.cast(), table_bytes, false);
 }

@@ -145,15 +145,9 @@ fn heed_interrupts(key: &PageKey) {
         if is_pending(&raw const pg_sys::InterruptPending) && !held_off {
             pg_sys::ProcessInterrupts();
         }
-        [
-            &raw const pg_sys::QueryCancelPending,
-            &raw const pg_sys::ProcDiePending,
-            &raw const pg_sys::ShutdownRequestPending,
-        ]
-        .into_iter()
-        .any(is_pending)
+        is_pending(&raw const pg_sys::QueryCancelPending) || is_pending(&raw const pg_sys::ProcDiePending)
     };
-    if wanted {
+    if wanted || process::is_shutting_down() {
         errors::raise(
             PgSqlErrorCode::ERRCODE_QUERY_CANCELED,
             format!("canceled while {key} waited for the WAL of earlier pages to become durable"),

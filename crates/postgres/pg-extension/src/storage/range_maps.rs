@@ -9,12 +9,14 @@
 use std::cell::RefCell;
 
 use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, ForkNumber, Oid, ReadBufferMode, RelFileNode};
+use pgrx::pg_sys::{self, ForkNumber, ReadBufferMode};
 use units::{ForkKey, RelationKey, fork};
 
+use crate::memory::buffers;
 use crate::server::errors;
 use crate::storage::page::{self, PageBytes};
 use crate::storage::sizes;
+use crate::version::relations;
 
 /// `BRIN_METAPAGE_BLKNO`.
 const META_BLOCK: u32 = 0;
@@ -90,18 +92,6 @@ pub fn log() {
     }
 }
 
-/// Logs a page with all that stands in it.
-fn log_whole(buffer: pg_sys::Buffer) {
-    // SAFETY: the buffer is pinned and locked exclusively. In between nothing can fail, or the server would have to stop: what
-    // START_CRIT_SECTION and END_CRIT_SECTION say.
-    unsafe {
-        pg_sys::CritSectionCount += 1;
-        pg_sys::MarkBufferDirty(buffer);
-        pg_sys::log_newpage_buffer(buffer, false);
-        pg_sys::CritSectionCount -= 1;
-    }
-}
-
 /// A page of a permanent relation.
 fn read(relation: RelationKey, block: u32) -> PageBytes {
     // SAFETY: it is pinned, and locked while it is copied.
@@ -120,23 +110,18 @@ fn replace(relation: RelationKey, block: u32, page: &PageBytes) {
     // SAFETY: this mode gives a buffer that is locked exclusively.
     unsafe {
         let buffer = pinned(relation, block, ReadBufferMode::RBM_ZERO_AND_LOCK);
-        *pg_sys::BufferGetPage(buffer).cast::<PageBytes>() = *page;
-        log_whole(buffer);
+        buffers::change_and_log(buffer, || *pg_sys::BufferGetPage(buffer).cast::<PageBytes>() = *page);
         pg_sys::UnlockReleaseBuffer(buffer);
     }
 }
 
 /// The buffer of a block of a permanent relation.
 fn pinned(relation: RelationKey, block: u32, mode: ReadBufferMode::Type) -> pg_sys::Buffer {
-    let node = RelFileNode {
-        spcNode: Oid::from_u32(relation.tablespace),
-        dbNode: Oid::from_u32(relation.database),
-        relNode: Oid::from_u32(relation.relation),
-    };
+    let locator = relations::locator(relation);
     // SAFETY: nobody else uses the relation, and it has the blocks that it was copied with. An error of PostgreSQL's releases pin
     // and lock at the transaction's end.
     unsafe {
         let strategy = std::ptr::null_mut();
-        pg_sys::ReadBufferWithoutRelcache(node, ForkNumber::MAIN_FORKNUM, block, mode, strategy, true)
+        pg_sys::ReadBufferWithoutRelcache(locator, ForkNumber::MAIN_FORKNUM, block, mode, strategy, true)
     }
 }

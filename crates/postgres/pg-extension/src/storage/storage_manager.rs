@@ -2,7 +2,7 @@
 //!
 //! Temporary relations stay with md, PostgreSQL's own manager. So do unlogged ones but for their INIT forks (`persistence`).
 //! Everything else is permanent: it is written to the overlay, read from there or from the volume, and md keeps only an empty
-//! file.
+//! file. `version/smgr.rs` has the entries that PostgreSQL calls.
 //!
 //! Invariants:
 //! - No page of an unlogged relation is ever in the overlay, however new the relation is.
@@ -15,96 +15,37 @@ mod volume_pages;
 
 pub use volume_pages::grow_to;
 
+use std::cell::Cell;
 use std::ffi::c_char;
-use std::sync::OnceLock;
+use std::ops::Range;
 
-use pgrx::pg_sys::{self, BlockNumber, ForkNumber, RelFileNode, RelFileNodeBackend, SMgrRelation};
-use pgrx::{PgSqlErrorCode, pg_guard};
-use units::{ForkKey, PAGE_BYTES, RelationKey, fork};
+use pgrx::PgSqlErrorCode;
+use pgrx::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
+use units::{ForkKey, PAGE_BYTES, PageKey, RelationKey, fork};
 
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
-use crate::server::guard::guarded;
 use crate::server::{errors, log_position};
-use crate::storage::function_table::{self, Table};
 use crate::storage::page::{self, PageBytes};
 use crate::storage::persistence::{self, Persistence};
 use crate::storage::size_entry::SizeEntry;
-use crate::storage::storage_manager::volume_pages::{keep, read_from_volume, remove_unknown, skip_to};
+use crate::storage::storage_manager::volume_pages::{forget, keep, read_from_volume, remove_unknown, skip_to};
 use crate::storage::{
     broker_client, cache, compare, databases, free_space, last_written, overlay, overlay_retention, sizes,
 };
+use crate::version::md;
+use crate::version::relations::{self, BackendLocator};
 
-static MD: OnceLock<Md> = OnceLock::new();
-
-/// PostgreSQL's own functions.
-struct Md(Table);
-
-// SAFETY: addresses of functions and one null pointer.
-unsafe impl Send for Md {}
-// SAFETY: as above.
-unsafe impl Sync for Md {}
-
-/// Calls one of md's functions; an error of PostgreSQL passes through our frames as a panic, which `pg_guard` turns back.
-macro_rules! md {
-    ($function:ident($($argument:expr),*)) => {{
-        let function = MD.get().expect("installed before relations are used").0.$function;
-        // SAFETY: PostgreSQL's own function, with the arguments that PostgreSQL gave us for it.
-        unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function($($argument),*)) }
-    }};
-}
-
-/// Puts our functions into the server's table.
-pub fn install(table: *mut Table) {
-    function_table::change_table(table, |table| {
-        MD.get_or_init(|| Md(*table));
-        table.create = create;
-        table.exists = exists;
-        table.unlink = unlink;
-        table.extend = extend;
-        table.prefetch = prefetch;
-        table.read = read;
-        table.write = write;
-        table.writeback = writeback;
-        table.blocks = blocks;
-        table.truncate = truncate;
-        table.sync_now = sync_now;
-    });
-}
-
-/// The relation's storage manager handle, as PostgreSQL's own `RelationGetSmgr` gets it.
-///
-/// # Safety
-/// `relation` must be open.
-pub unsafe fn open(relation: pg_sys::Relation) -> SMgrRelation {
-    // SAFETY: the relation is open, and owns the handle, which clears the pointer when it is closed.
-    unsafe {
-        if (*relation).rd_smgr.is_null() {
-            let manager = pg_sys::smgropen((*relation).rd_node, (*relation).rd_backend);
-            pg_sys::smgrsetowner(&raw mut (*relation).rd_smgr, manager);
-        }
-        (*relation).rd_smgr
-    }
-}
-
-/// The relation of PostgreSQL's file.
-pub fn relation_key(node: RelFileNode) -> RelationKey {
-    RelationKey {
-        tablespace: node.spcNode.to_u32(),
-        database: node.dbNode.to_u32(),
-        relation: node.relNode.to_u32(),
-    }
+thread_local! {
+    /// The unlogged relation whose size this process looked up last. The table of sizes may have had no room for it.
+    static LAST_UNLOGGED: Cell<Option<RelationKey>> = const { Cell::new(None) };
 }
 
 /// The fork; `None` if it is one of a temporary relation.
-fn fork_key(node: RelFileNodeBackend, number: ForkNumber::Type) -> Option<ForkKey> {
-    (node.backend == pg_sys::InvalidBackendId).then(|| relation_key(node.node).fork(number as u8))
-}
-
 fn fork_of(relation: SMgrRelation, number: ForkNumber::Type) -> Option<ForkKey> {
     // SAFETY: PostgreSQL gives its open relation.
-    fork_key(unsafe { (*relation).smgr_rnode }, number)
+    relations::key_of_handle(unsafe { &*relation }).map(|key| key.fork(number as u8))
 }
 
 /// Forgets what the page cache has of a relation that nobody else uses now.
@@ -126,7 +67,7 @@ fn known(relation: SMgrRelation, fork: ForkKey) -> SizeEntry {
         let mut entry = broker_client::fork_blocks(fork, needed);
         if settings::compare() && !entry.local && entry.blocks.is_some() {
             let number = ForkNumber::Type::from(fork.fork);
-            entry.in_files = md!(exists(relation, number)) && Some(md!(blocks(relation, number))) == entry.blocks;
+            entry.in_files = md::exists(relation, number) && Some(md::blocks(relation, number)) == entry.blocks;
         }
         sizes::note_from_volume(fork, entry, removals)
     })
@@ -154,20 +95,14 @@ fn is_local(relation: SMgrRelation, fork: ForkKey, page: *const c_char) -> bool 
 /// Whether a page that is written belongs into a file of the cluster.
 fn is_written_locally(relation: SMgrRelation, fork: ForkKey, page: *const c_char) -> bool {
     let told = persistence::told(relation, page);
-    // `CREATE DATABASE` gives a copy its size before any page tells what it is a copy of. Zeros may be anybody's: they need no
-    // place but the size.
-    // SAFETY: PostgreSQL gives a whole page, which lies in memory of this process's own where nobody tells.
-    let is_zeroed = || page::is_zeroed(unsafe { &*page.cast::<PageBytes>() });
-    let is_first_told_by_log =
-        told.is_none() && fork.fork != fork::INIT && !known(relation, fork).local && !is_zeroed();
-    is_in_file(
-        relation,
-        fork,
-        match is_first_told_by_log {
-            true => Some(persistence::of_copy(fork.relation)),
-            false => told,
-        },
-    )
+    let told = told.or_else(|| {
+        // SAFETY: PostgreSQL gives a whole page, which is in this process's own memory.
+        let page = unsafe { &*page.cast::<PageBytes>() };
+        // `CREATE DATABASE` and index builds write zeros before any page tells the persistence. Zeros need no place but the size.
+        let is_undecided = fork.fork != fork::INIT && !known(relation, fork).local && !page::is_zeroed(page);
+        is_undecided.then(|| persistence::from_log(relation, fork.relation, page))
+    });
+    is_in_file(relation, fork, told)
 }
 
 /// Whether a page of the fork is in a file of the cluster, if its relation is said to be of this persistence.
@@ -189,13 +124,18 @@ fn is_known_local(fork: ForkKey) -> bool {
     sizes::get(fork).is_some_and(|entry| entry.local)
 }
 
-/// Whether a fork that has its pages somewhere has them in a file of the cluster. Asks nobody: who cuts or syncs a relation
-/// has it open.
+/// Whether md has the fork's pages, as far as this instance knows.
+pub fn uses_file(relation: SMgrRelation, number: ForkNumber::Type) -> bool {
+    fork_of(relation, number).is_none_or(|fork| is_file(relation, fork))
+}
+
+/// Whether a fork has its pages in a file of the cluster. It does not ask the volume: a truncation has just looked up the size.
 fn is_file(relation: SMgrRelation, fork: ForkKey) -> bool {
-    match persistence::of_owner(relation) {
-        Some(persistence) => persistence == Persistence::Unlogged && fork.fork != fork::INIT,
-        None => is_known_local(fork),
-    }
+    let is_unlogged = match persistence::of_owner(relation) {
+        Some(persistence) => persistence == Persistence::Unlogged,
+        None => sizes::get(fork).map_or_else(|| LAST_UNLOGGED.get() == Some(fork.relation), |entry| entry.local),
+    };
+    is_unlogged && fork.fork != fork::INIT
 }
 
 /// A fork turns out to be one of an unlogged relation: md's file has its pages from now on. Before, it can have got a size
@@ -214,26 +154,25 @@ fn keep_in_file(relation: SMgrRelation, fork: ForkKey) {
         }) = sizes::get(fork)
         {
             let number = ForkNumber::Type::from(fork.fork);
-            if md!(blocks(relation, number)) < blocks {
+            if md::blocks(relation, number) < blocks {
                 let mut zeros: PageBytes = [0; PAGE_BYTES];
-                md!(extend(relation, number, blocks - 1, zeros.as_mut_ptr().cast(), true));
+                md::extend(relation, number, blocks - 1, zeros.as_mut_ptr().cast(), true);
             }
         }
         sizes::set_local(fork);
     });
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn create(relation: SMgrRelation, number: ForkNumber::Type, is_redo: bool) {
+pub fn create(relation: SMgrRelation, number: ForkNumber::Type, is_redo: bool) {
     let Some(fork) = fork_of(relation, number) else {
-        return md!(create(relation, number, is_redo));
+        return md::create(relation, number, is_redo);
     };
     // Redo comes here before every block that it touches.
     if is_redo && known(relation, fork).blocks.is_some() {
         return;
     }
     if fork.fork == fork::MAIN {
-        persistence::forget_copy();
+        persistence::forget_answer();
     }
     if fork.fork == fork::INIT {
         let others = [fork::MAIN, fork::FREE_SPACE, fork::VISIBILITY].map(|other| fork.relation.fork(other));
@@ -242,12 +181,12 @@ unsafe extern "C-unwind" fn create(relation: SMgrRelation, number: ForkNumber::T
         }
     } else if sizes::is_known_unlogged(fork) || persistence::of_owner(relation) == Some(Persistence::Unlogged) {
         sizes::set_local(fork);
-        return md!(create(relation, number, is_redo));
+        return md::create(relation, number, is_redo);
     }
     if !is_redo {
         let entry = known(relation, fork);
         if entry.local {
-            return md!(create(relation, number, is_redo));
+            return md::create(relation, number, is_redo);
         }
         if entry.blocks.is_some() {
             errors::raise(
@@ -257,15 +196,14 @@ unsafe extern "C-unwind" fn create(relation: SMgrRelation, number: ForkNumber::T
             );
         }
     }
-    // An empty file: `smgrimmedsync` goes to md directly, and PostgreSQL looks for free file numbers among the files.
+    // An empty file: a sync goes to md directly, and PostgreSQL looks for free file numbers among the files.
     // A map's may be there already: left by an attempt that failed right below, which costs nobody the relation.
-    md!(create(relation, number, is_redo || fork.fork != fork::MAIN));
+    md::create(relation, number, is_redo || fork.fork != fork::MAIN);
     last_written::note_fork(fork, log_position::inserted());
     sizes::create(fork, settings::compare());
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn exists(relation: SMgrRelation, number: ForkNumber::Type) -> bool {
+pub fn exists(relation: SMgrRelation, number: ForkNumber::Type) -> bool {
     let fork = fork_of(relation, number);
     if let Some(fork) = fork
         && is_asked_by_drop(fork)
@@ -276,7 +214,7 @@ unsafe extern "C-unwind" fn exists(relation: SMgrRelation, number: ForkNumber::T
         Some(SizeEntry {
             local: false, blocks, ..
         }) => blocks.is_some(),
-        _ => md!(exists(relation, number)),
+        _ => md::exists(relation, number),
     }
 }
 
@@ -289,15 +227,14 @@ fn is_asked_by_drop(fork: ForkKey) -> bool {
     fork.fork == fork::MAIN && interrupts_held && sizes::get(fork).is_none()
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn unlink(node: RelFileNodeBackend, number: ForkNumber::Type, is_redo: bool) {
+pub fn unlink(files: BackendLocator, number: ForkNumber::Type, is_redo: bool) {
     let every = number == ForkNumber::InvalidForkNumber;
     let numbers = if every {
         0..=ForkNumber::INIT_FORKNUM
     } else {
         number..=number
     };
-    for fork in numbers.filter_map(|number| fork_key(node, number)) {
+    for fork in numbers.filter_map(|number| Some(relations::shared_key(files)?.fork(number as u8))) {
         if fork.fork == fork::MAIN {
             remove_unknown(fork.relation);
         }
@@ -312,11 +249,10 @@ unsafe extern "C-unwind" fn unlink(node: RelFileNodeBackend, number: ForkNumber:
         }
         sizes::forget(fork);
     }
-    md!(unlink(node, number, is_redo));
+    md::unlink(files, number, is_redo);
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn extend(
+pub fn extend(
     relation: SMgrRelation,
     number: ForkNumber::Type,
     block: BlockNumber,
@@ -324,29 +260,58 @@ unsafe extern "C-unwind" fn extend(
     skip_sync: bool,
 ) {
     let Some(fork) = fork_of(relation, number).filter(|fork| !is_written_locally(relation, *fork, bytes)) else {
-        return md!(extend(relation, number, block, bytes, skip_sync));
+        return md::extend(relation, number, block, bytes, skip_sync);
     };
-    if block == pg_sys::InvalidBlockNumber {
-        errors::raise(
-            PgSqlErrorCode::ERRCODE_PROGRAM_LIMIT_EXCEEDED,
-            format!("cannot extend {fork} beyond {} blocks", pg_sys::InvalidBlockNumber),
-            "",
-        );
-    }
+    let end = end_of_extension(fork, block, 1);
     let key = fork.page(block);
     count(&shared_memory::counters().pages_extended);
     skip_to(fork, block);
     let is_compared = is_compared(relation, fork);
     keep(&key, bytes, true);
-    sizes::grow(fork, block + 1, is_compared);
+    sizes::grow(fork, end, is_compared);
     databases::extended(fork);
     if is_compared {
-        md!(extend(relation, number, block, bytes, skip_sync));
+        md::extend(relation, number, block, bytes, skip_sync);
     }
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn write(
+/// Adds zeroed blocks, which only change the size. `extend_file` does the same to md's file.
+pub fn zero_extend(
+    relation: SMgrRelation,
+    number: ForkNumber::Type,
+    first: BlockNumber,
+    added: u32,
+    extend_file: impl FnOnce(),
+) {
+    let told = |fork: ForkKey| persistence::of_buffered(fork.page(first)).or_else(|| persistence::of_owner(relation));
+    let Some(fork) = fork_of(relation, number).filter(|fork| !is_in_file(relation, *fork, told(*fork))) else {
+        return extend_file();
+    };
+    let end = end_of_extension(fork, first, added);
+    skip_to(fork, first);
+    let is_compared = is_compared(relation, fork);
+    for block in first..end {
+        count(&shared_memory::counters().pages_extended);
+        forget(&fork.page(block));
+    }
+    sizes::grow(fork, end, is_compared);
+    databases::extended(fork);
+    if is_compared {
+        extend_file();
+    }
+}
+
+fn end_of_extension(fork: ForkKey, first: BlockNumber, added: u32) -> BlockNumber {
+    first.checked_add(added).unwrap_or_else(|| {
+        errors::raise(
+            PgSqlErrorCode::ERRCODE_PROGRAM_LIMIT_EXCEEDED,
+            format!("cannot extend {fork} beyond {} blocks", pg_sys::InvalidBlockNumber),
+            "",
+        )
+    })
+}
+
+pub fn write(
     relation: SMgrRelation,
     number: ForkNumber::Type,
     block: BlockNumber,
@@ -354,7 +319,7 @@ unsafe extern "C-unwind" fn write(
     skip_sync: bool,
 ) {
     let Some(fork) = fork_of(relation, number).filter(|fork| !is_written_locally(relation, *fork, bytes)) else {
-        return md!(write(relation, number, block, bytes, skip_sync));
+        return md::write(relation, number, block, bytes, skip_sync);
     };
     count(&shared_memory::counters().pages_written);
     let may_grow = !persistence::is_shared(bytes);
@@ -368,23 +333,36 @@ unsafe extern "C-unwind" fn write(
         sizes::grow(fork, block + 1, is_compared);
     }
     if is_compared {
-        md!(write(relation, number, block, bytes, skip_sync));
+        md::write(relation, number, block, bytes, skip_sync);
     }
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn read(
+/// Reads consecutive blocks.
+pub fn read(relation: SMgrRelation, number: ForkNumber::Type, first: BlockNumber, pages: &[*mut c_char]) {
+    if !read_unless_local(relation, number, first, pages) {
+        md::read(relation, number, first, pages);
+    }
+}
+
+/// Returns `false`, and reads nothing, if md has the blocks.
+pub fn read_unless_local(
     relation: SMgrRelation,
     number: ForkNumber::Type,
-    block: BlockNumber,
-    bytes: *mut c_char,
-) {
-    let Some(fork) = fork_of(relation, number).filter(|fork| !is_local(relation, *fork, bytes)) else {
-        return md!(read(relation, number, block, bytes));
+    first: BlockNumber,
+    pages: &[*mut c_char],
+) -> bool {
+    let is_in_volume = |fork: &ForkKey| pages.first().is_some_and(|page| !is_local(relation, *fork, *page));
+    let Some(fork) = fork_of(relation, number).filter(is_in_volume) else {
+        return false;
     };
-    let key = fork.page(block);
-    // SAFETY: PostgreSQL gives room for a whole page, which nobody else looks at before it is read.
-    let page = unsafe { &mut *bytes.cast::<PageBytes>() };
+    for (page, block) in pages.iter().zip(first..) {
+        // SAFETY: PostgreSQL gives room for a whole page, which no other process looks at before it is read.
+        read_page(relation, fork.page(block), unsafe { &mut *page.cast() });
+    }
+    true
+}
+
+fn read_page(relation: SMgrRelation, key: PageKey, page: &mut PageBytes) {
     let from_volume = if overlay::read(&key, page) {
         count(&shared_memory::counters().pages_read_from_overlay);
         false
@@ -394,54 +372,52 @@ unsafe extern "C-unwind" fn read(
         read_from_volume(relation, &key, page);
         true
     };
-    if is_compared(relation, fork) {
+    if is_compared(relation, key.fork) {
         let mut in_file: PageBytes = [0; PAGE_BYTES];
-        md!(read(relation, number, block, in_file.as_mut_ptr().cast()));
+        md::read(
+            relation,
+            key.fork.fork.into(),
+            key.block,
+            &[in_file.as_mut_ptr().cast()],
+        );
         compare::check(&key, page, &in_file, from_volume);
     }
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn prefetch(relation: SMgrRelation, number: ForkNumber::Type, block: BlockNumber) -> bool {
-    match fork_of(relation, number) {
-        Some(fork) if !is_file(relation, fork) => {
-            let key = fork.page(block);
-            if !overlay_retention::is_map(fork) && !cache::has(&key) {
-                broker_client::read_ahead(key);
-            }
-            true
-        }
-        _ => md!(prefetch(relation, number, block)),
+pub fn prefetch(relation: SMgrRelation, number: ForkNumber::Type, blocks: Range<BlockNumber>) -> bool {
+    let Some(fork) = fork_of(relation, number).filter(|fork| !is_file(relation, *fork)) else {
+        return md::prefetch(relation, number, blocks);
+    };
+    if !overlay_retention::is_map(fork) {
+        let missing = blocks.map(|block| fork.page(block)).filter(|key| !cache::has(key));
+        missing.for_each(broker_client::read_ahead);
     }
+    true
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn writeback(
-    relation: SMgrRelation,
-    number: ForkNumber::Type,
-    block: BlockNumber,
-    count: BlockNumber,
-) {
-    if fork_of(relation, number).is_none_or(|fork| is_file(relation, fork)) {
-        md!(writeback(relation, number, block, count));
-    }
-}
-
-unsafe extern "C-unwind" fn blocks(relation: SMgrRelation, number: ForkNumber::Type) -> BlockNumber {
+#[inline]
+pub fn blocks(relation: SMgrRelation, number: ForkNumber::Type) -> BlockNumber {
     let in_volume = |fork| {
         databases::asked(fork);
         free_space::asked(fork);
         sizes::blocks_in_volume(fork).or_else(|| look_up_blocks(relation, fork))
     };
-    let in_file = || md!(blocks(relation, number));
-    // SAFETY: PostgreSQL calls this frame, which has no destructor.
-    unsafe { guarded(|| fork_of(relation, number).and_then(in_volume).unwrap_or_else(in_file)) }
+    let in_file = || md::blocks(relation, number);
+    fork_of(relation, number).and_then(in_volume).unwrap_or_else(in_file)
 }
 
 /// The size of a fork, or `None` if it is in a file of the cluster.
 #[inline(never)]
 fn look_up_blocks(relation: SMgrRelation, fork: ForkKey) -> Option<BlockNumber> {
-    let entry = Some(known(relation, fork)).filter(|entry| !entry.local)?;
+    let entry = known(relation, fork);
+    if entry.local {
+        LAST_UNLOGGED.set(Some(fork.relation));
+        return None;
+    }
+    if fork.fork == fork::MAIN && LAST_UNLOGGED.get() == Some(fork.relation) {
+        // A permanent relation has taken over the file number.
+        LAST_UNLOGGED.set(None);
+    }
     entry.blocks.or_else(|| {
         errors::raise(
             PgSqlErrorCode::ERRCODE_UNDEFINED_FILE,
@@ -451,15 +427,9 @@ fn look_up_blocks(relation: SMgrRelation, fork: ForkKey) -> Option<BlockNumber> 
     })
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn truncate(
-    relation: SMgrRelation,
-    number: ForkNumber::Type,
-    old_blocks: BlockNumber,
-    new_blocks: BlockNumber,
-) {
+pub fn truncate(relation: SMgrRelation, number: ForkNumber::Type, old_blocks: BlockNumber, new_blocks: BlockNumber) {
     let Some(fork) = fork_of(relation, number).filter(|fork| !is_file(relation, *fork)) else {
-        return md!(truncate(relation, number, old_blocks, new_blocks));
+        return md::truncate(relation, number, old_blocks, new_blocks);
     };
     // A reader's fork lacks the blocks that the writer added and never logged.
     let new_blocks = new_blocks.min(old_blocks);
@@ -469,13 +439,6 @@ unsafe extern "C-unwind" fn truncate(
     overlay::remove_blocks(fork, new_blocks, old_blocks);
     cache::remove_blocks(fork, new_blocks..old_blocks);
     if in_files {
-        md!(truncate(relation, number, old_blocks, new_blocks));
-    }
-}
-
-#[pg_guard]
-unsafe extern "C-unwind" fn sync_now(relation: SMgrRelation, number: ForkNumber::Type) {
-    if fork_of(relation, number).is_none_or(|fork| is_file(relation, fork)) {
-        md!(sync_now(relation, number));
+        md::truncate(relation, number, old_blocks, new_blocks);
     }
 }

@@ -26,7 +26,8 @@ use crate::memory::sizing;
 use crate::server::process;
 use crate::server::shared_catalogs::databases;
 use crate::storage::page_list::PageList;
-use crate::storage::{broker_client, cache, storage_manager};
+use crate::storage::{broker_client, cache};
+use crate::version::relations;
 
 /// How long a worker stays in a database.
 const CONNECTED_MAX: Duration = Duration::from_millis(500);
@@ -38,8 +39,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LOCK: pg_sys::LOCKMODE = pg_sys::AccessShareLock as pg_sys::LOCKMODE;
 
 unsafe extern "C-unwind" {
-    /// The relation that has a file (relfilenodemap.h).
-    fn RelidByRelfilenode(tablespace: Oid, file: Oid) -> Oid;
     /// Notes that this process is to end (interrupt.h).
     pub fn SignalHandlerForShutdownRequest(signal: c_int);
 }
@@ -243,7 +242,7 @@ fn open(relation: RelationKey) -> Option<pg_sys::Relation> {
     // SAFETY: in a transaction, connected to the relation's database. One that is gone by now does not open; one that has got another
     // file is closed again.
     unsafe {
-        let oid = RelidByRelfilenode(Oid::from_u32(relation.tablespace), Oid::from_u32(relation.relation));
+        let oid = relations::oid(relation);
         if oid == pg_sys::InvalidOid || !pg_sys::ConditionalLockRelationOid(oid, LOCK) {
             return None;
         }
@@ -253,7 +252,7 @@ fn open(relation: RelationKey) -> Option<pg_sys::Relation> {
         if opened.is_null() {
             return None;
         }
-        let is_the_same = (*opened).rd_node.relNode.to_u32() == relation.relation;
+        let is_the_same = relations::key_of(&*opened).relation == relation.relation;
         let is_permanent = (*(*opened).rd_rel).relpersistence as u8 == pg_sys::RELPERSISTENCE_PERMANENT;
         if is_the_same && is_permanent {
             return Some(opened);
@@ -268,7 +267,7 @@ fn blocks(opened: pg_sys::Relation, number: u8) -> u32 {
     let number_of_fork = ForkNumber::Type::from(number);
     // SAFETY: the relation is open.
     unsafe {
-        if number == fork::INIT || !pg_sys::smgrexists(storage_manager::open(opened), number_of_fork) {
+        if number == fork::INIT || !pg_sys::smgrexists(relations::handle_of(opened), number_of_fork) {
             return 0;
         }
         pg_sys::RelationGetNumberOfBlocksInFork(opened, number_of_fork)

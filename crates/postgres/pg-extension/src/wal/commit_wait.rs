@@ -10,7 +10,7 @@
 //! Source: syncrep.c (`SyncRepWaitForLSN`, `SyncRepWakeQueue`), latch.c (`WaitEventSetWaitBlock`) of PostgreSQL 15.
 
 use std::ffi::c_int;
-use std::mem::{MaybeUninit, offset_of};
+use std::mem::MaybeUninit;
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 
@@ -19,6 +19,7 @@ use pgrx::pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP;
 use pgrx::pg_sys::{self, PGPROC};
 
 use crate::server::wait_events;
+use crate::version::sync_queue;
 use crate::wal::channel::{self, Channel};
 
 /// The number of `SyncRepLock` (lwlocknames.h).
@@ -116,7 +117,7 @@ unsafe fn release(acknowledged: &Acknowledged) {
     }
 }
 
-/// Ends the wait of the first process in a queue, if `lsn` covers its commit. The queue is ordered by LSN.
+/// Ends the wait of the first process in a queue, if `lsn` covers its commit.
 ///
 /// # Safety
 /// This process must hold `SyncRepLock` exclusively.
@@ -124,12 +125,7 @@ unsafe fn release_first(mode: usize, lsn: u64) -> Option<*mut PGPROC> {
     // SAFETY: the lock protects the queue and the fields of its members. A member reads its state without the lock, so that is
     // written last.
     unsafe {
-        let queue = &raw const (*pg_sys::WalSndCtl).SyncRepQueue[mode];
-        let first = pg_sys::SHMQueueNext(queue, queue, offset_of!(PGPROC, syncRepLinks)).cast::<PGPROC>();
-        if first.is_null() || lsn < (*first).waitLSN {
-            return None;
-        }
-        pg_sys::SHMQueueDelete(&raw mut (*first).syncRepLinks);
+        let first = sync_queue::pop_covered(mode, lsn)?;
         let state = AtomicI32::from_ptr(&raw mut (*first).syncRepState);
         state.store(pg_sys::SYNC_REP_WAIT_COMPLETE.cast_signed(), Ordering::Release);
         Some(first)

@@ -8,7 +8,7 @@
 //!
 //! Source: xlog.c (`XLogFileInitInternal`, `KeepLogSeg`), twophase.c (`XlogReadTwoPhaseData`) of PostgreSQL 15.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 use std::fs;
 use std::io::{self, ErrorKind};
 
@@ -16,35 +16,32 @@ use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_INIT_WRITE;
 use pgrx::pg_sys::{self, ReplicationSlot};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use crate::server::{log_position, process, self_check, wait_events};
+use crate::server::{log_position, process, wait_events};
+use crate::wal::channel;
 
 unsafe extern "C" {
     #[link_name = "max_prepared_xacts"]
     static PREPARED_TRANSACTIONS_MAX: c_int;
 }
 
-/// Runs in the postmaster.
-pub fn install() {
+fn is_enabled() -> bool {
     // PostgreSQL reads a prepared transaction back from the WAL until a checkpoint has saved it.
     // SAFETY: the setting is fixed before libraries are loaded.
-    if unsafe { PREPARED_TRANSACTIONS_MAX } == 0 {
-        self_check::replace_import("pwrite", libc::pwrite as _, pwrite as _);
-    }
+    channel::get().is_some() && unsafe { PREPARED_TRANSACTIONS_MAX } == 0
 }
 
-/// The server's `pwrite`. With `wal_init_zero = off`, it creates a WAL file by writing only the last byte.
-unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, offset: libc::off_t) -> isize {
-    // SAFETY: the server's own call.
-    let written = unsafe { libc::pwrite(file, from, bytes, offset) };
+/// Follows each `pwrite` of the server. With `wal_init_zero = off`, it creates a WAL file by writing only the last byte.
+#[inline]
+pub fn after_write(written: isize, offset: libc::off_t) {
     if written == 1
         && wait_events::current() == WAIT_EVENT_WAL_INIT_WRITE
+        && is_enabled()
         && let Err(error) = reuse_oldest(offset.cast_unsigned() + 1)
         // A checkpoint may have taken the file first, and not every file system can exchange names.
         && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
     {
         pgrx::log!("borealis: cannot reuse a WAL file: {error}");
     }
-    written
 }
 
 /// After a failure at any step, the temporary name still has a file of the right size.

@@ -5,13 +5,13 @@
 //!
 //! Source: walsender.c (`XLogSendPhysical`, `WalSndKeepalive`), xlogreader.c (`WALRead`) of PostgreSQL 15.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::c_char;
 use std::sync::OnceLock;
 
 use bytes::Buf;
 use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_READ;
 
-use crate::server::{process, self_check, wait_events};
+use crate::server::{process, wait_events};
 use crate::session::builtin_hba;
 use crate::session::send_guard::{METHODS, Methods};
 use crate::wal::{channel, flush_notices};
@@ -30,7 +30,6 @@ pub fn begin() {
     if channel::get().is_none() || !builtin_hba::is_shipper() || !process::is_walsender() {
         return;
     }
-    self_check::replace_import("pread", libc::pread as _, pread as _);
     // SAFETY: a plain variable of this process, and both tables live as long as it does.
     unsafe {
         let previous = *PREVIOUS.get_or_init(|| *METHODS);
@@ -41,13 +40,10 @@ pub fn begin() {
     }
 }
 
-/// The server's `pread`. It leaves a buffer for WAL as it is, because that is never sent.
-unsafe extern "C" fn pread(file: c_int, into: *mut c_void, bytes: usize, offset: libc::off_t) -> isize {
-    match wait_events::current() {
-        WAIT_EVENT_WAL_READ => bytes.cast_signed(),
-        // SAFETY: the server's own call.
-        _ => unsafe { libc::pread(file, into, bytes, offset) },
-    }
+/// Whether the server's current `pread` is for WAL that is never sent.
+#[inline]
+pub fn skips_read() -> bool {
+    OURS.get().is_some() && wait_events::current() == WAIT_EVENT_WAL_READ
 }
 
 /// Drops each message with WAL, and sends a keepalive in place of the one that reaches the flushed position.
@@ -60,7 +56,6 @@ unsafe extern "C-unwind" fn putmessage_noblock(kind: c_char, content: *const c_c
             return send(kind, content, bytes);
         }
         if let Some(keepalive) = keepalive_for(&*content.cast(), bytes - HEADER_BYTES) {
-            // A flush between the walsender's last look and this call has set its real latch.
             flush_notices::redirect();
             send(COPY_DATA, keepalive.as_ptr().cast(), keepalive.len());
         }

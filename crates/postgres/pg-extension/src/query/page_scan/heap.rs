@@ -11,7 +11,8 @@ use units::{ForkKey, fork};
 
 use crate::memory::buffers;
 use crate::query::handed_back;
-use crate::storage::{cache, overlay, page, storage_manager};
+use crate::storage::{cache, overlay, page};
+use crate::version::relations;
 
 /// An open scan of a heap. After an error, PostgreSQL releases what it holds.
 pub struct Heap {
@@ -136,12 +137,7 @@ impl Heap {
     }
 
     fn is_buffered(&self, block: u32) -> bool {
-        buffers::has(pg_sys::BufferTag {
-            // SAFETY: the table is open.
-            rnode: unsafe { (*self.descriptor().rs_base.rs_rd).rd_node },
-            forkNum: ForkNumber::MAIN_FORKNUM,
-            blockNum: block,
-        })
+        buffers::has(self.fork.page(block))
     }
 
     fn statistics(&mut self) -> Option<&mut pg_sys::PgStat_TableCounts> {
@@ -153,7 +149,7 @@ impl Heap {
 
 /// The fork that has the table's rows.
 pub fn main_fork(table: &pg_sys::RelationData) -> ForkKey {
-    storage_manager::relation_key(table.rd_node).fork(fork::MAIN)
+    relations::key_of(table).fork(fork::MAIN)
 }
 
 /// # Safety

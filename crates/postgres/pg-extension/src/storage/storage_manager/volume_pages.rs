@@ -8,7 +8,6 @@ use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, SMgrRelation};
 use units::{ForkKey, Lsn, PageKey, RelationKey, fork};
 
-use super::relation_key;
 use crate::configuration::settings;
 use crate::load::accounting;
 use crate::memory::counters::count;
@@ -24,6 +23,7 @@ use crate::storage::{
     broker_client, cache, final_pages, free_space, last_written, logged_later, overlay, overlay_retention, persistence,
     sizes,
 };
+use crate::version::relations;
 
 thread_local! {
     static READAHEAD: RefCell<Readahead> = const { RefCell::new(Readahead::new()) };
@@ -38,21 +38,26 @@ pub(crate) fn skip_to(fork: ForkKey, block: u32) {
 }
 
 /// Makes the fork exist and have this block, as redo of a record that refers to it would.
-pub fn grow_to(tag: pg_sys::BufferTag) {
-    let fork = relation_key(tag.rnode).fork(tag.forkNum as u8);
-    if Some(tag.blockNum) < sizes::get(fork).and_then(|entry| entry.blocks) {
+pub fn grow_to(PageKey { fork, block }: PageKey) {
+    if Some(block) < sizes::get(fork).and_then(|entry| entry.blocks) {
         return;
     }
     // SAFETY: in the startup process, as `XLogReadBufferExtended` does it. The handle stays open; redo trusts the size that it has.
     unsafe {
-        let relation = pg_sys::smgropen(tag.rnode, pg_sys::InvalidBackendId);
-        pg_sys::smgrcreate(relation, tag.forkNum, true);
-        if known(relation, fork).blocks <= Some(tag.blockNum) {
-            skip_to(fork, tag.blockNum + 1);
-            sizes::grow(fork, tag.blockNum + 1, false);
+        let relation = relations::handle(fork.relation);
+        pg_sys::smgrcreate(relation, fork.fork.into(), true);
+        if known(relation, fork).blocks <= Some(block) {
+            skip_to(fork, block + 1);
+            sizes::grow(fork, block + 1, false);
             (*relation).smgr_cached_nblocks[usize::from(fork.fork)] = pg_sys::InvalidBlockNumber;
         }
     }
+}
+
+/// Makes a new block read as zeros. The volume gives those for a page that it does not know, and a truncation has noted what it must know.
+pub(crate) fn forget(key: &PageKey) {
+    overlay::remove(key);
+    cache::remove(key);
 }
 
 /// Notes the page's last-written LSN and puts it into the cache, and into the overlay if it has to stay.
@@ -62,10 +67,7 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
     // SAFETY: PostgreSQL gives a whole page.
     let page: PageBytes = unsafe { bytes.cast::<PageBytes>().read() };
     if extends && page::is_zeroed(&page) {
-        // Needs no room: what the volume does not know reads as zeros, and truncation noted what the volume must know.
-        overlay::remove(key);
-        cache::remove(key);
-        return;
+        return forget(key);
     }
     // The visibility map and this flag change without a new LSN on the page that would tell.
     let silent = key.fork.fork == fork::VISIBILITY
@@ -90,13 +92,8 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
     if logged_later::is_unlogged(&keep) && !persistence::is_shared(bytes) {
         logged_later::note(key);
     }
-    // SAFETY: plain variables of this process.
-    let is_shutdown = unsafe {
-        process::backend_type() == pg_sys::BackendType::B_CHECKPOINTER
-            && (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0
-    };
     // The postmaster ends the checkpointer when no backend is left that could read: the log has nearly everything that stays.
-    if is_shutdown {
+    if process::backend_type() == pg_sys::BackendType::B_CHECKPOINTER && process::is_shutting_down() {
         final_pages::keep(*key, &page, keep);
     } else {
         overlay::store(*key, &page, keep);

@@ -1,0 +1,96 @@
+//! The server's positioned reads and writes, with which it accesses relation files and WAL files.
+//!
+//! Invariant: a page is read from a relation's file, or written to it, only if the storage manager has passed the call to md. Any other
+//! attempt fails, because the file of a permanent relation is empty and is lost with the instance.
+
+use std::ffi::{c_int, c_void};
+use std::io::Write;
+use std::path::Path;
+
+use libc::{iovec, off_t};
+use pg_version::Major;
+use pgrx::pg_sys::WaitEventIO::{WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE};
+
+use crate::server::{self_check, wait_events};
+use crate::version::smgr::COMPLETED_READ;
+use crate::version::{MAJOR, md};
+use crate::wal::{recycling, walsender};
+
+/// Patches the imports that md uses in this major version. Runs in the postmaster.
+pub fn install() {
+    self_check::replace_import("pread", libc::pread as _, pread as _);
+    self_check::replace_import("pwrite", libc::pwrite as _, pwrite as _);
+    if Major::V16 <= MAJOR {
+        self_check::replace_import("pwritev", libc::pwritev as _, pwritev as _);
+        self_check::replace_import("posix_fallocate", libc::posix_fallocate as _, posix_fallocate as _);
+    }
+    if Major::V17 <= MAJOR {
+        self_check::replace_import("preadv", libc::preadv as _, preadv as _);
+    }
+}
+
+unsafe extern "C" fn pread(file: c_int, into: *mut c_void, bytes: usize, offset: off_t) -> isize {
+    if file == COMPLETED_READ || walsender::skips_read() {
+        return bytes.cast_signed();
+    }
+    // SAFETY: the server's own call.
+    checked(file, || unsafe { libc::pread(file, into, bytes, offset) }).unwrap_or(-1)
+}
+
+unsafe extern "C" fn preadv(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {
+    // SAFETY: the server's own call. It uses `pread` for a vector of one element (`pg_preadv`).
+    checked(file, || unsafe { libc::preadv(file, vector, count, offset) }).unwrap_or(-1)
+}
+
+unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, offset: off_t) -> isize {
+    // SAFETY: the server's own call.
+    let written = checked(file, || unsafe { libc::pwrite(file, from, bytes, offset) }).unwrap_or(-1);
+    recycling::after_write(written, offset);
+    written
+}
+
+unsafe extern "C" fn pwritev(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {
+    // SAFETY: the server's own call.
+    checked(file, || unsafe { libc::pwritev(file, vector, count, offset) }).unwrap_or(-1)
+}
+
+unsafe extern "C" fn posix_fallocate(file: c_int, offset: off_t, bytes: off_t) -> c_int {
+    // SAFETY: the server's own call.
+    checked(file, || unsafe { libc::posix_fallocate(file, offset, bytes) }).unwrap_or(libc::EPERM)
+}
+
+/// Makes the call unless it has bypassed the storage manager. In PostgreSQL only md reports these events.
+#[inline]
+fn checked<R>(file: c_int, call: impl FnOnce() -> R) -> Option<R> {
+    let events = [
+        WAIT_EVENT_DATA_FILE_READ,
+        WAIT_EVENT_DATA_FILE_WRITE,
+        WAIT_EVENT_DATA_FILE_EXTEND,
+    ];
+    if events.contains(&wait_events::current()) && !md::is_called() && may_be_relation(file) {
+        report_bypass();
+        return None;
+    }
+    Some(call())
+}
+
+/// An extension may report md's events for files of its own.
+#[cold]
+fn may_be_relation(file: c_int) -> bool {
+    let is_numbered = |path: &Path| {
+        let name = path.file_name().unwrap_or_default();
+        name.as_encoded_bytes().first().is_some_and(u8::is_ascii_digit)
+    };
+    let is_database = |folder: &Path| is_numbered(folder) || folder.ends_with("global");
+    let path = std::fs::read_link(format!("/proc/self/fd/{file}")).ok();
+    path.is_none_or(|path| is_numbered(&path) && path.parent().is_some_and(is_database))
+}
+
+/// PostgreSQL then raises an error that names the file. Its own logging could process an interrupt inside the system call.
+#[cold]
+fn report_bypass() {
+    let line = "borealis: an extension or this build of PostgreSQL has accessed a relation's file without the storage manager\n";
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    // SAFETY: a variable of this thread.
+    unsafe { *libc::__errno_location() = libc::EPERM };
+}
