@@ -1,17 +1,20 @@
-//! Where the suites come from: a source tree of PostgreSQL 15, and the one library that is compiled from it.
+//! Where the suites come from: a source tree of PostgreSQL, and the one library that is compiled from it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use stock_postgresql::Major;
 
 use crate::server::{as_postgres, make_folder};
 
-const SERVER_HEADERS: &str = "/usr/include/postgresql/15/server";
+const DEBIAN: &str = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian";
 /// Libraries of contrib that the regression suite loads beside its own.
 const TRIGGER_LIBRARIES: [&str; 2] = ["autoinc.so", "refint.so"];
-const HOW_TO_GET_THEM: &str = "give a source tree of PostgreSQL 15: make regression ARGUMENTS='--source DIR'
-(unpacked from https://ftp.postgresql.org/pub/source/, any 15.x; or let apt find it with a deb-src line in its sources)";
+/// What the suite's library uses of recent minor releases, with substitutes for a server that is older than the suite.
+const RECENT_MACROS: [(&str, &str); 2] = [("HeapTupleHeaderIsVersionedDatum", "false"), ("HeapTupleHeaderClearDatum", "")];
+const HOW_TO_GET_THEM: &str = "give a source tree of PostgreSQL: make regression ARGUMENTS='--source DIR'
+(unpacked from https://ftp.postgresql.org/pub/source/, of the major version under test)";
 
 /// A source tree, copied to where the servers' user can read it.
 pub struct Sources {
@@ -27,7 +30,7 @@ impl Sources {
         };
         ensure!(
             tree.join("src/test/regress/parallel_schedule").exists(),
-            "{} holds no sources of PostgreSQL 15; {HOW_TO_GET_THEM}",
+            "{} holds no sources of PostgreSQL; {HOW_TO_GET_THEM}",
             tree.display()
         );
         let sources = Sources {
@@ -53,8 +56,15 @@ impl Sources {
     fn compile(&self) -> Result<()> {
         let libraries = self.libraries();
         std::fs::create_dir_all(&libraries).with_context(|| format!("make {}", libraries.display()))?;
+        // The headers of conda-forge's PostgreSQL 18 include this file, which glibc no longer has.
+        std::fs::write(libraries.join("xlocale.h"), "")?;
+        let headers = ["--includedir-server", "--includedir"].map(stock_postgresql::folder);
+        let tuples = std::fs::read_to_string(headers[0].join("access/htup_details.h")).context("read the server's headers")?;
+        let missing_macros = RECENT_MACROS.iter().filter(|(name, _)| !tuples.contains(name));
         run(Command::new("cc")
-            .args(["-O1", "-fPIC", "-shared", "-I", SERVER_HEADERS, "-o"])
+            .args(headers.iter().chain([&libraries]).map(|folder| format!("-I{}", folder.display())))
+            .args(missing_macros.map(|(name, body)| format!("-D{name}(tuple)={body}")))
+            .args(["-O1", "-fPIC", "-shared", "-o"])
             .arg(libraries.join("regress.so"))
             .arg(self.regress().join("regress.c")))?;
         run(Command::new("cc")
@@ -62,7 +72,7 @@ impl Sources {
             .arg(self.by_port())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/src/by_port.c")))?;
         for library in TRIGGER_LIBRARIES {
-            let installed = Path::new("/usr/lib/postgresql/15/lib").join(library);
+            let installed = stock_postgresql::folder("--pkglibdir").join(library);
             std::fs::copy(&installed, libraries.join(library))
                 .with_context(|| format!("copy {}", installed.display()))?;
         }
@@ -106,13 +116,7 @@ impl Sources {
 /// Debian's source package, as upstream released it: Debian's patches change no suite.
 fn from_debian(folder: &Path) -> Result<PathBuf> {
     make_folder(folder)?;
-    let status = Command::new("apt-get")
-        .args(["source", "--download-only", "-qq", "postgresql-15"])
-        .current_dir(folder)
-        .status();
-    if !status.is_ok_and(|status| status.success()) {
-        bail!("apt-get source postgresql-15 does not work here; {HOW_TO_GET_THEM}");
-    }
+    download(folder).context(HOW_TO_GET_THEM)?;
     let mut archive = None;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -131,6 +135,31 @@ fn from_debian(folder: &Path) -> Result<PathBuf> {
     Ok(tree)
 }
 
+/// Uses package lists of its own, because each release of Debian has one major version.
+fn download(folder: &Path) -> Result<()> {
+    let (release, package) = match stock_postgresql::major() {
+        Major::V15 => ("bookworm", "postgresql-15"),
+        // No release has 16. A statement that needs 17 fails in the same way on both sides.
+        Major::V16 | Major::V17 => ("trixie", "postgresql-17"),
+        Major::V18 => ("forky", "postgresql-18"),
+    };
+    println!("the suites are those of Debian's {package}");
+    let folder = folder.canonicalize()?;
+    std::fs::write(folder.join("sources.list"), format!("deb-src {DEBIAN} {release} main\n"))?;
+    std::fs::create_dir_all(folder.join("lists/partial"))?;
+    let options = [
+        ("Etc::SourceList", "sources.list"),
+        ("Etc::SourceParts", "lists"),
+        ("State::Lists", "lists"),
+        ("Cache", "lists"),
+    ];
+    let options = options.map(|(name, path)| format!("-oDir::{name}={}", folder.join(path).display()));
+    for arguments in [&["update"][..], &["source", "--download-only", package]] {
+        run(Command::new("apt-get").args(&options).args(arguments).current_dir(&folder))?;
+    }
+    Ok(())
+}
+
 fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("run {command:?}"))?;
     ensure!(
@@ -141,12 +170,17 @@ fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// `pg_regress`, as Debian ships it with the server's headers.
+/// `pg_regress`, which comes with the server's headers.
 pub(crate) fn regress_program() -> Command {
-    as_postgres("/usr/lib/postgresql/15/lib/pgxs/src/test/regress/pg_regress")
+    test_program("regress/pg_regress")
 }
 
 /// `pg_isolation_regress`, beside the `isolationtester` that it starts.
 pub(crate) fn isolation_program() -> Command {
-    as_postgres("/usr/lib/postgresql/15/lib/pgxs/src/test/isolation/pg_isolation_regress")
+    test_program("isolation/pg_isolation_regress")
+}
+
+fn test_program(path: &str) -> Command {
+    let programs = stock_postgresql::folder("--pkglibdir").join("pgxs/src/test");
+    as_postgres(&programs.join(path).to_string_lossy())
 }

@@ -213,7 +213,13 @@ fn listed(makefile: &str, variable: &str) -> Vec<String> {
 }
 
 /// The test's name in a line such as `test boolean ... ok  31 ms`, and whether its answers are among the expected ones.
+/// From PostgreSQL 16 on, the line reads `ok 2  + boolean  31 ms`.
 fn result(line: &str) -> Option<(&str, bool)> {
+    match Vec::from_iter(line.split_whitespace())[..] {
+        ["ok", _, "+" | "-", test, ..] => return Some((test, true)),
+        ["not", "ok", _, "+" | "-", test, ..] => return Some((test, false)),
+        _ => {}
+    }
     let (test, rest) = line.split_once(" ... ")?;
     let test = test.trim().strip_prefix("test ").unwrap_or(test).trim();
     let is_name = !test.is_empty() && !test.contains(' ');
@@ -249,6 +255,8 @@ mod tests {
             result("     uuid  ... failed (ignored)       71 ms"),
             Some(("uuid", false))
         );
+        assert_eq!(result("ok 2         + boolean     31 ms"), Some(("boolean", true)));
+        assert_eq!(result("not ok 61    - copy       173 ms"), Some(("copy", false)));
         assert_eq!(result("parallel group (2 tests):  oidjoins event_trigger"), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Read replicas on the shared volume.
 
 mod cluster_functions;
+mod pgvector;
 mod reader_limits;
 pub mod replicas;
 mod without_writer;

@@ -11,7 +11,7 @@ use suites::{Comparison, Outcome, Server, Sources, Suite};
 /// PostgreSQL's own regression, isolation and contrib suites, on stock PostgreSQL and on a cluster.
 #[derive(Parser)]
 struct Arguments {
-    /// A source tree of PostgreSQL 15; without it, Debian's source package is asked of apt.
+    /// A source tree of the major version under test; without it, Debian's source package is asked of apt.
     #[arg(long)]
     source: Option<PathBuf>,
     /// Where everything is kept that the suites write, the differences among it.

@@ -5,6 +5,7 @@
 use std::io;
 
 use pg_settings::roles::RDS_SUPERUSER;
+use pg_wal::Major;
 
 use super::account::{self, ADMINISTRATOR, RENAMED_ADMINISTRATOR, identifier, literal, private_session};
 use super::session::Session;
@@ -16,6 +17,15 @@ const PRIVILEGES: &str = "
     GRANT pg_monitor, pg_signal_backend, pg_checkpoint, pg_write_all_data TO rds_superuser WITH ADMIN OPTION;
     GRANT SET ON PARAMETER session_replication_role, deadlock_timeout, log_duration, log_lock_waits, log_min_duration_statement,
         log_statement, log_temp_files, track_functions, track_io_timing TO rds_superuser WITH GRANT OPTION";
+
+/// From PostgreSQL 16 on, `CREATEROLE` can grant only the roles that it administers. These are the newer predefined roles that do not
+/// lead to the host, and the parts of `pg_monitor`.
+pub const PRIVILEGES_SINCE_16: &str = "
+    DO $$ DECLARE predefined name; BEGIN
+        FOR predefined IN SELECT rolname FROM pg_catalog.pg_roles WHERE rolname IN ('pg_read_all_settings', 'pg_read_all_stats',
+            'pg_stat_scan_tables', 'pg_use_reserved_connections', 'pg_maintain', 'pg_signal_autovacuum_worker')
+        LOOP EXECUTE pg_catalog.format('GRANT %I TO rds_superuser WITH ADMIN OPTION', predefined); END LOOP;
+    END $$";
 
 /// Whether the cluster has `rds_superuser`, and this role is no superuser.
 pub fn is_restricted(config: &InstanceConfig, role: &str) -> io::Result<bool> {
@@ -56,6 +66,9 @@ pub fn set_restricted(config: &InstanceConfig, role: &str, verifier: &str) -> io
     }
     account::set_role(&mut session, role, ATTRIBUTES, verifier)?;
     session.execute(&format!("{PRIVILEGES}; GRANT rds_superuser TO {}", identifier(role)))?;
+    if Major::V16 <= config.major {
+        session.execute(&format!("{PRIVILEGES_SINCE_16}; GRANT rds_superuser TO {} WITH ADMIN OPTION", identifier(role)))?;
+    }
     if is_first && has_database(&mut session, "postgres")? {
         session.execute(&format!("ALTER DATABASE postgres OWNER TO {}", identifier(role)))?;
     }
