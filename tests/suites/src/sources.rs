@@ -12,7 +12,10 @@ const DEBIAN: &str = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]
 /// Libraries of contrib that the regression suite loads beside its own.
 const TRIGGER_LIBRARIES: [&str; 2] = ["autoinc.so", "refint.so"];
 /// What the suite's library uses of recent minor releases, with substitutes for a server that is older than the suite.
-const RECENT_MACROS: [(&str, &str); 2] = [("HeapTupleHeaderIsVersionedDatum", "false"), ("HeapTupleHeaderClearDatum", "")];
+const RECENT_MACROS: [(&str, &str); 2] = [
+    ("HeapTupleHeaderIsVersionedDatum", "false"),
+    ("HeapTupleHeaderClearDatum", ""),
+];
 const HOW_TO_GET_THEM: &str = "give a source tree of PostgreSQL: make regression ARGUMENTS='--source DIR'
 (unpacked from https://ftp.postgresql.org/pub/source/, of the major version under test)";
 
@@ -59,10 +62,16 @@ impl Sources {
         // The headers of conda-forge's PostgreSQL 18 include this file, which glibc no longer has.
         std::fs::write(libraries.join("xlocale.h"), "")?;
         let headers = ["--includedir-server", "--includedir"].map(stock_postgresql::folder);
-        let tuples = std::fs::read_to_string(headers[0].join("access/htup_details.h")).context("read the server's headers")?;
+        let tuples =
+            std::fs::read_to_string(headers[0].join("access/htup_details.h")).context("read the server's headers")?;
         let missing_macros = RECENT_MACROS.iter().filter(|(name, _)| !tuples.contains(name));
         run(Command::new("cc")
-            .args(headers.iter().chain([&libraries]).map(|folder| format!("-I{}", folder.display())))
+            .args(
+                headers
+                    .iter()
+                    .chain([&libraries])
+                    .map(|folder| format!("-I{}", folder.display())),
+            )
             .args(missing_macros.map(|(name, body)| format!("-D{name}(tuple)={body}")))
             .args(["-O1", "-fPIC", "-shared", "-o"])
             .arg(libraries.join("regress.so"))
@@ -145,7 +154,10 @@ fn download(folder: &Path) -> Result<()> {
     };
     println!("the suites are those of Debian's {package}");
     let folder = folder.canonicalize()?;
-    std::fs::write(folder.join("sources.list"), format!("deb-src {DEBIAN} {release} main\n"))?;
+    std::fs::write(
+        folder.join("sources.list"),
+        format!("deb-src {DEBIAN} {release} main\n"),
+    )?;
     std::fs::create_dir_all(folder.join("lists/partial"))?;
     let options = [
         ("Etc::SourceList", "sources.list"),
@@ -155,7 +167,10 @@ fn download(folder: &Path) -> Result<()> {
     ];
     let options = options.map(|(name, path)| format!("-oDir::{name}={}", folder.join(path).display()));
     for arguments in [&["update"][..], &["source", "--download-only", package]] {
-        run(Command::new("apt-get").args(&options).args(arguments).current_dir(&folder))?;
+        run(Command::new("apt-get")
+            .args(&options)
+            .args(arguments)
+            .current_dir(&folder))?;
     }
     Ok(())
 }

@@ -32,7 +32,10 @@ fn an_hnsw_index_answers_the_same_on_writer_and_reader_after_a_kill() -> Result<
         return Ok(());
     }
     // Autovacuum would change the graph between two answers.
-    let cluster = Cluster::up("pgvector", &["shared_buffers=1MB", "autovacuum=off", "enable_seqscan=off"])?;
+    let cluster = Cluster::up(
+        "pgvector",
+        &["shared_buffers=1MB", "autovacuum=off", "enable_seqscan=off"],
+    )?;
     cluster.script(&format!(
         "CREATE EXTENSION vector;
          CREATE FUNCTION embed(id int) RETURNS vector IMMUTABLE

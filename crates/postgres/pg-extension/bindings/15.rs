@@ -148,6 +148,7 @@ function! { fn ReleaseBuffer(buffer: Buffer) }
 function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
+function! { fn RelidByRelfilenode(reltablespace: Oid, relfilenode: Oid) -> Oid }
 function! { fn ReportChangedGUCOptions() }
 function! { fn RequestAddinShmemSpace(size: usize) }
 function! { fn RequestNamedLWLockTranche(tranche_name: *const c_char, num_lwlocks: i32) }
@@ -1633,6 +1634,12 @@ record! { struct FormData_pg_attribute, align 4, size 112;
     pub attisdropped: bool = 101,
     pub _gap102: Gap<6> = 102,
     pub attcollation: Oid = 108,
+}
+record! { struct FormData_pg_auth_members, align 4, size 16;
+    pub roleid: Oid = 0,
+    pub member: Oid = 4,
+    pub _gap8: Gap<4> = 8,
+    pub admin_option: bool = 12,
 }
 record! { struct FormData_pg_authid, align 4, size 80;
     pub oid: Oid = 0,

@@ -149,6 +149,7 @@ function! { fn ReleaseBuffer(buffer: Buffer) }
 function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
+function! { fn RelidByRelfilenumber(reltablespace: Oid, relfilenumber: RelFileNumber) -> Oid }
 function! { fn ReportChangedGUCOptions() }
 function! { fn RequestAddinShmemSpace(size: usize) }
 function! { fn RequestNamedLWLockTranche(tranche_name: *const c_char, num_lwlocks: i32) }
@@ -1657,6 +1658,15 @@ record! { struct FormData_pg_attribute, align 4, size 104;
     pub attisdropped: bool = 95,
     pub _gap96: Gap<4> = 96,
     pub attcollation: Oid = 100,
+}
+record! { struct FormData_pg_auth_members, align 4, size 20;
+    pub oid: Oid = 0,
+    pub roleid: Oid = 4,
+    pub member: Oid = 8,
+    pub _gap12: Gap<4> = 12,
+    pub admin_option: bool = 16,
+    pub inherit_option: bool = 17,
+    pub set_option: bool = 18,
 }
 record! { struct FormData_pg_authid, align 4, size 80;
     pub oid: Oid = 0,

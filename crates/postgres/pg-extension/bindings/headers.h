@@ -40,6 +40,7 @@
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_aggregate.h"
+#include "catalog/pg_auth_members.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_control.h"
@@ -183,4 +184,7 @@
 
 #if PG_VERSION_NUM < 160000
 #include "commands/variable.h"
+#include "utils/relfilenodemap.h"
+#else
+#include "utils/relfilenumbermap.h"
 #endif

@@ -67,7 +67,10 @@ pub fn set_restricted(config: &InstanceConfig, role: &str, verifier: &str) -> io
     account::set_role(&mut session, role, ATTRIBUTES, verifier)?;
     session.execute(&format!("{PRIVILEGES}; GRANT rds_superuser TO {}", identifier(role)))?;
     if Major::V16 <= config.major {
-        session.execute(&format!("{PRIVILEGES_SINCE_16}; GRANT rds_superuser TO {} WITH ADMIN OPTION", identifier(role)))?;
+        session.execute(&format!(
+            "{PRIVILEGES_SINCE_16}; GRANT rds_superuser TO {} WITH ADMIN OPTION",
+            identifier(role)
+        ))?;
     }
     if is_first && has_database(&mut session, "postgres")? {
         session.execute(&format!("ALTER DATABASE postgres OWNER TO {}", identifier(role)))?;

@@ -355,7 +355,7 @@ pub fn read_unless_local(
     let Some(fork) = fork_of(relation, number).filter(is_in_volume) else {
         return false;
     };
-    for (page, block) in pages.iter().zip(first..) {
+    for (&page, block) in pages.iter().zip(first..) {
         // SAFETY: PostgreSQL gives room for a whole page, which no other process looks at before it is read.
         read_page(relation, fork.page(block), unsafe { &mut *page.cast() });
     }
