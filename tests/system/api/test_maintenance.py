@@ -42,8 +42,8 @@ def test_a_change_of_class_waits_and_can_be_cancelled(rds, postgresql):
         modify(PreferredMaintenanceWindow="sun:03:00-sun:03:10")
     with refused("InvalidParameterCombination", "db.serverless"):
         modify(DBInstanceClass="db.serverless")
-    with refused("InvalidParameterCombination", "16.1"):
-        rds.modify_db_cluster(DBClusterIdentifier="pg", EngineVersion="16.1", AllowMajorVersionUpgrade=True)
+    with refused("InvalidParameterCombination", "99.1"):
+        rds.modify_db_cluster(DBClusterIdentifier="pg", EngineVersion="99.1", AllowMajorVersionUpgrade=True)
     waiting = modify(DBInstanceClass="db.r6g.large", PreferredMaintenanceWindow=window(in_hours=24))
     assert waiting["DBInstanceClass"] == "db.t4g.medium"
     assert waiting["PendingModifiedValues"] == {"DBInstanceClass": "db.r6g.large"}

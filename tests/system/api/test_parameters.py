@@ -65,10 +65,18 @@ def failure(borealis, *arguments):
     return done.stderr
 
 
+def test_a_group_fits_only_the_major_version_of_its_family(rds):
+    group = {"DBClusterParameterGroupName": "default.aurora-postgresql18"}
+    (described,) = rds.describe_db_cluster_parameter_groups(**group)["DBClusterParameterGroups"]
+    assert described["DBParameterGroupFamily"] == "aurora-postgresql18"
+    with refused("InvalidParameterCombination", f"needs {POSTGRESQL}"):
+        rds.modify_db_cluster(DBClusterIdentifier="main", **group)
+
+
 def test_the_catalog_describes_the_installed_engine(borealis, rds):
-    (version,) = rds.describe_db_engine_versions(Engine="aurora-postgresql")["DBEngineVersions"]
+    (version,) = rds.describe_db_engine_versions(Engine="aurora-postgresql", DefaultOnly=True)["DBEngineVersions"]
     assert borealis.psql("main", "SHOW server_version").startswith(version["EngineVersion"])
-    assert rds.describe_db_engine_versions(EngineVersion="16.1")["DBEngineVersions"] == []
+    assert rds.describe_db_engine_versions(EngineVersion="14.1")["DBEngineVersions"] == []
     options = rds.describe_orderable_db_instance_options(Engine="aurora-mysql", DBInstanceClass="db.r6g.large")
     assert len(options["OrderableDBInstanceOptions"]) == 1
     pages = rds.get_paginator("describe_engine_default_cluster_parameters").paginate(DBParameterGroupFamily=POSTGRESQL)

@@ -86,7 +86,7 @@ def test_an_invalid_range_creates_no_cluster(rds, limited_host):
 
 
 def test_the_api_and_the_command_line_share_the_range(borealis, rds):
-    [version] = rds.describe_db_engine_versions(Engine="aurora-postgresql")["DBEngineVersions"]
+    [version] = rds.describe_db_engine_versions(Engine="aurora-postgresql", DefaultOnly=True)["DBEngineVersions"]
     assert version["ServerlessV2FeaturesSupport"] == {"MinCapacity": 0, "MaxCapacity": 128}
     options = rds.describe_orderable_db_instance_options(Engine="aurora-postgresql", DBInstanceClass="db.serverless")
     assert len(options["OrderableDBInstanceOptions"]) == 1

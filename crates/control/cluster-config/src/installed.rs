@@ -5,9 +5,10 @@ mod folders;
 
 use anyhow::{Context, Result};
 use control_api::engine::{EngineName, EngineVersion};
+use control_api::regions::ListedDatabase;
 use control_api::{Error, ErrorCode, error, fail, require};
 
-use crate::engine_name::{Major, Series};
+use crate::engine_name::{Major, Series, stored_major};
 use crate::layout::Layout;
 pub use folders::{postgresql_bin, postgresql_folders, remember, remember_at_start};
 
@@ -53,6 +54,14 @@ pub fn series_of(engine: EngineName, version: EngineVersion) -> Result<Series> {
         let known = Vec::from_iter(known.map(|series| series.version().to_string())).join(", ");
         error!(Unsupported, "Borealis does not support {} {version}", engine.title(); "the supported versions are {known}")
     })
+}
+
+/// The series of a global database. A primary of an earlier release names no version.
+pub fn series_of_database(database: &ListedDatabase) -> Result<Series> {
+    match database.engine_version {
+        Some(version) => series_of(database.engine, version),
+        None => Ok(Series::new(database.engine, stored_major::implied())),
+    }
 }
 
 /// The programs and libraries that are available to a directory.

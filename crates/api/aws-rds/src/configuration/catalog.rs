@@ -3,14 +3,15 @@
 use anyhow::Result;
 use api_service::listing::{Filters, page_after};
 use api_service::{Action, Call, Input};
+use cluster_config::engine_name::Series;
 use cluster_config::layout::CLUSTERS_MAX;
 use compute::config::READERS_MAX;
 use control_api::engine::EngineName;
-use control_api::parameters::{GetEngineVersion, InstanceClass};
+use control_api::parameters::InstanceClass;
 use control_api::scaling::{Acu, SERVERLESS_CLASS};
 use serde_json::{Value, json};
 
-use crate::configuration::engine_versions::{family, major, resolve};
+use crate::configuration::engine_versions::{family, installed_release, major, requested_series, resolve};
 use crate::configuration::parameter_groups::group::{CLUSTER, INSTANCE, PARAMETER_GROUPS_MAX};
 use crate::model::inventory::Inventory;
 use crate::model::names::{self, engine_name};
@@ -22,7 +23,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "Engine EngineVersion DBParameterGroupFamily Filters DefaultOnly IncludeAll ListSupportedCharacterSets \
          ListSupportedTimezones MaxRecords Marker",
     )
-    .differs("It lists one version for each installed engine. MariaDB serves `aurora-mysql`."),
+    .differs("It lists one version for each installed major version. MariaDB serves `aurora-mysql`."),
     Action::read(
         "DescribeOrderableDBInstanceOptions",
         describe_options,
@@ -48,19 +49,11 @@ const FILTERS: [&str; 5] = [
 ];
 
 /// The installed release of an engine and the `EngineVersion` that it offers, if it serves the one that is asked for.
-fn offer(call: &Call<'_>, engine: EngineName) -> Result<Option<(String, String)>> {
-    let installed = call.host.run(
-        None,
-        GetEngineVersion {
-            engine,
-            engine_version: Some(
-                cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
-            ),
-        },
-    )?;
+fn offer(call: &Call<'_>, series: Series) -> Result<Option<(String, String)>> {
+    let installed = installed_release(call.host, series)?;
     let version = installed
         .as_ref()
-        .and_then(|installed| resolve(engine, installed, call.input.text("EngineVersion")));
+        .and_then(|installed| resolve(series, installed, call.input.text("EngineVersion")));
     Ok(installed.zip(version))
 }
 
@@ -71,22 +64,33 @@ fn admits(input: Input<'_>, parameter: &str, value: &str) -> bool {
 }
 
 /// As in RDS, a page of the catalog can be larger than one of resources.
-fn page(input: Input<'_>, member: &str, items: Vec<Value>, key: &str) -> Result<Value> {
+fn page(input: Input<'_>, member: &str, items: Vec<Value>, keys: [&str; 2]) -> Result<Value> {
     let count = input.integer_within("MaxRecords", 20, 1000)?.unwrap_or(100);
-    let (items, marker) = page_after(input.text("Marker"), count, items, |item| item[key].to_string())?;
+    let (items, marker) = page_after(input.text("Marker"), count, items, |item| {
+        keys.map(|key| item[key].to_string()).concat()
+    })?;
     Ok(json!({member: items, "Marker": marker}))
 }
 
 fn describe_versions(call: &Call<'_>) -> Result<Value> {
     let (filters, mut versions) = (Filters::of(call.input, &FILTERS)?, Vec::new());
-    for engine in EngineName::ALL {
-        let (name, family) = (engine_name(engine), family(engine));
+    // A version or a family selects one series, whose installed release is its default.
+    let selects_series = ["EngineVersion", "DBParameterGroupFamily"]
+        .iter()
+        .any(|name| !admits(call.input, name, ""));
+    let is_default_only = call.input.flag("DefaultOnly") == Some(true) && !selects_series;
+    for series in Series::all() {
+        let engine = series.engine();
+        let (name, family) = (engine_name(engine), family(series));
         if !admits(call.input, "Engine", name) || !admits(call.input, "DBParameterGroupFamily", &family) {
             continue;
         }
-        let Some((installed, version)) = offer(call, engine)? else {
+        let Some((installed, version)) = offer(call, series)? else {
             continue;
         };
+        if is_default_only && series != requested_series(call.host, engine, None)? {
+            continue;
+        }
         let values = [name, &version, &family, "provisioned", "available"];
         if FILTERS
             .iter()
@@ -96,7 +100,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
             versions.push(json!({
                 "Engine": name,
                 "EngineVersion": version,
-                "MajorEngineVersion": major(engine),
+                "MajorEngineVersion": major(series),
                 "DBParameterGroupFamily": family,
                 "DBEngineDescription": format!("Borealis ({})", engine.title()),
                 "DBEngineVersionDescription": format!("Served by {} {installed}", engine.title()),
@@ -113,7 +117,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
             }));
         }
     }
-    page(call.input, "DBEngineVersions", versions, "Engine")
+    page(call.input, "DBEngineVersions", versions, ["Engine", "EngineVersion"])
 }
 
 fn describe_options(call: &Call<'_>) -> Result<Value> {
@@ -122,14 +126,18 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
         EngineName::Postgresql => "postgresql-license",
         EngineName::Mariadb => "general-public-license",
     };
-    let version = offer(call, engine)?.map(|(_, version)| version);
-    let is_offered = version.is_some() && admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);
+    let mut versions = Vec::new();
+    for series in Series::all().filter(|series| series.engine() == engine) {
+        versions.extend(offer(call, series)?.map(|(_, version)| version));
+    }
+    let is_offered = admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);
     let zones = ["a", "b", "c"].map(|zone| json!({"Name": call.host.account.zone(zone)}));
     let classes = InstanceClass::all()
         .map(|class| class.name)
         .chain([SERVERLESS_CLASS.to_owned()])
         .filter(|class| is_offered && admits(input, "DBInstanceClass", class));
-    let options = classes.map(|class| {
+    let pairs = classes.flat_map(|class| versions.iter().map(move |version| (class.clone(), version)));
+    let options = pairs.map(|(class, version)| {
         json!({
             "Engine": engine_name(engine),
             "EngineVersion": version,
@@ -155,7 +163,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
         input,
         "OrderableDBInstanceOptions",
         options.collect(),
-        "DBInstanceClass",
+        ["DBInstanceClass", "EngineVersion"],
     )
 }
 

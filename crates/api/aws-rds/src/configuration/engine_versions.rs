@@ -1,17 +1,20 @@
 //! Aurora's engine versions and parameter group families, in terms of the installed servers.
 //!
-//! Every cluster runs the installed release. Its `EngineVersion` is the release that it is at least compatible with.
+//! Every cluster runs the installed release of its major version. Its `EngineVersion` is the release that it is at least compatible with.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_service::{Host, refuse};
+use cluster_config::engine_name::{Major, Series};
+use cluster_config::installed;
+use control_api::Error;
 use control_api::engine::EngineName;
 use control_api::parameters::GetEngineVersion;
 
 use crate::model::db_cluster::DbCluster;
-use crate::model::names::engine_name;
+use crate::model::names::{engine_name, series_of};
 
 const MYSQL_PREFIX: &str = "8.0.mysql_aurora.3.";
 const MYSQL_DEFAULT: &str = "8.0.mysql_aurora.3.08.2";
@@ -19,99 +22,126 @@ const MYSQL_DEFAULT: &str = "8.0.mysql_aurora.3.08.2";
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-struct Cache(Mutex<Vec<(EngineName, Instant, Option<String>)>>);
+struct Cache(Mutex<Vec<(Series, Instant, Option<String>)>>);
 
-pub(crate) const fn major(engine: EngineName) -> &'static str {
-    match engine {
-        EngineName::Postgresql => "15",
-        EngineName::Mariadb => "8.0",
+/// Aurora's name for the major version.
+pub(crate) fn major(series: Series) -> String {
+    match series {
+        Series::Postgresql(major) => major.to_string(),
+        Series::Mariadb => "8.0".to_owned(),
     }
 }
 
-pub(crate) fn family(engine: EngineName) -> String {
-    [engine_name(engine), major(engine)].concat()
+pub(crate) fn family(series: Series) -> String {
+    [engine_name(series.engine()), &major(series)].concat()
 }
 
-pub(crate) fn engine_of_family(name: &str) -> Result<EngineName> {
-    let Some(engine) = EngineName::ALL
-        .into_iter()
-        .find(|engine| family(*engine).eq_ignore_ascii_case(name))
-    else {
-        let known = EngineName::ALL.map(family).join(" and ");
+pub(crate) fn series_of_family(name: &str) -> Result<Series> {
+    let Some(series) = Series::all().find(|series| family(*series).eq_ignore_ascii_case(name)) else {
+        let known = Vec::from_iter(Series::all().map(family)).join(", ");
         refuse!(
             "InvalidParameterValue",
             "ParameterGroupFamily {name} is not a valid parameter group family. The families are {known}."
         );
     };
-    Ok(engine)
+    Ok(series)
 }
 
-/// The version to record for the parameter `EngineVersion`.
-pub(crate) fn choose(host: &Host, engine: EngineName, requested: Option<&str>) -> Result<String> {
-    let (name, title) = (engine_name(engine), engine.title());
-    let Some(installed) = host.run(
+/// The installed release of a series, if this host can run it.
+pub(crate) fn installed_release(host: &Host, series: Series) -> Result<Option<String>> {
+    let (engine, engine_version) = (series.engine(), Some(series.version()));
+    host.run(None, GetEngineVersion { engine, engine_version })
+}
+
+/// The series of a new cluster. Without a version it is PostgreSQL 15 wherever that is installed, because the requests that follow may
+/// name groups of that family.
+pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Option<&str>) -> Result<Series> {
+    if let Some(version) = requested.filter(|text| !text.is_empty()) {
+        let Some(series) = series_of(engine, version) else {
+            refuse!(
+                "InvalidParameterCombination",
+                "Cannot find version {version} for {}.",
+                engine_name(engine)
+            );
+        };
+        return Ok(series);
+    }
+    let oldest = Series::new(engine, Major::V15);
+    if engine == EngineName::Mariadb || installed_release(host, oldest)?.is_some() {
+        return Ok(oldest);
+    }
+    let newest = host.run(
         None,
         GetEngineVersion {
             engine,
-            engine_version: Some(
-                cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
-            ),
+            engine_version: None,
         },
-    )?
-    else {
+    )?;
+    Ok(newest.and_then(|version| series_of(engine, &version)).unwrap_or(oldest))
+}
+
+/// The version to record for the parameter `EngineVersion` of a cluster of this series.
+pub(crate) fn choose(host: &Host, series: Series, requested: Option<&str>) -> Result<String> {
+    let (name, title, major) = (engine_name(series.engine()), series.engine().title(), major(series));
+    let wanted = requested.unwrap_or(&major);
+    if series_of(series.engine(), wanted).is_some_and(|other| other != series) {
         refuse!(
             "InvalidParameterCombination",
-            "{name} needs {title}, which is not installed."
+            "Cannot use version {wanted}, because the cluster's data has the major version {major}."
+        );
+    }
+    let Some(installed) = installed_release(host, series)? else {
+        let reason = installed::require(&host.home, series)
+            .err()
+            .map(|error| Error::from(error).message);
+        let reason = reason.unwrap_or_else(|| format!("{series} is not installed"));
+        refuse!(
+            "InvalidParameterCombination",
+            "Cannot find version {wanted} for {name}: {reason}."
         );
     };
-    let Some(version) = resolve(engine, &installed, requested) else {
-        let (requested, major) = (requested.unwrap_or_default(), major(engine));
+    let Some(version) = resolve(series, &installed, requested) else {
         refuse!(
             "InvalidParameterCombination",
-            "Cannot find version {requested} for {name}. {title} {installed} is installed, which serves version {major}."
+            "Cannot find version {wanted} for {name}. {title} {installed} is installed, which serves version {major}."
         );
     };
     Ok(version)
 }
 
-/// A cluster's `EngineVersion`. Only one that the command line has created has none in its record.
+/// A cluster's `EngineVersion`. Its record has none if the command line has created it, and a wrong one if that has upgraded it.
 pub(crate) fn of(host: &Host, cluster: &DbCluster) -> Result<Option<String>> {
-    if cluster.record.engine_version.is_some() {
+    let (series, cache) = (cluster.series(), host.state::<Cache>());
+    if cluster.recorded_series() == Some(series) {
         return Ok(cluster.record.engine_version.clone());
     }
-    let (engine, cache) = (cluster.record.engine, host.state::<Cache>());
     let mut entries = cache.0.lock().expect("no holder of the cache has panicked");
     entries.retain(|(_, read_at, _)| read_at.elapsed() < CACHE_LIFETIME);
-    if let Some((.., version)) = entries.iter().find(|(known, ..)| *known == engine) {
+    if let Some((.., version)) = entries.iter().find(|(known, ..)| *known == series) {
         return Ok(version.clone());
     }
-    let version = host
-        .run(
-            None,
-            GetEngineVersion {
-                engine,
-                engine_version: Some(
-                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
-                ),
-            },
-        )?
-        .and_then(|installed| resolve(engine, &installed, None));
-    entries.push((engine, Instant::now(), version.clone()));
+    // A host that runs no instances may know only the major version.
+    let version = match installed_release(host, series)? {
+        Some(installed) => resolve(series, &installed, None),
+        None => Some(major(series)),
+    };
+    entries.push((series, Instant::now(), version.clone()));
     Ok(version)
 }
 
 /// The complete form of a requested version, if the installed release serves it.
-pub(crate) fn resolve(engine: EngineName, installed: &str, requested: Option<&str>) -> Option<String> {
+pub(crate) fn resolve(series: Series, installed: &str, requested: Option<&str>) -> Option<String> {
+    let (engine, major) = (series.engine(), major(series));
     let number = |text: &str| {
         text.parse::<u8>()
             .ok()
             .filter(|_| text.len() <= 2 && !text.starts_with('+'))
     };
-    let version = match (engine, requested.filter(|text| !["", major(engine)].contains(text))) {
+    let version = match (engine, requested.filter(|text| !["", major.as_str()].contains(text))) {
         (EngineName::Postgresql, None) => installed,
         (EngineName::Mariadb, None) => MYSQL_DEFAULT,
         (EngineName::Postgresql, Some(version)) => {
-            let minor = |text: &str| number(text.strip_prefix(major(engine))?.strip_prefix('.')?);
+            let minor = |text: &str| number(text.strip_prefix(major.as_str())?.strip_prefix('.')?);
             (minor(version)? <= minor(installed)?).then_some(version)?
         }
         (EngineName::Mariadb, Some(version)) => {
@@ -128,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_release_serves_only_the_earlier_ones_of_its_major_version() {
-        let served = |version| resolve(EngineName::Postgresql, "15.20", Some(version));
+        let served = |version| resolve(Series::Postgresql(Major::V15), "15.20", Some(version));
         assert_eq!(served("15").as_deref(), Some("15.20"));
         assert_eq!(served("15.4").as_deref(), Some("15.4"));
         assert!(
@@ -137,7 +167,7 @@ mod tests {
                 .iter()
                 .all(Option::is_none)
         );
-        let served = |version| resolve(EngineName::Mariadb, "10.11.19", Some(version)).is_some();
+        let served = |version| resolve(Series::Mariadb, "10.11.19", Some(version)).is_some();
         assert!(served("8.0.mysql_aurora.3.05.2") && !served("5.7.mysql_aurora.2.11.1"));
     }
 }

@@ -51,12 +51,12 @@ pub(crate) struct Maintenance;
 
 impl Aspect for Maintenance {
     fn configure_cluster(&self, call: &Call<'_>, occasion: Occasion, cluster: &mut DbCluster) -> Result<Vec<Task>> {
-        let (input, engine, is_new) = (call.input, cluster.record.engine, occasion != Occasion::Modification);
+        let (input, series, is_new) = (call.input, cluster.series(), occasion != Occasion::Modification);
         if is_new {
             let requested = input.text("EngineVersion").or(cluster.record.engine_version.as_deref());
-            cluster.record.engine_version = Some(engine_versions::choose(call.host, engine, requested)?);
+            cluster.record.engine_version = Some(engine_versions::choose(call.host, series, requested)?);
         } else if input.has("EngineVersion") {
-            let version = Some(engine_versions::choose(call.host, engine, input.text("EngineVersion"))?);
+            let version = Some(engine_versions::choose(call.host, series, input.text("EngineVersion"))?);
             // A request for the present version cancels a deferred change.
             cluster
                 .record
@@ -87,7 +87,7 @@ impl Aspect for Maintenance {
     ) -> Result<Vec<Task>> {
         if call.input.has("EngineVersion") {
             // The installed release serves every version that passes this check.
-            engine_versions::choose(call.host, cluster.record.engine, call.input.text("EngineVersion"))?;
+            engine_versions::choose(call.host, cluster.series(), call.input.text("EngineVersion"))?;
         }
         instance.maintenance_window = window(call.input)?.or(instance.maintenance_window);
         let inherited = (occasion == Occasion::Creation).then_some(cluster.record.upgrades_automatically);
@@ -159,7 +159,7 @@ pub(crate) fn upgrade_engine(step: &Step<'_>, version: Option<&str>) -> Result<(
         .engine_version
         .as_deref()
         .filter(|_| cluster.record.engine == EngineName::Mariadb);
-    let version = engine_versions::choose(host, cluster.record.engine, version.or(kept))?;
+    let version = engine_versions::choose(host, cluster.series(), version.or(kept))?;
     let updated = inventory::update(host, &cluster.name, |cluster| {
         cluster.record.engine_version = Some(version.clone());
         cluster.record.has_upgrade_opt_in = false;

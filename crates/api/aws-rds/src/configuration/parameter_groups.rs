@@ -9,7 +9,7 @@ use api_service::listing::page;
 use api_service::{Action, Call, Host, refuse};
 use serde_json::{Value, json};
 
-use crate::configuration::engine_versions::{engine_of_family, family};
+use crate::configuration::engine_versions::{family, series_of_family};
 use crate::model::inventory::Inventory;
 use crate::model::store::transact;
 use crate::model::tag_sets::{self, TAGS};
@@ -18,7 +18,7 @@ use group::{CLUSTER, Group, INSTANCE, Level, PARAMETER_GROUPS_MAX, defaults};
 /// The length of a group's name, and of its description.
 const TEXT_BYTES_MAX: usize = 255;
 
-const FAMILIES: &str = "The families are `aurora-postgresql15` and `aurora-mysql8.0`.";
+const FAMILIES: &str = "The families are `aurora-postgresql15` to `aurora-postgresql18`, and `aurora-mysql8.0`.";
 const CHANGES: &str = "A dynamic parameter takes effect at once with either apply method. Formulas and Amazon's own parameters are refused.";
 const DEFAULTS: &str = "The parameters and their defaults are those built into the installed server.";
 
@@ -124,8 +124,7 @@ fn create(call: &Call<'_>, level: &Level) -> Result<Value> {
     }
     let group = Group {
         description: call.input.required("Description")?.to_owned(),
-        engine: engine_of_family(call.input.required("DBParameterGroupFamily")?)?,
-        ..Group::default()
+        ..Group::empty(series_of_family(call.input.required("DBParameterGroupFamily")?)?)
     };
     insert(call, level, &name, &group)
 }
@@ -207,7 +206,7 @@ fn description(host: &Host, level: &Level, name: &str, group: &Group) -> Value {
     json!({
         level.member("Name"): name,
         level.member("Arn"): level.kind.arn(host, name),
-        "DBParameterGroupFamily": family(group.engine),
+        "DBParameterGroupFamily": family(group.series()),
         "Description": group.description,
     })
 }

@@ -109,7 +109,11 @@ fn requested_attributes(call: &Call<'_>, source: Option<&str>) -> Result<Attribu
     let engine = names::engine(input.required("Engine")?)?;
     Ok(Attributes {
         engine,
-        engine_version: Some(engine_versions::choose(host, engine, input.text("EngineVersion"))?),
+        engine_version: Some(engine_versions::choose(
+            host,
+            engine_versions::requested_series(host, engine, input.text("EngineVersion"))?,
+            input.text("EngineVersion"),
+        )?),
         database_name: input
             .text("DatabaseName")
             .filter(|name| !name.is_empty())

@@ -2,6 +2,8 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
+use cluster_config::engine_name::Series;
+use cluster_config::installed;
 use control_api::engine::EngineName;
 use control_api::global::ProtectGlobalDatabase;
 use control_api::regions::{AttachCluster, CreateGlobalDatabase, ListPeers};
@@ -28,7 +30,7 @@ pub(crate) enum NewCluster {
     /// The first member of an empty global cluster. The value is the request with the parameters that it inherits.
     Primary(Value),
     /// A further member of the global database of this name.
-    Secondary(String),
+    Secondary(String, Series),
 }
 
 impl Aspect for GlobalMembership {
@@ -122,7 +124,9 @@ impl NewCluster {
             .flat_map(|peer| &peer.databases)
             .filter(|one| one.name.eq_ignore_ascii_case(name));
         if let Some(database) = similar.max_by_key(|one| one.name == name) {
-            return require_engine(database.engine, engine).map(|()| NewCluster::Secondary(database.name.clone()));
+            require_engine(database.engine, engine)?;
+            let series = installed::series_of_database(database)?;
+            return Ok(NewCluster::Secondary(database.name.clone(), series));
         }
         match peers.iter().find_map(|peer| Some((&peer.name, peer.problem.as_ref()?))) {
             Some((region, problem)) => refuse!(
@@ -185,7 +189,8 @@ fn require_engine(needed: EngineName, requested: EngineName) -> Result<()> {
 fn inherit(call: &Call<'_>, global: &Attributes) -> Result<Value> {
     let mut request = call.input.0.clone();
     if let version @ Some(_) = call.input.text("EngineVersion") {
-        request["EngineVersion"] = engine_versions::choose(call.host, global.engine, version)?.into();
+        let series = engine_versions::requested_series(call.host, global.engine, version)?;
+        request["EngineVersion"] = engine_versions::choose(call.host, series, version)?.into();
     }
     let inherited = [
         ("EngineVersion", json!(global.engine_version)),

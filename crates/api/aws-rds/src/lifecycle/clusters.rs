@@ -10,6 +10,7 @@ use cluster_config::{autoscaling, validation};
 use control_api::ErrorCode;
 use serde_json::{Value, json};
 
+use crate::configuration::engine_versions;
 use crate::global::membership::NewCluster;
 use crate::lifecycle::{aspects, creation, descriptions};
 use crate::model::aspect::Occasion;
@@ -71,22 +72,29 @@ pub(crate) const ACTIONS: &[Action] = &[
 
 fn create(call: &Call<'_>) -> Result<Value> {
     let name = names::identifier(call.input, IDENTIFIER)?;
-    let record = ClusterRecord {
-        engine: names::engine(call.input.required("Engine")?)?,
+    let engine = names::engine(call.input.required("Engine")?)?;
+    let record = |series| ClusterRecord {
+        engine,
+        engine_version: Some(engine_versions::major(series)),
         ..ClusterRecord::default()
     };
-    match NewCluster::of(call, record.engine)? {
-        NewCluster::Standalone => creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster),
-        NewCluster::Primary(request) => {
-            let call = Call {
-                input: Input(&request),
-                ..*call
-            };
-            creation::begin(&call, &name, record, Occasion::Creation, Task::CreateCluster)
-        }
-        NewCluster::Secondary(database) => {
-            creation::begin(call, &name, record, Occasion::Attachment, Task::AttachCluster(database))
-        }
+    let create_empty = |call: &Call<'_>| {
+        let record = record(creation::series(call, engine)?);
+        creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster)
+    };
+    match NewCluster::of(call, engine)? {
+        NewCluster::Standalone => create_empty(call),
+        NewCluster::Primary(request) => create_empty(&Call {
+            input: Input(&request),
+            ..*call
+        }),
+        NewCluster::Secondary(database, series) => creation::begin(
+            call,
+            &name,
+            record(series),
+            Occasion::Attachment,
+            Task::AttachCluster(database),
+        ),
     }
 }
 

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
+use cluster_config::engine_name::{EngineName, Series};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{CLUSTERS_MAX, FIRST_NAME};
 use cluster_config::setup::additional;
 use control_api::time::Time;
 use serde_json::Value;
 
+use crate::configuration::engine_versions;
+use crate::configuration::parameter_groups::group::CLUSTER;
 use crate::lifecycle::{aspects, descriptions};
 use crate::model::aspect::Occasion;
 use crate::model::db_cluster::DbCluster;
@@ -57,6 +60,19 @@ pub(crate) fn begin(
         cluster.actual.is_some()
     })?;
     descriptions::cluster_result(call.host, &registered)
+}
+
+/// The series of an empty cluster: that of its `EngineVersion`, that of its parameter group, or the default.
+pub(crate) fn series(call: &Call<'_>, engine: EngineName) -> Result<Series> {
+    let [version, group] = ["EngineVersion", "DBClusterParameterGroupName"]
+        .map(|name| call.input.text(name).filter(|text| !text.is_empty()));
+    if let (None, Some(name)) = (version, group)
+        && let Some(group) = CLUSTER.get(call.host, &name.to_ascii_lowercase())?
+        && group.series().engine() == engine
+    {
+        return Ok(group.series());
+    }
+    engine_versions::requested_series(call.host, engine, version)
 }
 
 fn check_availability(host: &Host, inventory: &Inventory, name: &str, port: Option<u16>) -> Result<()> {

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use api_service::listing::Filters;
 use api_service::{ApiError, Call, refuse};
+use cluster_config::engine_name::{Series, stored_major};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
 use control_api::clusters::{ClusterOptions, Resource};
@@ -31,6 +32,20 @@ pub(crate) struct DbCluster {
 impl DbCluster {
     pub(crate) fn require_actual(&self) -> Result<&Cluster> {
         self.actual.as_ref().ok_or_else(|| self.invalid_state())
+    }
+
+    /// Its engine and major version. The record decides only until the Borealis cluster exists.
+    pub(crate) fn series(&self) -> Series {
+        let known = self
+            .actual
+            .as_ref()
+            .map(Cluster::series)
+            .or_else(|| self.recorded_series());
+        known.unwrap_or(Series::new(self.record.engine, stored_major::implied()))
+    }
+
+    pub(crate) fn recorded_series(&self) -> Option<Series> {
+        names::series_of(self.record.engine, self.record.engine_version.as_deref()?)
     }
 
     pub(crate) fn layout(&self) -> Result<&Layout> {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
+use cluster_config::engine_name::Series;
 use control_api::engine::EngineName;
 
 const IDENTIFIER_BYTES_MAX: usize = 63;
@@ -121,6 +122,14 @@ pub(crate) const fn engine_name(engine: EngineName) -> &'static str {
     match engine {
         EngineName::Postgresql => "aurora-postgresql",
         EngineName::Mariadb => "aurora-mysql",
+    }
+}
+
+/// The series that serves an `EngineVersion`, or `None` if there is none.
+pub(crate) fn series_of(engine: EngineName, version: &str) -> Option<Series> {
+    match engine {
+        EngineName::Postgresql => Series::of_version(engine, version.parse().ok()?),
+        EngineName::Mariadb => Some(Series::Mariadb),
     }
 }
 

@@ -78,13 +78,7 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
     let request = CreateCluster {
         options: step.cluster.requested_options(),
         engine: step.cluster.record.engine,
-        engine_version: Some(
-            cluster_config::engine_name::Series::new(
-                step.cluster.record.engine,
-                cluster_config::engine_name::Major::V15,
-            )
-            .version(),
-        ),
+        engine_version: Some(step.cluster.series().version()),
         readers_count: Some(0),
         writers_count: None,
     };

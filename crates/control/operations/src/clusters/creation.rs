@@ -143,7 +143,7 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
     let attachment = Box::new(Attachment::prepare(context, request)?);
     additional::check(context.home, &request.options.name, request.options.port)?;
     let engine = attachment.database.engine;
-    let series = attachment.series()?;
+    let series = installed::series_of_database(&attachment.database)?;
     let origin = format!("a secondary of the global database {}", attachment.database.name);
     let readers_count = if request.is_headless {
         0

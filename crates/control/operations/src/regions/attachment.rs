@@ -1,7 +1,6 @@
 //! The steps with which the job that creates a cluster makes it a secondary of a peer's global database. Each can be repeated.
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::{Series, stored_major};
 use cluster_config::installed::{self, Installed};
 use cluster_config::layout::{FORMAT_VERSION, Layout};
 use cluster_config::primary_settings::PrimarySettings;
@@ -56,16 +55,8 @@ impl Attachment {
             cluster: request.options.name.clone(),
             has_master_key: request.options.encryption.is_some(),
         };
-        Installed::in_directory(home)?.require_library(attachment.series()?)?;
+        Installed::in_directory(home)?.require_library(installed::series_of_database(database)?)?;
         attachment.settings(home).map(|_| attachment)
-    }
-
-    /// A primary of an earlier release names no version.
-    pub fn series(&self) -> Result<Series> {
-        match self.database.engine_version {
-            Some(version) => installed::series_of(self.database.engine, version),
-            None => Ok(Series::new(self.database.engine, stored_major::implied())),
-        }
     }
 
     pub fn settings(&self, home: &Layout) -> Result<PrimarySettings> {

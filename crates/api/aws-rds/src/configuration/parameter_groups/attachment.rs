@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
+use cluster_config::engine_name::Series;
 use control_api::engine::EngineName;
 use control_api::global::SetRpo;
 use control_api::parameters::{CLUSTER_WIDE, ChangeParameters, GetParameters, ListPendingRestarts, Parameters};
@@ -43,12 +44,7 @@ struct Wanted {
 
 impl Aspect for ParameterGroups {
     fn configure_cluster(&self, call: &Call<'_>, occasion: Occasion, cluster: &mut DbCluster) -> Result<Vec<Task>> {
-        let is_changed = choose(
-            call,
-            &CLUSTER,
-            cluster.record.engine,
-            &mut cluster.record.parameter_group,
-        )?;
+        let is_changed = choose(call, &CLUSTER, cluster.series(), &mut cluster.record.parameter_group)?;
         let reset = (occasion == Occasion::Restore).then_some(Task::ResetParameters);
         Ok(reset
             .into_iter()
@@ -64,7 +60,7 @@ impl Aspect for ParameterGroups {
         instance: &mut InstanceRecord,
     ) -> Result<Vec<Task>> {
         let record = &cluster.record;
-        let is_changed = choose(call, &INSTANCE, record.engine, &mut instance.parameter_group)?;
+        let is_changed = choose(call, &INSTANCE, cluster.series(), &mut instance.parameter_group)?;
         // A new instance begins with the writer's parameters.
         let may_inherit = occasion == Occasion::Creation
             && (record.group_parameters.is_some() || record.instances.iter().any(|one| one.parameter_group.is_some()));
@@ -218,7 +214,7 @@ pub(crate) fn reset(step: &Step<'_>) -> Result<()> {
 }
 
 /// Records the group that a request names. Returns whether there is anything to apply.
-fn choose(call: &Call<'_>, level: &Level, engine: EngineName, chosen: &mut Option<String>) -> Result<bool> {
+fn choose(call: &Call<'_>, level: &Level, series: Series, chosen: &mut Option<String>) -> Result<bool> {
     if call.input.text(&level.member("Name")).is_none_or(str::is_empty) {
         return Ok(false);
     }
@@ -231,19 +227,19 @@ fn choose(call: &Call<'_>, level: &Level, engine: EngineName, chosen: &mut Optio
             "DBClusterParameterGroup not found: {name}"
         ),
     };
-    if group.engine != engine {
-        let [found, needed] = [group.engine, engine].map(family);
+    if group.series() != series {
+        let [found, needed] = [group.series(), series].map(family);
         refuse!(
             "InvalidParameterCombination",
             "Parameter group {name} has the family {found}, and the cluster needs {needed}."
         );
     }
-    let previous = std::mem::replace(chosen, (name != default_name(engine)).then_some(name));
+    let previous = std::mem::replace(chosen, (name != default_name(series)).then_some(name));
     Ok(previous.is_some() || chosen.is_some())
 }
 
 fn name_or_default(cluster: &DbCluster, name: Option<&String>) -> String {
-    name.cloned().unwrap_or_else(|| default_name(cluster.record.engine))
+    name.cloned().unwrap_or_else(|| default_name(cluster.series()))
 }
 
 /// For each instance by its resource ID, the status of the cluster's group and that of its own.

@@ -6,15 +6,15 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{Filters, page};
 use api_service::{Call, Host, Input, refuse};
+use cluster_config::engine_name::Series;
 use control_api::ErrorCode;
-use control_api::engine::EngineName;
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::{CheckParameters, DataType, Definition, ListEngineParameters};
 use serde_json::{Value, json};
 
 use super::attachment::distribute;
 use super::group::{ApplyMethod, Entry, GLOBAL_RPO, Group, Level, TIME_ZONE, defaults, source_of};
-use crate::configuration::engine_versions::{engine_of_family, family};
+use crate::configuration::engine_versions::{family, series_of_family};
 use crate::model::names::Kind;
 
 /// The parameters of one request, as in RDS.
@@ -106,8 +106,8 @@ fn update(call: &Call<'_>, level: &Level, change: impl Fn(&mut Group, &Definitio
     }
     let group = level.table.update(host, &name, |stored| {
         let group = stored.as_mut().ok_or_else(|| level.not_found(&name))?;
-        let engine = group.engine;
-        change(group, &definitions(host, engine)?)?;
+        let (engine, series) = (group.engine, group.series());
+        change(group, &definitions(host, series)?)?;
         if group.rpo()?.is_some() && level.kind != Kind::ClusterParameterGroup {
             refuse!(
                 "InvalidParameterValue",
@@ -125,9 +125,7 @@ fn update(call: &Call<'_>, level: &Level, change: impl Fn(&mut Group, &Definitio
             None,
             CheckParameters {
                 engine,
-                engine_version: Some(
-                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
-                ),
+                engine_version: Some(series.version()),
                 parameters: group.parameters(),
             },
         );
@@ -145,15 +143,9 @@ pub(super) fn describe(call: &Call<'_>, level: &Level) -> Result<Value> {
 }
 
 pub(super) fn describe_defaults(call: &Call<'_>) -> Result<Value> {
-    let engine = engine_of_family(call.input.required("DBParameterGroupFamily")?)?;
-    let mut listed = list(
-        call,
-        &Group {
-            engine,
-            ..Group::default()
-        },
-    )?;
-    listed["DBParameterGroupFamily"] = family(engine).into();
+    let series = series_of_family(call.input.required("DBParameterGroupFamily")?)?;
+    let mut listed = list(call, &Group::empty(series))?;
+    listed["DBParameterGroupFamily"] = family(series).into();
     Ok(json!({"EngineDefaults": listed}))
 }
 
@@ -165,7 +157,7 @@ fn list(call: &Call<'_>, group: &Group) -> Result<Value> {
             "Source is one of user, system and engine-default."
         );
     }
-    let definitions = definitions(call.host, group.engine)?;
+    let definitions = definitions(call.host, group.series())?;
     let names = definitions
         .keys()
         .chain(group.entries.keys().filter(|name| !definitions.contains_key(*name)));
@@ -204,15 +196,14 @@ fn row(name: &str, definition: Option<&Definition>, entry: Option<&Entry>) -> Va
 }
 
 /// The engine's parameters by Aurora's names.
-fn definitions(host: &Host, engine: EngineName) -> Result<Definitions> {
+fn definitions(host: &Host, series: Series) -> Result<Definitions> {
+    let engine = series.engine();
     let named = host
         .run(
             None,
             ListEngineParameters {
                 engine,
-                engine_version: Some(
-                    cluster_config::engine_name::Series::new(engine, cluster_config::engine_name::Major::V15).version(),
-                ),
+                engine_version: Some(series.version()),
             },
         )?
         .into_iter()

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
-use control_api::engine::EngineName;
+use cluster_config::engine_name::{Series, stored_major};
+use control_api::engine::{EngineName, EngineVersion};
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::Parameters;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,8 @@ pub(crate) struct Level {
 #[serde(default)]
 pub(crate) struct Group {
     pub(super) engine: EngineName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<EngineVersion>,
     pub(super) description: String,
     /// By their names in lowercase.
     pub(super) entries: BTreeMap<String, Entry>,
@@ -76,7 +79,7 @@ impl Level {
         Ok(input.required(&self.member("Name"))?.to_ascii_lowercase())
     }
 
-    pub(super) fn get(&self, host: &Host, name: &str) -> Result<Option<Group>> {
+    pub(crate) fn get(&self, host: &Host, name: &str) -> Result<Option<Group>> {
         defaults()
             .remove(name)
             .map_or_else(|| self.table.get(host, name), |group| Ok(Some(group)))
@@ -102,6 +105,22 @@ impl Level {
 }
 
 impl Group {
+    pub(super) fn empty(series: Series) -> Group {
+        Group {
+            engine: series.engine(),
+            version: Some(series.version()).filter(|_| !stored_major::is_implied(&series.major())),
+            ..Group::default()
+        }
+    }
+
+    /// The series of its family.
+    pub(crate) fn series(&self) -> Series {
+        let named = self
+            .version
+            .and_then(|version| Series::of_version(self.engine, version));
+        named.unwrap_or(Series::new(self.engine, stored_major::implied()))
+    }
+
     /// Its entries as the managed parameters of its engine.
     pub(super) fn parameters(&self) -> Parameters {
         let own = self
@@ -159,19 +178,18 @@ pub(super) fn source_of(engine: EngineName, name: &str) -> Option<(&'static str,
     }
 }
 
-pub(super) fn default_name(engine: EngineName) -> String {
-    format!("default.{}", family(engine))
+pub(super) fn default_name(series: Series) -> String {
+    format!("default.{}", family(series))
 }
 
 pub(super) fn defaults() -> BTreeMap<String, Group> {
-    BTreeMap::from(EngineName::ALL.map(|engine| {
-        let description = format!("Default parameter group for {}", family(engine));
+    BTreeMap::from_iter(Series::all().map(|series| {
+        let description = format!("Default parameter group for {}", family(series));
         (
-            default_name(engine),
+            default_name(series),
             Group {
-                engine,
                 description,
-                ..Group::default()
+                ..Group::empty(series)
             },
         )
     }))
