@@ -1,4 +1,4 @@
-//! What a fresh Debian 12 needs besides Rust, by what it is for.
+//! What a fresh Debian 12 or 13 needs besides Rust, by what it is for.
 
 mod packages;
 
@@ -16,15 +16,38 @@ const S3_SERVER_FOLDER: &str = "target/s3-server";
 /// The newest `s3s-fs` that the workspace's oldest Rust builds.
 const S3_SERVER_VERSION: &str = "0.13.0-alpha.3";
 
-fn missing<'a>(needs: &[&'a [Need]]) -> Vec<&'a Need> {
-    let all = needs.iter().copied().flatten();
-    all.filter(|need| !need.files.iter().any(|file| Path::new(file).exists()))
+/// The descriptions and packages of what is missing. Debian's extensions do not fit another build of PostgreSQL, and are left out for it.
+fn missing(needs: &[&[Need]]) -> Vec<(&'static str, String)> {
+    let installed = pg_programs::discover();
+    let default = pg_programs::defaults(&installed).first().copied();
+    let major = default.filter(|major| installed[major] == pg_programs::debian_folder(*major));
+    let expand = |text: &str| match text.contains("{major}") {
+        true => major.map(|major| text.replace("{major}", &major.to_string())),
+        false => Some(text.to_owned()),
+    };
+    let is_present = |need: &Need| {
+        need.files
+            .iter()
+            .filter_map(|file| expand(file))
+            .any(|file| Path::new(&file).exists())
+    };
+    let absent = needs.iter().copied().flatten().filter(|need| !is_present(need));
+    absent
+        .filter_map(|need| Some((need.what, expand(need.package)?)))
         .collect()
+}
+
+/// Installs PostgreSQL unless there is one, and then what the program and the `others` need.
+fn install_with_program(others: &[&[Need]]) -> Result<()> {
+    if pg_programs::discover().is_empty() {
+        install_all(&[POSTGRESQL, PROGRAM])?;
+    }
+    install_all(&[&[PROGRAM], others].concat())
 }
 
 /// What the program needs, and nothing else.
 pub fn install_for_program() -> Result<()> {
-    install_all(&[PROGRAM])
+    install_with_program(&[])
 }
 
 /// The second engine.
@@ -34,17 +57,17 @@ pub fn install_mariadb() -> Result<()> {
 
 /// What the program needs on several hosts in namespaces.
 pub fn install_for_hosts() -> Result<()> {
-    install_all(&[PROGRAM, HOSTS])
+    install_with_program(&[HOSTS])
 }
 
 /// The same, and the system that `bench hosts` compares it with.
 pub fn install_for_hosts_bench() -> Result<()> {
-    install_all(&[PROGRAM, HOSTS, HOSTS_BENCH])
+    install_with_program(&[HOSTS, HOSTS_BENCH])
 }
 
 /// What the program needs, with the generator of TPC-H's data and DuckDB.
 pub fn install_for_tpch() -> Result<()> {
-    install_all(&[PROGRAM, PYTHON])?;
+    install_with_program(&[PYTHON])?;
     install_python_packages("tests/harness/tpch/requirements.txt")
 }
 
@@ -56,13 +79,13 @@ pub fn install_for_models() -> Result<()> {
 
 /// What MariaDB's long tests and its bench need.
 pub fn install_for_mariadb_tests() -> Result<()> {
-    install_all(&[PROGRAM, MARIADB, BENCH])
+    install_with_program(&[MARIADB, BENCH])
 }
 
 /// What `bench fair` and `bench disks` need.
 pub fn install_for_peers_bench() -> Result<()> {
     let (what, files, package) = ("perf, which counts system calls", &["/usr/bin/perf"], "linux-perf");
-    install_all(&[PROGRAM, MARIADB, BENCH, HOSTS, &[Need { what, files, package }]])
+    install_with_program(&[MARIADB, BENCH, HOSTS, &[Need { what, files, package }]])
 }
 
 /// What the program and the tests need.
@@ -75,7 +98,7 @@ pub fn install() -> Result<()> {
 }
 
 fn install_packages() -> Result<()> {
-    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, PYTHON, CONSOLE])?;
+    install_with_program(&[MARIADB, BENCH, TESTS, HOSTS, PYTHON, CONSOLE])?;
     crate::audit_plugin::install()?;
     install_python_packages("tests/system/api/requirements.txt")?;
     install_console_linters()
@@ -156,40 +179,36 @@ fn install_from_conda(program: &str, package: &str) -> Result<()> {
     if version_of(program).or_else(|| version_of(&link)).is_some() {
         return Ok(());
     }
-    version_of("micromamba").with_context(|| format!("neither `{program}` nor `micromamba` is on PATH"))?;
     // micromamba needs a folder of its own.
-    let folder = format!("{S3_SERVER_FOLDER}/{program}");
-    println!("installing {program} into {folder}");
-    let status = Command::new("micromamba")
-        .args([
-            "create",
-            "--yes",
-            "--quiet",
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            package,
-            "--prefix",
-        ])
-        .arg(std::path::absolute(folder)?)
-        .status()
-        .context("run micromamba")?;
-    if !status.success() {
-        bail!("micromamba could not install {program} ({status})");
-    }
+    create_conda_environment(&Path::new(S3_SERVER_FOLDER).join(program), &[package])?;
     std::fs::create_dir_all(format!("{S3_SERVER_FOLDER}/bin"))?;
     std::os::unix::fs::symlink(format!("../{program}/bin/{program}"), &link).with_context(|| format!("create {link}"))
 }
 
+/// Installs packages of conda-forge into a new folder.
+pub fn create_conda_environment(folder: &Path, packages: &[&str]) -> Result<()> {
+    version_of("micromamba").with_context(|| format!("{} is missing, and `micromamba` is not on PATH", packages[0]))?;
+    let prefix = format!("--prefix={}", std::path::absolute(folder)?.display());
+    let create = [
+        "create",
+        "--yes",
+        "--quiet",
+        "--override-channels",
+        "--channel=conda-forge",
+        &prefix,
+    ];
+    steps::run(&[], "micromamba", &[&create, packages].concat())
+}
+
 /// What the program and the examples need.
 pub fn install_for_examples() -> Result<()> {
-    install_all(&[PROGRAM, PYTHON, EXAMPLES])?;
+    install_with_program(&[PYTHON, EXAMPLES])?;
     install_python_packages("examples/requirements.txt")
 }
 
 /// What the program and its package need.
 pub fn install_for_package() -> Result<()> {
-    install_all(&[PROGRAM, PACKAGE])
+    install_all(&[PACKAGE, PROGRAM])
 }
 
 /// What trying everything on a fresh Debian needs.
@@ -199,7 +218,7 @@ pub fn install_for_fresh() -> Result<()> {
 
 /// What the program and the bench need. The bench says in its report what could not be had of its own.
 pub fn install_for_bench() -> Result<()> {
-    install_all(&[PROGRAM])?;
+    install_with_program(&[])?;
     if let Err(error) = install_all(&[BENCH]).and(install_minio()) {
         println!("{error:#}; the bench goes on without");
     }
@@ -224,9 +243,9 @@ fn install_all(all: &[&[Need]]) -> Result<()> {
     if needs.is_empty() {
         return Ok(());
     }
-    let packages: Vec<&str> = needs.iter().map(|need| need.package).collect();
-    for need in &needs {
-        println!("missing: {} (package {})", need.what, need.package);
+    let packages: Vec<&str> = needs.iter().map(|(_, package)| package.as_str()).collect();
+    for (what, package) in &needs {
+        println!("missing: {what} (package {package})");
     }
     let by_hand = format!("apt-get install --no-install-recommends {}", packages.join(" "));
     if !is_root()? {
@@ -237,12 +256,8 @@ fn install_all(all: &[&[Need]]) -> Result<()> {
     let mut arguments = vec!["install", "-y", "-qq", "--no-install-recommends"];
     arguments.extend(&packages);
     apt(&arguments)?;
-    if let Some(need) = missing(all).first() {
-        bail!(
-            "{} is still missing after the installation of {}",
-            need.what,
-            need.package
-        );
+    if let Some((what, package)) = missing(all).first() {
+        bail!("{what} is still missing after the installation of {package}");
     }
     Ok(())
 }
@@ -259,7 +274,7 @@ fn apt(arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn is_root() -> Result<bool> {
+pub fn is_root() -> Result<bool> {
     use std::os::unix::fs::MetadataExt;
     Ok(std::fs::metadata("/proc/self").context("read /proc/self")?.uid() == 0)
 }

@@ -8,6 +8,7 @@ mod dependencies;
 mod examples;
 mod fuzz;
 mod instructions;
+mod majors;
 mod manual;
 mod package;
 mod steps;
@@ -80,6 +81,12 @@ fn main() -> Result<()> {
         ["bindings", folders @ ..] => bindings::generate(folders),
         ["tidy"] => tidy::check(),
         ["test", options @ ..] => test(suite::Tier::Short, options),
+        // Every run of Cargo needs the variable, and only unsafe code could set it in this process.
+        ["test-long", ..] if std::env::var_os(majors::BUILD_ALL.0).is_none() => steps::run(
+            &[majors::BUILD_ALL],
+            &std::env::current_exe()?.to_string_lossy(),
+            &words,
+        ),
         ["test-long", options @ ..] => {
             dependencies::install_for_long_tests().and_then(|()| test(suite::Tier::Long, options))
         }

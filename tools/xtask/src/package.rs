@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::{dependencies, steps};
+use crate::{dependencies, majors, steps};
 
-/// Builds the program and packs it into `target/debian`.
+/// Builds the program for all versions of PostgreSQL, and packs it into `target/debian`.
 pub fn make() -> Result<()> {
     dependencies::install_for_package()?;
     let build = [
@@ -18,7 +18,7 @@ pub fn make() -> Result<()> {
         "--package",
         "packaging",
     ];
-    steps::run(&[], "cargo", &build)?;
+    steps::run(&[majors::BUILD_ALL], "cargo", &build)?;
     let into = format!("{}/debian", steps::target_folder());
     steps::built("packaging", &[&steps::program("borealis"), &into])
 }

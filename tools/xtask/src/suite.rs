@@ -13,11 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pg_programs::{Folders, Major};
 use test_support::{LONG_VARIABLE, SEED_VARIABLE, TEMPLATES_VARIABLE};
 
-use crate::{fuzz, instructions, steps};
+use crate::{fuzz, instructions, majors, steps};
 use areas::Area;
-use jobs::Runner;
+use jobs::{Job, Runner};
+use report::Outcome;
 
 /// How long the simulator runs on fresh seeds; its tests have fixed ones.
 const FRESH_SEEDS_SECONDS: &str = "30";
@@ -40,6 +42,11 @@ pub fn run(tier: Tier, area: Option<&str>, filter: &str) -> Result<()> {
     if is_everything {
         steps::check_layout()?;
     }
+    let folders = match tier {
+        Tier::Short => pg_programs::discover(),
+        Tier::Long => majors::provide_all()?,
+    };
+    let versions = tested_versions(tier)?;
     steps::build()?;
     let jobs = jobs::select(&programs::build()?, area, filter)?;
     ensure!(!jobs.is_empty(), "no test has {filter:?} in its name");
@@ -62,7 +69,10 @@ pub fn run(tier: Tier, area: Option<&str>, filter: &str) -> Result<()> {
     let (outcomes, linted) = std::thread::scope(|scope| {
         let has_lints = is_everything && tier == Tier::Short;
         let lints = has_lints.then(|| scope.spawn(|| steps::lint(IN_SPARE_TIME, &["cargo"])));
-        (runner.run_all(&jobs), lints.map_or(Ok(()), steps::joined))
+        (
+            run_for_each(&versions, &folders, &runner, &jobs),
+            lints.map_or(Ok(()), steps::joined),
+        )
     });
     std::fs::remove_dir_all(&templates).context("remove the cluster templates")?;
 
@@ -73,7 +83,48 @@ pub fn run(tier: Tier, area: Option<&str>, filter: &str) -> Result<()> {
         &format!("{SEED_VARIABLE}={seed} make {target}"),
         allows_skips,
     )?;
+    if is_everything && tier == Tier::Long {
+        versions.iter().try_for_each(|major| run_suites(*major, &folders))?;
+    }
     linted.context("the lints failed: `make check` shows them again")
+}
+
+/// The versions of PostgreSQL to test, the default first. The long tests cover all of them unless one is selected.
+fn tested_versions(tier: Tier) -> Result<Vec<Major>> {
+    if let Some(major) = majors::selected()? {
+        return Ok(vec![major]);
+    }
+    let default = *pg_programs::defaults(&pg_programs::discover())
+        .first()
+        .context("PostgreSQL is not installed")?;
+    let others = Major::ALL
+        .into_iter()
+        .filter(|major| tier == Tier::Long && *major != default);
+    Ok([default].into_iter().chain(others).collect())
+}
+
+/// Runs all jobs for the first version, and those that depend on the version for each other one.
+fn run_for_each(versions: &[Major], folders: &Folders, runner: &Runner, jobs: &[Job]) -> Result<Vec<Outcome>> {
+    let mut outcomes = Vec::new();
+    for &major in versions {
+        let mut runner = runner.clone();
+        // With a single installation, the tests find it as a user's commands do.
+        if !folders.keys().eq([&major]) {
+            runner
+                .environment
+                .extend(majors::environment(major, folders)?.map(|(name, value)| (name, value.into())));
+        }
+        let repeated = Vec::from_iter(jobs.iter().filter_map(|job| job.repeated_for(major)));
+        outcomes.extend(runner.run_all(if major == versions[0] { jobs } else { &repeated })?);
+    }
+    Ok(outcomes)
+}
+
+/// PostgreSQL's own regression and isolation suites.
+fn run_suites(major: Major, folders: &Folders) -> Result<()> {
+    let environment = majors::environment(major, folders)?;
+    let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
+    steps::run(&environment, &steps::program("regression"), &["regress", "isolation"])
 }
 
 fn run_long_checks() -> Result<()> {

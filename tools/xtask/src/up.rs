@@ -17,6 +17,14 @@ pub fn run(options: &[&str]) -> Result<()> {
     {
         dependencies::install_mariadb()?;
     }
+    let words = Vec::from_iter(options.iter().flat_map(|option| option.split(['=', '.'])));
+    if let Some(pair) = words.windows(2).find(|pair| pair[0] == "--engine-version")
+        && let Some(major) = pair[1].parse().ok().and_then(pg_programs::Major::from_number)
+    {
+        // The program would report this only after minutes, and would lack the library.
+        pg_programs::find(major)
+            .with_context(|| format!("PostgreSQL {major} is not installed: see docs/operate/postgresql-versions.md"))?;
+    }
     steps::build_program()?;
     // Everything is there by now: `install` would ask the registry all the same, and wait for it without a network.
     let install = [

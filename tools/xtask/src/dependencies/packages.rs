@@ -1,6 +1,6 @@
 //! Debian's packages, grouped by what needs them.
 
-/// A package, and how to tell that it is installed.
+/// A package, and how to tell that it is installed. `{major}` stands for the default version of PostgreSQL.
 pub struct Need {
     pub what: &'static str,
     /// Present if any of these exists.
@@ -8,28 +8,15 @@ pub struct Need {
     pub package: &'static str,
 }
 
-/// What the program is built with, and runs.
+/// The distribution's own version, for a machine that has none.
+pub const POSTGRESQL: &[Need] = &[Need {
+    what: "PostgreSQL",
+    files: &["/usr/lib/postgresql/{major}/bin/postgres"],
+    package: "postgresql",
+}];
+
+/// What the program is built with.
 pub const PROGRAM: &[Need] = &[
-    Need {
-        what: "PostgreSQL 15 server",
-        files: &["/usr/lib/postgresql/15/bin/postgres"],
-        package: "postgresql-15",
-    },
-    Need {
-        what: "psql and pgbench",
-        files: &["/usr/lib/postgresql/15/bin/psql"],
-        package: "postgresql-client-15",
-    },
-    Need {
-        what: "PostgreSQL 15 server headers",
-        files: &["/usr/include/postgresql/15/server/postgres.h"],
-        package: "postgresql-server-dev-15",
-    },
-    Need {
-        what: "libclang, which reads the headers",
-        files: &["/usr/lib/llvm-14/lib/libclang.so", "/usr/lib/llvm-14/lib/libclang.so.1"],
-        package: "libclang-14-dev",
-    },
     Need {
         what: "a C compiler and linker",
         files: &["/usr/bin/cc"],
@@ -59,9 +46,14 @@ pub const MARIADB: &[Need] = &[
 /// What the tests need beside.
 pub const TESTS: &[Need] = &[
     Need {
+        what: "PostgreSQL's server headers",
+        files: &["/usr/include/postgresql/{major}/server/postgres.h"],
+        package: "postgresql-server-dev-{major}",
+    },
+    Need {
         what: "pgaudit, for the tests of the audit log",
-        files: &["/usr/lib/postgresql/15/lib/pgaudit.so"],
-        package: "postgresql-15-pgaudit",
+        files: &["/usr/lib/postgresql/{major}/lib/pgaudit.so"],
+        package: "postgresql-{major}-pgaudit",
     },
     Need {
         what: "PyMySQL, for the tests of MariaDB's sessions",
@@ -261,22 +253,22 @@ const JAVA: Need = Need {
 pub const EXTENSIONS: &[Need] = &[
     Need {
         what: "PostGIS",
-        files: &["/usr/share/postgresql/15/extension/postgis.control"],
-        package: "postgresql-15-postgis-3",
+        files: &["/usr/share/postgresql/{major}/extension/postgis.control"],
+        package: "postgresql-{major}-postgis-3",
     },
     Need {
         what: "RUM",
-        files: &["/usr/share/postgresql/15/extension/rum.control"],
-        package: "postgresql-15-rum",
+        files: &["/usr/share/postgresql/{major}/extension/rum.control"],
+        package: "postgresql-{major}-rum",
     },
     Need {
         what: "pg_partman",
-        files: &["/usr/share/postgresql/15/extension/pg_partman.control"],
-        package: "postgresql-15-partman",
+        files: &["/usr/share/postgresql/{major}/extension/pg_partman.control"],
+        package: "postgresql-{major}-partman",
     },
     Need {
         what: "pg_cron",
-        files: &["/usr/share/postgresql/15/extension/pg_cron.control"],
-        package: "postgresql-15-cron",
+        files: &["/usr/share/postgresql/{major}/extension/pg_cron.control"],
+        package: "postgresql-{major}-cron",
     },
 ];

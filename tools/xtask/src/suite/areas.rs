@@ -36,7 +36,7 @@ const AREAS: &[Area] = &[
     ),
     Area::new("query", "pg-scan"),
     Area::new("readers", "compute lease-deadline"),
-    Area::new("redo", "oracle pg-programs pg-redo pg-version pg-wal recorded"),
+    Area::new("redo", "oracle pg-redo pg-version pg-wal recorded"),
     Area::new("scaling", "scaling"),
     Area::new("security", "audit-log audit-report server-user sigv4"),
     Area::new(
@@ -51,7 +51,12 @@ const AREAS: &[Area] = &[
     Area::new("time", "timeline"),
     Area::new("tools", "bench fuzz harness shipped-library stock support xtask"),
     Area::new("upgrade", "upgrade"),
+    Area::new("versions", "pg-programs"),
 ];
+
+/// The areas whose results depend on the major version of PostgreSQL.
+const VERSION_DEPENDENT: &str =
+    "chaos failover integrations pooling postgresql query readers redo replication security sessions";
 
 impl Area {
     const fn new(name: &'static str, packages: &'static str) -> Area {
@@ -70,6 +75,10 @@ impl Area {
     pub fn of_package(package: &str) -> Result<&'static Area> {
         let area = AREAS.iter().find(|area| area.has_package(package));
         area.with_context(|| format!("the tests of {package} belong to no area: add it to {}", file!()))
+    }
+
+    pub fn depends_on_version(&self) -> bool {
+        VERSION_DEPENDENT.split(' ').any(|name| name == self.name)
     }
 
     pub fn has_package(&self, package: &str) -> bool {

@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use pg_programs::Major;
 
 use super::areas::Area;
 use super::programs::Program;
 use super::report::Outcome;
+use crate::majors::TEST_VARIABLE;
 use crate::steps::joined;
 
 /// The program whose top-level modules are areas.
@@ -20,12 +22,25 @@ const CLUSTER_PROGRAMS: [&str; 3] = [SYSTEM, "mariadb", "upgrade"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One process: a single test of a cluster, or the wanted tests of any other program.
+#[derive(Clone)]
 pub struct Job {
     name: String,
     program: Program,
     tests: Vec<String>,
     /// The variables with which `make` runs it again.
     selection: String,
+    depends_on_version: bool,
+}
+
+impl Job {
+    /// The same tests for another version of PostgreSQL, if that can change their results.
+    pub fn repeated_for(&self, major: Major) -> Option<Job> {
+        self.depends_on_version.then(|| Job {
+            name: format!("{major}::{}", self.name),
+            selection: format!("{} {TEST_VARIABLE}={major}", self.selection),
+            ..self.clone()
+        })
+    }
 }
 
 /// The jobs of an area, or of all, for the tests whose names contain `filter`.
@@ -57,6 +72,7 @@ pub fn select(programs: &[Program], area: Option<&Area>, filter: &str) -> Result
                 program: program.clone(),
                 tests: tests.to_vec(),
                 selection,
+                depends_on_version: own_area.depends_on_version(),
             }));
         }
     }
@@ -64,6 +80,7 @@ pub fn select(programs: &[Program], area: Option<&Area>, filter: &str) -> Result
 }
 
 /// How the jobs of one run are started.
+#[derive(Clone)]
 pub struct Runner {
     pub environment: Vec<(&'static str, OsString)>,
     pub arguments: &'static [&'static str],
