@@ -17,12 +17,16 @@ const SHOWS_NEW_CLUSTER = {
 export const createCluster = () => ({
   title: "Create cluster",
   cluster: null,
-  fields: [NEW_NAME, { name: "engine", label: "Engine", choices: Object.entries(ENGINES) }],
+  fields: [
+    NEW_NAME,
+    { name: "engine", label: "Engine", choices: Object.entries(ENGINES) },
+    { name: "version", label: "Version", attributes: { required: false, placeholder: "The newest installed" } },
+  ],
   effect: "It gets its own volume and endpoint on the existing storage nodes. A PostgreSQL cluster also gets one reader.",
-  request: ({ name, engine }) => ({
+  request: ({ name, engine, version }) => ({
     operation: "CreateCluster",
-    input: { name, engine },
-    command: ["cluster", "create", name, "--engine", engine],
+    input: { name, engine, engine_version: version || null },
+    command: ["cluster", "create", name, "--engine", engine, ...(version ? ["--engine-version", version] : [])],
   }),
   ...SHOWS_NEW_CLUSTER,
 });

@@ -48,6 +48,7 @@ export type BacktrackWindow = { range: { since: string } | null; abandoned: { ab
 export interface ListedCluster {
   name: string;
   engine: "postgresql" | "mariadb";
+  engine_version: string;
   state: string;
   port: number;
   origin: string | null;

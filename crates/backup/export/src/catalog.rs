@@ -6,9 +6,12 @@ use crate::columns::{Column, Kind};
 
 /// Every session begins with these statements. They give the same rows in the same order, whatever the server's settings are.
 /// With this search path, no query calls a function or an operator that a user has defined.
+/// The last statement returns no row, and changes a setting that exists only from PostgreSQL 17 on.
 pub const SESSION_SETTINGS: &str = "SET search_path = pg_catalog; SET ROLE NONE; \
     SET statement_timeout = 0; SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0; \
-    SET client_encoding = 'UTF8'; SET DateStyle = 'ISO'; SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET row_security = off";
+    SET client_encoding = 'UTF8'; SET DateStyle = 'ISO'; SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET row_security = off; \
+    SELECT 1 FROM current_setting('transaction_timeout', true) AS timeout \
+    WHERE CASE WHEN timeout <> '0' THEN set_config('transaction_timeout', '0', false) IS NULL END";
 const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY 1";
 /// The OID, schema, name and `FROM` item of each table. A partition is a table of its own.
 const TABLES: &str = "SELECT pg_class.oid, nspname, relname, format('ONLY %I.%I', nspname, relname) \

@@ -36,19 +36,21 @@ impl Sandbox {
         assert!(copied.expect("cp runs").success(), "a copy of the program");
         let sandbox = Sandbox { folder };
         for program in ["postgres", "initdb", "psql"] {
-            sandbox.program(program, "15.20 (Debian 15.20-0+deb12u1)");
+            sandbox.script(program, &format!("exec {}/{program} \"$@\"", stock_postgresql::bin()));
         }
         sandbox
     }
 
     /// A program that does nothing but tell its version.
     fn program(&self, name: &str, version: &str) {
+        self.script(name, &format!("echo '{name} (PostgreSQL) {version}'"));
+    }
+
+    fn script(&self, name: &str, commands: &str) {
         let path = self.folder.join("postgresql").join(name);
         let mut write = Command::new("sh");
         let write = write.args(["-c", r#"echo "$1" > "$0" && chmod 755 "$0""#]).arg(&path);
-        let written = write
-            .arg(format!("#!/bin/sh\necho '{name} (PostgreSQL) {version}'"))
-            .status();
+        let written = write.arg(format!("#!/bin/sh\n{commands}")).status();
         assert!(written.expect("sh runs").success(), "a script");
     }
 
@@ -143,7 +145,7 @@ fn a_directory_of_somebody_else_is_left_alone() {
 fn a_missing_postgresql_names_the_package() {
     let sandbox = Sandbox::new("postgresql");
     std::fs::remove_file(sandbox.folder.join("postgresql/postgres")).expect("it is ours");
-    check_failed(&sandbox.run(&["up"]), &["PostgreSQL 15 is not in", "postgresql-15"]);
+    check_failed(&sandbox.run(&["up"]), &["PostgreSQL is not in", "install postgresql"]);
     sandbox.program("postgres", "15.20");
     std::fs::remove_file(sandbox.folder.join("postgresql/initdb")).expect("it is ours");
     check_failed(&sandbox.run(&["up"]), &["initdb is missing", "BOREALIS_POSTGRESQL_BIN"]);
@@ -152,17 +154,28 @@ fn a_missing_postgresql_names_the_package() {
 #[test]
 fn another_postgresql_is_refused_by_its_version() {
     let sandbox = Sandbox::new("version");
-    for version in ["16.4 (Debian 16.4-1)", "15.15", "14.22", "15devel"] {
+    for (version, reason) in [
+        ("16.4 (Debian 16.4-1)", "16.12 or a later 16"),
+        ("15.15", "15.16 or a later 15"),
+        ("14.22", "15 to 18"),
+        ("15devel", "15 to 18"),
+    ] {
         sandbox.program("postgres", version);
-        check_failed(
-            &sandbox.run(&["up"]),
-            &[
-                &format!("(PostgreSQL) {version}"),
-                "15.16 or a later 15",
-                "postgresql-15",
-            ],
-        );
+        check_failed(&sandbox.run(&["up"]), &[&format!("(PostgreSQL) {version}"), reason]);
     }
+    let server = format!("{}/postgres", stock_postgresql::bin());
+    sandbox.script(
+        "postgres",
+        &format!("[ \"$2\" = block_size ] && echo 16384 || {server} \"$@\""),
+    );
+    check_failed(&sandbox.run(&["up"]), &["block_size is \"16384\""]);
+    let future = format!("{}.99", stock_postgresql::major());
+    check_failed(&sandbox.run(&["up", "--engine-version", &future]), &[".99 or a later"]);
+    check_failed(&sandbox.run(&["up", "--engine-version", "14"]), &["15, 16, 17, 18"]);
+    check_failed(
+        &sandbox.run(&["up", "--engine=mariadb", "--engine-version=17"]),
+        &["10.11"],
+    );
     assert!(!sandbox.cluster().exists());
 }
 

@@ -75,7 +75,7 @@ connect to. `borealis status` shows the cluster's health, and `borealis down` st
 
 Daemons are named storage-1, instance-1, reader-1 and so on, control, proxy, backup and api; `writer` is the instance in that role.
 PostgreSQL's settings are in DIR/postgresql.conf, or in BOREALIS_PG_<SETTING> in the environment of `up`, for example
-BOREALIS_PG_SHARED_BUFFERS=1GB. Its programs are in /usr/lib/postgresql/15/bin, or in BOREALIS_POSTGRESQL_BIN.
+BOREALIS_PG_SHARED_BUFFERS=1GB. Its programs are in BOREALIS_POSTGRESQL_BIN, /usr/lib/postgresql, CONDA_PREFIX or PATH.
 MariaDB's settings (`up --engine mariadb`) are in DIR/mariadb.cnf, or in BOREALIS_MARIADB_<SETTING>.
 The exit code is 0 after success, 1 after a failure, and 2 for a malformed command line.";
 

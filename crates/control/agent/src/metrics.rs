@@ -14,6 +14,8 @@ telemetry::metrics! {
     /// Daemons that the agent has killed because they had failed without exiting.
     pub(super) FAILURES_DETECTED: CounterBy<3> =
         CounterBy::new("agent_failures_detected_total", &["failure"], ["frozen", "deadlocked", "spinning"]);
+    /// Always 1. The labels name a cluster's engine and its major version.
+    pub(super) CLUSTER_INFO: Sampled = Sampled::gauge("agent_cluster_info", &["cluster", "engine", "version"]);
     /// The memory that all instances of this host may have together. It has no series without a serverless instance.
     pub(super) MEMORY_BUDGET: Sampled = Sampled::gauge("agent_capacity_budget_bytes", &[]);
     /// The part of that memory which no instance needs for its own load.

@@ -11,6 +11,13 @@ pub(super) fn look_up(agent: &Agent, scrape: &mut Scrape) {
         .further
         .iter()
         .for_each(|further| look_up(&further.borrow(), scrape));
+    if agent.cluster.exists() {
+        let (engine, version) = (
+            word(&agent.cluster.engine),
+            agent.cluster.series().version().to_string(),
+        );
+        scrape.set(&metrics::CLUSTER_INFO, &[agent.layout.name(), &engine, &version], 1);
+    }
     agent.sample_keys(scrape);
     agent.sample_capacity(scrape);
     agent.sample_autoscaling(scrape);

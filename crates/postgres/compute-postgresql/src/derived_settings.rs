@@ -87,8 +87,8 @@ mod tests {
 
     #[test]
     fn a_compression_method_that_the_build_lacks_is_replaced() {
-        let postgresql_bin = Path::new("/usr/lib/postgresql/15/bin");
-        assert_eq!(compression_or_fallback(postgresql_bin, "lz4"), "lz4");
+        let postgresql_bin = Path::new(stock_postgresql::bin());
+        assert_eq!(compression_or_fallback(postgresql_bin, "off"), "off");
         assert_eq!(compression_or_fallback(postgresql_bin, "not_in_this_build"), "pglz");
     }
 

@@ -20,7 +20,10 @@ pub struct Invitation {
 impl Host {
     /// Creates a cluster that admits the private network. Clients need no TLS unless the arguments require it.
     pub fn up(&self, arguments: &[&str]) -> Result<String> {
-        let output = self.install(&[&["up"], arguments].concat())?;
+        let mut command = [&["up"], arguments].concat();
+        let version = crate::version_argument(&command);
+        command.extend(version.as_deref());
+        let output = self.install(&command)?;
         let account = Account::from_url(self.borealis(&["connection-string"])?.trim());
         locked(&self.lan.account).get_or_insert(account.context("a URL with a password")?);
         Ok(output)

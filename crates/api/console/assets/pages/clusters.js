@@ -36,7 +36,7 @@ export async function clustersPage() {
     const list = table(shown, "No cluster matches.", [
       ["Name", ({ name }) => h("a", { href: clusterLink(name) }, name)],
       ["State", ({ state }) => badge(state)],
-      ["Engine", ({ engine }) => ENGINES[engine]],
+      ["Engine", (cluster) => `${ENGINES[cluster.engine]} ${cluster.engine_version}`],
       ["Port", ({ port }) => port],
       ["Alarms", ({ name }) => alarmsOf(name)],
       [

@@ -287,6 +287,14 @@ fn owned() -> String {
         let names: Vec<String> = settings.iter().map(|setting| format!("`{}`", setting.name)).collect();
         writeln!(table, "| {} | {} |", names.join(", "), settings[0].reason).expect("a string");
     }
+    for (since, setting, _) in pg_settings::version::OWNED_SINCE {
+        writeln!(
+            table,
+            "| `{}` (from version {since}) | {} |",
+            setting.name, setting.reason
+        )
+        .expect("a string");
+    }
     table
 }
 

@@ -75,6 +75,7 @@ impl<'a> Rollout<'a> {
         require!(context.cluster.is_none(), InvalidArgument, "an upgrade applies to all clusters"; "leave out --cluster");
         Cluster::load(context.home)?;
         daemon::list(context.home)?;
+        super::start::installation::require_libraries(context.home, context.libraries)?;
         let hosts = match Hosts::load(context.home)? {
             Some(hosts) => [&hosts.own]
                 .into_iter()

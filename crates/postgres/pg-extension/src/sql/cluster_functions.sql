@@ -7,6 +7,8 @@ CREATE OR REPLACE FUNCTION pg_catalog.aurora_inject_replica_failure(percent inte
   LANGUAGE C VOLATILE STRICT AS 'borealis', 'borealis_stall';
 CREATE OR REPLACE FUNCTION pg_catalog.aurora_db_instance_identifier() RETURNS text LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
   AS $$ SELECT borealis_topology() ->> 'name' $$;
+CREATE OR REPLACE FUNCTION pg_catalog.aurora_version() RETURNS text LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+  AS $$ SELECT concat_ws('.', number / 10000, number % 10000, 0) FROM CAST(current_setting('server_version_num') AS integer) AS number $$;
 CREATE OR REPLACE FUNCTION pg_catalog.borealis_role() RETURNS text LANGUAGE sql VOLATILE
   AS $$ SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'reader' ELSE 'writer' END $$;
 CREATE OR REPLACE FUNCTION pg_catalog.aurora_replica_status() RETURNS TABLE (

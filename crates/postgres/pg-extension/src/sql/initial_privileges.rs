@@ -26,7 +26,7 @@ const RECORD: &str = include_str!("initial_privileges.sql");
 const IS_PRISTINE: &str = "SELECT pg_catalog.current_database() = 'template0'";
 const NOTE: &str = include_str!("initial_privileges_recorded.sql");
 /// The key of the note in `pg_shseclabel`: a number, which grows with what there is to record, and `pg_init_privs`.
-const NOTED: (u32, u32) = (4, 3394);
+const NOTED: (u32, u32) = (5, 3394);
 /// How often a place for the next worker is looked for, a second apart: parallel queries may have them all.
 const ATTEMPTS_MAX: u32 = 60;
 /// After a promotion the old writer's clients all wait for their backends: they have the processor first.

@@ -110,7 +110,7 @@ fn account(name: &str) -> Result<(u32, u32)> {
         .lines()
         .map(|line| line.split(':').collect::<Vec<_>>())
         .find(|fields| fields[0] == name);
-    let fields = line.ok_or_else(|| error!(NotFound, "there is no user {name}"; "PostgreSQL's package creates it"))?;
+    let fields = line.ok_or_else(|| error!(NotFound, "there is no user {name}"; "create it with `useradd --system {name}`, or run borealis as an ordinary user"))?;
     let number = |at: usize| fields.get(at).and_then(|field| field.parse().ok());
     number(2)
         .zip(number(3))

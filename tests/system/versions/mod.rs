@@ -1,0 +1,3 @@
+//! The major versions of PostgreSQL.
+
+mod choice;
