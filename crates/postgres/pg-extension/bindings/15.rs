@@ -47,6 +47,7 @@ function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn EstimateLibraryStateSpace() -> usize }
 function! { fn ExecCheckRTPerms(rangeTable: *mut List, ereport_on_violation: bool) -> bool }
 function! { fn ExecEndNode(node: *mut PlanState) }
+function! { fn ExecEvalStepOp(state: *mut ExprState, op: *mut ExprEvalStep) -> ExprEvalOp::Type }
 function! { fn ExecInitExprList(nodes: *mut List, parent: *mut PlanState) -> *mut List }
 function! { fn ExecInitExprWithParams(node: *mut Expr, ext_params: ParamListInfo) -> *mut ExprState }
 function! { fn ExecInitExtraTupleSlot(estate: *mut EState, tupledesc: TupleDesc, tts_ops: *const TupleTableSlotOps) -> *mut TupleTableSlot }
@@ -247,6 +248,7 @@ function! { fn func_volatile(funcid: Oid) -> c_char }
 function! { fn getBaseType(typid: Oid) -> Oid }
 function! { fn getTypeInputInfo(type_: Oid, typInput: *mut Oid, typIOParam: *mut Oid) }
 function! { fn getTypeOutputInfo(type_: Oid, typOutput: *mut Oid, typIsVarlena: *mut bool) }
+function! { fn get_agg_clause_costs(root: *mut PlannerInfo, aggsplit: AggSplit::Type, agg_costs: *mut AggClauseCosts) }
 function! { fn get_attgenerated(relid: Oid, attnum: AttrNumber) -> c_char }
 function! { fn get_base_element_type(typid: Oid) -> Oid }
 function! { fn get_call_result_type(fcinfo: FunctionCallInfo, resultTypeId: *mut Oid, resultTupleDesc: *mut TupleDesc) -> TypeFuncClass::Type }
@@ -264,6 +266,7 @@ function! { fn get_role_oid(rolename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
+function! { fn get_sortgroupclause_expr(sgClause: *mut SortGroupClause, targetList: *mut List) -> *mut Node }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_typisdefined(typid: Oid) -> bool }
@@ -336,8 +339,8 @@ function! { fn pg_next_dst_boundary(timep: *const pg_time_t, before_gmtoff: *mut
 function! { fn pg_parse_query(query_string: *const c_char) -> *mut List }
 function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
 function! { fn pgstat_clear_snapshot() }
-function! { fn pgstat_fetch_stat_beentry(beid: i32) -> *mut PgBackendStatus }
 function! { fn pgstat_fetch_stat_dbentry(dbid: Oid) -> *mut PgStat_StatDBEntry }
+function! { fn pgstat_fetch_stat_local_beentry(beid: i32) -> *mut LocalPgBackendStatus }
 function! { fn pgstat_fetch_stat_numbackends() -> i32 }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
@@ -1557,6 +1560,8 @@ record! { struct ExprContext, align 8, size 128;
 values! { mod ExprDoneCond: u32;
     ExprEndResult = 2,
 }
+values! { mod ExprEvalOp: u32;
+}
 record! { struct ExprEvalStep, align 8, size 64;
     pub _gap0: Gap<24> = 0,
     pub d: ExprEvalStep__bindgen_ty_1 = 24,
@@ -1584,7 +1589,9 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_37, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_7, align 8, size 32;
-    pub _gap0: Gap<24> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub fcinfo_data: FunctionCallInfo = 8,
+    pub _gap16: Gap<8> = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1596,7 +1603,9 @@ record! { struct ExprState, align 8, size 112;
     pub steps: *mut ExprEvalStep = 24,
     pub evalfunc: ExprStateEvalFunc = 32,
     pub expr: *mut Expr = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub steps_len: i32 = 56,
+    pub _gap60: Gap<4> = 60,
     pub parent: *mut PlanState = 64,
     pub _gap72: Gap<40> = 72,
 }
@@ -1833,10 +1842,12 @@ record! { struct HeapScanDescData, align 8, size 712;
     pub rs_startblock: BlockNumber = 60,
     pub rs_numblocks: BlockNumber = 64,
     pub rs_inited: bool = 68,
-    pub _gap69: Gap<7> = 69,
+    pub rs_cblock: BlockNumber = 72,
     pub rs_cbuf: Buffer = 76,
     pub rs_strategy: BufferAccessStrategy = 80,
-    pub _gap88: Gap<36> = 88,
+    pub _gap88: Gap<24> = 88,
+    pub rs_parallelworkerdata: *mut ParallelBlockTableScanWorkerData = 112,
+    pub _gap120: Gap<4> = 120,
     pub rs_ntuples: i32 = 124,
     pub rs_vistuples: [OffsetNumber; 291] = 128,
 }
@@ -1967,6 +1978,10 @@ record! { union ListCell, align 8, size 8;
     pub ptr_value: *mut c_void = 0,
     pub int_value: i32 = 0,
     pub oid_value: Oid = 0,
+}
+record! { struct LocalPgBackendStatus, align 8, size 440;
+    pub backendStatus: PgBackendStatus = 0,
+    pub _gap432: Gap<8> = 432,
 }
 pub type LocalTransactionId = u32;
 values! { mod LockAcquireResult: u32;
@@ -2208,9 +2223,7 @@ record! { struct PGPROC, align 8, size 880;
     pub xmin: TransactionId = 56,
     pub lxid: LocalTransactionId = 60,
     pub pid: i32 = 64,
-    pub _gap68: Gap<4> = 68,
-    pub pgprocno: i32 = 72,
-    pub _gap76: Gap<28> = 76,
+    pub _gap68: Gap<36> = 68,
     pub cvWaitLink: proclist_node = 104,
     pub _gap112: Gap<36> = 112,
     pub statusFlags: u8 = 148,
@@ -2255,6 +2268,9 @@ record! { struct PROC_HDR, align 8, size 104;
     pub statusFlags: *mut u8 = 24,
     pub allProcCount: u32 = 32,
     pub _gap36: Gap<68> = 36,
+}
+record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
+    pub _gap0: Gap<16> = 0,
 }
 record! { struct ParallelContext, align 8, size 120;
     pub node: dlist_node = 0,
@@ -2517,7 +2533,11 @@ record! { struct PlannerInfo, align 8, size 624;
     pub _gap256: Gap<16> = 256,
     pub query_pathkeys: *mut List = 272,
     pub group_pathkeys: *mut List = 280,
-    pub _gap288: Gap<216> = 288,
+    pub _gap288: Gap<168> = 288,
+    pub processed_tlist: *mut List = 456,
+    pub _gap464: Gap<24> = 464,
+    pub planner_cxt: MemoryContext = 488,
+    pub _gap496: Gap<8> = 496,
     pub tuple_fraction: Selectivity = 504,
     pub _gap512: Gap<112> = 512,
 }
@@ -2662,7 +2682,8 @@ record! { struct RangeTblEntry, align 8, size 248;
     pub inh: bool = 193,
     pub _gap194: Gap<2> = 194,
     pub requiredPerms: AclMode = 196,
-    pub _gap200: Gap<16> = 200,
+    pub _gap200: Gap<8> = 200,
+    pub selectedCols: *mut Bitmapset = 208,
     pub insertedCols: *mut Bitmapset = 216,
     pub _gap224: Gap<24> = 224,
 }
@@ -2900,6 +2921,7 @@ record! { struct ScanKeyData, align 8, size 72;
 }
 values! { mod ScanOptions: u32;
     SO_TYPE_SEQSCAN = 1,
+    SO_TYPE_TIDRANGESCAN = 16,
     SO_ALLOW_STRAT = 64,
     SO_ALLOW_PAGEMODE = 256,
 }
@@ -2918,6 +2940,19 @@ record! { union SharedInvalidationMessage, align 4, size 16;
     pub id: i8 = 0,
     pub rc: SharedInvalRelcacheMsg = 0,
     pub _gap0: Gap<16> = 0,
+}
+values! { mod SlruPageStatus: u32;
+    SLRU_PAGE_VALID = 2,
+    SLRU_PAGE_WRITE_IN_PROGRESS = 3,
+}
+record! { struct SlruSharedData, align 8, size 88;
+    pub ControlLock: *mut LWLock = 0,
+    pub num_slots: i32 = 8,
+    pub page_buffer: *mut *mut c_char = 16,
+    pub page_status: *mut SlruPageStatus::Type = 24,
+    pub _gap32: Gap<8> = 32,
+    pub page_number: *mut i32 = 40,
+    pub _gap48: Gap<40> = 48,
 }
 pub type Snapshot = *mut SnapshotData;
 record! { struct SnapshotData, align 8, size 120;
@@ -2945,7 +2980,8 @@ record! { struct SockAddr, align 8, size 136;
 }
 record! { struct SortGroupClause, align 4, size 20;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<16> = 4,
+    pub tleSortGroupRef: Index = 4,
+    pub _gap8: Gap<12> = 8,
 }
 record! { struct SortPath, align 8, size 80;
     pub path: Path = 0,

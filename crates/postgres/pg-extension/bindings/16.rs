@@ -45,7 +45,9 @@ function! { fn DropRelationBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *m
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn EstimateLibraryStateSpace() -> usize }
+function! { fn ExecCheckPermissions(rangeTable: *mut List, rteperminfos: *mut List, ereport_on_violation: bool) -> bool }
 function! { fn ExecEndNode(node: *mut PlanState) }
+function! { fn ExecEvalStepOp(state: *mut ExprState, op: *mut ExprEvalStep) -> ExprEvalOp::Type }
 function! { fn ExecInitExprList(nodes: *mut List, parent: *mut PlanState) -> *mut List }
 function! { fn ExecInitExprWithParams(node: *mut Expr, ext_params: ParamListInfo) -> *mut ExprState }
 function! { fn ExecInitExtraTupleSlot(estate: *mut EState, tupledesc: TupleDesc, tts_ops: *const TupleTableSlotOps) -> *mut TupleTableSlot }
@@ -248,6 +250,7 @@ function! { fn func_volatile(funcid: Oid) -> c_char }
 function! { fn getBaseType(typid: Oid) -> Oid }
 function! { fn getTypeInputInfo(type_: Oid, typInput: *mut Oid, typIOParam: *mut Oid) }
 function! { fn getTypeOutputInfo(type_: Oid, typOutput: *mut Oid, typIsVarlena: *mut bool) }
+function! { fn get_agg_clause_costs(root: *mut PlannerInfo, aggsplit: AggSplit::Type, costs: *mut AggClauseCosts) }
 function! { fn get_attgenerated(relid: Oid, attnum: AttrNumber) -> c_char }
 function! { fn get_base_element_type(typid: Oid) -> Oid }
 function! { fn get_call_result_type(fcinfo: FunctionCallInfo, resultTypeId: *mut Oid, resultTupleDesc: *mut TupleDesc) -> TypeFuncClass::Type }
@@ -265,6 +268,7 @@ function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
+function! { fn get_sortgroupclause_expr(sgClause: *mut SortGroupClause, targetList: *mut List) -> *mut Node }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_typisdefined(typid: Oid) -> bool }
@@ -341,6 +345,7 @@ function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *m
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dboid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_numbackends() -> i32 }
+function! { fn pgstat_get_local_beentry_by_index(idx: i32) -> *mut LocalPgBackendStatus }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
 function! { fn planstate_tree_walker_impl(planstate: *mut PlanState, walker: planstate_tree_walker_callback, context: *mut c_void) -> bool }
@@ -1575,6 +1580,8 @@ record! { struct ExprContext, align 8, size 128;
 values! { mod ExprDoneCond: u32;
     ExprEndResult = 2,
 }
+values! { mod ExprEvalOp: u32;
+}
 record! { struct ExprEvalStep, align 8, size 64;
     pub _gap0: Gap<24> = 0,
     pub d: ExprEvalStep__bindgen_ty_1 = 24,
@@ -1602,7 +1609,9 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_38, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_7, align 8, size 32;
-    pub _gap0: Gap<24> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub fcinfo_data: FunctionCallInfo = 8,
+    pub _gap16: Gap<8> = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1614,7 +1623,9 @@ record! { struct ExprState, align 8, size 112;
     pub steps: *mut ExprEvalStep = 24,
     pub evalfunc: ExprStateEvalFunc = 32,
     pub expr: *mut Expr = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub steps_len: i32 = 56,
+    pub _gap60: Gap<4> = 60,
     pub parent: *mut PlanState = 64,
     pub _gap72: Gap<40> = 72,
 }
@@ -1854,10 +1865,13 @@ record! { struct HeapScanDescData, align 8, size 712;
     pub rs_startblock: BlockNumber = 60,
     pub rs_numblocks: BlockNumber = 64,
     pub rs_inited: bool = 68,
-    pub _gap69: Gap<7> = 69,
+    pub _gap69: Gap<3> = 69,
+    pub rs_cblock: BlockNumber = 72,
     pub rs_cbuf: Buffer = 76,
     pub rs_strategy: BufferAccessStrategy = 80,
-    pub _gap88: Gap<36> = 88,
+    pub _gap88: Gap<24> = 88,
+    pub rs_parallelworkerdata: *mut ParallelBlockTableScanWorkerData = 112,
+    pub _gap120: Gap<4> = 120,
     pub rs_ntuples: i32 = 124,
     pub rs_vistuples: [OffsetNumber; 291] = 128,
 }
@@ -1989,6 +2003,10 @@ record! { union ListCell, align 8, size 8;
     pub int_value: i32 = 0,
     pub oid_value: Oid = 0,
     pub _gap0: Gap<8> = 0,
+}
+record! { struct LocalPgBackendStatus, align 8, size 456;
+    pub backendStatus: PgBackendStatus = 0,
+    pub _gap432: Gap<24> = 432,
 }
 pub type LocalTransactionId = u32;
 values! { mod LockAcquireResult: u32;
@@ -2230,9 +2248,7 @@ record! { struct PGPROC, align 8, size 880;
     pub xmin: TransactionId = 56,
     pub lxid: LocalTransactionId = 60,
     pub pid: i32 = 64,
-    pub _gap68: Gap<4> = 68,
-    pub pgprocno: i32 = 72,
-    pub _gap76: Gap<28> = 76,
+    pub _gap68: Gap<36> = 68,
     pub cvWaitLink: proclist_node = 104,
     pub _gap112: Gap<36> = 112,
     pub statusFlags: u8 = 148,
@@ -2277,6 +2293,9 @@ record! { struct PROC_HDR, align 8, size 136;
     pub statusFlags: *mut u8 = 24,
     pub allProcCount: u32 = 32,
     pub _gap36: Gap<100> = 36,
+}
+record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
+    pub _gap0: Gap<16> = 0,
 }
 record! { struct ParallelContext, align 8, size 120;
     pub node: dlist_node = 0,
@@ -2331,13 +2350,16 @@ values! { mod ParseExprKind: u32;
 record! { struct ParseNamespaceItem, align 8, size 48;
     pub _gap0: Gap<8> = 0,
     pub p_rte: *mut RangeTblEntry = 8,
-    pub _gap16: Gap<32> = 16,
+    pub _gap16: Gap<8> = 16,
+    pub p_perminfo: *mut RTEPermissionInfo = 24,
+    pub _gap32: Gap<16> = 32,
 }
 record! { struct ParseState, align 8, size 224;
     pub _gap0: Gap<8> = 0,
     pub p_sourcetext: *const c_char = 8,
     pub p_rtable: *mut List = 16,
-    pub _gap24: Gap<200> = 24,
+    pub p_rteperminfos: *mut List = 24,
+    pub _gap32: Gap<192> = 32,
 }
 pub type ParserSetupHook = Option<unsafe extern "C-unwind" fn(*mut ParseState, *mut c_void)>;
 pub type PartitionKey = *mut PartitionKeyData;
@@ -2434,14 +2456,23 @@ values! { enum PgSqlErrorCode: i32;
 }
 pub type PgStat_Counter = i64;
 record! { struct PgStat_StatDBEntry, align 8, size 248;
-    pub _gap0: Gap<144> = 0,
+    pub xact_commit: PgStat_Counter = 0,
+    pub xact_rollback: PgStat_Counter = 8,
+    pub blocks_fetched: PgStat_Counter = 16,
+    pub blocks_hit: PgStat_Counter = 24,
+    pub tuples_returned: PgStat_Counter = 32,
+    pub _gap40: Gap<104> = 40,
     pub deadlocks: PgStat_Counter = 144,
     pub _gap152: Gap<32> = 152,
     pub sessions: PgStat_Counter = 184,
     pub _gap192: Gap<56> = 192,
 }
 record! { struct PgStat_TableCounts, align 8, size 112;
-    pub _gap0: Gap<112> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub tuples_returned: PgStat_Counter = 8,
+    pub _gap16: Gap<80> = 16,
+    pub blocks_fetched: PgStat_Counter = 96,
+    pub blocks_hit: PgStat_Counter = 104,
 }
 record! { struct PgStat_TableStatus, align 8, size 136;
     pub id: Oid = 0,
@@ -2535,7 +2566,11 @@ record! { struct PlannerInfo, align 8, size 688;
     pub _gap280: Gap<32> = 280,
     pub query_pathkeys: *mut List = 312,
     pub group_pathkeys: *mut List = 320,
-    pub _gap328: Gap<240> = 328,
+    pub _gap328: Gap<192> = 328,
+    pub processed_tlist: *mut List = 520,
+    pub _gap528: Gap<24> = 528,
+    pub planner_cxt: MemoryContext = 552,
+    pub _gap560: Gap<8> = 560,
     pub tuple_fraction: Selectivity = 568,
     pub _gap576: Gap<112> = 576,
 }
@@ -2659,6 +2694,16 @@ record! { struct QueryEnvironment, align 1, size 0;
 }
 values! { mod RTEKind: u32;
     RTE_RELATION = 0,
+}
+record! { struct RTEPermissionInfo, align 8, size 56;
+    pub type_: NodeTag = 0,
+    pub relid: Oid = 4,
+    pub inh: bool = 8,
+    pub requiredPerms: AclMode = 16,
+    pub _gap24: Gap<8> = 24,
+    pub selectedCols: *mut Bitmapset = 32,
+    pub insertedCols: *mut Bitmapset = 40,
+    pub _gap48: Gap<8> = 48,
 }
 record! { struct RangeTblEntry, align 8, size 216;
     pub type_: NodeTag = 0,
@@ -2915,6 +2960,7 @@ record! { struct ScanKeyData, align 8, size 72;
 }
 values! { mod ScanOptions: u32;
     SO_TYPE_SEQSCAN = 1,
+    SO_TYPE_TIDRANGESCAN = 16,
     SO_ALLOW_STRAT = 64,
     SO_ALLOW_PAGEMODE = 256,
 }
@@ -2933,6 +2979,19 @@ record! { union SharedInvalidationMessage, align 4, size 16;
     pub id: i8 = 0,
     pub rc: SharedInvalRelcacheMsg = 0,
     pub _gap0: Gap<16> = 0,
+}
+values! { mod SlruPageStatus: u32;
+    SLRU_PAGE_VALID = 2,
+    SLRU_PAGE_WRITE_IN_PROGRESS = 3,
+}
+record! { struct SlruSharedData, align 8, size 88;
+    pub ControlLock: *mut LWLock = 0,
+    pub num_slots: i32 = 8,
+    pub page_buffer: *mut *mut c_char = 16,
+    pub page_status: *mut SlruPageStatus::Type = 24,
+    pub _gap32: Gap<8> = 32,
+    pub page_number: *mut i32 = 40,
+    pub _gap48: Gap<40> = 48,
 }
 pub type Snapshot = *mut SnapshotData;
 record! { struct SnapshotData, align 8, size 120;
@@ -2960,7 +3019,8 @@ record! { struct SockAddr, align 8, size 136;
 }
 record! { struct SortGroupClause, align 4, size 20;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<16> = 4,
+    pub tleSortGroupRef: Index = 4,
+    pub _gap8: Gap<12> = 8,
 }
 record! { struct SortPath, align 8, size 80;
     pub path: Path = 0,

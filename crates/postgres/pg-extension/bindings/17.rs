@@ -45,7 +45,9 @@ function! { fn DropRelationBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *m
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn EstimateLibraryStateSpace() -> usize }
+function! { fn ExecCheckPermissions(rangeTable: *mut List, rteperminfos: *mut List, ereport_on_violation: bool) -> bool }
 function! { fn ExecEndNode(node: *mut PlanState) }
+function! { fn ExecEvalStepOp(state: *mut ExprState, op: *mut ExprEvalStep) -> ExprEvalOp::Type }
 function! { fn ExecInitExprList(nodes: *mut List, parent: *mut PlanState) -> *mut List }
 function! { fn ExecInitExprWithParams(node: *mut Expr, ext_params: ParamListInfo) -> *mut ExprState }
 function! { fn ExecInitExtraTupleSlot(estate: *mut EState, tupledesc: TupleDesc, tts_ops: *const TupleTableSlotOps) -> *mut TupleTableSlot }
@@ -185,6 +187,7 @@ function! { fn UnlockRelationOid(relid: Oid, lockmode: LOCKMODE) }
 function! { fn UnlockReleaseBuffer(buffer: Buffer) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
 function! { fn UserAbortTransactionBlock(chain: bool) }
+function! { fn WaitEventExtensionNew(wait_event_name: *const c_char) -> u32 }
 function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_events: *mut WaitEvent, nevents: i32, wait_event_info: u32) -> i32 }
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
 function! { fn WaitLatch(latch: *mut Latch, wakeEvents: i32, timeout: i64, wait_event_info: u32) -> i32 }
@@ -248,6 +251,7 @@ function! { fn func_volatile(funcid: Oid) -> c_char }
 function! { fn getBaseType(typid: Oid) -> Oid }
 function! { fn getTypeInputInfo(type_: Oid, typInput: *mut Oid, typIOParam: *mut Oid) }
 function! { fn getTypeOutputInfo(type_: Oid, typOutput: *mut Oid, typIsVarlena: *mut bool) }
+function! { fn get_agg_clause_costs(root: *mut PlannerInfo, aggsplit: AggSplit::Type, costs: *mut AggClauseCosts) }
 function! { fn get_attgenerated(relid: Oid, attnum: AttrNumber) -> c_char }
 function! { fn get_base_element_type(typid: Oid) -> Oid }
 function! { fn get_call_result_type(fcinfo: FunctionCallInfo, resultTypeId: *mut Oid, resultTupleDesc: *mut TupleDesc) -> TypeFuncClass::Type }
@@ -265,6 +269,7 @@ function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
+function! { fn get_sortgroupclause_expr(sgClause: *mut SortGroupClause, targetList: *mut List) -> *mut Node }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_typisdefined(typid: Oid) -> bool }
@@ -284,6 +289,7 @@ function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32
 function! { fn heap_endscan(sscan: TableScanDesc) }
 function! { fn heap_form_tuple(tupleDescriptor: TupleDesc, values: *const Datum, isnull: *const bool) -> HeapTuple }
 function! { fn heap_free_minimal_tuple(mtup: MinimalTuple) }
+function! { fn heap_prepare_pagescan(sscan: TableScanDesc) }
 function! { fn heap_rescan(sscan: TableScanDesc, key: ScanKey, set_params: bool, allow_strat: bool, allow_sync: bool, allow_pagemode: bool) }
 function! { fn internalerrposition(cursorpos: i32) -> i32 }
 function! { fn internalerrquery(query: *const c_char) -> i32 }
@@ -341,6 +347,7 @@ function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *m
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dboid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_numbackends() -> i32 }
+function! { fn pgstat_get_local_beentry_by_index(idx: i32) -> *mut LocalPgBackendStatus }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
 function! { fn planstate_tree_walker_impl(planstate: *mut PlanState, walker: planstate_tree_walker_callback, context: *mut c_void) -> bool }
@@ -350,6 +357,7 @@ function! { fn proc_exit(code: i32) }
 function! { fn pstrdup(in_: *const c_char) -> *mut c_char }
 function! { fn pull_varattnos(node: *mut Node, varno: Index, varattnos: *mut *mut Bitmapset) }
 function! { fn raw_parser(str_: *const c_char, mode: RawParseMode::Type) -> *mut List }
+function! { fn read_stream_reset(stream: *mut ReadStream) }
 function! { fn relation_close(relation: Relation, lockmode: LOCKMODE) }
 function! { fn repalloc(pointer: *mut c_void, size: usize) -> *mut c_void }
 function! { fn s_lock(lock: *mut slock_t, file: *const c_char, line: i32, func: *const c_char) -> i32 }
@@ -420,6 +428,7 @@ pub const BUF_REFCOUNT_ONE: u32 = 1;
 pub const BUF_USAGECOUNT_MASK: u32 = 3932160;
 pub const BUF_USAGECOUNT_SHIFT: u32 = 18;
 pub const CATALOG_VERSION_NO: u32 = 202406281;
+pub const COLLPROVIDER_BUILTIN: u8 = 98u8;
 pub const COLLPROVIDER_LIBC: u8 = 99u8;
 pub const CURSOR_OPT_FAST_PLAN: u32 = 256;
 pub const CURSOR_OPT_HOLD: u32 = 32;
@@ -1581,6 +1590,8 @@ record! { struct ExprContext, align 8, size 128;
 values! { mod ExprDoneCond: u32;
     ExprEndResult = 2,
 }
+values! { mod ExprEvalOp: u32;
+}
 record! { struct ExprEvalStep, align 8, size 64;
     pub _gap0: Gap<24> = 0,
     pub d: ExprEvalStep__bindgen_ty_1 = 24,
@@ -1608,7 +1619,9 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_38, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_7, align 8, size 32;
-    pub _gap0: Gap<24> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub fcinfo_data: FunctionCallInfo = 8,
+    pub _gap16: Gap<8> = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1620,7 +1633,9 @@ record! { struct ExprState, align 8, size 120;
     pub steps: *mut ExprEvalStep = 24,
     pub evalfunc: ExprStateEvalFunc = 32,
     pub expr: *mut Expr = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub steps_len: i32 = 56,
+    pub _gap60: Gap<4> = 60,
     pub parent: *mut PlanState = 64,
     pub _gap72: Gap<48> = 72,
 }
@@ -1861,10 +1876,15 @@ record! { struct HeapScanDescData, align 8, size 736;
     pub rs_startblock: BlockNumber = 60,
     pub rs_numblocks: BlockNumber = 64,
     pub rs_inited: bool = 68,
-    pub _gap69: Gap<7> = 69,
+    pub _gap69: Gap<3> = 69,
+    pub rs_cblock: BlockNumber = 72,
     pub rs_cbuf: Buffer = 76,
     pub rs_strategy: BufferAccessStrategy = 80,
-    pub _gap88: Gap<60> = 88,
+    pub _gap88: Gap<24> = 88,
+    pub rs_read_stream: *mut ReadStream = 112,
+    pub _gap120: Gap<8> = 120,
+    pub rs_parallelworkerdata: *mut ParallelBlockTableScanWorkerData = 128,
+    pub _gap136: Gap<12> = 136,
     pub rs_ntuples: i32 = 148,
     pub rs_vistuples: [OffsetNumber; 291] = 152,
 }
@@ -1996,6 +2016,10 @@ record! { union ListCell, align 8, size 8;
     pub int_value: i32 = 0,
     pub oid_value: Oid = 0,
     pub _gap0: Gap<8> = 0,
+}
+record! { struct LocalPgBackendStatus, align 8, size 456;
+    pub backendStatus: PgBackendStatus = 0,
+    pub _gap432: Gap<24> = 432,
 }
 pub type LocalTransactionId = u32;
 values! { mod LockAcquireResult: u32;
@@ -2285,6 +2309,9 @@ record! { struct PROC_HDR, align 8, size 136;
     pub allProcCount: u32 = 32,
     pub _gap36: Gap<100> = 36,
 }
+record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
+    pub _gap0: Gap<16> = 0,
+}
 record! { struct ParallelContext, align 8, size 120;
     pub node: dlist_node = 0,
     pub _gap16: Gap<24> = 16,
@@ -2338,13 +2365,16 @@ pub type ParseLoc = i32;
 record! { struct ParseNamespaceItem, align 8, size 48;
     pub _gap0: Gap<8> = 0,
     pub p_rte: *mut RangeTblEntry = 8,
-    pub _gap16: Gap<32> = 16,
+    pub _gap16: Gap<8> = 16,
+    pub p_perminfo: *mut RTEPermissionInfo = 24,
+    pub _gap32: Gap<16> = 32,
 }
 record! { struct ParseState, align 8, size 224;
     pub _gap0: Gap<8> = 0,
     pub p_sourcetext: *const c_char = 8,
     pub p_rtable: *mut List = 16,
-    pub _gap24: Gap<200> = 24,
+    pub p_rteperminfos: *mut List = 24,
+    pub _gap32: Gap<192> = 32,
 }
 pub type ParserSetupHook = Option<unsafe extern "C-unwind" fn(*mut ParseState, *mut c_void)>;
 pub type PartitionKey = *mut PartitionKeyData;
@@ -2441,14 +2471,23 @@ values! { enum PgSqlErrorCode: i32;
 }
 pub type PgStat_Counter = i64;
 record! { struct PgStat_StatDBEntry, align 8, size 248;
-    pub _gap0: Gap<144> = 0,
+    pub xact_commit: PgStat_Counter = 0,
+    pub xact_rollback: PgStat_Counter = 8,
+    pub blocks_fetched: PgStat_Counter = 16,
+    pub blocks_hit: PgStat_Counter = 24,
+    pub tuples_returned: PgStat_Counter = 32,
+    pub _gap40: Gap<104> = 40,
     pub deadlocks: PgStat_Counter = 144,
     pub _gap152: Gap<32> = 152,
     pub sessions: PgStat_Counter = 184,
     pub _gap192: Gap<56> = 192,
 }
 record! { struct PgStat_TableCounts, align 8, size 112;
-    pub _gap0: Gap<112> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub tuples_returned: PgStat_Counter = 8,
+    pub _gap16: Gap<80> = 16,
+    pub blocks_fetched: PgStat_Counter = 96,
+    pub blocks_hit: PgStat_Counter = 104,
 }
 record! { struct PgStat_TableStatus, align 8, size 136;
     pub id: Oid = 0,
@@ -2542,7 +2581,11 @@ record! { struct PlannerInfo, align 8, size 696;
     pub _gap280: Gap<32> = 280,
     pub query_pathkeys: *mut List = 312,
     pub group_pathkeys: *mut List = 320,
-    pub _gap328: Gap<248> = 328,
+    pub _gap328: Gap<200> = 328,
+    pub processed_tlist: *mut List = 528,
+    pub _gap536: Gap<24> = 536,
+    pub planner_cxt: MemoryContext = 560,
+    pub _gap568: Gap<8> = 568,
     pub tuple_fraction: Selectivity = 576,
     pub _gap584: Gap<112> = 584,
 }
@@ -2669,6 +2712,16 @@ record! { struct QueryEnvironment, align 1, size 0;
 values! { mod RTEKind: u32;
     RTE_RELATION = 0,
 }
+record! { struct RTEPermissionInfo, align 8, size 56;
+    pub type_: NodeTag = 0,
+    pub relid: Oid = 4,
+    pub inh: bool = 8,
+    pub requiredPerms: AclMode = 16,
+    pub _gap24: Gap<8> = 24,
+    pub selectedCols: *mut Bitmapset = 32,
+    pub insertedCols: *mut Bitmapset = 40,
+    pub _gap48: Gap<8> = 48,
+}
 record! { struct RangeTblEntry, align 8, size 216;
     pub type_: NodeTag = 0,
     pub _gap4: Gap<20> = 4,
@@ -2708,6 +2761,9 @@ record! { struct RawStmt, align 8, size 24;
 values! { mod ReadBufferMode: u32;
     RBM_NORMAL = 0,
     RBM_ZERO_AND_LOCK = 1,
+}
+record! { struct ReadStream, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 pub type RegProcedure = regproc;
 record! { struct RelFileLocator, align 4, size 12;
@@ -2925,6 +2981,7 @@ record! { struct ScanKeyData, align 8, size 72;
 }
 values! { mod ScanOptions: u32;
     SO_TYPE_SEQSCAN = 1,
+    SO_TYPE_TIDRANGESCAN = 16,
     SO_ALLOW_STRAT = 64,
     SO_ALLOW_PAGEMODE = 256,
 }
@@ -2946,6 +3003,20 @@ record! { union SharedInvalidationMessage, align 4, size 16;
     pub id: i8 = 0,
     pub rc: SharedInvalRelcacheMsg = 0,
     pub _gap0: Gap<16> = 0,
+}
+values! { mod SlruPageStatus: u32;
+    SLRU_PAGE_VALID = 2,
+    SLRU_PAGE_WRITE_IN_PROGRESS = 3,
+}
+record! { struct SlruSharedData, align 8, size 104;
+    pub num_slots: i32 = 0,
+    pub page_buffer: *mut *mut c_char = 8,
+    pub page_status: *mut SlruPageStatus::Type = 16,
+    pub _gap24: Gap<8> = 24,
+    pub page_number: *mut i64 = 32,
+    pub _gap40: Gap<16> = 40,
+    pub bank_locks: *mut LWLockPadded = 56,
+    pub _gap64: Gap<40> = 64,
 }
 pub type Snapshot = *mut SnapshotData;
 record! { struct SnapshotData, align 8, size 120;
@@ -2973,7 +3044,8 @@ record! { struct SockAddr, align 8, size 136;
 }
 record! { struct SortGroupClause, align 4, size 20;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<16> = 4,
+    pub tleSortGroupRef: Index = 4,
+    pub _gap8: Gap<12> = 8,
 }
 record! { struct SortPath, align 8, size 80;
     pub path: Path = 0,

@@ -45,7 +45,9 @@ function! { fn DropRelationBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *m
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn EstimateLibraryStateSpace() -> usize }
+function! { fn ExecCheckPermissions(rangeTable: *mut List, rteperminfos: *mut List, ereport_on_violation: bool) -> bool }
 function! { fn ExecEndNode(node: *mut PlanState) }
+function! { fn ExecEvalStepOp(state: *mut ExprState, op: *mut ExprEvalStep) -> ExprEvalOp::Type }
 function! { fn ExecInitExprList(nodes: *mut List, parent: *mut PlanState) -> *mut List }
 function! { fn ExecInitExprWithParams(node: *mut Expr, ext_params: ParamListInfo) -> *mut ExprState }
 function! { fn ExecInitExtraTupleSlot(estate: *mut EState, tupledesc: TupleDesc, tts_ops: *const TupleTableSlotOps) -> *mut TupleTableSlot }
@@ -185,6 +187,7 @@ function! { fn UnlockRelationOid(relid: Oid, lockmode: LOCKMODE) }
 function! { fn UnlockReleaseBuffer(buffer: Buffer) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
 function! { fn UserAbortTransactionBlock(chain: bool) }
+function! { fn WaitEventExtensionNew(wait_event_name: *const c_char) -> u32 }
 function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_events: *mut WaitEvent, nevents: i32, wait_event_info: u32) -> i32 }
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
 function! { fn WaitLatch(latch: *mut Latch, wakeEvents: i32, timeout: i64, wait_event_info: u32) -> i32 }
@@ -248,6 +251,7 @@ function! { fn func_volatile(funcid: Oid) -> c_char }
 function! { fn getBaseType(typid: Oid) -> Oid }
 function! { fn getTypeInputInfo(type_: Oid, typInput: *mut Oid, typIOParam: *mut Oid) }
 function! { fn getTypeOutputInfo(type_: Oid, typOutput: *mut Oid, typIsVarlena: *mut bool) }
+function! { fn get_agg_clause_costs(root: *mut PlannerInfo, aggsplit: AggSplit::Type, costs: *mut AggClauseCosts) }
 function! { fn get_attgenerated(relid: Oid, attnum: AttrNumber) -> c_char }
 function! { fn get_base_element_type(typid: Oid) -> Oid }
 function! { fn get_call_result_type(fcinfo: FunctionCallInfo, resultTypeId: *mut Oid, resultTupleDesc: *mut TupleDesc) -> TypeFuncClass::Type }
@@ -265,6 +269,7 @@ function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
+function! { fn get_sortgroupclause_expr(sgClause: *mut SortGroupClause, targetList: *mut List) -> *mut Node }
 function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_typisdefined(typid: Oid) -> bool }
@@ -284,6 +289,7 @@ function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32
 function! { fn heap_endscan(sscan: TableScanDesc) }
 function! { fn heap_form_tuple(tupleDescriptor: TupleDesc, values: *const Datum, isnull: *const bool) -> HeapTuple }
 function! { fn heap_free_minimal_tuple(mtup: MinimalTuple) }
+function! { fn heap_prepare_pagescan(sscan: TableScanDesc) }
 function! { fn heap_rescan(sscan: TableScanDesc, key: ScanKey, set_params: bool, allow_strat: bool, allow_sync: bool, allow_pagemode: bool) }
 function! { fn internalerrposition(cursorpos: i32) -> i32 }
 function! { fn internalerrquery(query: *const c_char) -> i32 }
@@ -346,6 +352,7 @@ function! { fn pgaio_io_start_readv(ioh: *mut PgAioHandle, fd: i32, iovcnt: i32,
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dboid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_numbackends() -> i32 }
+function! { fn pgstat_get_local_beentry_by_index(idx: i32) -> *mut LocalPgBackendStatus }
 function! { fn pgstat_get_wait_event(wait_event_info: u32) -> *const c_char }
 function! { fn pgstat_get_wait_event_type(wait_event_info: u32) -> *const c_char }
 function! { fn planstate_tree_walker_impl(planstate: *mut PlanState, walker: planstate_tree_walker_callback, context: *mut c_void) -> bool }
@@ -356,6 +363,7 @@ function! { fn proc_exit(code: i32) }
 function! { fn pstrdup(in_: *const c_char) -> *mut c_char }
 function! { fn pull_varattnos(node: *mut Node, varno: Index, varattnos: *mut *mut Bitmapset) }
 function! { fn raw_parser(str_: *const c_char, mode: RawParseMode::Type) -> *mut List }
+function! { fn read_stream_reset(stream: *mut ReadStream) }
 function! { fn relation_close(relation: Relation, lockmode: LOCKMODE) }
 function! { fn repalloc(pointer: *mut c_void, size: usize) -> *mut c_void }
 function! { fn s_lock(lock: *mut slock_t, file: *const c_char, line: i32, func: *const c_char) -> i32 }
@@ -426,6 +434,7 @@ pub const BUF_REFCOUNT_ONE: u32 = 1;
 pub const BUF_USAGECOUNT_MASK: u32 = 3932160;
 pub const BUF_USAGECOUNT_SHIFT: u32 = 18;
 pub const CATALOG_VERSION_NO: u32 = 202506291;
+pub const COLLPROVIDER_BUILTIN: u8 = 98u8;
 pub const COLLPROVIDER_LIBC: u8 = 99u8;
 pub const CURSOR_OPT_FAST_PLAN: u32 = 256;
 pub const CURSOR_OPT_HOLD: u32 = 32;
@@ -1101,7 +1110,8 @@ record! { struct Append, align 8, size 136;
     pub plan: Plan = 0,
     pub _gap104: Gap<8> = 104,
     pub appendplans: *mut List = 112,
-    pub _gap120: Gap<16> = 120,
+    pub _gap120: Gap<8> = 120,
+    pub part_prune_index: i32 = 128,
 }
 record! { struct AppendPath, align 8, size 104;
     pub path: Path = 0,
@@ -1341,6 +1351,9 @@ record! { struct CompactAttribute, align 4, size 16;
     pub atthasmissing: bool = 8,
     pub attisdropped: bool = 9,
     pub _gap10: Gap<6> = 10,
+}
+values! { mod CompareType: u32;
+    COMPARE_LT = 1,
 }
 record! { struct ConditionVariable, align 4, size 12;
     pub mutex: slock_t = 0,
@@ -1608,6 +1621,12 @@ record! { struct ExprContext, align 8, size 144;
 values! { mod ExprDoneCond: u32;
     ExprEndResult = 2,
 }
+values! { mod ExprEvalOp: u32;
+    EEOP_HASHDATUM_FIRST = 86,
+    EEOP_HASHDATUM_FIRST_STRICT = 87,
+    EEOP_HASHDATUM_NEXT32 = 88,
+    EEOP_HASHDATUM_NEXT32_STRICT = 89,
+}
 record! { struct ExprEvalStep, align 8, size 64;
     pub _gap0: Gap<24> = 0,
     pub d: ExprEvalStep__bindgen_ty_1 = 24,
@@ -1617,6 +1636,7 @@ record! { union ExprEvalStep__bindgen_ty_1, align 8, size 40;
     pub func: ExprEvalStep__bindgen_ty_1__bindgen_ty_8 = 0,
     pub jump: ExprEvalStep__bindgen_ty_1__bindgen_ty_11 = 0,
     pub row: ExprEvalStep__bindgen_ty_1__bindgen_ty_22 = 0,
+    pub hashdatum: ExprEvalStep__bindgen_ty_1__bindgen_ty_32 = 0,
     pub subplan: ExprEvalStep__bindgen_ty_1__bindgen_ty_41 = 0,
     pub _gap0: Gap<40> = 0,
 }
@@ -1632,11 +1652,18 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_22, align 8, size 24;
     pub tupdesc: TupleDesc = 0,
     pub _gap8: Gap<16> = 8,
 }
+record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_32, align 8, size 40;
+    pub _gap0: Gap<8> = 0,
+    pub fcinfo_data: FunctionCallInfo = 8,
+    pub _gap16: Gap<24> = 16,
+}
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_41, align 8, size 8;
     pub _gap0: Gap<8> = 0,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_8, align 8, size 32;
-    pub _gap0: Gap<24> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub fcinfo_data: FunctionCallInfo = 8,
+    pub _gap16: Gap<8> = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1648,7 +1675,9 @@ record! { struct ExprState, align 8, size 120;
     pub steps: *mut ExprEvalStep = 24,
     pub evalfunc: ExprStateEvalFunc = 32,
     pub expr: *mut Expr = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub steps_len: i32 = 56,
+    pub _gap60: Gap<4> = 60,
     pub parent: *mut PlanState = 64,
     pub _gap72: Gap<48> = 72,
 }
@@ -1866,7 +1895,9 @@ record! { struct HashJoinTableData, align 1, size 0;
 }
 record! { struct HashState, align 8, size 256;
     pub ps: PlanState = 0,
-    pub _gap200: Gap<48> = 200,
+    pub _gap200: Gap<8> = 200,
+    pub hash_expr: *mut ExprState = 208,
+    pub _gap216: Gap<32> = 216,
     pub parallel_state: *mut ParallelHashJoinState = 248,
 }
 record! { struct HbaLine, align 8, size 568;
@@ -1886,10 +1917,15 @@ record! { struct HeapScanDescData, align 8, size 736;
     pub rs_startblock: BlockNumber = 68,
     pub rs_numblocks: BlockNumber = 72,
     pub rs_inited: bool = 76,
-    pub _gap77: Gap<7> = 77,
+    pub _gap77: Gap<3> = 77,
+    pub rs_cblock: BlockNumber = 80,
     pub rs_cbuf: Buffer = 84,
     pub rs_strategy: BufferAccessStrategy = 88,
-    pub _gap96: Gap<52> = 96,
+    pub _gap96: Gap<24> = 96,
+    pub rs_read_stream: *mut ReadStream = 120,
+    pub _gap128: Gap<8> = 128,
+    pub rs_parallelworkerdata: *mut ParallelBlockTableScanWorkerData = 136,
+    pub _gap144: Gap<4> = 144,
     pub rs_ntuples: u32 = 148,
     pub rs_vistuples: [OffsetNumber; 291] = 152,
 }
@@ -1958,6 +1994,7 @@ values! { mod JoinType: u32;
     JOIN_RIGHT = 3,
     JOIN_SEMI = 4,
     JOIN_ANTI = 5,
+    JOIN_RIGHT_SEMI = 6,
 }
 pub type LOCKMODE = i32;
 record! { struct LOCKTAG, align 4, size 16;
@@ -2022,6 +2059,10 @@ record! { union ListCell, align 8, size 8;
     pub oid_value: Oid = 0,
     pub _gap0: Gap<8> = 0,
 }
+record! { struct LocalPgBackendStatus, align 8, size 464;
+    pub backendStatus: PgBackendStatus = 0,
+    pub _gap440: Gap<24> = 440,
+}
 pub type LocalTransactionId = u32;
 values! { mod LockAcquireResult: u32;
     LOCKACQUIRE_NOT_AVAIL = 0,
@@ -2065,7 +2106,8 @@ record! { struct MergeAppend, align 8, size 168;
     pub plan: Plan = 0,
     pub _gap104: Gap<8> = 104,
     pub mergeplans: *mut List = 112,
-    pub _gap120: Gap<48> = 120,
+    pub _gap120: Gap<40> = 120,
+    pub part_prune_index: i32 = 160,
 }
 record! { struct MergeJoin, align 8, size 168;
     pub join: Join = 0,
@@ -2306,6 +2348,9 @@ record! { struct PROC_HDR, align 8, size 128;
 }
 pub type Page = *mut PageData;
 pub type PageData = c_char;
+record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
+    pub _gap0: Gap<16> = 0,
+}
 record! { struct ParallelContext, align 8, size 120;
     pub node: dlist_node = 0,
     pub _gap16: Gap<24> = 16,
@@ -2359,18 +2404,27 @@ pub type ParseLoc = i32;
 record! { struct ParseNamespaceItem, align 8, size 48;
     pub _gap0: Gap<8> = 0,
     pub p_rte: *mut RangeTblEntry = 8,
-    pub _gap16: Gap<32> = 16,
+    pub _gap16: Gap<8> = 16,
+    pub p_perminfo: *mut RTEPermissionInfo = 24,
+    pub _gap32: Gap<16> = 32,
 }
 record! { struct ParseState, align 8, size 232;
     pub _gap0: Gap<8> = 0,
     pub p_sourcetext: *const c_char = 8,
     pub p_rtable: *mut List = 16,
-    pub _gap24: Gap<208> = 24,
+    pub p_rteperminfos: *mut List = 24,
+    pub _gap32: Gap<200> = 32,
 }
 pub type ParserSetupHook = Option<unsafe extern "C-unwind" fn(*mut ParseState, *mut c_void)>;
 pub type PartitionKey = *mut PartitionKeyData;
 record! { struct PartitionKeyData, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+record! { struct PartitionPruneInfo, align 8, size 32;
+    pub type_: NodeTag = 0,
+    pub relids: *mut Bitmapset = 8,
+    pub prune_infos: *mut List = 16,
+    pub _gap24: Gap<8> = 24,
 }
 record! { struct PartitionedRelPruneInfo, align 8, size 80;
     pub type_: NodeTag = 0,
@@ -2389,7 +2443,7 @@ record! { struct Path, align 8, size 80;
     pub _gap33: Gap<3> = 33,
     pub parallel_workers: i32 = 36,
     pub rows: Cardinality = 40,
-    pub _gap48: Gap<8> = 48,
+    pub disabled_nodes: i32 = 48,
     pub startup_cost: Cost = 56,
     pub total_cost: Cost = 64,
     pub pathkeys: *mut List = 72,
@@ -2473,14 +2527,23 @@ values! { enum PgSqlErrorCode: i32;
 }
 pub type PgStat_Counter = i64;
 record! { struct PgStat_StatDBEntry, align 8, size 264;
-    pub _gap0: Gap<144> = 0,
+    pub xact_commit: PgStat_Counter = 0,
+    pub xact_rollback: PgStat_Counter = 8,
+    pub blocks_fetched: PgStat_Counter = 16,
+    pub blocks_hit: PgStat_Counter = 24,
+    pub tuples_returned: PgStat_Counter = 32,
+    pub _gap40: Gap<104> = 40,
     pub deadlocks: PgStat_Counter = 144,
     pub _gap152: Gap<32> = 152,
     pub sessions: PgStat_Counter = 184,
     pub _gap192: Gap<72> = 192,
 }
 record! { struct PgStat_TableCounts, align 8, size 112;
-    pub _gap0: Gap<112> = 0,
+    pub _gap0: Gap<8> = 0,
+    pub tuples_returned: PgStat_Counter = 8,
+    pub _gap16: Gap<80> = 16,
+    pub blocks_fetched: PgStat_Counter = 96,
+    pub blocks_hit: PgStat_Counter = 104,
 }
 record! { struct PgStat_TableStatus, align 8, size 136;
     pub id: Oid = 0,
@@ -2500,7 +2563,7 @@ record! { struct Pg_magic_struct, align 8, size 72;
 }
 record! { struct Plan, align 8, size 104;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<4> = 4,
+    pub disabled_nodes: i32 = 4,
     pub startup_cost: Cost = 8,
     pub total_cost: Cost = 16,
     pub plan_rows: Cardinality = 24,
@@ -2546,7 +2609,7 @@ record! { struct PlannedStmt, align 8, size 160;
     pub parallelModeNeeded: bool = 29,
     pub jitFlags: i32 = 32,
     pub planTree: *mut Plan = 40,
-    pub _gap48: Gap<8> = 48,
+    pub partPruneInfos: *mut List = 48,
     pub rtable: *mut List = 56,
     pub _gap64: Gap<32> = 64,
     pub subplans: *mut List = 96,
@@ -2577,9 +2640,14 @@ record! { struct PlannerInfo, align 8, size 704;
     pub _gap280: Gap<32> = 280,
     pub query_pathkeys: *mut List = 312,
     pub group_pathkeys: *mut List = 320,
-    pub _gap328: Gap<248> = 328,
+    pub _gap328: Gap<200> = 328,
+    pub processed_tlist: *mut List = 528,
+    pub _gap536: Gap<24> = 536,
+    pub planner_cxt: MemoryContext = 560,
+    pub _gap568: Gap<8> = 568,
     pub tuple_fraction: Selectivity = 576,
-    pub _gap584: Gap<120> = 584,
+    pub _gap584: Gap<112> = 584,
+    pub partPruneInfos: *mut List = 696,
 }
 record! { struct Port, align 8, size 616;
     pub sock: pgsocket = 0,
@@ -2707,6 +2775,16 @@ record! { struct QueryEnvironment, align 1, size 0;
 values! { mod RTEKind: u32;
     RTE_RELATION = 0,
 }
+record! { struct RTEPermissionInfo, align 8, size 56;
+    pub type_: NodeTag = 0,
+    pub relid: Oid = 4,
+    pub inh: bool = 8,
+    pub requiredPerms: AclMode = 16,
+    pub _gap24: Gap<8> = 24,
+    pub selectedCols: *mut Bitmapset = 32,
+    pub insertedCols: *mut Bitmapset = 40,
+    pub _gap48: Gap<8> = 48,
+}
 record! { struct RangeTblEntry, align 8, size 224;
     pub type_: NodeTag = 0,
     pub _gap4: Gap<20> = 4,
@@ -2746,6 +2824,9 @@ record! { struct RawStmt, align 8, size 24;
 values! { mod ReadBufferMode: u32;
     RBM_NORMAL = 0,
     RBM_ZERO_AND_LOCK = 1,
+}
+record! { struct ReadStream, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 pub type RegProcedure = regproc;
 record! { struct RelFileLocator, align 4, size 12;
@@ -2911,7 +2992,7 @@ values! { mod RoleSpecType: u32;
 }
 record! { struct RowCompareExpr, align 8, size 48;
     pub xpr: Expr = 0,
-    pub _gap4: Gap<4> = 4,
+    pub cmptype: CompareType::Type = 4,
     pub opnos: *mut List = 8,
     pub opfamilies: *mut List = 16,
     pub inputcollids: *mut List = 24,
@@ -2963,6 +3044,7 @@ record! { struct ScanKeyData, align 8, size 72;
 }
 values! { mod ScanOptions: u32;
     SO_TYPE_SEQSCAN = 1,
+    SO_TYPE_TIDRANGESCAN = 16,
     SO_ALLOW_STRAT = 64,
     SO_ALLOW_PAGEMODE = 256,
 }
@@ -2991,6 +3073,20 @@ record! { union SharedInvalidationMessage, align 4, size 16;
     pub rs: SharedInvalRelSyncMsg = 0,
     pub _gap0: Gap<16> = 0,
 }
+values! { mod SlruPageStatus: u32;
+    SLRU_PAGE_VALID = 2,
+    SLRU_PAGE_WRITE_IN_PROGRESS = 3,
+}
+record! { struct SlruSharedData, align 8, size 104;
+    pub num_slots: i32 = 0,
+    pub page_buffer: *mut *mut c_char = 8,
+    pub page_status: *mut SlruPageStatus::Type = 16,
+    pub _gap24: Gap<8> = 24,
+    pub page_number: *mut i64 = 32,
+    pub _gap40: Gap<16> = 40,
+    pub bank_locks: *mut LWLockPadded = 56,
+    pub _gap64: Gap<40> = 64,
+}
 pub type Snapshot = *mut SnapshotData;
 record! { struct SnapshotData, align 8, size 104;
     pub snapshot_type: SnapshotType::Type = 0,
@@ -3015,7 +3111,8 @@ record! { struct SockAddr, align 8, size 136;
 }
 record! { struct SortGroupClause, align 4, size 20;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<16> = 4,
+    pub tleSortGroupRef: Index = 4,
+    pub _gap8: Gap<12> = 8,
 }
 record! { struct SortPath, align 8, size 88;
     pub path: Path = 0,

@@ -20,5 +20,6 @@ pub mod process_utility;
 pub mod set_rel_pathlist;
 pub mod shmem_request;
 pub mod shmem_startup;
+pub mod stat;
 pub mod tls_init;
 pub mod transaction;

@@ -70,6 +70,7 @@ pub extern "C-unwind" fn _PG_init() {
     settings::define();
     hooks::fopen::install();
     server::isolation::install();
+    hooks::stat::install();
     if trial_start::is_trial() {
         hooks::shmem_request::install();
         return hooks::shmem_startup::install();

@@ -3,19 +3,26 @@
 pub mod access;
 pub mod backends;
 pub mod caches;
-pub mod login;
-pub mod random;
-pub mod saved_columns;
-pub mod scram;
-pub mod settings;
+pub mod copy;
+pub mod executor;
 pub mod flush_wakeup;
+pub mod heap_scans;
+pub mod login;
 pub mod md;
+pub mod planner;
+pub mod random;
 pub mod read_streams;
 pub mod relations;
 pub mod replay;
 pub mod roles;
+pub mod saved_columns;
+pub mod scram;
+pub mod settings;
+pub mod slru;
 pub mod smgr;
+pub mod statistics;
 pub mod sync_queue;
+pub mod tuples;
 
 use pg_version::Major;
 

@@ -24,6 +24,7 @@ use crate::server::guard::guarded;
 use crate::server::{builtin_functions, c_string, errors, process};
 use crate::sql::master_extensions;
 use crate::sql::protected_roles::is_master_user;
+use crate::version::tuples;
 
 /// The extension that all others require.
 const COMMONS: &str = "aws_commons";
@@ -82,11 +83,8 @@ pub fn install() {
 /// # Safety
 /// The frames between this call and PostgreSQL must have no destructors.
 pub unsafe fn open_control_file(path: &CStr) -> Option<*mut libc::FILE> {
-    if !path.to_bytes().ends_with(b".control") || STOCK_LISTS.get().is_none() {
-        return None;
-    }
     let open = || {
-        let extension = provided().find(|extension| extension.control_path() == as_path(path))?;
+        let extension = with_control_file(path)?;
         Some(extension.open().unwrap_or_else(|error| {
             let message = format!("cannot write the files of extension \"{}\": {error}", extension.name);
             let hint = "Check the free space in the instance's folder.";
@@ -95,6 +93,18 @@ pub unsafe fn open_control_file(path: &CStr) -> Option<*mut libc::FILE> {
     };
     // SAFETY: see above.
     unsafe { guarded(open) }
+}
+
+/// Whether [`open_control_file`] would open this path. This raises no error.
+pub fn is_control_file(path: &CStr) -> bool {
+    with_control_file(path).is_some()
+}
+
+fn with_control_file(path: &CStr) -> Option<&'static Extension> {
+    if !path.to_bytes().ends_with(b".control") || STOCK_LISTS.get().is_none() {
+        return None;
+    }
+    provided().find(|extension| extension.control_path() == as_path(path))
 }
 
 /// The extensions that the host does not have.
@@ -173,7 +183,7 @@ unsafe extern "C-unwind" fn list<const VERSIONS: bool>(call: FunctionCallInfo) -
         guarded(|| {
             let result = &*(*call).resultinfo.cast::<pg_sys::ReturnSetInfo>();
             for extension in provided() {
-                let columns = extension.row(VERSIONS).into_iter().zip(values::columns(result.setDesc));
+                let columns = extension.row(VERSIONS).into_iter().zip(tuples::columns(result.setDesc));
                 let row = columns.map(|(text, column)| text.map(|text| values::parse(column.atttypid, &text)));
                 let tuple = values::tuple(result.setDesc, &Vec::from_iter(row));
                 pg_sys::tuplestore_puttuple(result.setResult, tuple);

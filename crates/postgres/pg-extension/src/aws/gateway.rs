@@ -65,7 +65,7 @@ fn wait(socket: BorrowedFd<'_>, interest: Interest) -> Result<(), Failure> {
             events,
             socket.as_raw_fd(),
             -1,
-            wait_events::MODEL_GATEWAY,
+            wait_events::MODEL_GATEWAY.number(),
         );
         pg_sys::ResetLatch(pg_sys::MyLatch);
     }

@@ -4,9 +4,10 @@ use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
 
 use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, FormData_pg_attribute, FunctionCallInfo, Oid, TupleDesc};
+use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, TupleDesc};
 
 use crate::server::errors;
+use crate::version::tuples::columns;
 
 pub const UTF8: c_int = pg_sys::pg_enc::PG_UTF8 as c_int;
 
@@ -145,13 +146,6 @@ unsafe fn format(type_id: Oid, value: Datum) -> String {
         let converted = pg_sys::pg_server_to_any(text, libc::strlen(text) as c_int, UTF8);
         CStr::from_ptr(converted).to_string_lossy().into_owned()
     }
-}
-
-/// # Safety
-/// The descriptor must outlive the result.
-pub unsafe fn columns<'a>(descriptor: TupleDesc) -> &'a [FormData_pg_attribute] {
-    // SAFETY: a descriptor has as many columns as it says.
-    unsafe { (*descriptor).attrs.as_slice((*descriptor).natts as usize) }
 }
 
 /// # Safety

@@ -39,7 +39,7 @@ unsafe extern "C-unwind" fn dispatch(
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
     let model_calls = ml::support::planned_calls();
-    let statement = eligibility::while_planning(query, options.cast_unsigned(), plan);
+    let statement = eligibility::while_planning(options.cast_unsigned(), plan);
     // SAFETY: the planner has just returned the statement, which nothing else refers to yet.
     unsafe {
         if (*statement).jitFlags != 0 {

@@ -6,7 +6,7 @@ use wire_format::broker::READER_FILE;
 use crate::configuration::settings;
 use crate::memory::{cache_memory, resizing, shared_memory};
 use crate::replica::promotion;
-use crate::server::log_position;
+use crate::server::{log_position, wait_events};
 
 static mut PREVIOUS: pg_sys::shmem_startup_hook_type = None;
 
@@ -27,6 +27,7 @@ unsafe extern "C-unwind" fn dispatch() {
             pg_sys::ffi::pg_guard_ffi_boundary(|| previous());
         }
     }
+    wait_events::register();
     shared_memory::create();
     cache_memory::create(std::fs::read_to_string(READER_FILE).ok().as_deref());
     resizing::start();

@@ -37,7 +37,7 @@ static ACCOUNT: ProcessLocal<RefCell<Account>> = ProcessLocal(RefCell::new(Accou
 pub unsafe fn note_login(user: *const c_char, database: *const c_char) {
     // SAFETY: see above.
     unsafe {
-        if let Some(login) = shared_memory::logins().get((*pg_sys::MyProc).pgprocno as usize) {
+        if let Some(login) = shared_memory::logins().get(process::number(pg_sys::MyProc)) {
             login.user.set(c_string::prefix(user, pg_sys::NAMEDATALEN as usize));
             login
                 .database

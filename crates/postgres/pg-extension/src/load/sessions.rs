@@ -9,7 +9,8 @@ use pgrx::pg_sys::{self, BackendState, BackendType, PgBackendStatus};
 use rustix::net::SocketAddrAny;
 
 use crate::memory::shared_memory;
-use crate::server::{c_string, wait_events};
+use crate::server::{c_string, process, wait_events};
+use crate::version::statistics;
 
 /// A copy of the status of all backends. A process has one at a time.
 pub(super) struct Backends(Vec<PgBackendStatus>);
@@ -24,11 +25,7 @@ impl Backends {
         unsafe {
             pg_sys::pgstat_clear_snapshot();
             let numbers = 1..=pg_sys::pgstat_fetch_stat_numbackends();
-            Backends(
-                numbers
-                    .filter_map(|number| pg_sys::pgstat_fetch_stat_beentry(number).as_ref().copied())
-                    .collect(),
-            )
+            Backends(numbers.filter_map(statistics::backend).collect())
         }
     }
 
@@ -65,7 +62,7 @@ impl Backends {
             let leader = if leader.is_null() { own } else { leader };
             (
                 (&raw const (*own).wait_event_info).read_volatile(),
-                (*leader).pgprocno,
+                process::number(leader),
                 (&raw const (*leader).pid).read_volatile(),
             )
         };
@@ -77,7 +74,7 @@ impl Backends {
             )
         };
         let leader = self.0.iter().find(|one| one.st_procpid == leader_pid)?;
-        let login = shared_memory::logins().get(leader_number as usize);
+        let login = shared_memory::logins().get(leader_number);
         Some(Session {
             wait: wait_events::name(event),
             query: normalize(statement, Dialect::Postgresql),

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use load_sample::Counters;
 use pgrx::pg_sys::{self, Oid};
 
+use crate::version::statistics;
+
 /// Commits, rollbacks, deadlocks, buffer hits and buffer misses.
 type Totals = [u64; 5];
 
@@ -35,9 +37,7 @@ impl Statistics {
         let [commits, rollbacks, deadlocks, buffer_hits, buffer_misses] = self.sums;
         // SAFETY: the worker has shared memory, and `oldestXid` is an aligned word in it. It is read first, so that it is the older ID.
         let (uptime_us, oldest, next) = unsafe {
-            let oldest = (&raw const (*pg_sys::ShmemVariableCache).oldestXid)
-                .cast::<u32>()
-                .read_volatile();
+            let oldest = statistics::oldest_transaction();
             (
                 pg_sys::GetCurrentTimestamp() - pg_sys::PgStartTime,
                 oldest,
@@ -60,15 +60,5 @@ impl Statistics {
 fn totals(database: u32) -> Option<Totals> {
     // SAFETY: every worker is attached to the statistics (`BaseInit`). The result is null or a copy in this process's snapshot.
     let entry = unsafe { pg_sys::pgstat_fetch_stat_dbentry(Oid::from_u32(database)).as_ref() }?;
-    let misses = entry.n_blocks_fetched - entry.n_blocks_hit;
-    Some(
-        [
-            entry.n_xact_commit,
-            entry.n_xact_rollback,
-            entry.n_deadlocks,
-            entry.n_blocks_hit,
-            misses,
-        ]
-        .map(|count| count.max(0) as u64),
-    )
+    Some(statistics::totals(entry).map(|count| count.max(0) as u64))
 }

@@ -5,18 +5,22 @@ use std::ptr::null_mut;
 use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use pgrx::pg_sys::{self, CmdType, Index, List, PlannerInfo, Query, RTEKind, RelOptInfo, RelOptKind};
+use pgrx::pg_sys::{self, CmdType, Index, List, PlannerInfo, RTEKind, RelOptInfo, RelOptKind};
 
 use crate::query::settings;
+use crate::version::heap_scans;
 
-/// The statement that is being planned, unless it is for a cursor. The pointer is only compared.
-static FORWARD_STATEMENT: AtomicPtr<Query> = AtomicPtr::new(null_mut());
+/// The memory context of the statement that is being planned, unless it is for a cursor. The pointer is only compared. The statement's
+/// own address would not do, because the planner copies one that has virtual generated columns.
+static FORWARD_STATEMENT: AtomicPtr<pg_sys::MemoryContextData> = AtomicPtr::new(null_mut());
 
 /// Plans a statement with these cursor options, which the planner does not pass on to its other hooks.
 ///
 /// A cursor that declares nothing can scroll if its plan can, so it must keep its plan. An error may pass over this frame. If a
 /// function catches it while an outer statement is planned, the rest of that statement does without parallel query.
-pub fn while_planning<R>(statement: *mut Query, options: u32, plan: impl FnOnce() -> R) -> R {
+pub fn while_planning<R>(options: u32, plan: impl FnOnce() -> R) -> R {
+    // SAFETY: a plain variable of this process.
+    let statement = unsafe { pg_sys::CurrentMemoryContext };
     let outer = FORWARD_STATEMENT.load(Relaxed);
     FORWARD_STATEMENT.store(if is_forward(options) { statement } else { null_mut() }, Relaxed);
     let planned = plan();
@@ -49,7 +53,7 @@ pub unsafe fn is_eligible(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> bool 
         settings::is_enabled()
             && settings::min_table_blocks() <= (*rel).pages
             && pg_sys::enable_seqscan
-            && pg_sys::old_snapshot_threshold < 0
+            && !heap_scans::snapshots_expire()
             && matches!(
                 (*rel).reloptkind,
                 RelOptKind::RELOPT_BASEREL | RelOptKind::RELOPT_OTHER_MEMBER_REL
@@ -94,7 +98,7 @@ unsafe fn only_reads_forward(root: &PlannerInfo) -> bool {
             && root.rowMarks.is_null()
             && match root.parent_root.as_ref() {
                 Some(parent) => only_reads_forward(parent),
-                None => root.parse == FORWARD_STATEMENT.load(Relaxed),
+                None => root.planner_cxt == FORWARD_STATEMENT.load(Relaxed),
             }
     }
 }

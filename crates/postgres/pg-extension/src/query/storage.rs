@@ -19,7 +19,7 @@ use pgrx::pg_sys;
 use units::fork;
 
 use crate::load::accounting;
-use crate::version::relations;
+use crate::version::{heap_scans, relations};
 use connection::Connection;
 use transactions::ServerTransactions;
 
@@ -48,7 +48,7 @@ impl StorageScan {
             let is_allowed = class.relpersistence as u8 == pg_sys::RELPERSISTENCE_PERMANENT
                 && (*snapshot).snapshot_type == pg_sys::SnapshotType::SNAPSHOT_MVCC
                 && pg_sys::XactIsoLevel != pg_sys::XACT_SERIALIZABLE as i32
-                && pg_sys::old_snapshot_threshold < 0;
+                && !heap_scans::snapshots_expire();
             if !is_allowed {
                 return None;
             }

@@ -58,7 +58,6 @@ pub fn install() {
     }
     self_check::replace_import("open", libc::open as _, open as _);
     self_check::replace_import("opendir", stock::opendir as _, opendir as _);
-    replace_stat();
     self_check::replace_import("getsockopt", libc::getsockopt as _, getsockopt as _);
     self_check::replace_import("SSL_CTX_use_certificate_chain_file",
         stock::SSL_CTX_use_certificate_chain_file as _, SSL_CTX_use_certificate_chain_file as _);
@@ -97,26 +96,14 @@ unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: libc::mode_t)
     }
 }
 
-/// A server that was linked against a glibc before 2.33, as conda-forge's is, imports `stat` under another name.
-fn replace_stat() {
-    if self_check::has_import(libc::stat as _) {
-        return self_check::replace_import("stat", libc::stat as _, stat as _);
-    }
-    // SAFETY: both names are strings.
-    let stock = unsafe { libc::dlvsym(libc::RTLD_DEFAULT, c"__xstat".as_ptr(), c"GLIBC_2.2.5".as_ptr()) };
-    self_check::replace_import("__xstat", stock as _, versioned_stat as _);
-}
-
-unsafe extern "C" fn versioned_stat(_version: c_int, path: *const c_char, status: *mut libc::stat) -> c_int {
-    // SAFETY: the arguments are the server's, and the structure has only one version on x86-64.
-    unsafe { stat(path, status) }
-}
-
 /// PostgreSQL accepts only a key that it or root owns, and root is unknown in its user namespace. So it examines a copy.
-unsafe extern "C" fn stat(path: *const c_char, status: *mut libc::stat) -> c_int {
+///
+/// # Safety
+/// As for `stat`.
+pub unsafe fn stat(path: *const c_char, status: *mut libc::stat) -> c_int {
     // SAFETY: the arguments are the server's, and the setting is a plain variable of this process.
     unsafe {
-        match path == ssl_key_file {
+        match path == ssl_key_file && library::is_isolated() {
             true => with_copy(CStr::from_ptr(path), |path| libc::stat(path.as_ptr(), status)),
             false => libc::stat(path, status),
         }

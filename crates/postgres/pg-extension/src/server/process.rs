@@ -10,6 +10,15 @@ pub fn pid() -> i32 {
     unsafe { pg_sys::MyProcPid }
 }
 
+/// The position of a process in `allProcs`.
+///
+/// # Safety
+/// `process` must be an entry of that array.
+pub unsafe fn number(process: *const pg_sys::PGPROC) -> usize {
+    // SAFETY: see above.
+    unsafe { process.offset_from_unsigned((*pg_sys::ProcGlobal).allProcs) }
+}
+
 /// `MyBackendType`: whether this is a client backend, the checkpointer, and so on.
 pub fn backend_type() -> BackendType::Type {
     // SAFETY: see the module.

@@ -1,23 +1,62 @@
 //! The library's wait events, and the names of all wait events in Performance Insights.
 //!
-//! PostgreSQL 15 has no names for the events of extensions, so `pg_stat_activity` calls each of them `Extension`.
+//! Before 17, PostgreSQL has no names for the events of extensions, so `pg_stat_activity` calls each of them `Extension`.
+
+use std::ffi::CStr;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use pgrx::pg_sys;
 
 use crate::server::c_string;
+use crate::version::statistics;
 
 /// A process that evicts a page waits for room in the overlay.
-pub const OVERLAY_SPACE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB1;
+pub static OVERLAY_SPACE: OwnEvent = OwnEvent::new("IO", c"OverlaySpace");
 /// A new transaction waits for a planned failover.
-pub const SWITCHOVER: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
+pub static SWITCHOVER: OwnEvent = OwnEvent::new("IPC", c"Switchover");
 /// A statement waits for the read lease.
-pub const READ_LEASE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB7;
+pub static READ_LEASE: OwnEvent = OwnEvent::new("IPC", c"ReadLease");
 /// A parallel query waits for the storage nodes.
-pub const STORAGE_SCAN: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB8;
+pub static STORAGE_SCAN: OwnEvent = OwnEvent::new("IO", c"ParallelQuery");
 /// A statement waits for a model, a Lambda function or S3.
-pub const MODEL_GATEWAY: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB9;
+pub static MODEL_GATEWAY: OwnEvent = OwnEvent::new("Extension", c"ModelGateway");
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
 pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
+
+static OWN_EVENTS: &[&OwnEvent] = &[&OVERLAY_SPACE, &STORAGE_SCAN, &MODEL_GATEWAY, &SWITCHOVER, &READ_LEASE];
+const FIRST_OWN_NUMBER: u32 = 0xB0;
+
+/// A wait event that stock PostgreSQL does not have.
+pub struct OwnEvent {
+    /// Its type in Performance Insights.
+    kind: &'static str,
+    name: &'static CStr,
+    number: AtomicU32,
+}
+
+impl OwnEvent {
+    const fn new(kind: &'static str, name: &'static CStr) -> OwnEvent {
+        OwnEvent {
+            kind,
+            name,
+            number: AtomicU32::new(pg_sys::PG_WAIT_EXTENSION),
+        }
+    }
+
+    /// Its `wait_event_info`.
+    pub fn number(&self) -> u32 {
+        self.number.load(Ordering::Relaxed)
+    }
+}
+
+/// Numbers the library's events. Runs in the postmaster, whenever it has created its shared memory.
+pub fn register() {
+    for (event, number) in OWN_EVENTS.iter().zip(FIRST_OWN_NUMBER..) {
+        event
+            .number
+            .store(statistics::new_wait_event(event.name, number), Ordering::Relaxed);
+    }
+}
 
 /// The event that this process has reported. In a patched import, it tells what the server's call is for.
 #[inline]
@@ -47,13 +86,11 @@ impl Drop for ShownWait {
 
 /// An event as `TYPE:NAME`. The wait for a commit's write quorum has Aurora's name.
 pub fn name(event: u32) -> String {
+    if let Some(own) = OWN_EVENTS.iter().find(|own| own.number() == event) {
+        return format!("{}:{}", own.kind, own.name.to_string_lossy());
+    }
     let own = match event {
         0 => load_sample::CPU,
-        OVERLAY_SPACE => "IO:OverlaySpace",
-        STORAGE_SCAN => "IO:ParallelQuery",
-        MODEL_GATEWAY => "Extension:ModelGateway",
-        SWITCHOVER => "IPC:Switchover",
-        READ_LEASE => "IPC:ReadLease",
         pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP => "IO:XactSync",
         _ => {
             // SAFETY: both functions return a lasting string for any event that a process has reported.

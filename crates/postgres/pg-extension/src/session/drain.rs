@@ -74,7 +74,7 @@ fn hold(since: i64, take_interrupts: impl Fn()) {
     unsafe {
         while is_holding(since) {
             let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
-            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, SWITCHOVER);
+            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, SWITCHOVER.number());
             pg_sys::ResetLatch(pg_sys::MyLatch);
             take_interrupts();
         }
@@ -126,7 +126,9 @@ pub fn take(step: Drain) {
     }
     let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {
         (Drain::Finish, Some(now), Some(before)) => now.transaction != 0 && now.transaction == before.transaction,
-        (Drain::Hold, Some(now), _) => now.waits_for != SWITCHOVER && (now.transaction, now.waits_for) != (0, IDLE),
+        (Drain::Hold, Some(now), _) => {
+            now.waits_for != SWITCHOVER.number() && (now.transaction, now.waits_for) != (0, IDLE)
+        }
         _ => false,
     };
     while client_places::all().zip(&before).any(is_busy) && began.elapsed() < step.limit() {

@@ -46,7 +46,7 @@ pub fn wait() {
                 pg_sys::MyLatch,
                 events as c_int,
                 POLL_INTERVAL.as_millis() as i64,
-                READ_LEASE,
+                READ_LEASE.number(),
             );
             pg_sys::ResetLatch(pg_sys::MyLatch);
         }

@@ -104,7 +104,7 @@ impl WaitForRoom {
             log_position::flush(holders.last);
         }
         count(&shared_memory::counters().writer_waits_for_room);
-        let _shown = ShownWait::begin(OVERLAY_SPACE);
+        let _shown = ShownWait::begin(OVERLAY_SPACE.number());
         loop {
             let durable = log_position::durable();
             if first <= durable {

@@ -6,6 +6,8 @@ use std::ffi::{CStr, c_int};
 
 use pgrx::pg_sys::{self, FormData_pg_attribute};
 
+use crate::version::tuples::first_column;
+
 /// Whether the table of compiled functions belongs to the server, and has SQL functions as well as those in PL/pgSQL.
 pub const HAS_SQL_FUNCTIONS: bool = cfg!(since_18);
 
@@ -43,23 +45,6 @@ pub fn forget_text_search_configuration() {
     let assign = pg_sys::assign_default_text_search_config;
     // SAFETY: the function only resets a variable, and ignores its arguments.
     unsafe { assign(std::ptr::null(), std::ptr::null_mut()) };
-}
-
-/// The first column of a tuple descriptor.
-///
-/// # Safety
-/// The descriptor must be PostgreSQL's.
-pub unsafe fn first_column(descriptor: pg_sys::TupleDesc) -> *mut FormData_pg_attribute {
-    // SAFETY: see above. In 18 the columns follow their compact copies.
-    unsafe {
-        #[cfg(not(since_18))]
-        return (&raw mut (*descriptor).attrs).cast();
-        #[cfg(since_18)]
-        return (&raw mut (*descriptor).compact_attrs)
-            .cast::<pg_sys::CompactAttribute>()
-            .add((*descriptor).natts as usize)
-            .cast();
-    }
 }
 
 /// A new tuple descriptor in the current memory context.

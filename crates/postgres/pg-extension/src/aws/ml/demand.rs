@@ -176,6 +176,8 @@ unsafe fn of_child(parent: *mut PlanState, child: *mut PlanState, wanted: u64) -
             | NodeTag::T_Group
             | NodeTag::T_LockRows
             | NodeTag::T_ModifyTable => wanted,
+            // From 18 on this node has two children, and may end with the first.
+            NodeTag::T_SetOp if child != (*parent).lefttree => 1,
             NodeTag::T_ProjectSet
             | NodeTag::T_MergeAppend
             | NodeTag::T_IncrementalSort

@@ -22,6 +22,7 @@ use crate::query::node::{Methods, allocate};
 use crate::query::rows::{expressions, slot};
 use crate::server::guard::guarded;
 use crate::server::lists;
+use crate::version::tuples;
 
 const NAME: &CStr = c"Model Batch";
 /// The factor by which each batch may be larger than the previous one.
@@ -196,7 +197,7 @@ unsafe fn read_batch(node: *mut BatchNode) {
                 break;
             }
             let caller = pg_sys::MemoryContextSwitchTo((*(*state).state).es_query_cxt);
-            let row = (*(*fetched).tts_ops).copy_minimal_tuple.unwrap_unchecked()(fetched);
+            let row = tuples::copy_row(fetched);
             pg_sys::MemoryContextSwitchTo(caller);
             (*node).rows.push_back(row);
             execution.batch(state).rows_count += 1;

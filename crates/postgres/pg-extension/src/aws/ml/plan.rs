@@ -15,11 +15,13 @@ use super::{executor, expressions, setting};
 use crate::query::eligibility;
 use crate::query::node::allocate;
 use crate::server::lists;
+use crate::version::planner;
 
 /// Parallel workers report their statistics by the node's ID. The planner counts its own from zero.
 const FIRST_NODE_ID: i32 = 1 << 30;
 
 struct Rewriter {
+    statement: *const pg_sys::PlannedStmt,
     is_batching: bool,
     effects: Effects,
     next_node_id: i32,
@@ -37,6 +39,7 @@ pub unsafe fn rewrite(statement: &mut pg_sys::PlannedStmt, cursor_options: u32) 
             is_batching: setting::is_enabled() && eligibility::is_forward(cursor_options),
             effects: Effects::of(statement),
             next_node_id: FIRST_NODE_ID,
+            statement,
         };
         for place in effects::places(statement.subplans)
             .into_iter()
@@ -55,7 +58,9 @@ impl Rewriter {
         // SAFETY: see the module.
         unsafe {
             pg_sys::check_stack_depth();
-            defer_pruning(plan);
+            if let Some(pruning) = planner::pruning(self.statement, plan) {
+                defer_pruning(&pruning);
+            }
             for place in effects::children(plan) {
                 let is_child_marked = match (*plan).type_ {
                     NodeTag::T_MergeJoin => *place == (*plan).righttree,
@@ -294,15 +299,10 @@ unsafe fn move_join_conditions(plan: *mut Plan) {
 }
 
 /// Moves partition pruning that calls a model from the executor's start, which `EXPLAIN` also runs, to the first row.
-unsafe fn defer_pruning(plan: *mut Plan) {
-    // SAFETY: the plan is cast to the type of its tag, and plannodes.h gives the types of the lists.
+unsafe fn defer_pruning(pruning: &pg_sys::PartitionPruneInfo) {
+    // SAFETY: the list has a list of tables for each hierarchy.
     unsafe {
-        let pruning = match (*plan).type_ {
-            NodeTag::T_Append => (*plan.cast::<pg_sys::Append>()).part_prune_info,
-            NodeTag::T_MergeAppend => (*plan.cast::<pg_sys::MergeAppend>()).part_prune_info,
-            _ => return,
-        };
-        for hierarchy in lists::pointers(pruning.as_ref().map_or(null_mut(), |pruning| pruning.prune_infos)) {
+        for hierarchy in lists::pointers(pruning.prune_infos) {
             for table in lists::pointers::<pg_sys::PartitionedRelPruneInfo>(hierarchy) {
                 if expressions::contains((*table).initial_pruning_steps.cast(), &|node| {
                     expressions::is_call(node)

@@ -17,6 +17,7 @@ use crate::query::node::allocate;
 use crate::server::lists;
 use crate::server::process_local::ProcessLocal;
 use crate::sql::functions::export;
+use crate::version::planner;
 
 static PLANNED_CALLS: ProcessLocal<Cell<u64>> = ProcessLocal(Cell::new(0));
 
@@ -72,13 +73,12 @@ unsafe fn unfoldable(value: *mut Node) -> *mut Node {
         };
         let tagged = |type_| pg_sys::Expr { type_ };
         let comparison = allocate(pg_sys::RowCompareExpr {
-            xpr: tagged(NodeTag::T_RowCompareExpr),
-            rctype: pg_sys::RowCompareType::ROWCOMPARE_LT,
             opnos: oid_list(Oid::from_u32(pg_sys::Int4LessOperator)),
             opfamilies: oid_list(pg_sys::INTEGER_BTREE_FAM_OID),
             inputcollids: oid_list(Oid::INVALID),
             largs: row(0),
             rargs: row(1),
+            ..planner::row_is_less()
         });
         let branch = allocate(pg_sys::CaseWhen {
             xpr: tagged(NodeTag::T_CaseWhen),

@@ -9,6 +9,7 @@ use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, CopyStmt, FirstLowInvalidHeapAttributeNumber, Node, Oid, ParseState, Relation};
 
 use crate::server::{errors, lists};
+use crate::version::copy;
 
 /// Locks the table if the current user may load it. Also returns the `WHERE` condition, or null.
 ///
@@ -20,18 +21,17 @@ pub(super) unsafe fn open_table(parser: *mut ParseState, statement: &CopyStmt) -
     unsafe {
         let table = pg_sys::table_openrv(statement.relation, lock);
         let item = pg_sys::addRangeTableEntryForRelation(parser, table, lock, null_mut(), false, false);
-        let entry = (*item).p_rte;
-        (*entry).requiredPerms = pg_sys::ACL_INSERT;
         let mut condition = statement.whereClause;
         if !condition.is_null() {
             pg_sys::addNSItemToQuery(parser, item, false, true, true);
             condition = plan_condition(parser, table, condition);
         }
+        let mut columns = null_mut();
         for column in lists::cells(pg_sys::CopyGetAttnums((*table).rd_att, table, statement.attlist)) {
             let member = column.int_value - FirstLowInvalidHeapAttributeNumber;
-            (*entry).insertedCols = pg_sys::bms_add_member((*entry).insertedCols, member);
+            columns = pg_sys::bms_add_member(columns, member);
         }
-        pg_sys::ExecCheckRTPerms((*parser).p_rtable, true);
+        copy::require_insert(parser, item, columns);
         if pg_sys::check_enable_rls((*table).rd_id, Oid::INVALID, false)
             == pg_sys::CheckEnableRlsResult::RLS_ENABLED as c_int
         {

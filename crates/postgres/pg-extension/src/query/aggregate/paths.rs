@@ -11,6 +11,7 @@ use super::{plan, tables, target};
 use crate::query::translate::Stage;
 use crate::query::{cost, eligibility, settings};
 use crate::server::lists;
+use crate::version::planner;
 
 /// The evaluator's cost of grouping and aggregating a row, relative to the executor's.
 const AGGREGATION_COST_SHARE: f64 = 0.25;
@@ -20,11 +21,6 @@ const GROUP_ROWS_MIN: f64 = 8.0;
 
 /// The initial size of the hash table for handed-back pages, which is allocated even if there are none.
 const FALLBACK_GROUPS_MAX: f64 = 256.0;
-
-// The binding lacks `optimizer/prep.h`.
-unsafe extern "C-unwind" {
-    fn get_agg_clause_costs(root: *mut PlannerInfo, split: AggSplit::Type, costs: *mut AggClauseCosts);
-}
 
 /// Offers the planner paths that evaluate the aggregation of one table, which may have partitions or children.
 ///
@@ -54,6 +50,7 @@ struct Grouping {
     grouped: *mut RelOptInfo,
     keys: *mut pg_sys::List,
     having: *mut pg_sys::List,
+    input_columns: *mut PathTarget,
     partial: *mut PathTarget,
     groups_count: f64,
     /// The tables that the evaluator takes, each with its estimated number of groups.
@@ -80,6 +77,7 @@ impl Grouping {
             if candidates.is_empty() || !pg_sys::grouping_is_hashable(keys) || !pg_sys::grouping_is_sortable(keys) {
                 return None;
             }
+            let input_columns = target::input(root, &*input)?;
             let partial = target::partial(root, &*(*grouped).reltarget, extra.havingQual)?;
             let outputs = Outputs::translate(lists::pointers((*partial).exprs), Stage::Planning((*input).relid))?;
             let mut evaluated = Vec::new();
@@ -109,6 +107,7 @@ impl Grouping {
                 grouped,
                 keys,
                 having,
+                input_columns,
                 partial,
                 groups_count,
                 evaluated,
@@ -144,9 +143,7 @@ impl Grouping {
                 };
                 let workers_count = self.workers_count().filter(|_| tables::gathers(stock)).unwrap_or(0);
                 let path = self.final_path(self.partial_path(workers_count), strategy, groups_count);
-                (*path).rows = (*stock).rows;
-                (*path).startup_cost = (*stock).startup_cost;
-                (*path).total_cost = (*stock).total_cost;
+                planner::copy_estimates(&*stock, &mut *path);
                 path
             };
             let paths = lists::pointers((*self.grouped).pathlist);
@@ -239,7 +236,7 @@ impl Grouping {
         unsafe {
             let scan = pg_sys::create_seqscan_path(self.root, table, null_mut(), workers_count);
             (*scan).parallel_aware = false;
-            (*scan).pathtarget = target::inherited(self.root, (*self.input).reltarget, self.input, table);
+            (*scan).pathtarget = target::inherited(self.root, self.input_columns, self.input, table);
             let partial = target::inherited(self.root, self.partial, self.input, table);
             let fallback = self.partial_aggregate(scan, partial, groups_count.min(FALLBACK_GROUPS_MAX));
 
@@ -247,14 +244,18 @@ impl Grouping {
             let hashing_cost = pg_sys::cpu_operator_cost * f64::from(self.keys.as_ref().map_or(0, |keys| keys.length));
             let row_cost = AGGREGATION_COST_SHARE * (costs.transCost.per_tuple + hashing_cost);
             let startup_cost = cost::scan(self.root, table, workers_count) + row_cost * (*scan).rows;
-            let path = Path {
-                parent: table,
-                parallel_aware: 0 < workers_count,
+            let estimates = Path {
                 rows: groups_count,
                 startup_cost,
                 total_cost: startup_cost + (pg_sys::cpu_tuple_cost + costs.finalCost.per_tuple) * groups_count,
+                ..*scan
+            };
+            let mut path = Path {
+                parent: table,
+                parallel_aware: 0 < workers_count,
                 ..*fallback
             };
+            planner::copy_estimates(&estimates, &mut path);
             plan::custom_path(path, fallback)
         }
     }
@@ -262,7 +263,7 @@ impl Grouping {
     fn others_path(&self, workers_count: i32) -> *mut Path {
         // SAFETY: the tables are leaves of the input, and have partial paths if there are workers.
         unsafe {
-            let columns = (*self.input).reltarget;
+            let columns = self.input_columns;
             let scan = |&table: &*mut RelOptInfo| {
                 let cheapest = match workers_count {
                     0 => (*table).cheapest_total_path,
@@ -339,7 +340,7 @@ impl Grouping {
     fn costs(&self, split: AggSplit::Type) -> AggClauseCosts {
         let mut costs = AggClauseCosts::default();
         // SAFETY: the planner has preprocessed the aggregates, and the costs start at zero.
-        unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| get_agg_clause_costs(self.root, split, &mut costs)) };
+        unsafe { pg_sys::get_agg_clause_costs(self.root, split, &mut costs) };
         costs
     }
 }

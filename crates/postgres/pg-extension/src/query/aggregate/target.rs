@@ -5,6 +5,7 @@ use std::ffi::c_void;
 use pgrx::pg_sys::{self, AggSplit, Node, NodeTag, PathTarget, PlannerInfo, RelOptInfo};
 
 use crate::server::lists;
+use crate::version::planner;
 
 /// The grouping keys and then the partial aggregates, unless the query needs another column, or nothing.
 ///
@@ -24,9 +25,42 @@ pub unsafe fn partial(root: *mut PlannerInfo, grouped: &PathTarget, having: *mut
                 pg_sys::add_column_to_pathtarget(partial, column, label);
             }
         }
+        add_redundant_keys(root, partial);
         let lacks_column =
             add_aggregates(grouped.exprs.cast(), partial.cast()) || add_aggregates(having, partial.cast());
         (!lacks_column && !(*partial).exprs.is_null()).then(|| pg_sys::set_pathtarget_cost_width(root, partial))
+    }
+}
+
+/// The columns that a partial aggregation needs of its input, unless that is a partition which lacks a key.
+///
+/// # Safety
+/// The relation must be the input of the grouping that `root` is planning.
+pub unsafe fn input(root: *mut PlannerInfo, relation: &RelOptInfo) -> Option<*mut PathTarget> {
+    // SAFETY: see above.
+    unsafe {
+        let columns = pg_sys::copy_pathtarget(relation.reltarget);
+        (!add_redundant_keys(root, columns) || relation.reloptkind == pg_sys::RelOptKind::RELOPT_BASEREL)
+            .then_some(columns)
+    }
+}
+
+/// From 16 on, the planner leaves out a key that is constant or follows from the others, and takes its value from any row of the
+/// group. The evaluator returns only keys and aggregates, so it groups by all keys. Returns whether one was missing.
+///
+/// # Safety
+/// The target must belong to the grouping that `root` is planning.
+unsafe fn add_redundant_keys(root: *mut PlannerInfo, target: *mut PathTarget) -> bool {
+    // SAFETY: see above. A target has a label for each column, or no labels.
+    unsafe {
+        let (count, labels) = (lists::cells((*target).exprs).len(), (*target).sortgrouprefs);
+        let mut missing = lists::pointers::<pg_sys::SortGroupClause>((*(*root).parse).groupClause);
+        missing.retain(|&key| labels.is_null() || (0..count).all(|at| *labels.add(at) != (*key).tleSortGroupRef));
+        for &key in &missing {
+            let column = pg_sys::get_sortgroupclause_expr(key, (*root).processed_tlist);
+            pg_sys::add_column_to_pathtarget(target, column.cast(), (*key).tleSortGroupRef);
+        }
+        !missing.is_empty()
     }
 }
 
@@ -44,9 +78,7 @@ pub unsafe fn inherited(
     unsafe {
         let copy = pg_sys::copy_pathtarget(target);
         if table != ancestor {
-            let columns = (*copy).exprs.cast();
-            (*copy).exprs =
-                pg_sys::adjust_appendrel_attrs_multilevel(root, columns, (*table).relids, (*ancestor).relids).cast();
+            (*copy).exprs = planner::for_descendant(root, (*copy).exprs, ancestor, table);
         }
         copy
     }

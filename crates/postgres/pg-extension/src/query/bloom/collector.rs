@@ -1,7 +1,7 @@
 //! Collects the keys of a hash join while PostgreSQL builds its table.
 //!
-//! `ExecHashGetHashValue` evaluates the Hash node's keys in order, once for each inner row of any batch. A wrapper around each of
-//! these expressions sees the values, so nothing is evaluated twice.
+//! The Hash node evaluates its keys in order, once for each inner row of any batch. A wrapper around each of
+//! these expressions sees the values, so nothing is evaluated twice. If one expression evaluates all keys, their wrappers nest.
 //!
 //! Under Parallel Hash, all participants set bits in the same shared memory. The join's build barrier orders their writes before the
 //! first outer row of any participant, including a worker that starts after the build.
@@ -17,6 +17,7 @@ use pgrx::pg_sys::{self, Datum, ExprState, HashJoinState, HashState, PlanState};
 
 use super::keys::Key;
 use crate::query::eligibility;
+use crate::version::executor::{self, HashKey};
 
 /// Added to a join's node ID, this identifies its filter in the table of contents. PostgreSQL's keys begin with 0, D, E or F.
 const SHARED_KEY_BASE: u64 = 0xB100_F117_0000_0000;
@@ -50,6 +51,8 @@ enum Progress {
 struct KeyWrapper {
     base: ExprState,
     original: *mut ExprState,
+    /// See [`HashKey::value`].
+    value: Option<*const pg_sys::NullableDatum>,
     key: Key,
     is_first: bool,
     is_last: bool,
@@ -89,20 +92,21 @@ impl Collector {
             });
             let memory = (*(*join).js.ps.state).es_query_cxt;
             for (index, &key) in keys.iter().enumerate() {
-                let cell = (*(*hash).hashkeys).elements.add(key.position);
-                let original = (*cell).ptr_value.cast::<ExprState>();
+                let HashKey { expression, value } = executor::hash_key(hash, key.position);
+                let original = *expression;
                 let wrapper = KeyWrapper {
                     base: ExprState {
                         evalfunc: Some(evaluate_key),
                         ..*original
                     },
                     original,
+                    value,
                     key,
                     is_first: index == 0,
                     is_last: index + 1 == keys.len(),
                     collector: Rc::clone(&collector),
                 };
-                (*cell).ptr_value = give_to_context(memory, wrapper).cast();
+                *expression = give_to_context(memory, wrapper).cast();
             }
             collector
         }
@@ -218,6 +222,7 @@ unsafe extern "C-unwind" fn evaluate_key(
     unsafe {
         let KeyWrapper {
             original,
+            value,
             key,
             is_first,
             is_last,
@@ -231,9 +236,14 @@ unsafe extern "C-unwind" fn evaluate_key(
             } else {
                 collector.row.get()
             };
+            let mut argument = value.map(|value| *value);
+            let (operand, is_missing) = match &mut argument {
+                Some(argument) => (&mut argument.value, *is_null || argument.isnull),
+                None => (&mut datum, *is_null),
+            };
             match earlier
-                .filter(|_| !*is_null)
-                .map(|hash| key.hash_inner(hash, &mut datum))
+                .filter(|_| !is_missing)
+                .map(|hash| key.hash_inner(hash, operand))
             {
                 Some(hash) if is_last => collector.insert(builder, hash),
                 hash => collector.row.set(hash),

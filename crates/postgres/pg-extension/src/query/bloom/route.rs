@@ -6,12 +6,13 @@
 //! Every function here requires nodes of a plan whose executor has started.
 
 use pg_scan::program::Expression;
-use pgrx::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_RIGHT, JOIN_SEMI};
+use pgrx::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_SEMI};
 use pgrx::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 
 use super::keys::Key;
 use crate::query::conditions;
 use crate::server::lists;
+use crate::version::planner;
 
 /// A custom scan that supplies at least one key of a join.
 pub struct Route {
@@ -39,7 +40,7 @@ pub unsafe fn from_join(join: *mut pg_sys::HashJoinState) -> Vec<Route> {
     // SAFETY: a hash join's clauses are operators, and `hashkeys` has their outer operands (`create_hashjoin_plan`).
     unsafe {
         let plan = &*(*join).js.ps.plan.cast::<pg_sys::HashJoin>();
-        if matches!(plan.join.jointype, JOIN_INNER | JOIN_SEMI | JOIN_RIGHT) && are_harmless(plan.hashkeys) {
+        if planner::JOINS_OF_MATCHES.contains(&plan.join.jointype) && are_harmless(plan.hashkeys) {
             let clauses = lists::pointers::<pg_sys::OpExpr>(plan.hashclauses).into_iter();
             let keys = clauses.zip(lists::pointers(plan.hashkeys)).enumerate();
             let keys =

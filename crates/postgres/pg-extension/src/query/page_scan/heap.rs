@@ -1,6 +1,6 @@
 //! Copies a table's pages on this host, each with the rows that the snapshot sees.
 //!
-//! Invariant: `heapgetpage` decides visibility, unless it would do nothing but trust `PD_ALL_VISIBLE`.
+//! Invariant: PostgreSQL decides visibility, unless it would do nothing but trust `PD_ALL_VISIBLE`.
 
 use std::ptr::null_mut;
 
@@ -10,9 +10,8 @@ use pgrx::pg_sys::{self, Buffer, ForkNumber, HeapScanDescData, Relation, ScanOpt
 use units::{ForkKey, fork};
 
 use crate::memory::buffers;
-use crate::query::handed_back;
 use crate::storage::{cache, overlay, page};
-use crate::version::relations;
+use crate::version::{heap_scans, relations, statistics};
 
 /// An open scan of a heap. After an error, PostgreSQL releases what it holds.
 pub struct Heap {
@@ -67,7 +66,7 @@ impl Heap {
     /// A scan from which `heap_getnextslot` returns the visible rows of this block.
     pub fn scan_block(&mut self, block: u32) -> TableScanDesc {
         // SAFETY: the scan is open.
-        handed_back::limit_to(unsafe { &mut *self.scan }, block);
+        unsafe { heap_scans::limit_to(self.scan, block) };
         self.scan.cast()
     }
 
@@ -87,7 +86,7 @@ impl Heap {
         }
         // SAFETY: the scan is open. `heapgetpage` leaves the buffer pinned, which keeps the visible rows in their places.
         unsafe {
-            pg_sys::heapgetpage(self.scan.cast(), block);
+            heap_scans::read_page(self.scan, block);
             copy_and_release(
                 std::mem::replace(&mut (*self.scan).rs_cbuf, pg_sys::InvalidBuffer as Buffer),
                 copy,
@@ -101,14 +100,14 @@ impl Heap {
     /// Adds to the table's `seq_tup_read`.
     pub fn count_rows(&mut self, rows: u64) {
         if let Some(counts) = self.statistics() {
-            counts.t_tuples_returned += rows.cast_signed();
+            statistics::count_reads(counts, rows.cast_signed(), 0);
         }
     }
 
     /// Adds a page that has bypassed the buffers to the table's `heap_blks_read`.
     pub fn count_read(&mut self) {
         if let Some(counts) = self.statistics() {
-            counts.t_blocks_fetched += 1;
+            statistics::count_reads(counts, 0, 1);
         }
     }
 
@@ -140,10 +139,9 @@ impl Heap {
         buffers::has(self.fork.page(block))
     }
 
-    fn statistics(&mut self) -> Option<&mut pg_sys::PgStat_TableCounts> {
+    fn statistics(&mut self) -> Option<&mut pg_sys::PgStat_TableStatus> {
         // SAFETY: the table is open. Counting the scan has created its entry, unless `track_counts` is off.
-        let entry = unsafe { (*self.descriptor().rs_base.rs_rd).pgstat_info.as_mut() };
-        entry.map(|entry| &mut entry.t_counts)
+        unsafe { (*self.descriptor().rs_base.rs_rd).pgstat_info.as_mut() }
     }
 }
 

@@ -19,6 +19,7 @@ use crate::query::rows::slot::{self, Filler};
 use crate::query::{eligibility, translate};
 use crate::server::guard::guarded;
 use crate::server::lists;
+use crate::version::tuples;
 
 pub const NAME: &CStr = c"Parallel Query";
 
@@ -85,7 +86,7 @@ unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sy
 
         let (descriptor, targets) = ((*table).rd_att, plan.scan.plan.targetlist);
         let used = eligibility::attributes(&[targets, remaining], plan.scan.scanrelid);
-        let attributes = (*descriptor).attrs.as_slice((*descriptor).natts as usize).iter();
+        let attributes = tuples::columns(descriptor).iter();
         let projection: Vec<_> = attributes
             .filter(|attribute| used.contains(&attribute.attnum.into()) || used.contains(&0) && !attribute.attisdropped)
             .map(|attribute| ColumnIndex(attribute.attnum as u16 - 1))
@@ -117,7 +118,7 @@ unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sy
 unsafe fn plain_columns(targets: *mut List, table: pg_sys::TupleDesc) -> Option<Vec<(usize, ColumnIndex)>> {
     // SAFETY: the list has target entries, and an expression's tag is checked before the cast.
     unsafe {
-        let attributes = (*table).attrs.as_slice((*table).natts as usize);
+        let attributes = tuples::columns(table);
         let column = |(position, target): (usize, *mut pg_sys::TargetEntry)| {
             let expression = (*target).expr;
             let variable = ((*expression).type_ == NodeTag::T_Var).then(|| &*expression.cast::<pg_sys::Var>())?;

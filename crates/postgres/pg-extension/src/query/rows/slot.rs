@@ -9,6 +9,8 @@ use pg_scan::program::ColumnIndex;
 use pg_scan::rows::{Field, Rows};
 use pgrx::pg_sys::{self, Datum, TupleDesc, TupleTableSlot};
 
+use crate::version::tuples;
+
 // Declared without the binding's error guard.
 unsafe extern "C-unwind" {
     fn slot_getsomeattrs_int(slot: *mut TupleTableSlot, count: c_int);
@@ -51,7 +53,7 @@ impl Filler {
         unsafe {
             pg_sys::ExecStoreAllNullTuple(slot);
             clear(slot);
-            let attributes = (*table).attrs.as_slice((*table).natts as usize);
+            let attributes = tuples::columns(table);
             let assignments = targets.into_iter().map(|(target, column)| {
                 let attribute = &attributes[usize::from(column.0)];
                 let mut is_null = true;

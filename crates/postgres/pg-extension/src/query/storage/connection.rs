@@ -89,7 +89,7 @@ fn transfer(
     mut attempt: impl FnMut(&UnixStream) -> io::Result<usize>,
 ) -> io::Result<usize> {
     loop {
-        let _waiting = ShownWait::begin(STORAGE_SCAN);
+        let _waiting = ShownWait::begin(STORAGE_SCAN.number());
         match attempt(stream) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => return Ok(bytes),

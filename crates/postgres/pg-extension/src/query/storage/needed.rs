@@ -14,6 +14,7 @@ use crate::configuration::settings::start_lsn;
 use crate::query::settings::{InjectedBug, injected_bug};
 use crate::server::wait_events::{STORAGE_SCAN, ShownWait};
 use crate::server::{async_commits, log_position};
+use crate::version::backends;
 
 thread_local! {
     /// The latest local transaction of this process whose snapshot is known to see only durable commits.
@@ -33,7 +34,7 @@ pub fn for_scan() -> Option<Lsn> {
         return Some(replayed);
     }
     // SAFETY: a process that runs a query has its `PGPROC`, and only it writes this field.
-    let transaction = unsafe { (*pg_sys::MyProc).lxid };
+    let transaction = unsafe { backends::local_transaction(pg_sys::MyProc) };
     if injected_bug() != InjectedBug::OwnWal {
         let wanted = visible_before_durable(transaction).max(async_commits::visible_end());
         if !await_durable(wanted, transaction) {
@@ -79,7 +80,7 @@ fn await_durable(wanted: Lsn, transaction: pg_sys::LocalTransactionId) -> bool {
         return false;
     }
     log_position::flush(wanted);
-    let _waiting = ShownWait::begin(STORAGE_SCAN);
+    let _waiting = ShownWait::begin(STORAGE_SCAN.number());
     let is_durable = log_position::wait_until(durable, wanted, DURABILITY_WAIT_MAX);
     TIMED_OUT.set((!is_durable).then(|| (durable(), transaction)));
     is_durable

@@ -3,32 +3,21 @@
 //! A page that no buffer holds is current in its file. A concurrent write of that file changes no status that was final before.
 //! Nothing here evicts a buffer, and a truncated file raises no SQL error.
 
-use std::ffi::c_int;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
 use pg_scan::page::Page;
-use pgrx::pg_sys;
+use pgrx::pg_sys::SlruPageStatus::{SLRU_PAGE_VALID, SLRU_PAGE_WRITE_IN_PROGRESS};
+use pgrx::pg_sys::{self, SlruSharedData};
 use units::PAGE_BYTES;
 
-const SLRU_PAGES_PER_SEGMENT: u32 = 32;
-const SLRU_PAGE_VALID: c_int = 2;
-const SLRU_PAGE_WRITE_IN_PROGRESS: c_int = 3;
+use crate::version::slru;
 
-/// The first fields of `SlruSharedData`, which the bindings lack.
-#[repr(C)]
-struct Buffers {
-    control_lock: *mut pg_sys::LWLock,
-    num_slots: c_int,
-    page_buffer: *const *const Page,
-    page_status: *const c_int,
-    page_dirty: *const bool,
-    page_number: *const c_int,
-}
+const SLRU_PAGES_PER_SEGMENT: u32 = 32;
 
 thread_local! {
-    static BUFFERS: *const Buffers = find_buffers();
+    static BUFFERS: *const SlruSharedData = find_buffers();
 }
 
 pub fn read(number: u32) -> io::Result<Page> {
@@ -44,26 +33,33 @@ pub fn read(number: u32) -> io::Result<Page> {
 /// The search of `SimpleLruReadPage_ReadOnly`.
 fn buffered(number: u32) -> Option<Page> {
     // SAFETY: these fields never change after the server's start, and each array has `num_slots` elements. The elements and the
-    // valid pages change only under the exclusive control lock.
+    // valid pages change only under the exclusive lock.
     unsafe {
         let buffers = &*BUFFERS.with(|buffers| *buffers);
-        pg_sys::LWLockAcquire(buffers.control_lock, pg_sys::LWLockMode::LW_SHARED);
-        let slot = (0..buffers.num_slots as usize).find(|&slot| {
+        let (mut slots, lock) = slru::bank(buffers, number);
+        pg_sys::LWLockAcquire(lock, pg_sys::LWLockMode::LW_SHARED);
+        let slot = slots.find(|&slot| {
             matches!(
                 *buffers.page_status.add(slot),
                 SLRU_PAGE_VALID | SLRU_PAGE_WRITE_IN_PROGRESS
-            ) && *buffers.page_number.add(slot) == number.cast_signed()
+            ) && *buffers.page_number.add(slot) as u32 == number
         });
-        let page = slot.map(|slot| **buffers.page_buffer.add(slot));
-        pg_sys::LWLockRelease(buffers.control_lock);
+        let page = slot.map(|slot| *(*buffers.page_buffer.add(slot)).cast::<Page>());
+        pg_sys::LWLockRelease(lock);
         page
     }
 }
 
-fn find_buffers() -> *const Buffers {
+fn find_buffers() -> *const SlruSharedData {
     let mut is_found = false;
     // SAFETY: looks up the shared memory that `CLOGShmemInit` has created with this name and size.
-    let buffers = unsafe { pg_sys::ShmemInitStruct(c"Xact".as_ptr(), pg_sys::CLOGShmemSize(), &raw mut is_found) };
+    let buffers = unsafe {
+        pg_sys::ShmemInitStruct(
+            slru::TRANSACTION_STATUS.as_ptr(),
+            pg_sys::CLOGShmemSize(),
+            &raw mut is_found,
+        )
+    };
     assert!(is_found, "the postmaster creates the buffers of pg_xact");
     buffers.cast()
 }

@@ -4,6 +4,7 @@ use pg_scan::program::Encoding;
 use pgrx::pg_sys::{self, Oid, SysCacheIdentifier};
 
 use crate::server::{c_string, catalog};
+use crate::version::planner;
 
 const DAY_SECONDS: i64 = 86_400;
 const SECOND_MICROS: i64 = 1_000_000;
@@ -41,8 +42,9 @@ pub unsafe fn orders_by_bytes(collation: Oid) -> bool {
                 pg_sys::Anum_pg_collation_collcollate,
             )
         };
-        if catalog::column(cache, key.into(), provider) != Some(pg_sys::COLLPROVIDER_LIBC as i8) {
-            return false;
+        let provider = catalog::column(cache, key.into(), provider).map_or(0, i8::cast_unsigned);
+        if provider != pg_sys::COLLPROVIDER_LIBC {
+            return planner::BYTEWISE_PROVIDERS.contains(&provider);
         }
         match catalog::column::<Vec<u8>>(cache, key.into(), locale).as_deref() {
             Some(b"C" | b"POSIX") => true,

@@ -8,6 +8,8 @@ use pg_scan::value::{Type, Value};
 use pgrx::FromDatum;
 use pgrx::pg_sys::{self, Datum, Oid};
 
+use crate::version::tuples;
+
 /// The evaluator's type for a type or a domain.
 ///
 /// # Safety
@@ -109,11 +111,6 @@ pub unsafe fn columns(descriptor: pg_sys::TupleDesc) -> Vec<Column> {
             },
             missing: missing(attribute),
         };
-        (*descriptor)
-            .attrs
-            .as_slice((*descriptor).natts as usize)
-            .iter()
-            .map(column)
-            .collect()
+        tuples::columns(descriptor).iter().map(column).collect()
     }
 }

@@ -17,7 +17,8 @@ use pgrx::pg_sys::{self, CachedPlanSource, Oid, RawStmt};
 
 use super::attachment;
 use crate::server::errors;
-use crate::version::caches::{descriptor_of, first_column};
+use crate::version::caches::descriptor_of;
+use crate::version::tuples::first_column;
 
 /// Whether `PREPARE` made it, whether it gives rows, and whether backslashes in its literals were plain.
 type Flags = [u8; 3];
