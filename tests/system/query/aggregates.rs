@@ -1,9 +1,9 @@
 //! Aggregates and translated expressions give the answers and errors of PostgreSQL's executor.
 
 use anyhow::Result;
-use harness::{Cluster, Session};
+use harness::{Cluster, Major, Session, postgresql_major};
 
-use super::answers::{Answer, Order, force, same_answer, same_rows};
+use super::answers::{Answer, Order, force, parallel_mode, same_answer, same_rows};
 use super::pages::Pages;
 
 /// Every type, with NULLs. The floats add up exactly in any order. `odd` makes some pages go back to the executor.
@@ -66,6 +66,7 @@ const EVALUATED_CONDITIONS: &[&str] = &[
 /// The evaluator must leave these to the executor, or at least the pages on which they matter.
 const DELICATE_CONDITIONS: &[&str] = &[
     "s = 'ab' COLLATE folded",
+    "s LIKE 'a%' COLLATE folded",
     "s < 'aC' COLLATE \"und-x-icu\"",
     "ts <= timestamptz '2024-03-10 07:00+00'",
     "ts < tz OR tz < date 'infinity'",
@@ -85,6 +86,10 @@ const EVALUATED_QUERIES: &[&str] = &[
     "SELECT f4, f8, price, i8, d, tz, v FROM t GROUP BY 1, 2, 3, 4, 5, 6, 7",
     "SELECT id % 10 + 1, grouping(id % 10), 7 FROM t GROUP BY id % 10, 3 HAVING sum(price) > id % 10 * 90000",
     "SELECT i2, i2, sum(odd) FROM t WHERE i2 = 3 AND now() > '2000-01-01' GROUP BY 1, 2",
+    "SELECT i2, sum(odd) FROM t WHERE i2 = 99 GROUP BY i2",
+    "SELECT id % 7, b, sum(odd) FROM t WHERE i2 = id % 7 GROUP BY i2, 1, b ORDER BY b DESC, 1",
+    "SELECT b, rank() OVER (ORDER BY sum(odd)) FROM t WHERE i2 + 1 = 3 GROUP BY i2 + 1, b ORDER BY b",
+    "SELECT k, sum(x) FROM p WHERE k = 1 GROUP BY k",
     "SELECT id % 3, sum(odd) FROM t WHERE now() > '2000-01-01' GROUP BY 1",
     "SELECT sum(10 / i2) FILTER (WHERE i2 <> 0), count(*) FILTER (WHERE b), avg(f4) FILTER (WHERE id < 0) FROM t",
     "SELECT bool_and(b), bool_or(b), every(i2 < 9) FROM t GROUP BY id % 6",
@@ -110,7 +115,6 @@ const FAILING_QUERIES: &[&str] = &[
     "SELECT count(*) FROM t GROUP BY (i4 * 20)::int2",
     "SELECT count(*) FROM t WHERE id = (SELECT id FROM t)",
     "SELECT count(*) FROM t WHERE s LIKE 'a\\'",
-    "SELECT count(*) FROM t WHERE s LIKE 'a%' COLLATE folded",
     "SELECT sum(CASE WHEN id = 2999 THEN current_setting('app.absent')::int END) FROM t",
 ];
 
@@ -122,6 +126,7 @@ fn aggregates_give_the_answers_of_the_executor() -> Result<()> {
     check_conditions(&session)?;
     check_queries(&session)?;
     check_parameters(&session)?;
+check_newer_features(&session)?;
     check_row_security(&session)
 }
 
@@ -136,7 +141,7 @@ fn aggregates_give_the_same_answers_with_every_plan() -> Result<()> {
         "enable_parallel_append = off",
         "parallel_leader_participation = off",
         "max_parallel_workers = 0",
-        "force_parallel_mode = on",
+        parallel_mode(),
     ];
     for (location, workers) in [("local", "SELECT"), ("storage", "SELECT"), ("local", CHEAP_WORKERS)] {
         force(&session, location)?;
@@ -247,6 +252,19 @@ fn check_parameters(session: &Session) -> Result<()> {
     assert_eq!(totals, ["3499", "3000", "3796"]);
     Ok(())
 }
+
+fn check_newer_features(session: &Session) -> Result<()> {
+if Major::V17 <= postgresql_major() {
+check_evaluated(session, "SELECT max(s COLLATE pg_c_utf8) FROM t WHERE v > 'a' COLLATE ucs_basic")?;
+check_evaluated(session, "SELECT count(*) FROM t WHERE tz < now() + interval 'infinity'")?;
+}
+if Major::V18 <= postgresql_major() {
+session.sql("CREATE TABLE computed (id int, twice int GENERATED ALWAYS AS (2 * id) VIRTUAL NOT NULL, odd numeric);
+             INSERT INTO computed (id, odd) SELECT id, odd FROM t")?;
+check_evaluated(session, "SELECT twice % 3, count(twice), sum(odd) FROM computed WHERE twice > 9 GROUP BY 1")?;
+same_rows(session, "SELECT computed, * FROM computed WHERE twice < 900", Order::Exact)?;
+}
+Ok(()) }
 
 fn check_row_security(session: &Session) -> Result<()> {
     session.sql(

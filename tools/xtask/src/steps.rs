@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 
-use crate::tidy;
+use crate::{bindings, tidy};
 
 /// The crate whose JavaScript is linted and type-checked.
 pub const CONSOLE: &str = "crates/api/console";
@@ -74,6 +74,7 @@ pub fn check() -> Result<()> {
 /// The part of [`check`] that compiles nothing.
 pub fn check_layout() -> Result<()> {
     tidy::check()?;
+    bindings::check(&[])?;
     run(&[], "cargo", &["fmt", "--all", "--check"])?;
     python(&["-m", "ruff", "format", "--check", "--quiet"])?;
     python(&["-m", "ruff", "check", "--quiet"])?;

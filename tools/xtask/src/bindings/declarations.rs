@@ -109,11 +109,14 @@ fn of_type<'a>(attributes: &[Token], item: &[Token<'a>]) -> Option<(&'a str, Dec
                         .unwrap_or(1),
                 )
             };
+            // `bindgen` gives one of these to a struct whose definition is private.
+            let mut fields = typed_names(fields);
+            fields.retain(|(name, _)| name != "_unused" && name != "_address");
             let record = Record {
                 is_union: *kind == "union",
                 alignment_min: number("align").unwrap_or(1),
                 field_alignment_max: number("packed").unwrap_or(usize::MAX),
-                fields: typed_names(fields),
+                fields,
             };
             (name, Declaration::Record(record))
         }

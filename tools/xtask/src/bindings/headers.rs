@@ -6,8 +6,8 @@ use std::process::Command;
 use std::{env, fmt, fs};
 
 use anyhow::{Context, Result, ensure};
+use pg_programs::Major;
 
-const MAJORS: std::ops::RangeInclusive<u32> = 15..=18;
 const OPTIONS: [&str; 5] = [
     "--no-rustfmt-bindings",
     "--no-layout-tests",
@@ -24,13 +24,13 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// The headers in these folders. Without a folder: Debian's, and those beside the programs in `BOREALIS_POSTGRESQL_BIN`.
+    /// The headers in these folders. Without a folder: Debian's, and those beside other installed programs.
     pub fn find(folders: &[&str]) -> Result<Vec<Headers>> {
         let mut folders = Vec::from_iter(folders.iter().map(PathBuf::from));
         if folders.is_empty() {
-            let programs = env::var_os("BOREALIS_POSTGRESQL_BIN").unwrap_or_default();
-            folders.extend(MAJORS.map(|major| format!("/usr/include/postgresql/{major}/server").into()));
-            folders.extend(env::split_paths(&programs).map(|folder| folder.with_file_name("include/server")));
+            let programs = pg_programs::discover().into_values();
+            folders.extend(Major::ALL.map(|major| format!("/usr/include/postgresql/{major}/server").into()));
+            folders.extend(programs.map(|folder| folder.with_file_name("include/server")));
             folders.retain(|folder| folder.join("postgres.h").exists());
         }
         ensure!(!folders.is_empty(), "no server headers of PostgreSQL are installed");
@@ -45,7 +45,10 @@ impl Headers {
             .find_map(|line| line.strip_prefix("#define PG_VERSION_NUM "));
         let number: u32 = number.context("pg_config.h names no version")?.parse()?;
         let (major, minor) = (number / 10_000, number % 10_000);
-        ensure!(MAJORS.contains(&major), "PostgreSQL {major} is not supported");
+        ensure!(
+            Major::from_number(major).is_some(),
+            "PostgreSQL {major} is not supported"
+        );
         Ok(Headers {
             folder,
             major,

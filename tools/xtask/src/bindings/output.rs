@@ -12,8 +12,6 @@ use super::usage::Usage;
 
 /// The library declares these as types of their own, so that they are not confused with numbers.
 const NEWTYPES: [&str; 3] = ["Datum", "Oid", "TransactionId"];
-/// The size of these differs between the builds of one major version. The library only follows pointers to them.
-const OPEN_ENDED: &[&str] = &[];
 /// Fields that the library does not use are replaced by bytes with such a name.
 const GAP: &str = "    pub _gap";
 
@@ -101,7 +99,7 @@ fn types_in<'a>(declaration: &'a Declaration, is_used: &dyn Fn(&str) -> bool) ->
 
 /// Bit fields, and unions that contain a flexible array, would need helpers of `bindgen`.
 fn is_kept((name, type_): &(String, String), is_used: &dyn Fn(&str) -> bool) -> bool {
-    is_used(name) && name != "_unused" && !type_.starts_with("__Bindgen")
+    is_used(name) && !type_.starts_with("__Bindgen")
 }
 
 fn item(name: &str, declaration: &Declaration, all: &Declarations, is_used: &dyn Fn(&str) -> bool) -> Result<String> {
@@ -150,14 +148,13 @@ fn function(name: &str, parameters: &[(String, String)], result: &str, all: &Dec
 
 fn record(name: &str, record: &Record, all: &Declarations, is_used: &dyn Fn(&str) -> bool) -> Result<String> {
     let (layout, places) = layout::of_record(record, all)?;
-    let is_open_ended = OPEN_ENDED.contains(&name);
+
     let kind = if record.is_union { "union" } else { "struct" };
-    let bytes = if is_open_ended {
-        String::new()
-    } else {
-        format!(", size {}", layout.bytes)
-    };
-    let mut text = format!("record! {{ {kind} {name}, align {}{bytes};\n", layout.alignment);
+
+    let mut text = format!(
+        "record! {{ {kind} {name}, align {}, size {};\n",
+        layout.alignment, layout.bytes
+    );
     let (mut end, mut has_skipped) = (0, false);
     for (field, place) in record.fields.iter().zip(places) {
         if !is_kept(field, is_used) {
@@ -172,7 +169,7 @@ fn record(name: &str, record: &Record, all: &Declarations, is_used: &dyn Fn(&str
         }
         writeln!(text, "    pub {}: {} = {},", field.0, field.1, place.start)?;
     }
-    if has_skipped && !is_open_ended {
+    if has_skipped {
         writeln!(text, "{GAP}{end}: Gap<{}> = {end},", layout.bytes - end)?;
     }
     Ok(text + "}\n")

@@ -51,6 +51,16 @@ pub const TESTS: &[Need] = &[
         package: "postgresql-server-dev-{major}",
     },
     Need {
+        what: "bindgen, with which the library's bindings are compared with those headers",
+        files: &["/usr/bin/bindgen"],
+        package: "bindgen",
+    },
+    Need {
+        what: "the headers of Kerberos, which those headers include",
+        files: &["/usr/include/gssapi.h"],
+        package: "libkrb5-dev",
+    },
+    Need {
         what: "pgaudit, for the tests of the audit log",
         files: &["/usr/lib/postgresql/{major}/lib/pgaudit.so"],
         package: "postgresql-{major}-pgaudit",

@@ -61,7 +61,7 @@ pub(super) fn check(folder: &Path, major: Major, wanted: Option<u32>) -> Result<
     require!(is_recent, Unsupported,
         "{}/postgres reports {banner:?}, but PostgreSQL {major}.{needed} or a later {major} is required", folder.display();
         "{}", remedy(Some(major)));
-    // Each setting costs a run of the server, and Debian builds with the defaults. The library checks the layouts in any case.
+    // Each setting costs a run of the server, and Debian builds with the defaults.
     if folder == pg_programs::debian_folder(major) {
         return Ok(());
     }

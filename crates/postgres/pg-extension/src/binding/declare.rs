@@ -56,18 +56,15 @@ macro_rules! function {
     };
 }
 
-/// A struct or a union, with the offset of each field. One without a size can be neither copied nor created.
+/// A struct or a union, with the offset of each field.
 macro_rules! record {
-    ($(#[$attribute:meta])? $kind:ident $name:ident, align $alignment:literal; $(pub $field:ident: $type:ty = $offset:literal,)*) => {
-        $(#[$attribute])?
+    ($kind:ident $name:ident, align $alignment:literal, size $bytes:literal; $(pub $field:ident: $type:ty = $offset:literal,)*) => {
+        #[derive(Clone, Copy)]
         #[repr(C, align($alignment))]
         pub $kind $name {
             $(pub $field: $type,)*
         }
         const _: () = assert!(true $(& (std::mem::offset_of!($name, $field) == $offset))*);
-    };
-    ($kind:ident $name:ident, align $alignment:literal, size $bytes:literal; $($fields:tt)*) => {
-        record! { #[derive(Clone, Copy)] $kind $name, align $alignment; $($fields)* }
         impl Default for $name {
             fn default() -> Self {
                 // SAFETY: zero is a value of every generated type. This compiles only if the size is right.

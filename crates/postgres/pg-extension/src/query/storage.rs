@@ -44,7 +44,7 @@ impl StorageScan {
         // SAFETY: the caller vouches for both pointers, and an open relation has its catalog row. The settings are plain variables.
         let (fork, (snapshot, transactions)) = unsafe {
             let class = &*(*relation).rd_rel;
-            // Only `heapgetpage` detects serialization conflicts and snapshots that are too old.
+            // Only PostgreSQL's own scan detects serialization conflicts and snapshots that are too old.
             let is_allowed = class.relpersistence as u8 == pg_sys::RELPERSISTENCE_PERMANENT
                 && (*snapshot).snapshot_type == pg_sys::SnapshotType::SNAPSHOT_MVCC
                 && pg_sys::XactIsoLevel != pg_sys::XACT_SERIALIZABLE as i32

@@ -30,7 +30,7 @@ pub struct Cluster {
 /// The library that the program ships: cargo makes it together with the archive that this test depends on.
 fn library() -> PathBuf {
     let test = std::env::current_exe().expect("we run");
-    test.with_file_name("libborealis_postgresql_15.so")
+    test.with_file_name(format!("libborealis_postgresql_{}.so", stock_postgresql::major()))
 }
 
 impl Cluster {
