@@ -3,8 +3,9 @@
 use anyhow::Result;
 use harness::{Cluster, Major, Session, postgresql_major};
 
-use super::answers::{Answer, Order, force, parallel_mode, same_answer, same_rows};
+use super::answers::{Answer, Order, force, same_answer, same_rows};
 use super::pages::Pages;
+use super::server::parallel_mode;
 
 /// Every type, with NULLs. The floats add up exactly in any order. `odd` makes some pages go back to the executor.
 const TABLES: &str = "
@@ -126,7 +127,7 @@ fn aggregates_give_the_answers_of_the_executor() -> Result<()> {
     check_conditions(&session)?;
     check_queries(&session)?;
     check_parameters(&session)?;
-check_newer_features(&session)?;
+    check_newer_features(&session)?;
     check_row_security(&session)
 }
 
@@ -254,17 +255,30 @@ fn check_parameters(session: &Session) -> Result<()> {
 }
 
 fn check_newer_features(session: &Session) -> Result<()> {
-if Major::V17 <= postgresql_major() {
-check_evaluated(session, "SELECT max(s COLLATE pg_c_utf8) FROM t WHERE v > 'a' COLLATE ucs_basic")?;
-check_evaluated(session, "SELECT count(*) FROM t WHERE tz < now() + interval 'infinity'")?;
+    if Major::V17 <= postgresql_major() {
+        check_evaluated(
+            session,
+            "SELECT max(s COLLATE pg_c_utf8) FROM t WHERE v > 'a' COLLATE ucs_basic",
+        )?;
+        check_evaluated(session, "SELECT count(*) FROM t WHERE tz < now() + interval 'infinity'")?;
+    }
+    if Major::V18 <= postgresql_major() {
+        session.sql(
+            "CREATE TABLE computed (id int, twice int GENERATED ALWAYS AS (2 * id) VIRTUAL NOT NULL, odd numeric);
+             INSERT INTO computed (id, odd) SELECT id, odd FROM t",
+        )?;
+        check_evaluated(
+            session,
+            "SELECT twice % 3, count(twice), sum(odd) FROM computed WHERE twice > 9 GROUP BY 1",
+        )?;
+        same_rows(
+            session,
+            "SELECT computed, * FROM computed WHERE twice < 900",
+            Order::Exact,
+        )?;
+    }
+    Ok(())
 }
-if Major::V18 <= postgresql_major() {
-session.sql("CREATE TABLE computed (id int, twice int GENERATED ALWAYS AS (2 * id) VIRTUAL NOT NULL, odd numeric);
-             INSERT INTO computed (id, odd) SELECT id, odd FROM t")?;
-check_evaluated(session, "SELECT twice % 3, count(twice), sum(odd) FROM computed WHERE twice > 9 GROUP BY 1")?;
-same_rows(session, "SELECT computed, * FROM computed WHERE twice < 900", Order::Exact)?;
-}
-Ok(()) }
 
 fn check_row_security(session: &Session) -> Result<()> {
     session.sql(

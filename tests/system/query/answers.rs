@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::{Result, bail};
-use harness::{Major, Session, postgresql_major};
+use harness::Session;
 use tokio_postgres::error::{DbError, SqlState};
 
 /// How many rows of each answer a failure prints.
@@ -37,9 +37,6 @@ pub fn force(session: &Session, location: &str) -> Result<()> {
         format!("SET borealis.parallel_query_min_table_size = 0; SET borealis.parallel_query_location = {location}");
     session.sql(&settings).map(drop)
 }
-
-/// The assignment that makes a parallel worker run each query.
-pub fn parallel_mode() -> &'static str { match postgresql_major() { Major::V15 => "force_parallel_mode = on", _ => "debug_parallel_query = on" } }
 
 /// The rows of a query that must succeed, and must not depend on `aurora_parallel_query`.
 pub fn same_rows(session: &Session, query: &str, order: Order) -> Result<Vec<String>> {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::answers::{Order, force, same_rows};
 use super::pages::Pages;
+use super::server::parallel_mode;
 
 const GROUPS: &str = "SELECT kind, count(*), sum(id), sum(amount) FROM t GROUP BY kind";
 const ROWS: &str = "SELECT id, amount FROM t WHERE id % 101 = 0";
@@ -106,7 +107,8 @@ fn own_changes_are_seen_by_workers_and_without_a_write_quorum() -> Result<()> {
     let cluster = Cluster::up_without_reader("query-own", &["wal_writer_delay=10s"])?;
     let session = connect(cluster.url())?;
     create_table(&session)?;
-    session.sql("SET max_parallel_workers_per_gather = 2; SET parallel_leader_participation = off; SET force_parallel_mode = on")?;
+    session.sql("SET max_parallel_workers_per_gather = 2; SET parallel_leader_participation = off")?;
+    session.sql(&format!("SET {}", parallel_mode()))?;
     for change in [
         "DELETE FROM t WHERE id = 101",
         "ALTER TABLE t ALTER amount TYPE bigint",

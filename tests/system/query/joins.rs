@@ -1,10 +1,11 @@
 //! Bloom filters from hash joins: they remove rows wherever that is safe, and never change an answer.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Session};
+use harness::{Cluster, Major, Session, postgresql_major};
 
 use super::answers::{Answer, Order, force, same_answer, same_rows};
 use super::pages::Pages;
+use super::server::has_library;
 
 /// `few` has 1% of the rows of `facts`, and `some_facts` has 20%. Each column of a row derives from its number, which may be NULL.
 const TABLES: &str = "
@@ -131,6 +132,10 @@ fn routes(session: &Session) -> Result<()> {
     ] {
         filtered(session, node, &format!("SELECT f.id FROM {tables}"))?;
     }
+    if Major::V18 <= postgresql_major() {
+        let query = "SELECT d.id FROM few d WHERE EXISTS (SELECT FROM facts f WHERE f.n = d.n AND f.kind <> d.id)";
+        filtered(session, "Hash Right Semi Join", query)?;
+    }
     Ok(())
 }
 
@@ -213,7 +218,7 @@ fn costs(session: &Session) -> Result<()> {
     let equal_sides = "SELECT f.id FROM facts f JOIN facts d ON f.id = d.n WHERE f.kind < 7 AND d.kind < 7";
     unfiltered(session, "Hash Join", equal_sides)?;
     session.sql("SET LOCAL jit = on; SET LOCAL jit_above_cost = 400")?;
-    for (condition, is_compiled) in [("true", false), ("ln(f.id) < 9", true)] {
+    for (condition, is_compiled) in [("true", false), ("ln(f.id) < 9", has_library("llvmjit"))] {
         let plan = session.sql(&format!("EXPLAIN {SELECTIVE} AND {condition}"))?;
         ensure!(plan.contains("JIT") == is_compiled, "{plan}");
     }
@@ -271,7 +276,11 @@ fn check(session: &Session, node: &str, query: &str, is_expected: fn(u64) -> boo
         "{query} returns nothing"
     );
     let plan = session.sql(&format!("EXPLAIN (ANALYZE, BUFFERS, COSTS OFF, TIMING OFF) {query}"))?;
-    ensure!(plan.contains(node), "{query} has no {node}:\n{plan}");
+    // From 18 on, numbers of rows have decimals.
+    ensure!(
+        plan.replace(".00 loops", " loops").contains(node),
+        "{query} has no {node}:\n{plan}"
+    );
     let pages = Pages::of(session, query)?;
     ensure!(
         0 < pages.row_scans && is_expected(pages.rows_removed_by_bloom_filter),

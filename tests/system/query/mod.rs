@@ -7,5 +7,6 @@ mod faults;
 mod joins;
 mod pages;
 mod scans;
+pub mod server;
 mod settings;
 mod tpch;

@@ -6,6 +6,7 @@ use harness::{Cluster, SOON, Session};
 use serde_json::{Value, json};
 
 use super::pages::Pages;
+use super::server::parallel_mode;
 
 const SHOW: &str = "SELECT setting, source, regexp_replace(sourcefile, '.*/', '') FROM pg_settings WHERE name = 'aurora_parallel_query'";
 const SUM: &str = "SELECT sum(n) FROM numbers WHERE n < 1000";
@@ -111,8 +112,11 @@ fn check_sessions(cluster: &Cluster) -> Result<()> {
         enabled.sql(statement)?;
         assert_eq!(is_used(enabled)?, expected, "{statement}");
     }
-    let in_worker = "SET LOCAL force_parallel_mode = on; SELECT current_setting('aurora_parallel_query')";
-    assert_eq!(enabled.sql(in_worker)?, "on");
+    let in_worker = format!(
+        "SET LOCAL {}; SELECT current_setting('aurora_parallel_query')",
+        parallel_mode()
+    );
+    assert_eq!(enabled.sql(&in_worker)?, "on");
     cluster.replace_writer(&["failover"])?;
     for _ in 0..2 {
         ensure!(is_used(enabled)? && !is_used(disabled)?);

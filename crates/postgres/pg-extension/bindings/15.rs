@@ -1610,8 +1610,8 @@ record! { struct ExprState, align 8, size 112;
     pub _gap72: Gap<40> = 72,
 }
 pub type ExprStateEvalFunc = Option<unsafe extern "C-unwind" fn(*mut ExprState, *mut ExprContext, *mut bool) -> Datum>;
-record! { struct FdwRoutine, align 1, size 1;
-    pub _gap0: Gap<1> = 0,
+record! { struct FdwRoutine, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 record! { struct FmgrInfo, align 8, size 48;
     pub _gap0: Gap<8> = 0,
@@ -3237,8 +3237,8 @@ values! { mod WaitEventIO: u32;
 values! { mod WaitEventIPC: u32;
     WAIT_EVENT_SYNC_REP = 134217775,
 }
-record! { struct WaitEventSet, align 1, size 1;
-    pub _gap0: Gap<1> = 0,
+record! { struct WaitEventSet, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 values! { mod WalCompression: u32;
     WAL_COMPRESSION_PGLZ = 1,

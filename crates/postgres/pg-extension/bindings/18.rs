@@ -1682,8 +1682,8 @@ record! { struct ExprState, align 8, size 120;
     pub _gap72: Gap<48> = 72,
 }
 pub type ExprStateEvalFunc = Option<unsafe extern "C-unwind" fn(*mut ExprState, *mut ExprContext, *mut bool) -> Datum>;
-record! { struct FdwRoutine, align 1, size 1;
-    pub _gap0: Gap<1> = 0,
+record! { struct FdwRoutine, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 record! { struct FmgrInfo, align 8, size 48;
     pub _gap0: Gap<8> = 0,
@@ -3371,8 +3371,8 @@ values! { mod WaitEventIO: u32;
 values! { mod WaitEventIPC: u32;
     WAIT_EVENT_SYNC_REP = 134217780,
 }
-record! { struct WaitEventSet, align 1, size 1;
-    pub _gap0: Gap<1> = 0,
+record! { struct WaitEventSet, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 values! { mod WalCompression: u32;
     WAL_COMPRESSION_PGLZ = 1,

@@ -9,6 +9,7 @@ use harness::{Cluster, SOON};
 use test_support::{scaled, seed};
 
 use super::fixture::Fixture;
+use crate::query::server::parallel_mode;
 
 /// Each turns the query `$` with the columns `a` and `b` into another such query. Each `#` becomes a small number, and each `@` a
 /// number that tells this call's inputs from those of the others.
@@ -79,9 +80,8 @@ fn assert_explained_without_call(fixture: &Fixture, statement: &str) -> Result<(
 }
 
 pub fn listed_queries(fixture: &Fixture) -> Result<()> {
-    let lines = include_str!("queries.txt")
-        .lines()
-        .filter(|line| !line.starts_with('#'));
+    let queries = include_str!("queries.txt").replace("force_parallel_mode = on", parallel_mode());
+    let lines = queries.lines().filter(|line| !line.starts_with('#'));
     let mut unexpected = Vec::new();
     for (requests_max, statements) in lines.filter_map(|line| line.split_once(' ')) {
         let (batched, single) = compare(fixture, statements)?;
@@ -142,9 +142,10 @@ pub fn sizes(fixture: &Fixture) -> Result<()> {
         "{plan}"
     );
     assert!(plan.contains("top-N heapsort"), "{plan}");
-    let plan = fixture
-        .session
-        .sql("SET LOCAL force_parallel_mode = on; EXPLAIN ANALYZE SELECT m(id) FROM t")?;
+    let plan = fixture.session.sql(&format!(
+        "SET LOCAL {}; EXPLAIN ANALYZE SELECT m(id) FROM t",
+        parallel_mode()
+    ))?;
     assert!(plan.contains("Gather") && plan.contains("Model Batch"), "{plan}");
     Ok(())
 }

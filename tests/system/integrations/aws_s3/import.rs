@@ -4,6 +4,7 @@ use std::io::Read;
 
 use anyhow::Result;
 use harness::bucket::{KEY, SECRET};
+use harness::{Major, postgresql_major};
 
 use super::site::{CSV, Site, import};
 
@@ -82,13 +83,18 @@ pub fn files_are_read_as_people_save_them(site: &Site) -> Result<()> {
 }
 
 pub fn a_bad_file_names_its_line_and_leaves_no_row(site: &Site) -> Result<()> {
+    // From 18 on it is a value.
+    let marker_in_csv = match postgresql_major() < Major::V18 {
+        true => "rest of the file|COPY t, line 2",
+        false => "COPY t, line 2, column id",
+    };
     let (packed, marked) = (gzip(b"1,a\n")?, gzip(b"1\ta\n\\.\n")?);
     for (content, options, expected) in [
         (&b"1,a\nx,b\n"[..], CSV, "COPY t, line 2, column id"),
         (b"1,a\n2,\xe9t\n", CSV, "COPY t, line 2"),
         (b"1,a\n1,b\n", CSV, "COPY t, line 2|t_pkey"),
-        (b"1,a\r\n\\.\r\n2,b\r\n", CSV, "rest of the file|COPY t, line 2"),
-        (b"1,a\n\\.\n", CSV, "rest of the file|COPY t, line 2"),
+        (b"1,a\r\n\\.\r\n2,b\r\n", CSV, marker_in_csv),
+        (b"1,a\n\\.\n", CSV, marker_in_csv),
         (b"1\ta\n\\.\n2", "", "rest of the file|COPY t, line 2"),
         (&utf16("1,a\n2,b")[..15], CSV, "UTF-16 character|COPY t, line 2"),
         (&packed[..packed.len() - 1], CSV, "truncated or corrupt"),

@@ -7,6 +7,7 @@ use harness::SOON;
 use harness::bucket::SECRET;
 
 use super::site::{CSV, Site, export, import};
+use crate::query::server::has_library;
 
 pub fn the_checks_of_copy_apply(site: &Site) -> Result<()> {
     let [load, unload] = [import("t", "", CSV, "two"), export("TABLE t", "", "visible")]
@@ -75,7 +76,7 @@ pub fn no_log_has_a_credential(site: &Site) -> Result<()> {
             .output()?;
         Ok(String::from_utf8_lossy(&found.stdout).into_owned())
     };
-    for folder in ["log", "audit"] {
+    for folder in ["log"].into_iter().chain(has_library("pgaudit").then_some("audit")) {
         site.cluster.wait_for("the audited import", SOON, |_| match folder {
             "log" => Ok(!search("SET pgaudit.log = 'write'", folder)?.is_empty()),
             _ => Ok(!search("COPY public.t", folder)?.is_empty()),

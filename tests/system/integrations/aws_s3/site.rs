@@ -4,6 +4,8 @@ use anyhow::{Context, Result, ensure};
 use harness::bucket::{self, Relay, SECRET, Server};
 use harness::{Cluster, SOON, Session};
 
+use crate::query::server::has_library;
+
 pub const CSV: &str = "(format csv)";
 
 pub struct Site {
@@ -15,7 +17,8 @@ pub struct Site {
 
 impl Site {
     pub fn start() -> Result<Site> {
-        let cluster = Cluster::up("aws-s3", &["shared_preload_libraries=pgaudit"])?;
+        let audit = has_library("pgaudit").then_some("shared_preload_libraries=pgaudit");
+        let cluster = Cluster::up("aws-s3", audit.as_slice())?;
         let site = Site {
             session: Session::open(cluster.url())?,
             relay: Relay::default(),

@@ -3,6 +3,7 @@
 use chaos::random::Random;
 
 use super::types::{COLLATIONS, SUMMANDS, TYPES, Type, pick};
+use crate::query::server::HAS_LZ4;
 
 /// The rows that are loaded before the first change of the columns, and after each of the two.
 const BATCH_ROWS: u64 = 500;
@@ -77,7 +78,7 @@ impl Column {
         if self.of.is_text() {
             definition += &format!(
                 " COMPRESSION {} COLLATE {}",
-                pick(random, &["pglz", "lz4"]),
+                pick(random, &["pglz", if *HAS_LZ4 { "lz4" } else { "pglz" }]),
                 self.collation
             );
         }

@@ -155,7 +155,7 @@ fn record(name: &str, record: &Record, all: &Declarations, is_used: &dyn Fn(&str
         "record! {{ {kind} {name}, align {}, size {};\n",
         layout.alignment, layout.bytes
     );
-    let (mut end, mut has_skipped) = (0, false);
+    let (mut end, mut has_skipped) = (0, record.fields.is_empty());
     for (field, place) in record.fields.iter().zip(places) {
         if !is_kept(field, is_used) {
             has_skipped = true;

@@ -1,0 +1,22 @@
+//! What differs between the versions and builds of PostgreSQL that the tests run on.
+
+use std::sync::LazyLock;
+
+use harness::{Major, postgresql_major};
+use stock_postgresql::{command, folder, run};
+
+pub static HAS_LZ4: LazyLock<bool> =
+    LazyLock::new(|| run(command("pg_config").arg("--configure")).contains("--with-lz4"));
+
+/// The assignment that makes a parallel worker run each query.
+pub fn parallel_mode() -> &'static str {
+    match postgresql_major() {
+        Major::V15 => "force_parallel_mode = on",
+        _ => "debug_parallel_query = on",
+    }
+}
+
+/// conda-forge has neither `llvmjit` nor `pgaudit`.
+pub fn has_library(name: &str) -> bool {
+    folder("--pkglibdir").join(format!("{name}.so")).exists()
+}
