@@ -62,6 +62,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "snapshot",
             "restore",
             "import",
+            "export",
             "wal",
         ],
     ),

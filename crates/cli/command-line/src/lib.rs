@@ -227,6 +227,8 @@ enum Command {
     Restore(command::restore::RestoreArguments),
     /// Load a dump of MySQL, Aurora MySQL or MariaDB into a MariaDB cluster.
     Import(command::import::ImportArguments),
+    /// Write the cluster as a data directory of stock PostgreSQL.
+    Export(command::export::ExportArguments),
     /// Create, list, copy, share and export snapshots.
     #[command(after_help = command::snapshot::HELP)]
     Snapshot {
@@ -354,6 +356,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Backup(arguments) => command::backup::run(&session, arguments),
         Command::Restore(arguments) => command::restore::run(&session, arguments),
         Command::Import(arguments) => command::import::run(&session, arguments),
+        Command::Export(arguments) => command::export::run(&session, arguments),
         Command::Snapshot { what } => command::snapshot::run(&session, what),
         Command::Settings { what } => command::settings::run(&session, what),
         Command::Reader { what } => command::reader::run(&session, what),

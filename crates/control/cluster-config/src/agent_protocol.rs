@@ -166,6 +166,8 @@ pub struct NewCluster {
 pub enum Template {
     /// It gets the engine's defaults and an empty volume.
     Empty,
+    /// It gets the engine's defaults, and its creator imports its volume.
+    Import,
     /// It is a clone of the cluster of this name.
     Cluster(String),
     /// It is a secondary of a global database.

@@ -21,6 +21,8 @@ pub enum Feature {
     CacheDisk,
     /// Sessions that the proxy pools.
     ConnectionPooling,
+    /// The export of a data directory.
+    DataExport,
     /// The export of WAL files.
     LogExport,
     /// The export of snapshots to Parquet.
@@ -103,6 +105,11 @@ static MARIADB: Facts = Facts {
     default_readers_count: 0,
     lacks: &[
         (Feature::Psql, "not PostgreSQL", "`borealis sql` runs its client"),
+        (
+            Feature::DataExport,
+            "whose data directory cannot be exported",
+            "use mariadb-dump",
+        ),
         (Feature::Initdb, "which has no initdb", "leave out --initdb-arg"),
         (
             Feature::CacheDisk,

@@ -3,6 +3,7 @@
 mod backtrack;
 mod creation;
 mod history;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ pub use backtrack::{
 };
 pub use creation::{CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, RestoreCluster, RestoreSource};
 pub use history::{Event, Job, JobKind, JobProgress, JobState, JobStep, ListEvents, ListJobs, Source, SourceKind};
+pub use transfer::{DataDirectoryExported, ExportDataDirectory, IMPORT_PASSWORD_VARIABLE, ImportSource, Imported};
 
 operations! {
     /// An operation on clusters, their jobs and the event log.
@@ -25,6 +27,7 @@ operations! {
         Job CreateCluster -> CreatedCluster;
         Job CloneCluster -> CreatedCluster;
         Job RestoreCluster -> CreatedCluster;
+        Change ExportDataDirectory -> DataDirectoryExported;
         Change StartCluster -> StartedCluster;
         Change StopCluster -> ClusterName;
         Change SetDeletionProtection -> DeletionProtection;

@@ -3,6 +3,7 @@
 mod backtrack;
 pub(crate) mod backup_state;
 mod creation;
+mod data_export;
 mod description;
 pub(crate) mod first_restore;
 mod group_backtrack;
@@ -30,6 +31,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result
         ClusterRequest::CreateCluster(request) => context.change(*request),
         ClusterRequest::CloneCluster(request) => context.change(*request),
         ClusterRequest::RestoreCluster(request) => context.change(*request),
+        ClusterRequest::ExportDataDirectory(request) => context.change(*request),
         ClusterRequest::StartCluster(request) => context.change(*request),
         ClusterRequest::StopCluster(request) => context.change(*request),
         ClusterRequest::SetDeletionProtection(request) => context.change(*request),

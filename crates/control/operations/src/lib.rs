@@ -27,6 +27,7 @@ mod storage;
 mod stores;
 mod subscriptions;
 mod times;
+mod transfer;
 
 use std::path::PathBuf;
 

@@ -24,7 +24,8 @@ pub(crate) use remembered::Remembered;
 use resolution::Target;
 
 /// No daemon inherits these variables.
-pub(crate) const SECRET_VARIABLES: [&str; 4] = [
+pub(crate) const SECRET_VARIABLES: [&str; 5] = [
+    control_api::clusters::IMPORT_PASSWORD_VARIABLE,
     environment::SECRET,
     environment::TOKEN,
     object_store::CONTAINER_TOKEN_VARIABLE,

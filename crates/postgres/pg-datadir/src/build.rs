@@ -14,7 +14,7 @@ use crate::version::{own_directories, two_phase_file, version_file};
 use crate::{ControlFile, origins, status_files};
 
 /// The directories of a data directory.
-const DIRECTORIES: &[&str] = &[
+pub const DIRECTORIES: &[&str] = &[
     "base",
     "global",
     "pg_commit_ts",

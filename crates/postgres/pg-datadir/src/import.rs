@@ -114,7 +114,7 @@ fn is_rebuilt(folder: &str, name: &str) -> bool {
 }
 
 /// Whether a file of the data directory itself says nothing about its contents.
-pub(crate) fn is_setting(name: &str) -> bool {
+pub fn is_setting(name: &str) -> bool {
     SETTINGS.contains(&name)
 }
 

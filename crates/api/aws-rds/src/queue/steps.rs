@@ -81,6 +81,7 @@ fn create_cluster(step: &Step<'_>) -> Result<()> {
         engine_version: Some(step.cluster.series().version()),
         readers_count: Some(0),
         writers_count: None,
+        import: None,
     };
     step.create_with(|| step.host.run(None, request))
 }

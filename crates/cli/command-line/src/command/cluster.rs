@@ -13,6 +13,8 @@ use control_api::word;
 use units::ByteCount;
 
 use super::encryption::KeyArguments;
+use super::import_source::ImportOption;
+use crate::owner::continue_here_as_owner;
 use crate::session::Session;
 
 pub const HELP: &str = "\
@@ -37,7 +39,7 @@ pub enum ClusterCommand {
         /// The cluster [default: that of --cluster, or main]
         name: Option<String>,
     },
-    /// Create an empty cluster.
+    /// Create an empty cluster, or import one from stock PostgreSQL.
     Create {
         #[command(flatten)]
         new: NewClusterArguments,
@@ -47,6 +49,8 @@ pub enum ClusterCommand {
         /// The engine's version, such as 17; 17.10 requires that release or a later 17 [default: the newest installed]
         #[arg(long, value_name = "VERSION")]
         engine_version: Option<EngineVersion>,
+        #[command(flatten)]
+        import: ImportOption,
         /// The number of readers [default: 1 with PostgreSQL]
         #[arg(long, value_name = "N")]
         readers: Option<usize>,
@@ -123,13 +127,19 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
             engine_version,
             readers,
             writers,
+            import,
         } => {
+            let import = import.source()?;
+            if import.is_some() {
+                continue_here_as_owner(&session.directory)?;
+            }
             let request = CreateCluster {
                 options: new.options(),
                 engine,
                 engine_version,
                 readers_count: readers,
                 writers_count: writers,
+                import,
             };
             session.run(request, print_created)
         }

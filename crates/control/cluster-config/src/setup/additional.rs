@@ -118,7 +118,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
     write_secret(&layout.secret_file("password"), &random_password()?)?;
     let engine = engines::of(new.engine);
     let (like, mut warnings) = match &new.template {
-        Template::Empty => {
+        Template::Empty | Template::Import => {
             for (name, text) in engine.first_files() {
                 write_unsynced(&layout.directory().join(name), text.as_bytes())?;
             }

@@ -1,8 +1,8 @@
-//! The three ways to a new cluster: empty, as a clone, and from a backup.
+//! The ways to a new cluster: empty, imported, as a clone, and from a backup.
 
 use serde::{Deserialize, Serialize};
 
-use super::StartedCluster;
+use super::{ImportSource, Imported, StartedCluster};
 use crate::backups::StoreOptions;
 use crate::encryption::MasterKeyOptions;
 use crate::engine::{EngineName, EngineVersion};
@@ -20,7 +20,7 @@ pub struct ClusterOptions {
     pub encryption: Option<MasterKeyOptions>,
 }
 
-/// Creates an empty cluster.
+/// Creates a cluster that is empty, or has the data of a stock server.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CreateCluster {
     /// Its name and port.
@@ -36,6 +36,9 @@ pub struct CreateCluster {
     /// How many writers it has; one by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writers_count: Option<usize>,
+    /// The stock PostgreSQL that it copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportSource>,
 }
 
 /// Creates a copy-on-write clone.
@@ -101,4 +104,7 @@ pub struct CreatedCluster {
     pub origin: String,
     /// The bytes that the storage nodes still read from the store and fetch in the background, if any.
     pub unfetched_bytes: Option<u64>,
+    /// The report of its import.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<Imported>,
 }

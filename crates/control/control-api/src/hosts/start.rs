@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::Setting;
-use crate::clusters::RestoreSource;
+use crate::clusters::{ImportSource, Imported, RestoreSource};
 use crate::encryption::MasterKeyOptions;
 use crate::engine::{EngineName, EngineVersion};
 use crate::membership::JoinOptions;
@@ -50,6 +50,9 @@ pub struct StartHost {
     pub creation: CreationOptions,
     /// The backup from which the first cluster is restored.
     pub restore: Option<RestoreSource>,
+    /// The stock PostgreSQL that the first cluster copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportSource>,
     /// The restored cluster runs its subscriptions, replication and scheduled jobs.
     pub with_jobs: bool,
     /// A directory that was copied while it was running is accepted.
@@ -118,6 +121,9 @@ pub struct RunningHost {
     pub reader_endpoint: Option<String>,
     /// What its writer reported when it started.
     pub notices: Vec<String>,
+    /// The report of its import, if this start has made one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<Box<Imported>>,
     /// The other clusters that are available.
     pub additional_clusters: Vec<AdditionalCluster>,
 }

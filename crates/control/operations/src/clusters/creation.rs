@@ -1,4 +1,6 @@
-//! The job that creates a cluster: empty, as a clone, from a backup, or as a secondary of a global database.
+//! The job that creates a cluster: empty, imported, as a clone, from a backup, or as a secondary of a global database.
+
+mod fresh;
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +13,10 @@ use cluster_config::installed;
 use cluster_config::keys::{self, ClusterKeys, KeySource};
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::probe::caller;
-use cluster_config::setup::{additional, writers};
-use compute::config::READERS_MAX;
+use cluster_config::setup::additional;
 use compute::fork::Forking;
 use control_api::clusters::{
-    CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, JobKind, JobProgress, JobStep, RestoreCluster,
+    CloneCluster, ClusterOptions, CreatedCluster, Imported, JobKind, JobProgress, JobStep, RestoreCluster,
 };
 use control_api::engine::EngineName;
 use control_api::regions::AttachCluster;
@@ -35,6 +36,7 @@ use crate::regions::attachment::Attachment;
 use crate::regions::seeding;
 use crate::stores::report_outages;
 use crate::times::shown;
+use crate::transfer::import::Import;
 
 /// How often a restore's progress is written to its job.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,6 +69,9 @@ enum Content {
     Empty {
         readers_count: usize,
     },
+    Import {
+        readers_count: usize,
+    },
     Clone {
         of: String,
         at: ForkPoint,
@@ -87,20 +92,9 @@ pub(super) enum Source {
     /// It keeps the original's old page versions until the clone has them.
     Timelines(Box<Timelines>),
     Backup(Box<BackupState>),
-}
-
-impl Change for CreateCluster {
-    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let series = Series::new(self.engine, prepare_empty(context, self)?.major);
-        Ok(Plan::new(format!(
-            "create the empty {series} cluster {}",
-            self.options.name
-        )))
-    }
-
-    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
-        block_on(prepare_empty(context, &self)?.submit(context, None))
-    }
+    Import(Box<Import>),
+    /// The import is complete.
+    Imported(Imported),
 }
 
 impl Change for CloneCluster {
@@ -155,25 +149,6 @@ fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<C
         readers_count,
     };
     Creation::new(context, &request.options, series, true, origin, content)
-}
-
-fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creation> {
-    let CreateCluster { options, engine, .. } = request;
-    additional::check(context.home, &options.name, options.port)?;
-    let readers_count = request.readers_count.unwrap_or(engine.facts().default_readers_count);
-    require!(
-        readers_count <= READERS_MAX,
-        LimitExceeded,
-        "a cluster has at most {READERS_MAX} readers"
-    );
-    let series = installed::choose(context.home, *engine, request.engine_version)?;
-    let content = Content::Empty { readers_count };
-    let writers_count = request.writers_count;
-    writers::check_count(*engine, writers_count.unwrap_or(1), request.readers_count)?;
-    Ok(Creation {
-        writers_count,
-        ..Creation::new(context, options, series, true, "an empty cluster".to_owned(), content)?
-    })
 }
 
 pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
@@ -259,7 +234,7 @@ impl Creation {
 
     pub(super) fn kind(&self) -> JobKind {
         match self.content {
-            Content::Empty { .. } => JobKind::Create,
+            Content::Empty { .. } | Content::Import { .. } => JobKind::Create,
             Content::Clone { .. } => JobKind::Clone,
             Content::Backup { .. } => JobKind::Restore,
             Content::Secondary { .. } => JobKind::Attach,
@@ -289,7 +264,7 @@ impl Creation {
             }
             JobStep::CreatingVolume => {
                 self.create_volume(context, job, source).await?;
-                *source = None;
+                source.take_if(|source| !matches!(source, Source::Imported(_)));
                 Ok(Progress::Next(JobStep::Starting))
             }
             JobStep::RollingBack => {
@@ -305,13 +280,14 @@ impl Creation {
                 let hint = "nothing has changed; `borealis status` shows which storage nodes answer";
                 Ok(Progress::Failed(error.or_hint(hint)))
             }
-            _ => Ok(Progress::Done(serde_json::to_value(self.start(context, job)?)?)),
+            _ => Ok(Progress::Done(serde_json::to_value(self.start(context, job, source)?)?)),
         }
     }
 
     fn register(&self, context: &Context<'_>, source: &mut Option<Source>) -> Result<()> {
         let template = match &self.content {
             Content::Empty { .. } => Template::Empty,
+            Content::Import { .. } => Template::Import,
             Content::Secondary { attachment, .. } => Template::Secondary(attachment.settings(context.home)?.into()),
             Content::Clone { of, .. } => Template::Cluster(of.clone()),
             Content::Backup { like, choice } => Template::Backup {
@@ -361,6 +337,10 @@ impl Creation {
         match &self.content {
             // Its writer creates it.
             Content::Empty { .. } => self.create_keys(context, &layout, None),
+            Content::Import { .. } => {
+                self.create_keys(context, &layout, None)?;
+                fresh::import(context, &layout, source).await
+            }
             // Its receiver seeds it.
             Content::Secondary { attachment, .. } => self
                 .create_keys(context, &layout, None)
@@ -421,7 +401,7 @@ impl Creation {
         Ok(())
     }
 
-    fn start(&self, context: &Context<'_>, job: &OwnedJob) -> Result<CreatedCluster> {
+    fn start(&self, context: &Context<'_>, job: &OwnedJob, source: &Option<Source>) -> Result<CreatedCluster> {
         let layout = self.layout(context)?;
         if self.kind() == JobKind::Attach {
             ask::<()>(
@@ -433,7 +413,10 @@ impl Creation {
             seeding::wait(context, &layout)?;
         }
         let cluster = lifecycle::start_writer(&layout)?;
-        if let Content::Empty { readers_count } | Content::Secondary { readers_count, .. } = self.content {
+        if let Content::Empty { readers_count }
+        | Content::Import { readers_count }
+        | Content::Secondary { readers_count, .. } = self.content
+        {
             for _ in cluster.readers().count()..readers_count {
                 ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None, host: None })?;
             }
@@ -460,6 +443,10 @@ impl Creation {
             engine: self.engine,
             engine_version: Some(Series::new(self.engine, self.major).version()),
             origin: self.origin.clone(),
+            import: match source {
+                Some(Source::Imported(imported)) => Some(imported.clone()),
+                _ => None,
+            },
             unfetched_bytes: unfetched_bytes.filter(|bytes| 0 < *bytes),
         })
     }

@@ -39,16 +39,19 @@ fn is_interrupted(home: &Layout) -> Result<Option<bool>> {
     Ok(cluster.map(|cluster| cluster.further.is_some_and(is_ours)))
 }
 
-/// Refuses a restore over a cluster, and a start of one that is not restored yet. Returns whether the caller has to stop what an earlier
+/// Refuses a restore or an import over a cluster, and a start of one that is not restored yet. Returns whether the caller has to stop what an earlier
 /// attempt has left running.
 pub(crate) fn make_way(home: &Layout, is_wanted: bool) -> Result<bool> {
     let directory = home.directory().display();
     match (is_interrupted(home)?, is_wanted) {
+        (Some(true), _) if crate::transfer::import::is_running(home) => {
+            fail!(Busy, "an import into {directory} is in progress")
+        }
         (Some(true), true) => Ok(true),
-        (Some(true), false) => fail!(InvalidState, "the restore into {directory} is not finished";
-            "`borealis up --restore URL` starts it again"),
+        (Some(true), false) => fail!(InvalidState, "the restore or import into {directory} is not finished";
+            "`borealis up` with --restore or --import starts it again"),
         (Some(false), true) => fail!(AlreadyExists, "there is a cluster in {directory} already";
-            "`borealis restore NAME --from URL` restores beside it; --dir names another directory"),
+            "`borealis restore NAME --from URL` or `borealis cluster create NAME --import SOURCE` adds one beside it; --dir names another directory"),
         _ => Ok(false),
     }
 }

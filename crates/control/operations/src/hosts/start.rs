@@ -5,6 +5,7 @@ mod backup_seed;
 mod checks;
 mod directory;
 mod environment;
+mod first_import;
 mod foreground;
 pub(super) mod installation;
 mod isolation;
@@ -88,6 +89,15 @@ impl Change for StartHost {
                 "wait for the start that is in progress in {directory}"
             )));
         }
+        if let Some(import) = first_import::find(context, self)? {
+            let (series, origin) = (import.series(), import.origin());
+            if !home.cluster_file().exists() {
+                directory::check_new(home, self, series, &network)?;
+            }
+            return Ok(Plan::new(format!(
+                "create a {series} cluster in {directory} as {origin}, and start it"
+            )));
+        }
         if let Some(source) = &self.restore {
             let stored = first_restore::find(context, source, self)?.series();
             let series = checks::series(context, self, Some(stored))?;
@@ -131,6 +141,7 @@ impl Change for StartHost {
             return join_start(context, &self, &checked).map(HostStart::Running);
         }
         checks::require_unprivileged()?;
+        let import = first_import::find(context, &self)?;
         if self.join.is_some() || self.region_join.is_some() || home.hosts_file().exists() {
             return start_member(context, &self, checked.network);
         }
@@ -139,15 +150,19 @@ impl Change for StartHost {
             .as_ref()
             .map(|source| first_restore::find(context, source, &self))
             .transpose()?;
-        let series = match &restoring {
-            Some(restoring) => checks::series(context, &self, Some(restoring.series()))?,
-            None => checked.series,
+        let (series, unfinished) = match (&restoring, &import) {
+            (Some(restoring), _) => (
+                checks::series(context, &self, Some(restoring.series()))?,
+                Some(restoring.unfinished()),
+            ),
+            (_, Some(import)) => (import.series(), Some(first_import::begin(home, import)?)),
+            _ => (checked.series, None),
         };
         let engine = series.engine();
         let environment = engines::of(engine).environment()?;
         let is_new = !home.cluster_file().exists();
         let mut cluster = match is_new {
-            true => directory::create(context, &self, series, &checked.network, restoring.as_ref())?,
+            true => directory::create(context, &self, series, &checked.network, unfinished)?,
             false => directory::resume(context, &self, &checked.network)?,
         };
         if let Some(restoring) = &restoring {
@@ -181,15 +196,17 @@ impl Change for StartHost {
             }
             restored?;
         }
+        let imported = import.map(|import| first_import::run(context, &import, self.foreground));
+        let import = imported.transpose()?.map(Box::new);
         if self.foreground {
             return foreground::run(context, retention_seconds(&self)).map(HostStart::Stopped);
         }
-        if restoring.is_none() {
+        if restoring.is_none() && import.is_none() {
             launch::start_agent(home)?;
         }
         launch::wait_until_ready(context, || false)?;
         launch::apply_retention(context, retention_seconds(&self))?;
-        wait_for_endpoints(context).map(HostStart::Running)
+        wait_for_endpoints(context).map(|host| HostStart::Running(RunningHost { import, ..host }))
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) const ADMINISTRATOR: &str = "postgres";
 /// The administrator's name once a restricted master user has taken the usual one.
 pub(super) const RENAMED_ADMINISTRATOR: &str = "rdsadmin";
 /// What `initdb` gives the role.
-pub(super) const ATTRIBUTES: &str =
+pub const ATTRIBUTES: &str =
     "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS CONNECTION LIMIT -1 VALID UNTIL 'infinity'";
 /// `DATCONNLIMIT_INVALID_DB` (pg_database.h) marks a database whose `DROP DATABASE` was interrupted.
 const INVALID_DATABASE: &str = "-2";
@@ -108,7 +108,7 @@ pub(super) fn identifier(name: &str) -> String {
 }
 
 /// A string literal that does not depend on `standard_conforming_strings`.
-pub(super) fn literal(text: &str) -> String {
+pub fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 

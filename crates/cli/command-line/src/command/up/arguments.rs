@@ -8,6 +8,7 @@ use control_api::storage::ZONES;
 
 use super::restoring::RestoringArguments;
 use crate::command::encryption::KeyArguments;
+use crate::command::import_source::ImportOption;
 use crate::command::values::{self, Timeout};
 
 const HELP: &str = "\
@@ -23,6 +24,7 @@ Examples:
   borealis up                                        in the default directory, on port 5433
   borealis up --dir ~/test --port 5611               in another directory
   borealis up --engine-version 17                    with PostgreSQL 17
+  borealis up --import /var/lib/postgresql/15/main   with the data of a stopped PostgreSQL
   borealis up --engine mariadb                       with MariaDB, on port 3307
   borealis up --ports 20000-20099                    with all ports but the cluster endpoint's in this range
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a PostgreSQL setting, which is stored
@@ -121,6 +123,8 @@ struct CreationArguments {
     /// The engine's version, such as 17; 17.10 requires that release or a later 17 [default: the newest installed]
     #[arg(long, value_name = "VERSION")]
     engine_version: Option<EngineVersion>,
+    #[command(flatten)]
+    import: ImportOption,
     /// An additional argument for initdb. The option may be repeated.
     #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     initdb_arg: Vec<String>,
@@ -177,6 +181,7 @@ impl UpArguments {
     pub(super) fn into_request(self) -> Result<StartHost> {
         let creation = self.creation;
         Ok(StartHost {
+            import: creation.import.source()?,
             engine: creation.engine,
             engine_version: creation.engine_version,
             creation: CreationOptions {

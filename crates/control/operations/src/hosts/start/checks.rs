@@ -34,7 +34,8 @@ pub(super) struct Checked {
 /// Checks the request against the directory and the host. Unless this is a dry run, it stops the daemons of an unfinished restore
 /// that the request begins again.
 pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked> {
-    let (home, is_restore) = (context.home, request.restore.is_some());
+    // An import creates the first cluster in the same steps as a restore.
+    let (home, is_restore) = (context.home, request.restore.is_some() || request.import.is_some());
     stop::require_whole_host(context)?;
     home.check_name()?;
     let exists = match home.cluster_file().try_exists() {

@@ -8,7 +8,7 @@ use cluster_config::daemon;
 use cluster_config::engine_name::{EngineFacts, Series};
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout, Ports};
+use cluster_config::layout::{Additional, Cluster, Layout, Ports};
 use cluster_config::network::Network;
 use cluster_config::setup::arrival::{self, Arrival};
 use cluster_config::setup::{self, NewVolume, ports};
@@ -16,7 +16,6 @@ use control_api::hosts::{CreationOptions, PortRange, StartHost};
 use control_api::{fail, require};
 use volume::SegmentKinds;
 
-use crate::clusters::first_restore::Restoring;
 use crate::context::Context;
 use crate::hosts::processes;
 
@@ -49,21 +48,14 @@ pub(super) fn create(
     request: &StartHost,
     series: Series,
     network: &Network,
-    restoring: Option<&Restoring>,
+    unfinished: Option<Additional>,
 ) -> Result<Cluster> {
     let home = context.home;
     let (port, mut volume) = check_new(home, request, series, network)?;
     volume.keys = super::master_key::first_version(context, request)?;
     context.step(format!("creating a cluster in {}", home.directory().display()));
     let (ports, initdb_arguments) = (request.ports.map(stored_ports), &request.creation.initdb_arguments);
-    setup::create(
-        home,
-        port,
-        ports,
-        initdb_arguments,
-        volume,
-        restoring.map(Restoring::unfinished),
-    )
+    setup::create(home, port, ports, initdb_arguments, volume, unfinished)
 }
 
 /// Prepares a cluster to continue where it was stopped: in this directory, or in the one that this is a copy of.

@@ -1,0 +1,24 @@
+-- Removes the objects of Borealis from one database of an export. One on which a user's object depends stays.
+SELECT set_config('export.has_plpgsql', EXISTS (SELECT FROM pg_extension WHERE extname = 'plpgsql')::text, false);
+
+CREATE EXTENSION IF NOT EXISTS plpgsql;
+
+DO $$
+DECLARE
+    object text;
+BEGIN
+    FOR object IN SELECT name FROM (:objects) AS objects ORDER BY rank LOOP
+        BEGIN
+            EXECUTE 'DROP ' || object;
+        EXCEPTION WHEN dependent_objects_still_exist OR lock_not_available THEN
+            NULL;
+        END;
+    END LOOP;
+    IF NOT current_setting('export.has_plpgsql')::boolean THEN
+        DROP EXTENSION plpgsql;
+    END IF;
+END $$;
+
+DELETE FROM pg_shseclabel WHERE provider = 'borealis';
+
+DELETE FROM pg_authid WHERE starts_with(rolname, 'pg_borealis_password_');

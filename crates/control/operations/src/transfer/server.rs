@@ -1,0 +1,125 @@
+//! A running server as the source of an import, reached with `psql` and `pg_basebackup`.
+//!
+//! Invariant: the password is only in the environment of those two programs.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result};
+use cluster_config::installed;
+use compute_postgresql::data_files::listing;
+use control_api::{error, require};
+use serde::Deserialize;
+use server_user::namespace::SETPRIV;
+
+use crate::context::Context;
+
+const FACTS: &str = "SET search_path = pg_catalog; SELECT json_build_object(
+    'major', (current_setting('server_version_num')::int / 10000)::text,
+    'slots', ARRAY(SELECT slot_name FROM pg_replication_slots),
+    'tablespaces', (SELECT coalesce(json_object_agg(oid, location), '{}')
+        FROM pg_tablespace, pg_tablespace_location(oid) AS location WHERE location LIKE '/%'),
+    'settings', (SELECT coalesce(json_object_agg(lower(name), current_setting(name)), '{}')
+        FROM pg_settings WHERE source IN ('configuration file', 'command line')))";
+/// Runs its arguments, and kills its process group at SIGTERM. The WAL receiver of `pg_basebackup` would outlive its parent, and keep
+/// a replication slot on the source.
+const SUPERVISOR: &str = r#"trap 'kill -s KILL 0' TERM; "$@" & wait $!"#;
+/// The messages of `pg_basebackup` that an error quotes.
+const MESSAGES_MAX: usize = 20;
+
+/// How a server is reached.
+pub(super) struct Server {
+    pub(super) url: String,
+    pub(super) password: Option<String>,
+}
+
+/// What a base backup does not tell.
+#[derive(Deserialize)]
+pub(super) struct ServerFacts {
+    pub(super) major: String,
+    pub(super) slots: Vec<String>,
+    pub(super) tablespaces: BTreeMap<u32, String>,
+    /// Those that the role may read.
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl Server {
+    pub(super) fn facts(&self, context: &Context<'_>) -> Result<ServerFacts> {
+        let newest = installed::postgresql_folders(context.home)?.pop_last();
+        let (_, bin) = newest.context(
+            error!(InvalidConfiguration, "PostgreSQL is not installed"; "install the source's major version"),
+        )?;
+        let mut psql = Command::new(bin.join("psql"));
+        let output = self
+            .connect(psql.args(["-XqAt", "-c", FACTS]))
+            .output()
+            .context("start psql")?;
+        require!(output.status.success(), Unavailable, "the source cannot be queried: {}", String::from_utf8_lossy(&output.stderr).trim();
+            "the URL must name a role with the attribute REPLICATION, and a database to which it may connect");
+        serde_json::from_str(&String::from_utf8_lossy(&output.stdout)).context("read the answer of the source")
+    }
+
+    /// Writes a base backup into `data`, and each tablespace into a folder beside it.
+    pub(super) fn back_up(&self, context: &Context<'_>, facts: &ServerFacts, bin: &Path, data: &Path) -> Result<()> {
+        let mut command = Command::new(SETPRIV);
+        command
+            .args(["--pdeathsig=TERM", "--", "/bin/sh", "-c", SUPERVISOR, "borealis"])
+            .process_group(0);
+        command.arg(bin.join("pg_basebackup")).arg("--pgdata").arg(data);
+        // The checksums are verified after the recovery, which also covers the pages that change meanwhile.
+        command.args([
+            "--checkpoint=fast",
+            "--progress",
+            "--no-sync",
+            "--no-manifest",
+            "--no-verify-checksums",
+        ]);
+        let folder_of = |oid: u32| data.with_file_name(oid.to_string());
+        for (oid, location) in &facts.tablespaces {
+            let [from, to] = [location, &folder_of(*oid).display().to_string()].map(|path| path.replace('=', "\\="));
+            command.arg(format!("--tablespace-mapping={from}={to}"));
+        }
+        let mut child = self
+            .connect(&mut command)
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .context("start pg_basebackup")?;
+        let mut messages = Vec::new();
+        for line in BufReader::new(child.stderr.take().expect("it is a pipe")).split(b'\n') {
+            let line = String::from_utf8_lossy(&line?).into_owned();
+            match kibibytes(&line) {
+                Some((done, total)) => context.progress("received", done << 10, total << 10),
+                None => messages.extend((messages.len() < MESSAGES_MAX).then_some(line)),
+            }
+        }
+        require!(child.wait()?.success(), Unavailable, "the base backup has failed:\n{}", messages.join("\n");
+            "the role needs the attribute REPLICATION, a `replication` line in pg_hba.conf, two WAL senders and one slot");
+        for (oid, location) in listing::tablespaces(data)? {
+            require!(location.is_empty() || facts.tablespaces.contains_key(&oid), Busy,
+                "the tablespace in {} was created during the import", String::from_utf8_lossy(&location); "repeat the import");
+        }
+        Ok(())
+    }
+
+    fn connect<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        command.envs(self.password.iter().map(|password| ("PGPASSWORD", password)));
+        command.env(
+            "PGCONNECT_TIMEOUT",
+            std::env::var_os("PGCONNECT_TIMEOUT").unwrap_or("30".into()),
+        );
+        command.env("LC_ALL", "C").env_remove("PGTZ").env_remove("PGDATESTYLE");
+        command
+            .args(["--no-password", "--dbname", &self.url])
+            .stdin(Stdio::null())
+    }
+}
+
+/// The numbers in a line such as ` 512/2048 kB (25%), 0/1 tablespace`.
+fn kibibytes(line: &str) -> Option<(u64, u64)> {
+    let (done, total) = line.trim_start().split_once(" kB")?.0.split_once('/')?;
+    done.parse().ok().zip(total.parse().ok())
+}

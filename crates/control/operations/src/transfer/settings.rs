@@ -1,0 +1,181 @@
+//! The settings that move with the data, in either direction.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use compute_postgresql::settings::{batching, parallel_query, refusal};
+use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS, SettingsFiles};
+use pg_datadir::ControlFile;
+
+use super::findings::listed;
+
+/// The beginnings of names that concern one server's host, files or standbys.
+const OF_HOST: [&str; 18] = [
+    "archive_",
+    "bonjour",
+    "cluster_name",
+    "external_pid_file",
+    "huge_page",
+    "log_directory",
+    "log_file",
+    "log_line_prefix",
+    "log_rotation_",
+    "log_truncate_",
+    "primary_",
+    "promote_trigger_file",
+    "recovery_",
+    "restore_command",
+    "shared_buffers",
+    "ssl",
+    "unix_socket_",
+    "wal_keep_size",
+];
+const PRELOAD: &str = "shared_preload_libraries";
+/// With larger WAL files, the default of `min_wal_size` is too low.
+const SMALL_WAL_FILE_BYTES: u64 = 32 << 20;
+
+/// The effective settings of a server.
+#[derive(Default)]
+pub(super) struct Settings {
+    pub(super) values: BTreeMap<String, String>,
+    /// The files that could not be read.
+    pub(super) unread: Vec<String>,
+}
+
+impl Settings {
+    /// Reads those of a stock data directory. Its last command line may name a file elsewhere, as on Debian, and further settings.
+    pub(super) fn of_directory(data: &Path) -> Settings {
+        // A base backup has no such file.
+        let options = command_line(&std::fs::read_to_string(data.join("postmaster.opts")).unwrap_or_default());
+        let own = data.join(SETTINGS);
+        let beside = options
+            .get("-D")
+            .filter(|_| !own.exists())
+            .map(|folder| Path::new(folder).join(SETTINGS));
+        let main = options.get("config_file").map(PathBuf::from).or(beside).unwrap_or(own);
+        let mut settings = Settings::of_files(SettingsFiles::read_files([main.clone(), data.join(AUTO_SETTINGS)]));
+        settings
+            .unread
+            .extend(File::open(&main).is_err().then(|| main.display().to_string()));
+        settings
+            .values
+            .extend(options.into_iter().filter(|(name, _)| name != "-D"));
+        settings
+    }
+
+    pub(super) fn of_files(files: SettingsFiles) -> Settings {
+        let mut settings = Settings::default();
+        for setting in files.settings {
+            match setting.name.as_str() {
+                "include" | "include_dir" if File::open(setting.file.with_file_name(&setting.value)).is_err() => {
+                    settings.unread.push(setting.value);
+                }
+                "include" | "include_dir" | "include_if_exists" => {}
+                _ => drop(settings.values.insert(setting.name, setting.value)),
+            }
+        }
+        settings
+    }
+
+    /// The lines for the other server's `postgresql.conf`. The warnings name no value, which may be a secret.
+    pub(super) fn portable(mut self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
+        self.add_required(control);
+        if let Some(libraries) = self.values.get_mut(PRELOAD) {
+            *libraries = Vec::from_iter(
+                libraries
+                    .split(',')
+                    .filter(|name| name.trim_matches([' ', '"']) != "borealis"),
+            )
+            .join(",");
+            if libraries.contains("pg_cron") {
+                self.values.insert("cron.max_running_jobs".to_owned(), "0".to_owned());
+                warnings
+                    .push("pg_cron runs no job until you remove cron.max_running_jobs from postgresql.conf".to_owned());
+            }
+        }
+        let (kept, left): (Vec<_>, Vec<_>) = self.values.into_iter().partition(|(name, _)| is_portable(name));
+        let left = Vec::from_iter(left.into_iter().map(|(name, _)| name));
+        warnings.extend(listed(
+            "these settings are left out, because they belong to the host or to Borealis",
+            &left,
+        ));
+        warnings.extend(listed(
+            "settings may be missing, because these files cannot be read",
+            &self.unread,
+        ));
+        let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n");
+        kept.iter()
+            .map(|(name, value)| format!("{name} = '{}'\n", quoted(value)))
+            .collect()
+    }
+
+    /// Adds what the data needs, whichever file the server had it from.
+    fn add_required(&mut self, control: &ControlFile) {
+        let (parameters, file_bytes) = (control.parameters(), control.wal_file_bytes());
+        if 0 < parameters.prepared_transactions_max {
+            for (name, value) in parameters.required().into_iter().filter(|(name, _)| is_portable(name)) {
+                self.values.insert(name.to_owned(), value.to_string());
+            }
+        }
+        if parameters.track_commit_timestamp {
+            self.values.insert("track_commit_timestamp".to_owned(), "on".to_owned());
+        }
+        if SMALL_WAL_FILE_BYTES < file_bytes {
+            for (name, files_count) in [("min_wal_size", 2), ("max_wal_size", 16)] {
+                self.values
+                    .entry(name.to_owned())
+                    .or_insert(format!("{}MB", files_count * (file_bytes >> 20)));
+            }
+        }
+    }
+}
+
+fn is_portable(name: &str) -> bool {
+    let is_ours = [batching::SWITCH, parallel_query::SWITCH]
+        .iter()
+        .any(|ours| ours.to_bytes() == name.as_bytes());
+    let has_prefix = OF_HOST
+        .iter()
+        .chain(&["borealis.", "rds."])
+        .any(|prefix| name.starts_with(prefix));
+    refusal(name).is_none() && !is_ours && !has_prefix
+}
+
+/// The settings in `postmaster.opts`, and the value of `-D`. Each argument stands in double quotes, without escapes.
+fn command_line(text: &str) -> BTreeMap<String, String> {
+    let arguments = text
+        .split_once(" \"")
+        .and_then(|(_, rest)| rest.trim_end().strip_suffix('"'))
+        .unwrap_or_default();
+    let (mut arguments, mut options) = (arguments.split("\" \""), BTreeMap::new());
+    while let Some(argument) = arguments.next() {
+        let assignment = match argument {
+            "-D" => {
+                options.extend(arguments.next().map(|folder| (argument.to_owned(), folder.to_owned())));
+                continue;
+            }
+            "-c" => arguments.next(),
+            _ => argument.strip_prefix("--").or(argument.strip_prefix("-c")),
+        };
+        if let Some((name, value)) = assignment.and_then(|assignment| assignment.split_once('=')) {
+            options.insert(name.to_ascii_lowercase().replace('-', "_"), value.to_owned());
+        }
+    }
+    options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_a_setting_on_the_command_line_is_found() {
+        let options = command_line(
+            "/bin/postgres \"-D\" \"/a b\" \"-c\" \"TimeZone=UTC\" \"-p\" \"1\" \"--work-mem=1MB\" \"-cjit=\"\n",
+        );
+        let found = Vec::from_iter(options.iter().map(|(name, value)| format!("{name}={value}")));
+        assert_eq!(found, ["-D=/a b", "jit=", "timezone=UTC", "work_mem=1MB"]);
+        assert!(command_line("/bin/postgres\n").is_empty());
+    }
+}
