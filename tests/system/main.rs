@@ -9,6 +9,7 @@ mod failover;
 mod global;
 mod hosts;
 mod integrations;
+mod migration;
 mod network;
 mod operations;
 mod pooling;

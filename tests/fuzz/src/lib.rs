@@ -10,6 +10,7 @@
 
 mod audit;
 mod aws;
+mod data_directory;
 mod dump;
 mod envelope;
 mod iam_token;
@@ -79,6 +80,7 @@ pub const TARGETS: &[Target] = &[
     target_of("archive-object", objects::object),
     target_of("archive-encrypted", objects::encrypted),
     target_of("imported-file", imported_file::decode),
+    target_of("data-directory", data_directory::read),
     target_of("sql-dump", dump::read),
     target_of("innodb-redo", |data| _ = innodb::redo(data)),
     target_of("innodb-tail", innodb::tail),

@@ -65,6 +65,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "service-messages" => crate::services::seeds(),
         "region-messages" => crate::regions::seeds(),
         "imported-file" => crate::imported_file::seeds(),
+        "data-directory" => crate::data_directory::seeds(),
         "sql-dump" => crate::dump::seeds(),
         "iam-token" => crate::iam_token::seeds(),
         "aws-request" => crate::aws::seeds(),

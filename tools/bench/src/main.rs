@@ -38,6 +38,7 @@ mod stock;
 mod system;
 mod time;
 mod tpch;
+mod transfer;
 mod turn;
 
 use std::path::{Path, PathBuf};
@@ -116,6 +117,8 @@ enum Command {
     Time(time::Sizes),
     /// How soon a cluster that is restored from S3 answers, and how fast it is in its first seconds.
     Restore(time::restore::Size),
+    /// The import and the export of a data directory, beside `cp`.
+    Transfer(transfer::Size),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
     /// Several MariaDB writers beside one: throughput, and the others' stall when one dies.
@@ -160,6 +163,7 @@ fn main() -> Result<()> {
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Restore(size)) => return time::restore::run(size),
+        Some(Command::Transfer(size)) => return transfer::run(size),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::MariadbWriters(sizes)) => return mariadb_writers::run(sizes),
         Some(Command::MariadbReaders(sizes)) => return mariadb::readers::run(sizes),

@@ -27,6 +27,7 @@ const AREAS: &[Area] = &[
         "mariadb",
         "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages sql-dump",
     ),
+    Area::new("migration", "pg-datadir"),
     Area::new("network", "pg-session proxy"),
     Area::new("operations", "borealis command-line packaging pg-settings telemetry"),
     Area::new("pooling", "proxy"),
@@ -56,7 +57,7 @@ const AREAS: &[Area] = &[
 
 /// The areas whose results depend on the major version of PostgreSQL.
 const VERSION_DEPENDENT: &str =
-    "chaos failover integrations pooling postgresql query readers redo replication security sessions";
+    "chaos failover integrations migration pooling postgresql query readers redo replication security sessions";
 
 impl Area {
     const fn new(name: &'static str, packages: &'static str) -> Area {

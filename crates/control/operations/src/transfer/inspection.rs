@@ -9,7 +9,7 @@ use compute_postgresql::data_files::DataFiles;
 use compute_postgresql::import::function_statements;
 use compute_postgresql::maintenance::account::{ATTRIBUTES, literal};
 use compute_postgresql::standalone::{Standalone, rows};
-use control_api::{Error, error, fail};
+use control_api::{Error, error, require};
 use pg_settings::roles::RDS_SUPERUSER;
 
 use super::findings::{COMMON, DISABLE_SUBSCRIPTIONS, Findings, PREPARED, SUBSCRIPTIONS, listed};
@@ -20,12 +20,12 @@ const REFUSALS: [(&str, &str, &str); 4] = [
     (
         "extension",
         "these extensions are not installed on this host",
-        "install their packages, or drop them in the source",
+        "install the extensions, or drop them in the source",
     ),
     (
         "library",
         "these libraries are not installed on this host",
-        "install their packages, or remove their functions and settings from the source",
+        "install the libraries, or remove their functions and settings from the source",
     ),
     (
         "collation",
@@ -35,7 +35,7 @@ const REFUSALS: [(&str, &str, &str); 4] = [
     (
         "ordinary",
         "this role is no superuser, but Borealis needs its name for the administrator",
-        "rename it in the source",
+        "rename the role in the source",
     ),
 ];
 const WARNINGS: [(&str, &str); 5] = [
@@ -99,12 +99,12 @@ impl<'a> Inspection<'a> {
             &include_str!("roles.sql").replace(":rds_superuser", &RDS_SUPERUSER.to_string()),
         ))?;
         self.findings.add(roles);
-        for (kind, statement, hint) in REFUSALS {
+        let refusal = |(kind, statement, hint)| {
             let names = BTreeSet::from_iter(self.findings.take(kind));
-            if let Some(message) = listed(statement, &Vec::from_iter(names)) {
-                fail!(InvalidConfiguration, "{message}"; "{hint}");
-            }
-        }
+            listed(statement, &Vec::from_iter(names)).zip(Some(hint))
+        };
+        let (messages, hints): (Vec<_>, Vec<_>) = REFUSALS.into_iter().filter_map(refusal).unzip();
+        require!(messages.is_empty(), InvalidConfiguration, "{}", messages.join("\n"); "{}", hints.join("\n       "));
         Ok(())
     }
 

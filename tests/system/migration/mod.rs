@@ -1,0 +1,3 @@
+//! Moving in, out and up without a dump.
+
+mod transfer;
