@@ -11,7 +11,7 @@ use std::path::Path;
 use pg_wal::Parameters;
 use rustix::fs::{MemfdFlags, memfd_create};
 
-const SETTINGS: [&str; 14] = [
+const SETTINGS: [&str; 16] = [
     "config_file=/dev/null",
     "allow_in_place_tablespaces=on",
     "allow_system_table_mods=on",
@@ -25,6 +25,9 @@ const SETTINGS: [&str; 14] = [
     "log_line_prefix=",
     // A statement may contain a password.
     "log_min_error_statement=panic",
+    // Both must cover two WAL files of the largest size.
+    "max_wal_size=2GB",
+    "min_wal_size=2GB",
     "search_path=pg_catalog",
     "shared_buffers=32MB",
     "wal_init_zero=off",
