@@ -1,7 +1,7 @@
 //! Connection pooling and the isolation of pooled sessions.
 
 mod differential;
-mod isolation;
+pub(crate) mod isolation;
 mod logins;
 mod multiplexing;
 mod pinning;
