@@ -85,6 +85,9 @@ impl<D: Database> Process<'_, D> {
             return Ok(());
         };
         self.status.borrow_mut().failure = None;
+        if let Some(major) = order.upgrade_to {
+            return Box::pin(self.settle_upgrade(&order, major)).await;
+        }
         // The holding renews the read lease, so that the writer does not seem silent during the fork.
         let (opened, copies, _holding) = self.open().await?;
         let (_, catalog) = self.read_end(&opened, &copies).await?;

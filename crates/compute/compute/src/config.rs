@@ -21,6 +21,8 @@ use crate::writer_group::WriterGroup;
 
 /// Readers of one volume.
 pub const READERS_MAX: usize = 15;
+/// How long the writer works on an upgrade to another major version before it continues with the old one.
+pub const UPGRADE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The flushes of 128 pages that a load keeps in memory until the storage nodes have them.
 pub const LOAD_FLUSHES_MAX: u64 = 32;
 

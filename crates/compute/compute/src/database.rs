@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use engine::Touch;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Epoch, Lsn, Position, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
@@ -23,6 +24,7 @@ use crate::pin::DurableEnd;
 pub use crate::replay::ReplayProgress;
 use crate::state::StateReader;
 use crate::status::{InstanceStatus, Role};
+use crate::volume_reader::VolumeReader;
 
 /// The volume as of the end of its log.
 pub struct VolumeEnd<'a> {
@@ -34,6 +36,26 @@ pub struct VolumeEnd<'a> {
     pub reader: &'a StateReader,
     /// Reads the log.
     pub log: LogReader,
+}
+
+/// A volume that is to be upgraded.
+pub struct Conversion<'a> {
+    /// The new major version.
+    pub major: u32,
+    /// Reads the volume at its end.
+    pub reader: &'a VolumeReader,
+    /// Its identity.
+    pub volume: VolumeId,
+    /// The fork that gets the result, and the epoch of those flushes.
+    pub fork: (VolumeId, Epoch),
+}
+
+/// What an upgrade changes in the fork of a volume.
+pub struct Converted {
+    /// Records that drop whole forks, each with its touches.
+    pub removals: Vec<(Bytes, Vec<Touch>)>,
+    /// Adds the new forks and values to the catalog that the removals leave.
+    pub additions: Box<dyn FnOnce(&mut Catalog) -> FirstContents>,
 }
 
 /// Where a reader starts, and who has told it.
@@ -109,6 +131,16 @@ pub trait Database {
     /// Makes what a server needs to go on at the end of the log. The flush is the reign's first; it is durable before the server
     /// starts.
     fn restore(&self, end: VolumeEnd<'_>) -> impl Future<Output = Result<(Self::Restored, FlushParts), Ended>>;
+
+    /// Converts the system catalogs to another major version, while no server runs. The error is the reason for the operator.
+    fn convert(&self, _: Conversion<'_>) -> impl Future<Output = std::io::Result<Converted>> {
+        async {
+            Err(std::io::Error::other(format!(
+                "{} has no other major version",
+                Self::NAME
+            )))
+        }
+    }
 
     /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
     fn log_needed_from(durable: Lsn) -> Lsn;

@@ -20,6 +20,8 @@ pub enum Ended {
     Renewed(String),
     /// Another instance has the volume: no other reign begins.
     Replaced(String),
+    /// The volume has another major version than this process, after an upgrade or its rollback: the process has to start again.
+    OtherEngine,
     /// Something is wrong that another reign would find again: the process ends, and the agent says so.
     Unusable(String),
 }
@@ -29,6 +31,7 @@ impl std::fmt::Display for Ended {
         f.write_str(match self {
             Ended::Stopped => "the instance was stopped",
             Ended::Backtracked => "the cluster is being backtracked",
+            Ended::OtherEngine => "the volume has another engine version than this instance",
             Ended::Reassigned => "the region has another duty",
             Ended::Broken(why)
             | Ended::QuorumLost(why)

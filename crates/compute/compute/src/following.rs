@@ -41,6 +41,8 @@ pub(crate) enum Followed<S> {
     Promoted(Box<(Held, S)>),
     /// It is to be the writer, and has no server.
     Named,
+    /// See [`Ended::OtherEngine`].
+    OtherEngine,
 }
 
 /// Opens the reader again and again, until it is to end or to write. The error tells why it cannot work at all.
@@ -109,6 +111,7 @@ pub(crate) async fn run<'a, D: Database>(
         }
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(Followed::Stopped),
+            Ended::OtherEngine => return Ok(Followed::OtherEngine),
             Ended::Unusable(why) => return Err(why),
             Ended::Broken(why) | Ended::QuorumLost(why) | Ended::Replaced(why) => (why, false),
             Ended::Refused(why) => (why, true),
@@ -169,10 +172,7 @@ async fn follow<D: Database>(
     let point = subscription.starting_point().await;
     let (view, reader) = (subscription.view(), subscription.state_at(point.at()));
     if view.descriptor.engine != database.engine() {
-        return Err(Ended::Unusable(format!(
-            "the volume has the log of {}",
-            view.descriptor.engine
-        )));
+        return Err(Ended::OtherEngine);
     }
     tracing::info!(at = %point.at(), "reader.open");
     status.borrow_mut().activity = format!("starting {}", D::NAME);

@@ -117,7 +117,12 @@ impl<'a> Forking<'a> {
             self.note_earlier_state();
         }
         let (volume, mut identities) = identities()?;
-        let mut fork = Fork::of(source, placed, cut, (volume, self.epoch), &mut identities)?;
+        // The source may precede an upgrade.
+        let like = VolumeDescriptor {
+            engine: source.engine.clone(),
+            ..placed.clone()
+        };
+        let mut fork = Fork::of(source, &like, cut, (volume, self.epoch), &mut identities)?;
         self.inherit(&mut fork).await?;
         self.adopt(fork, leaving).await
     }
@@ -160,17 +165,18 @@ impl<'a> Forking<'a> {
         Ok(self.take(fork, Step::Create).await?)
     }
 
-    /// Begins a fork that is filled, and makes it the cluster's volume. `leaving` tells of the one before it.
-    pub async fn adopt(
-        &mut self,
-        mut fork: Fork,
-        leaving: Option<Abandonment>,
-    ) -> Result<VolumeDescriptor, ForkingError> {
+    /// Begins a fork that is filled. It takes log from then on, but is not the cluster's volume yet.
+    pub(crate) async fn begin(&mut self, mut fork: Fork) -> Result<VolumeDescriptor, ForkingError> {
         fork.is_enough(Step::Share)?;
         self.take(&mut fork, Step::Begin).await?;
+        Ok(fork.finish()?)
+    }
+
+    /// Begins a fork that is filled, and makes it the cluster's volume. `leaving` tells of the one before it.
+    pub async fn adopt(&mut self, fork: Fork, leaving: Option<Abandonment>) -> Result<VolumeDescriptor, ForkingError> {
         let descriptor = VolumeDescriptor {
             first_start: self.first_start,
-            ..fork.finish()?
+            ..self.begin(fork).await?
         };
         self.control
             .adopt_fork(self.epoch.raw(), descriptor.to_text(), leaving)

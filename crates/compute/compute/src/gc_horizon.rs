@@ -17,10 +17,20 @@ use volume::retention::{self, Retention};
 use volume::{FlushParts, VolumeDescriptor};
 use wire_format::{CatalogEntry, CatalogKey};
 
+use crate::catalog::Catalog;
 use crate::system::now_us;
 
 /// Between two looks at the disks. A window has some 32 steps to give.
 const DISKS_PAUSE: Duration = Duration::from_secs(2);
+
+/// The value of an upgraded volume's catalog that [`log_start`] reads: eight bytes, little-endian.
+pub(crate) const LOG_START: &str = "upgraded-log-start";
+
+/// Where the log of the volume's major version begins. Nothing holds the GC horizon below it.
+pub(crate) fn log_start(catalog: &Catalog) -> Lsn {
+    let value = catalog.blobs().get(LOG_START).and_then(|value| value.first_chunk());
+    value.map_or(Lsn::ZERO, |bytes| Lsn::from_raw(u64::from_le_bytes(*bytes)))
+}
 
 /// Above where the backup needs every version of this history. After a backtrack that is where its own history was left.
 pub(crate) fn held_for_backup(hold: Option<BackupHold>, path: &Path, durable: Lsn) -> Lsn {

@@ -14,7 +14,7 @@
 //! | [`pausing`], [`activity`] | stops the servers of an idle cluster, and starts them again for the next client |
 //! | [`writer_group`], [`fencing`] | an instance that is one of several writers, and how it fences another one |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
-//! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
+//! | `creation`, [`fork`], `backtrack`, `upgrade` | a new volume: empty, of another's history, of the cluster's own, or of another major version |
 //! | `loading`, [`volume_reader`] | page images into a volume, and all pages out of it |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
 //! | `recovery`, `shipping`, `holding` | the state machines of `volume`, carried out |
@@ -101,6 +101,7 @@ pub mod system;
 pub mod target_search;
 pub mod task;
 pub mod topology;
+mod upgrade;
 pub mod volume_reader;
 mod writer_epoch;
 pub mod writer_group;
@@ -134,6 +135,9 @@ pub enum InstanceError {
     /// Its writer epoch broke, and there are readers: the agent decides who takes the next epoch.
     #[error("{0}: a reader may take over")]
     SteppedDown(String),
+    /// See [`Ended::OtherEngine`].
+    #[error("{}", Ended::OtherEngine)]
+    OtherEngine,
     /// It cannot work at all.
     #[error("{0}")]
     Fatal(String),
@@ -181,6 +185,7 @@ pub async fn run(
             let followed = following::run(&instance, &database, &status, &pausing, &process, stop.clone()).await;
             match followed.map_err(InstanceError::Fatal)? {
                 Followed::Stopped => return Ok(()),
+                Followed::OtherEngine => return Err(InstanceError::OtherEngine),
                 Followed::Promoted(reign) => promoted = Some(*reign),
                 Followed::Named => status.borrow_mut().role = None,
             }
@@ -238,6 +243,7 @@ async fn reigns<D: Database>(
                 tracing::error!(%why, "instance.replaced");
                 return Err(InstanceError::Replaced(why));
             }
+            Ended::OtherEngine => return Err(InstanceError::OtherEngine),
             Ended::Unusable(why) => return Err(InstanceError::Fatal(why)),
             Ended::Broken(why) | Ended::QuorumLost(why) => (why, false),
             Ended::Refused(why) => (why, true),

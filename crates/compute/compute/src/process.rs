@@ -18,7 +18,7 @@ use crate::database::{Database, VolumeEnd};
 use crate::ended::{Ended, broken};
 use crate::feed::Feed;
 use crate::fleet::FleetWatch;
-use crate::gc_horizon::GcHorizon;
+use crate::gc_horizon::{GcHorizon, log_start};
 use crate::holding::Holding;
 use crate::lease::Lease;
 use crate::log::LogReader;
@@ -127,12 +127,7 @@ impl<'a, D: Database> Process<'a, D> {
             .ok_or_else(|| Ended::Broken("the volume's descriptor is gone".to_owned()))?;
         let descriptor = VolumeDescriptor::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
         if descriptor.engine != self.database.engine() {
-            let why = format!(
-                "the volume has the log of {}, and this instance runs {}",
-                descriptor.engine,
-                self.database.engine()
-            );
-            return Err(Ended::Unusable(why));
+            return Err(Ended::OtherEngine);
         }
         tracing::info!(volume = %descriptor.volume, %epoch, "volume.open");
         watch.watch(descriptor.volume);
@@ -235,6 +230,7 @@ impl<'a, D: Database> Process<'a, D> {
         let gc_horizon = GcHorizon::new(&opened.descriptor, catalog.durable_times.as_ref(), opened.branch);
         let mut shipper = Shipper::of(opened, limits.of_shipper());
         shipper.hold_journals(self.mesh.hold(limits.hold_bytes_max));
+        shipper.raise_floor(log_start(&catalog));
         let mut shipping = Shipping::new(shipper, copies)?;
         if let Some(flush) = first {
             self.ship_first(&mut shipping, flush).await?;

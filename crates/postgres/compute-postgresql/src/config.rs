@@ -79,6 +79,9 @@ pub struct InstanceConfig {
     /// The folder of that version's programs. In the file it overrides the host's choice, and is usually absent.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub postgresql_bin: PathBuf,
+    /// Finds the programs of another major version, for an upgrade. Not a setting.
+    #[serde(skip)]
+    pub other_programs: Option<Arc<dyn FindPrograms>>,
     /// Further arguments for `initdb`, used once, when the volume is made.
     #[serde(default)]
     pub initdb_arguments: Vec<String>,
@@ -168,6 +171,12 @@ pub struct Programs<'a> {
     pub major: Major,
     /// Their folder.
     pub bin: &'a Path,
+}
+
+/// The versions of PostgreSQL on a host.
+pub trait FindPrograms: std::fmt::Debug + Send + Sync {
+    /// The folder of a version's programs, or the reason why this host cannot run it.
+    fn folder_of(&self, major: Major) -> std::io::Result<PathBuf>;
 }
 
 fn oldest_major() -> Major {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use compute::activity::Inspector;
 use compute::catalog::Catalog;
-use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
+use compute::database::{Conversion, Converted, Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::metrics::SPILL_BYTES;
 use compute::pages::PageSource;
 use compute::status::Role;
@@ -93,6 +93,10 @@ impl Database for PostgreSql {
         first_contents::read(&data).map_err(|error| broken("import the first cluster", &error))
     }
 
+    async fn convert(&self, conversion: Conversion<'_>) -> std::io::Result<Converted> {
+        crate::upgrade::convert(&self.config, conversion).await
+    }
+
     fn log_needed_from(durable: Lsn) -> Lsn {
         crate::server::log_needed_from(durable)
     }
@@ -119,8 +123,9 @@ impl Database for PostgreSql {
         inputs.last_page = log_end::last_page(&mut end.log, &marks, &inputs.control, imported).await;
         let facts = LogFacts::of(&inputs.control, marks.state.timeline);
         let prepared_bytes = Vec::from_iter(inputs.prepared.iter().map(|(_, state)| state.len()));
-        let bootstrap =
+        let mut bootstrap =
             BootstrapDirectory::build(inputs).map_err(|error| broken("the bootstrap data directory", &error))?;
+        bootstrap.files.extend(crate::upgrade::origin_file(end.catalog));
         // Again: a writer before this one could change them until now.
         let settings = user_settings(config, self.accepted.take())?;
         let begun = Position::new(epoch, bootstrap.last.end);

@@ -28,6 +28,8 @@ use crate::config::InstanceConfig;
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";
+/// The folder beside a data directory in which an upgrade leaves what stays for the new major version.
+pub(crate) const UPGRADED: &str = "upgraded";
 /// Another one each time the machine starts.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -248,19 +250,38 @@ pub(crate) fn orderly_end(data: &Path, volume: VolumeId, last: Position) -> Opti
     Some(Lsn::from_raw(Note::read(data)?.end_at(volume, last)?.unlogged_lsn))
 }
 
-/// The data directories of the other instances that are no readers.
+/// Completes the folder [`UPGRADED`] for the writer that opens `volume` at `last`. The data directory stays valid for the old volume.
+pub(crate) fn complete_upgraded(
+    config: &InstanceConfig,
+    (volume, last): (VolumeId, Position),
+    unlogged_lsn: Lsn,
+    unlogged: &BTreeSet<String>,
+) -> Result<(), DirectoryError> {
+    let upgraded = config.instance_directory().join(UPGRADED);
+    impersonate(|| {
+        copy_strangers(&config.data_directory(), &upgraded, "").and_then(|()| sync_what_stays(&upgraded, "", unlogged))
+    })?;
+    note_orderly_end(&upgraded, volume, last, unlogged_lsn)
+}
+
+/// The data directories of the other instances that are no readers, and those that upgrades have prepared.
 fn others(config: &InstanceConfig) -> Result<Vec<PathBuf>, DirectoryError> {
     let (instances, own) = (config.directory.join("instances"), config.data_directory());
     let mut found = Vec::new();
     for instance in fs::read_dir(&instances).map_err(at(&instances))? {
         let data = instance.map_err(at(&instances))?.path().join("data");
+        found.extend(Some(data.with_file_name(UPGRADED)).filter(|upgraded| upgraded.is_dir()));
         if data != own && data.is_dir() {
             found.push(data);
         }
     }
     // Afterwards: a reader is named before it makes its directory.
     let readers = config.readers.names().map_err(at(&config.directory))?;
-    found.retain(|data| !readers.iter().any(|reader| data.starts_with(instances.join(reader))));
+    found.retain(|data| {
+        !readers
+            .iter()
+            .any(|reader| *data == instances.join(reader).join("data"))
+    });
     Ok(found)
 }
 

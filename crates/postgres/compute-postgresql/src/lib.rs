@@ -12,6 +12,7 @@
 //! | [`import`], `first_contents` | what a new volume begins with |
 //! | [`data_files`], [`export`], [`standalone`] | a stock data directory: read, written, and changed in single-user mode |
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
+//! | [`upgrade`] | the conversion of the system catalogs to another major version |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
 //! | `data_directory`, `inheritance` | the bootstrap data directory on disk, and what one data directory leaves to the next |
 //! | `cache`, `memory`, `resizer` | the page cache's memory, which outlives PostgreSQL; the sizes at a start, and while it runs |
@@ -62,6 +63,7 @@ mod standby;
 mod standby_feed;
 mod starting_point;
 pub mod state;
+pub mod upgrade;
 pub mod user_settings;
 mod wal_reader;
 
@@ -95,6 +97,8 @@ pub fn run(
                 .and_then(|()| std::fs::set_permissions(&sockets, PermissionsExt::from_mode(0o755)))
         };
         server_user::impersonate(make).map_err(|error| fatal(&sockets.display().to_string(), &error))?;
+        upgrade::clear_workspace(&config)
+            .map_err(|error| fatal("remove what an interrupted upgrade has left", &error))?;
         let instance = config.instance().map_err(InstanceError::Fatal)?;
         let database = PostgreSql::new(config, instance.topology.clone());
         compute::run(instance, database, metrics_address, stop).await

@@ -5,7 +5,8 @@ pub(crate) mod activity;
 pub mod master_user;
 mod pending_restart;
 pub mod rotation;
-mod session;
+pub(crate) mod session;
+pub mod statistics;
 mod trial_start;
 mod verifier;
 

@@ -126,6 +126,7 @@ impl HotStandby {
             .insert(0, (READER_FILE.to_owned(), inherited.path().into()));
         postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
             .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
+        bootstrap.files.extend(crate::upgrade::origin_file(start.catalog));
         data_directory::write_for_reader(&config, &bootstrap, tablespaces(start.catalog))
             .map_err(|error| broken("write the data directory", &error))?;
 

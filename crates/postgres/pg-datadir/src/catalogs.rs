@@ -9,6 +9,8 @@ pub const LARGE_OBJECTS: [u32; 2] = [2613, 2683];
 
 /// Where a row of `pg_class` has `relfilenode`, in all majors.
 const FILE_AT: usize = 88;
+/// The same for `relam`.
+const ACCESS_METHOD_AT: usize = 84;
 const PAGE_HEADER_BYTES: usize = 24;
 /// Where a tuple has `t_hoff`.
 const TUPLE_HEADER_BYTES_AT: usize = 22;
@@ -36,15 +38,25 @@ pub fn mapped_files(map: &[u8]) -> impl Iterator<Item = Class> {
 
 /// All row versions on a page of `pg_class`, whether they are visible or not.
 pub fn classes(page: &[u8]) -> impl Iterator<Item = Class> {
-    let lower = word(page, 12).map_or(0, |bounds| bounds as usize & 0xFFFF);
-    (PAGE_HEADER_BYTES..lower).step_by(4).filter_map(|at| {
-        let pointer = word(page, at).filter(|pointer| pointer >> 15 & 3 == LINE_POINTER_NORMAL)?;
-        let tuple = page.get(pointer as usize & 0x7FFF..)?;
-        let row = tuple.get(usize::from(*tuple.get(TUPLE_HEADER_BYTES_AT)?)..)?;
+    rows(page).filter_map(|row| {
         Some(Class {
             oid: word(row, 0)?,
             file: word(row, FILE_AT)?,
         })
+    })
+}
+
+/// The file numbers of the sequences among them. Only a sequence has a file and no access method.
+pub fn sequence_files(page: &[u8]) -> impl Iterator<Item = u32> {
+    rows(page).filter_map(|row| word(row, FILE_AT).filter(|file| *file != 0 && word(row, ACCESS_METHOD_AT) == Some(0)))
+}
+
+fn rows(page: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let lower = word(page, 12).map_or(0, |bounds| bounds as usize & 0xFFFF);
+    (PAGE_HEADER_BYTES..lower).step_by(4).filter_map(|at| {
+        let pointer = word(page, at).filter(|pointer| pointer >> 15 & 3 == LINE_POINTER_NORMAL)?;
+        let tuple = page.get(pointer as usize & 0x7FFF..)?;
+        tuple.get(usize::from(*tuple.get(TUPLE_HEADER_BYTES_AT)?)..)
     })
 }
 

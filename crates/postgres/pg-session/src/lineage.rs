@@ -1,12 +1,14 @@
 //! Decides whether a session continues on another volume than its last one.
 //!
 //! The volumes of a global database have one *lineage* from one failover to the next. Within it no commit is lost, and no LSN, OID or
-//! committed transaction ID is used twice. A standalone cluster has no lineage, and only a backtrack changes its volume.
+//! committed transaction ID is used twice. A standalone cluster has no lineage, and only a backtrack or an upgrade changes its volume.
 
 /// The file of a data directory that has the server's lineage, if there is one.
 pub const FILE: &str = "borealis_lineage";
 /// The empty file beside it that exists while the global database has an RPO.
 pub const RPO_FILE: &str = "borealis_rpo";
+/// The file with the ID of the volume that the last upgrade to another major version has replaced. This volume has all its commits.
+pub const UPGRADED_FROM_FILE: &str = "borealis_upgraded_from";
 /// How a lineage ends that no failover has preceded.
 const FIRST: &[u8] = b" 0 0";
 

@@ -7,14 +7,17 @@ pub const RDS_SUPERUSER: u32 = 9700;
 /// The previous passwords of one role that can be in their grace period.
 pub const PREVIOUS_PASSWORDS_MAX: usize = 8;
 
+/// How the names of the roles begin that hold the other passwords of a rotation.
+pub const PASSWORD_HOLDER_PREFIX: &str = "pg_borealis_password_";
+
 /// The role that holds the password which a rotation is about to give to `role`.
 ///
 /// Only superusers can read the passwords of roles. Users cannot create or alter a role whose name begins with `pg_`, and dumps omit it.
 pub fn pending_password_holder(role: u32) -> String {
-    format!("pg_borealis_password_{role}_pending")
+    format!("{PASSWORD_HOLDER_PREFIX}{role}_pending")
 }
 
 /// The roles that hold its previous passwords, in no particular order. `VALID UNTIL` is the end of the grace period.
 pub fn previous_password_holders(role: u32) -> impl Iterator<Item = String> {
-    (1..=PREVIOUS_PASSWORDS_MAX).map(move |number| format!("pg_borealis_password_{role}_{number}"))
+    (1..=PREVIOUS_PASSWORDS_MAX).map(move |number| format!("{PASSWORD_HOLDER_PREFIX}{role}_{number}"))
 }

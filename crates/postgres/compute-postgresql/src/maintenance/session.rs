@@ -34,7 +34,7 @@ const SETTINGS: [(&str, &str); 17] = [
 ];
 const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
-pub(super) struct Session {
+pub(crate) struct Session {
     stream: BufReader<UnixStream>,
     /// The rows that the library has sent during the login.
     login_rows: Vec<Vec<u8>>,
@@ -42,12 +42,16 @@ pub(super) struct Session {
 
 impl Session {
     /// Connects to any database: the library replaces the name.
-    pub(super) fn open(config: &InstanceConfig) -> io::Result<Session> {
-        let database = "_".repeat(USER_BYTES);
+    pub(crate) fn open(config: &InstanceConfig) -> io::Result<Session> {
+        Session::open_in(config, &"_".repeat(USER_BYTES))
+    }
+
+    /// Connects to this database, unless its name has the maximum length.
+    pub(super) fn open_in(config: &InstanceConfig, database: &str) -> io::Result<Session> {
         Session::log_in(
             config,
             "borealis_maintenance",
-            &[("replication", "database"), ("database", &database)],
+            &[("replication", "database"), ("database", database)],
         )
     }
 
@@ -81,7 +85,7 @@ impl Session {
     }
 
     /// The rows of a query with `N` columns, none of which is null.
-    pub(super) fn query<const N: usize>(&mut self, query: &str) -> io::Result<Vec<[String; N]>> {
+    pub(crate) fn query<const N: usize>(&mut self, query: &str) -> io::Result<Vec<[String; N]>> {
         self.stream.get_mut().write_all(&request::query(query))?;
         let rows: Option<_> = self.read_until_ready()?.iter().map(|row| columns(row)).collect();
         rows.ok_or_else(|| io::Error::other("PostgreSQL sent an unexpected row"))

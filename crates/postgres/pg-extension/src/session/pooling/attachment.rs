@@ -149,6 +149,11 @@ pub(super) fn lineage() -> Option<Vec<u8>> {
     }
 }
 
+/// Whether this server's volume is an upgrade of that one. In doubt it is not, which is the safe answer.
+pub(super) fn is_upgraded_from(volume: [u8; 16]) -> bool {
+    std::fs::read(pg_session::lineage::UPGRADED_FROM_FILE).is_ok_and(|previous| previous == volume)
+}
+
 /// Whether this server's global database has an RPO. In doubt it has, which is the safe answer.
 pub(super) fn has_rpo() -> bool {
     std::fs::exists(pg_session::lineage::RPO_FILE).unwrap_or(true)

@@ -183,7 +183,7 @@ fn close_if_data_is_lost(left: &Conversation) {
         VolumeChange::Diverged => {
             "the global database has failed over, or this region has left it, so recent commits may be lost"
         }
-        VolumeChange::Backtrack if left.has_unfinished_work() => {
+        VolumeChange::Backtrack if left.has_unfinished_work() && !attachment::is_upgraded_from(left.volume) => {
             "the cluster was backtracked, and the transaction belongs to an abandoned timeline"
         }
         VolumeChange::Backtrack | VolumeChange::Lossless => return,
