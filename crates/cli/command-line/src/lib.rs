@@ -94,9 +94,9 @@ enum Command {
     /// Apply changed settings without a restart, and list those that need one.
     #[command(after_help = command::restart::RELOAD_HELP)]
     Reload,
-    /// Upgrade all hosts to this program and to the installed engine, one daemon at a time.
+    /// Upgrade all hosts to the installed releases, or a cluster to a later major version.
     #[command(after_help = command::upgrade::HELP)]
-    Upgrade,
+    Upgrade(command::upgrade::UpgradeArguments),
     /// Print the URL of an endpoint, with its password.
     #[command(after_help = command::connection_string::HELP)]
     ConnectionString {
@@ -319,7 +319,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Status { check } => command::status::run(&session, check),
         Command::Restart { name } => command::restart::restart(&session, name),
         Command::Reload => command::restart::reload(&session),
-        Command::Upgrade => command::upgrade::run(&session),
+        Command::Upgrade(arguments) => command::upgrade::run(&session, arguments),
         Command::ConnectionString { endpoint } => command::connection_string::run(&session, endpoint),
         Command::Console(key) => command::api::console(&session, key),
         Command::Api { what } => command::api::run(&session, what),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use compute::fleet::is_short_of_room;
 use compute::system::now_us;
+use control_api::clusters::Event;
 use metadata_store::message::AbandonedVolume;
 use units::Epoch;
 use volume::VolumeDescriptor;
@@ -23,6 +24,7 @@ use backup_service::sources;
 use cluster_config::desired::shared::Watcher;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::previous_volumes::is_previous;
 use cluster_config::probe::{ask_node, ask_node_all, caller};
 
 const PAUSE: Duration = Duration::from_secs(2);
@@ -122,10 +124,13 @@ async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
     if let Some(oldest) = superseded.first() {
         discard_superseded(layout, oldest, seen[&oldest.number].elapsed()).await?;
     }
-    let (Some(oldest), Some(present)) = (backtracked.first(), &histories.present.descriptor) else {
+    let (Some(first), Some(present)) = (backtracked.first(), &histories.present.descriptor) else {
         return Ok(());
     };
     let present = VolumeDescriptor::parse(present)?;
+    let Some(oldest) = backtracked.iter().find(|left| !is_previous(&left.leaving, &present)) else {
+        return discard_previous(layout, first, &present).await;
+    };
     let kept_until_us = oldest.leaving.at_us + 1_000_000 * present.retention_seconds;
     let overdue = now_us()
         .unsigned_abs()
@@ -145,6 +150,21 @@ async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// A volume from before an upgrade does not expire, but it is not worth a full disk.
+async fn discard_previous(layout: &Layout, left: &AbandonedVolume, present: &VolumeDescriptor) -> Result<()> {
+    let control = layout.control();
+    if !is_short_of_room(&control.storage().await?.nodes, present) {
+        return Ok(());
+    }
+    control.discard_left(left.number).await?;
+    let message = "the oldest volume from before an upgrade is discarded, because a storage node's disk is nearly full";
+    let (store, event) = (
+        layout.store()?,
+        Event::now(layout.name(), "upgrade-volume-discarded", message),
+    );
+    blocking::run(move || cluster_config::events::record(&store, &event)).await
 }
 
 /// Discards a volume that a secondary region or the first of several writers has replaced, once the backup has continued on a later one.

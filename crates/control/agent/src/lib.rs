@@ -15,6 +15,7 @@ mod clusters;
 mod collection;
 mod component;
 mod desired;
+mod engine_version;
 mod etcd;
 mod failover;
 mod first_start;

@@ -77,6 +77,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
         AgentRequest::DeletionProtection { is_enabled } => json(protect(&mut agent.borrow_mut(), is_enabled)?),
+        AgentRequest::FollowEngineVersion => json(super::engine_version::follow(agent).await?),
         AgentRequest::PromotionTier { name, tier } => {
             json(agent.borrow_mut().change(|cluster| cluster.set_tier(&name, tier))?)
         }

@@ -96,6 +96,8 @@ pub enum AgentRequest {
     Tag { change: ChangeTags },
     /// Turns the cluster's deletion protection on or off: `()`.
     DeletionProtection { is_enabled: bool },
+    /// Gives the cluster the major version of its volume: `()`.
+    FollowEngineVersion,
     /// Changes an instance's promotion tier: `()`.
     PromotionTier { name: String, tier: u8 },
     /// Sets the capacity range: `()`.

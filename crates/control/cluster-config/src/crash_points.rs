@@ -16,6 +16,11 @@ pub const MIGRATION: [&str; 4] = [
     "migration-publish",
 ];
 
+/// Whether a test runs upgrades from a major version to the same one, so that it needs only one installed.
+pub fn permits_upgrade_to_same_major() -> bool {
+    std::env::var_os("BOREALIS_TEST_SAME_MAJOR_UPGRADE").is_some()
+}
+
 /// Does nothing unless a test has asked for a crash here.
 pub fn crash_point(name: &str) {
     let is_named = std::env::var_os(POINT_VARIABLE).is_some_and(|point| point == name);

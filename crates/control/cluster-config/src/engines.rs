@@ -141,6 +141,21 @@ pub trait Maintenance: Send {
 
     /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
     fn restore_account(&mut self, password: &str) -> Result<()>;
+
+    /// Fails unless this host can run another major version with the cluster's settings.
+    fn check_version(&mut self, _: crate::engine_name::Major) -> Result<()> {
+        fail!(Unsupported, "{ONE_VERSION}")
+    }
+
+    /// Fails if the writer has state that an upgrade to another major version would lose.
+    fn check_upgrade(&mut self) -> Result<()> {
+        fail!(Unsupported, "{ONE_VERSION}")
+    }
+
+    /// Collects the planner's statistics in the background, after such an upgrade. Returns its warnings once it has ended.
+    fn analyze(&mut self) -> Result<Option<Vec<String>>> {
+        fail!(Unsupported, "{ONE_VERSION}")
+    }
 }
 
 /// The managed parameters of one engine. Its server runs briefly in the empty folder `scratch`, and may keep files in `cache`.
@@ -199,6 +214,7 @@ pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
     [&postgresql[..], &[Arc::new(innodb_redo::MariaDb)]].concat()
 }
 
+const ONE_VERSION: &str = "Borealis supports only one major version of this engine";
 /// How long a server may take for its first word.
 const GREETING_LIMIT: Duration = Duration::from_secs(3);
 /// What to do without a connection to a server that does not answer.

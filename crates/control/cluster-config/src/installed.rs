@@ -42,6 +42,13 @@ pub fn require(home: &Layout, series: Series) -> Result<()> {
     Installed::in_directory(home)?.require(series)
 }
 
+impl compute_postgresql::config::FindPrograms for Layout {
+    fn folder_of(&self, major: Major) -> std::io::Result<std::path::PathBuf> {
+        require(&self.home(), Series::Postgresql(major)).map_err(|error| std::io::Error::other(Error::from(error)))?;
+        Ok(postgresql_bin(self, major))
+    }
+}
+
 /// See [`Installed::choose`], for a directory that has been started.
 pub fn choose(home: &Layout, engine: EngineName, wanted: Option<EngineVersion>) -> Result<Series> {
     Installed::in_directory(home)?.choose(engine, wanted)

@@ -40,6 +40,7 @@ pub mod network;
 pub mod parameters;
 pub mod passwords;
 pub mod place;
+pub mod previous_volumes;
 pub mod primary_settings;
 pub mod probe;
 pub mod programs;

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::engine_name::{Major, stored_major};
 use crate::engines::Maintenance;
 use crate::files::remove_file;
 use crate::layout::Layout;
@@ -66,6 +67,12 @@ pub enum Request {
     },
     /// [`Maintenance::has_replayed`].
     HasReplayed(String),
+    /// [`Maintenance::check_version`].
+    CheckVersion(#[serde(with = "stored_major")] Major),
+    /// [`Maintenance::check_upgrade`].
+    CheckUpgrade,
+    /// [`Maintenance::analyze`].
+    Analyze,
     /// PostgreSQL's library sends this for `ALTER SYSTEM` on several hosts.
     ReplaceAutoSettings {
         /// The file that the statement has read.
@@ -80,7 +87,11 @@ impl Request {
     fn needs_server(&self) -> bool {
         !matches!(
             self,
-            Request::CheckSettings | Request::PendingRestart | Request::Drain | Request::ReplaceAutoSettings { .. }
+            Request::CheckSettings
+                | Request::CheckVersion(_)
+                | Request::PendingRestart
+                | Request::Drain
+                | Request::ReplaceAutoSettings { .. }
         )
     }
 
@@ -108,7 +119,8 @@ pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: 
         resume(layout).await?;
     }
     let code = match request {
-        Request::CheckSettings => ErrorCode::InvalidConfiguration,
+        Request::CheckSettings | Request::CheckVersion(_) => ErrorCode::InvalidConfiguration,
+        Request::CheckUpgrade => ErrorCode::InvalidState,
         _ => ErrorCode::Internal,
     };
     let exchange = async {
@@ -181,6 +193,9 @@ fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) ->
         Request::RotatePassword { request, grace_seconds } => engine
             .rotate_password(&request, Duration::from_secs(grace_seconds))
             .map(to_value),
+        Request::CheckVersion(major) => engine.check_version(major).map(to_value),
+        Request::CheckUpgrade => engine.check_upgrade().map(to_value),
+        Request::Analyze => engine.analyze().map(to_value),
         Request::HasReplayed(lsn) => engine.has_replayed(&lsn).map(to_value),
         Request::ReplaceAutoSettings { previous, next } => {
             replace_auto_settings(layout, &previous, &next).map(to_value)

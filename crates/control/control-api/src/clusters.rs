@@ -2,6 +2,7 @@
 
 mod backtrack;
 mod creation;
+mod engine_upgrade;
 mod history;
 mod transfer;
 
@@ -16,6 +17,10 @@ pub use backtrack::{
     AbandonedTimeline, Backtrack, BacktrackRange, BacktrackWindow, Backtracked, DescribeBacktrackWindow,
 };
 pub use creation::{CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, RestoreCluster, RestoreSource};
+pub use engine_upgrade::{
+    DescribeEngineUpgrades, DiscardPreviousVolumes, EngineUpgraded, EngineUpgrades, PreviousVolume,
+    RollBackEngineUpgrade, UpgradeEngine,
+};
 pub use history::{Event, Job, JobKind, JobProgress, JobState, JobStep, ListEvents, ListJobs, Source, SourceKind};
 pub use transfer::{DataDirectoryExported, ExportDataDirectory, IMPORT_PASSWORD_VARIABLE, ImportSource, Imported};
 
@@ -34,6 +39,10 @@ operations! {
         Job RemoveCluster -> ClusterName;
         Query DescribeBacktrackWindow -> BacktrackWindow;
         Job Backtrack -> Backtracked;
+        Query DescribeEngineUpgrades -> EngineUpgrades;
+        Job UpgradeEngine -> EngineUpgraded;
+        Job RollBackEngineUpgrade -> Backtracked;
+        Change DiscardPreviousVolumes -> Vec<PreviousVolume>;
         Query ListTags -> BTreeMap<String, String>;
         Change ChangeTags -> BTreeMap<String, String>;
         Query ListJobs -> Vec<Job>;

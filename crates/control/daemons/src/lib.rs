@@ -1,5 +1,6 @@
 //! The daemons: each reads its own settings, logs to its own file, and ends on SIGTERM.
 
+mod engine_version;
 mod etcd;
 mod heartbeat;
 mod leading_writer;
@@ -196,8 +197,10 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 models::serve(layout, &config.instance_directory(), name)?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
-                match apart(writers::run(layout, &cluster, config, metrics, stop)?).await {
+                match apart(writers::run(layout, &cluster, config, metrics, stop.clone())?).await {
                     Ok(()) => {}
+                    Err(compute::InstanceError::OtherEngine) if *stop.borrow() => {}
+                    Err(compute::InstanceError::OtherEngine) => match engine_version::start_again(layout)? {},
                     Err(compute::InstanceError::Replaced(why)) => {
                         eprintln!("error: {why}");
                         return Ok(ExitCode::from(REPLACED));

@@ -5,6 +5,7 @@ pub(crate) mod backup_state;
 mod creation;
 mod data_export;
 mod description;
+mod engine_upgrade;
 pub(crate) mod first_restore;
 mod group_backtrack;
 pub mod jobs;
@@ -25,6 +26,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result
         ClusterRequest::ListClusters(request) => context.query(*request),
         ClusterRequest::DescribeCluster(request) => context.query(*request),
         ClusterRequest::DescribeBacktrackWindow(request) => context.query(*request),
+        ClusterRequest::DescribeEngineUpgrades(request) => context.query(*request),
         ClusterRequest::ListTags(request) => context.query(*request),
         ClusterRequest::ListJobs(request) => context.query(*request),
         ClusterRequest::ListEvents(request) => context.query(*request),
@@ -37,6 +39,9 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result
         ClusterRequest::SetDeletionProtection(request) => context.change(*request),
         ClusterRequest::RemoveCluster(request) => context.change(*request),
         ClusterRequest::Backtrack(request) => context.change(*request),
+        ClusterRequest::UpgradeEngine(request) => context.change(*request),
+        ClusterRequest::RollBackEngineUpgrade(request) => context.change(*request),
+        ClusterRequest::DiscardPreviousVolumes(request) => context.change(*request),
         ClusterRequest::ChangeTags(request) => context.change(*request),
     }
 }

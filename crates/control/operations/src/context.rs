@@ -108,6 +108,17 @@ impl<'a> Context<'a> {
     }
 }
 
+/// Passes on warnings and progress. The steps describe a cluster that the caller has not asked for.
+pub(crate) struct WithoutSteps<'a>(pub(crate) &'a dyn Observer);
+
+impl Observer for WithoutSteps<'_> {
+    fn notify(&self, notice: Notice) {
+        if !matches!(notice, Notice::Step(_)) {
+            self.0.notify(notice);
+        }
+    }
+}
+
 /// Runs asynchronous work, and the local tasks that it spawns, on this thread.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -29,6 +29,11 @@ impl Series {
         Major::ALL.map(Series::Postgresql).into_iter().chain([Series::Mariadb])
     }
 
+    /// The series to which it can be upgraded, oldest first.
+    pub fn later(self) -> impl Iterator<Item = Series> {
+        Series::all().filter(move |other| other.engine() == self.engine() && self.major() < other.major())
+    }
+
     /// The series of a volume or a backup, or `None` if this release does not know it.
     pub fn of_id(id: &EngineId) -> Option<Series> {
         Series::all().find(|series| series.id() == *id)

@@ -114,6 +114,7 @@ impl Engine for PostgreSql {
         Box::new(maintenance::Instance {
             config: config.clone(),
             pending: Default::default(),
+            analysis: Default::default(),
         })
     }
 

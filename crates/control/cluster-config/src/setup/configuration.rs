@@ -116,6 +116,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         is_keeper: cluster.is_stopped,
         is_being_created: cluster.is_created_empty() && cluster.stage() == crate::layout::Stage::Newborn,
         major: cluster.major,
+        other_programs: Some(Arc::new(layout.clone())),
         postgresql_bin: postgresql_bin(layout, cluster.major, settings.postgresql_bin),
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(Role::Instance),

@@ -48,6 +48,10 @@ pub enum JobKind {
     Attach,
     /// It backtracks a cluster.
     Backtrack,
+    /// It upgrades a cluster to a later major version.
+    Upgrade,
+    /// It only rehearses such an upgrade.
+    UpgradeCheck,
     /// It removes a cluster.
     Remove,
 }
@@ -76,10 +80,16 @@ pub enum JobStep {
     Starting,
     /// What there is of the new cluster is removed.
     RollingBack,
-    /// The backtrack is recorded for the writer.
+    /// The backtrack or the upgrade is recorded for the writer.
     Requesting,
     /// The writer carries the backtrack out.
     Backtracking,
+    /// A temporary clone is upgraded.
+    Rehearsing,
+    /// The writer carries the upgrade out, while the endpoints hold the clients.
+    Upgrading,
+    /// The new version serves the clients, and collects the planner's statistics.
+    Analyzing,
     /// The cluster is removed.
     Removing,
 }

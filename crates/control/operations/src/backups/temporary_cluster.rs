@@ -4,10 +4,10 @@ use anyhow::{Context as _, Result};
 use backup_service::random;
 use control_api::backups::{ExportSnapshot, StoreOptions};
 use control_api::clusters::{ClusterOptions, RemoveCluster, RestoreCluster, RestoreSource, StopCluster};
-use control_api::{Notice, Observer, require};
+use control_api::require;
 
 use crate::clusters::has_endpoints;
-use crate::context::{Change, Context};
+use crate::context::{Change, Context, WithoutSteps};
 
 /// Restores the snapshot, runs `work` in the context of the new cluster, and removes that cluster.
 pub(super) fn with_restored<T>(
@@ -59,16 +59,5 @@ fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
             store: StoreOptions::stored(),
         },
         with_jobs: false,
-    }
-}
-
-/// Passes on warnings and progress. The steps describe a cluster that the caller has not asked for.
-struct WithoutSteps<'a>(&'a dyn Observer);
-
-impl Observer for WithoutSteps<'_> {
-    fn notify(&self, notice: Notice) {
-        if !matches!(notice, Notice::Step(_)) {
-            self.0.notify(notice);
-        }
     }
 }

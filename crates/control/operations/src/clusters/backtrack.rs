@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::passwords;
+use cluster_config::previous_volumes::is_previous;
 use cluster_config::probe::instance_status;
 use cluster_config::writers::Source;
 use compute::pin::Pin;
@@ -70,18 +71,27 @@ impl Change for Backtrack {
             let timelines = Timelines::of(&layout).await?;
             let target = find_target(context, &self, &layout, &timelines).await?;
             announce(context, &timelines, &target);
-            let status = instance_status(&layout, &Source::of(&layout, &Cluster::load(&layout)?).await?.name).await;
-            let task = BacktrackTask {
-                cluster: layout.name().to_owned(),
-                to: target.fork_point(),
-                time: Time(target.time),
-                from_volume: timelines.present.descriptor.volume.to_string(),
-                was_available: status.is_ok_and(|status| status.accepts_clients()),
-            };
-            // `timelines` keeps the target's page versions meanwhile.
-            jobs::submit(context, Task::Backtrack(task), None).await
+            submit(context, &layout, &timelines, &target).await
         })
     }
+}
+
+pub(super) async fn submit(
+    context: &Context<'_>,
+    layout: &Layout,
+    timelines: &Timelines,
+    target: &Target<'_>,
+) -> Result<Backtracked> {
+    let status = instance_status(layout, &Source::of(layout, &Cluster::load(layout)?).await?.name).await;
+    let task = BacktrackTask {
+        cluster: layout.name().to_owned(),
+        to: target.fork_point(),
+        time: Time(target.time),
+        from_volume: timelines.present.descriptor.volume.to_string(),
+        was_available: status.is_ok_and(|status| status.accepts_clients()),
+    };
+    // `timelines` keeps the target's page versions meanwhile.
+    jobs::submit(context, Task::Backtrack(task), None).await
 }
 
 impl Query for DescribeBacktrackWindow {
@@ -90,6 +100,7 @@ impl Query for DescribeBacktrackWindow {
         block_on(async {
             let timelines = Timelines::of(&layout).await?;
             let abandonments = timelines.abandoned.iter().filter_map(|timeline| timeline.leaving);
+            let abandonments = abandonments.filter(|leaving| !is_previous(leaving, &timelines.present.descriptor));
             let abandoned = abandonments.map(|abandonment| AbandonedTimeline {
                 abandoned_at: Time::of_micros(abandonment.at_us),
                 end_lsn: Lsn::from_raw(abandonment.end).to_string(),
@@ -146,6 +157,14 @@ async fn find_target<'a>(
         }
     };
     let name = layout.name();
+    // The undo of a rollback is the only backtrack that changes the major version.
+    let precedes_upgrade = target
+        .timeline
+        .leaving
+        .is_some_and(|leaving| is_previous(&leaving, &timelines.present.descriptor));
+    let keeps_version = target.timeline.descriptor.engine == timelines.present.descriptor.engine;
+    require!(!precedes_upgrade && (keeps_version || request.to.is_none()), NotRestorable, "{name} had another major version at that point";
+        "`borealis clone NAME --from {name} --at TIME` creates a clone of that state; `borealis upgrade --rollback` reverts an upgrade");
     require!(born_lsn(layout)? <= target.position.lsn, NotRestorable, "{name} did not exist yet at that point";
         "`borealis clone NAME --from {name} --at TIME` creates a clone of that state");
     Ok(target)
@@ -302,7 +321,7 @@ impl BacktrackTask {
     }
 }
 
-fn present_volume(histories: &message::Histories) -> Result<VolumeDescriptor> {
+pub(super) fn present_volume(histories: &message::Histories) -> Result<VolumeDescriptor> {
     let descriptor = histories.present.descriptor.as_ref().context("the volume is gone")?;
     Ok(VolumeDescriptor::parse(descriptor)?)
 }
@@ -317,7 +336,7 @@ fn pending_changes(engine: EngineName) -> String {
 }
 
 /// Waits until the writer, and every reader that answers, is in `epoch` or a later one, or until the writer fails to start.
-async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatus> {
+pub(super) async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatus> {
     let began = Instant::now();
     loop {
         let cluster = Cluster::load(layout)?;
@@ -340,7 +359,7 @@ async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatu
         if let Some(writer) = writer.filter(|writer| has_readers || writer.failure.is_some()) {
             return Ok(writer);
         }
-        require!(began.elapsed() < WRITER_TIMEOUT, Timeout, "the backtrack has happened, but the writer does not answer yet";
+        require!(began.elapsed() < WRITER_TIMEOUT, Timeout, "the cluster has its new volume, but the writer does not answer yet";
             "`borealis status` shows why");
         tokio::time::sleep(POLL).await;
     }

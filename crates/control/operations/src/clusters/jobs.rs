@@ -24,6 +24,7 @@ use supervision::Process;
 
 use super::backtrack::BacktrackTask;
 use super::creation::{Creation, Source};
+use super::engine_upgrade::UpgradeTask;
 use super::lifecycle::Removal;
 use crate::context::{Context, block_on};
 pub(crate) use owner::Owner;
@@ -44,6 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) enum Task {
     Creation(Box<Creation>),
     Backtrack(BacktrackTask),
+    Upgrade(UpgradeTask),
     Removal(Removal),
 }
 
@@ -53,6 +55,7 @@ impl Task {
         match self {
             Task::Creation(creation) => (creation.kind(), &creation.name, JobStep::Registering),
             Task::Backtrack(task) => (JobKind::Backtrack, &task.cluster, JobStep::Requesting),
+            Task::Upgrade(task) => (task.kind(), &task.cluster, JobStep::Rehearsing),
             Task::Removal(removal) => (JobKind::Remove, &removal.name, JobStep::Removing),
         }
     }
@@ -127,6 +130,7 @@ async fn drive(context: &Context<'_>, job: &mut OwnedJob, mut source: Option<Sou
         let outcome = match job.task() {
             Task::Creation(creation) => creation.attempt(context, job, &mut source).await,
             Task::Backtrack(task) => task.attempt(context, job).await,
+            Task::Upgrade(task) => task.attempt(context, job).await,
             Task::Removal(removal) => removal.attempt(context),
         };
         job.crash_point("end");

@@ -119,7 +119,7 @@ impl Timelines {
             || histories.present.backtrack.is_some()
             || group.is_some_and(|group| group.backtrack.is_some() || !cluster.has_several_writers())
         {
-            fail!(Busy, "{name} is getting another writer, or is being backtracked"; "try again in a moment");
+            fail!(Busy, "{name} is getting another writer, or is being backtracked or upgraded"; "try again in a moment");
         }
         let left = match cluster.has_several_writers() {
             true => layout.control().histories().await?.left,

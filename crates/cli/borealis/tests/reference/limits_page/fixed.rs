@@ -76,6 +76,11 @@ fn volumes() -> Vec<Row> {
             "The oldest is deleted.",
         ),
         (
+            "Conversion in a major version upgrade",
+            time(compute::config::UPGRADE_TIME_MAX),
+            "The cluster continues with its old version.",
+        ),
+        (
             "Retention period",
             time(volume::retention::WINDOW_MAX),
             "The request is refused.",

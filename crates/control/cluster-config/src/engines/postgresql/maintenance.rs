@@ -6,15 +6,18 @@ use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::maintenance::{self, PendingRestart, account, master_user, rotation, trial_start};
 use compute_postgresql::settings_check::SettingsError;
+use compute_postgresql::upgrade;
 use control_api::error;
 use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
 use postgres_protocol::password::scram_sha_256;
 
+use crate::engine_name::Major;
 use crate::engines::Maintenance;
 
 pub(super) struct Instance {
     pub(super) config: InstanceConfig,
     pub(super) pending: PendingRestart,
+    pub(super) analysis: maintenance::statistics::Analysis,
 }
 
 impl Maintenance for Instance {
@@ -76,6 +79,18 @@ impl Maintenance for Instance {
 
     fn has_replayed(&mut self, lsn: &str) -> Result<bool> {
         Ok(rotation::has_replayed(&self.config, lsn)?)
+    }
+
+    fn check_version(&mut self, major: Major) -> Result<()> {
+        Ok(upgrade::check_settings(&self.config, major).map(drop)?)
+    }
+
+    fn check_upgrade(&mut self) -> Result<()> {
+        Ok(upgrade::check_server(&self.config)?)
+    }
+
+    fn analyze(&mut self) -> Result<Option<Vec<String>>> {
+        Ok(self.analysis.poll(&self.config)?)
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

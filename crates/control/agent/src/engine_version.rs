@@ -1,0 +1,34 @@
+//! Keeps a cluster's major version equal to that of its volume, which an upgrade or its rollback has replaced.
+
+use anyhow::{Context, Result};
+use cluster_config::engine_name::Series;
+use cluster_config::probe::descriptor;
+use control_api::clusters::Event;
+use control_api::error;
+
+use super::requests::Shared;
+
+/// An instance asks for this when it finds a volume of another version.
+pub(super) async fn follow(agent: &Shared) -> Result<()> {
+    let control = agent.borrow().layout.control();
+    let id = descriptor(&control).await?.context("the cluster has no volume")?.engine;
+    let agent = &mut *agent.borrow_mut();
+    let series = Series::of_id(&id).filter(|series| series.engine() == agent.cluster.engine);
+    let series = series.context(error!(
+        Unsupported,
+        "the volume has the log of {id}, which this cluster cannot run"
+    ))?;
+    let previous = agent.change(|cluster| Ok(std::mem::replace(&mut cluster.major, series.major())))?;
+    if previous != series.major() {
+        let kind = if previous < series.major() {
+            "engine-upgraded"
+        } else {
+            "engine-upgrade-rolled-back"
+        };
+        let message = format!("the cluster runs {series} in place of version {previous}");
+        agent
+            .unrecorded
+            .push_back(Event::now(agent.layout.name(), kind, message));
+    }
+    Ok(())
+}
