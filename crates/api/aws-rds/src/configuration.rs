@@ -5,4 +5,5 @@ pub(crate) mod catalog;
 pub(crate) mod engine_versions;
 pub(crate) mod instance_classes;
 pub(crate) mod maintenance;
+pub(crate) mod major_upgrade;
 pub(crate) mod parameter_groups;

@@ -4,6 +4,7 @@ export interface Queries {
   DescribeBacktrackWindow: BacktrackWindow;
   DescribeCluster: { has_deletion_protection: boolean };
   DescribeEncryption: Encryption;
+  DescribeEngineUpgrades: EngineUpgrades;
   GetAutoscaling: Autoscaling;
   GetCapacity: Capacity;
   GetCost: { currency: string; prices_file: string; clusters: ClusterCost[]; missing_hosts: string[] };
@@ -24,6 +25,12 @@ export interface Queries {
   ListSnapshots: Snapshot[];
   ReadLog: { text: string };
   VerifyAuditLog: AuditChain[];
+}
+
+export interface EngineUpgrades {
+  engine_version: string;
+  targets: string[];
+  previous: { engine_version: string; upgraded_at: string }[];
 }
 
 /** What every tab of a cluster's page is given. */

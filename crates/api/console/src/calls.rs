@@ -39,7 +39,8 @@ allow! {
     audit: ListAuditEntries, VerifyAuditLog;
     backups: BackUpToDefaultStore, DisableBackup, ListSnapshots, CreateSnapshot, RemoveSnapshot;
     clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
-        RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
+        RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents,
+        DescribeEngineUpgrades, UpgradeEngine, RollBackEngineUpgrade, DiscardPreviousVolumes;
     encryption: DescribeEncryption, GetDefaultMasterKey, EnableEncryption, RotateKey;
     global: SwitchOverToRegion, CancelSwitchover, FailOverToRegion, RemoveRegion, SetRpo;
     hosts: ListConfig, SetConfig, ReadLog;

@@ -108,7 +108,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
                 "SupportedEngineModes": ["provisioned"],
                 "ServerlessV2FeaturesSupport": {"MinCapacity": Acu::ZERO, "MaxCapacity": Acu::MAX},
                 "SupportedFeatureNames": [],
-                "ValidUpgradeTarget": [],
+                "ValidUpgradeTarget": super::major_upgrade::targets(call.host, series)?,
                 "ExportableLogTypes": [],
                 "SupportsLogExportsToCloudwatchLogs": false,
                 "SupportsReadReplica": false,

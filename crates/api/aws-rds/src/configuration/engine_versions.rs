@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use api_service::{Host, refuse};
+use api_service::{Host, Input, refuse};
 use cluster_config::engine_name::{Major, Series};
 use cluster_config::installed;
 use control_api::Error;
@@ -78,6 +78,12 @@ pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Optio
         },
     )?;
     Ok(newest.and_then(|version| series_of(engine, &version)).unwrap_or(oldest))
+}
+
+/// The series of the parameter `EngineVersion`, if it is later than the cluster's.
+pub(crate) fn upgrade_target(input: Input<'_>, cluster: &DbCluster) -> Option<Series> {
+    let requested = series_of(cluster.record.engine, input.text("EngineVersion")?)?;
+    cluster.series().later().find(|later| *later == requested)
 }
 
 /// The version to record for the parameter `EngineVersion` of a cluster of this series.

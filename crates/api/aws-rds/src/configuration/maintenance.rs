@@ -16,8 +16,8 @@ use control_api::time::Time;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::configuration::engine_versions;
 use crate::configuration::parameter_groups::attachment::resume_distributions;
+use crate::configuration::{engine_versions, major_upgrade};
 use crate::model::aspect::{Aspect, Occasion, Step};
 use crate::model::db_cluster::DbCluster;
 use crate::model::inventory::{self, Inventory};
@@ -55,13 +55,13 @@ impl Aspect for Maintenance {
         if is_new {
             let requested = input.text("EngineVersion").or(cluster.record.engine_version.as_deref());
             cluster.record.engine_version = Some(engine_versions::choose(call.host, series, requested)?);
+        } else if let Some(upgrade) = major_upgrade::requested(call, cluster)? {
+            cluster.record.deferred.retain(|task| task.engine_version().is_none());
+            cluster.record.deferred.push(upgrade);
         } else if input.has("EngineVersion") {
             let version = Some(engine_versions::choose(call.host, series, input.text("EngineVersion"))?);
             // A request for the present version cancels a deferred change.
-            cluster
-                .record
-                .deferred
-                .retain(|task| !matches!(task, Task::UpgradeEngine(_)));
+            cluster.record.deferred.retain(|task| task.engine_version().is_none());
             if version != cluster.record.engine_version {
                 cluster.record.deferred.push(Task::UpgradeEngine(version));
             }
@@ -103,7 +103,7 @@ impl Aspect for Maintenance {
             description["PreferredMaintenanceWindow"] = json!(cluster.record.maintenance_window);
             description["AutoMinorVersionUpgrade"] = upgrades_automatically(&cluster.record).into();
             for task in cluster.record.pending(None) {
-                if let Task::UpgradeEngine(Some(version)) = task {
+                if let Some(version) = task.engine_version() {
                     description["PendingModifiedValues"]["EngineVersion"] = json!(version);
                 }
             }
@@ -199,7 +199,7 @@ fn take_due(record: &mut ClusterRecord, now: Timestamp) -> Vec<(Option<String>, 
 fn queue_deferred(cluster: &mut DbCluster, now: Timestamp) -> Result<()> {
     cluster.require_active()?;
     for (instance, tasks) in take_due(&mut cluster.record, now) {
-        cluster.enqueue_for(instance.as_deref(), Status::Modifying, tasks)?;
+        cluster.enqueue_for(instance.as_deref(), Status::of_modification(&tasks), tasks)?;
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(crate) const ACTIONS: &[Action] = &[
     Action::read("DescribeGlobalClusters", describe, "GlobalClusterIdentifier Filters MaxRecords Marker")
         .differs("It omits those whose members are all in other regions. Each region has its own `Endpoint` and tags."),
     Action::write("ModifyGlobalCluster", modify, "GlobalClusterIdentifier NewGlobalClusterIdentifier DeletionProtection")
-        .differs("The engine is upgraded in each region, with `ModifyDBCluster`."),
+        .differs("A minor release is applied in each region, with `ModifyDBCluster`."),
     Action::write("DeleteGlobalCluster", delete, IDENTIFIER),
     Action::write("RemoveFromGlobalCluster", remove, "GlobalClusterIdentifier DbClusterIdentifier"),
     Action::write("SwitchoverGlobalCluster", promote, "GlobalClusterIdentifier TargetDbClusterIdentifier").differs(SYNCHRONOUS),

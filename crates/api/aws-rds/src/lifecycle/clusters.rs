@@ -52,7 +52,7 @@ pub(crate) const ACTIONS: &[Action] = &[
          EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion AllowMajorVersionUpgrade DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
          BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds NetworkType ServerlessV2ScalingConfiguration",
+         VpcSecurityGroupIds NetworkType ServerlessV2ScalingConfiguration DBInstanceParameterGroupName",
     )
     .differs("A cluster keeps its identifier and its port."),
     Action::write(
@@ -141,7 +141,7 @@ fn modify(call: &Call<'_>) -> Result<Value> {
             {
                 Status::ResettingMasterCredentials
             }
-            _ => Status::Modifying,
+            tasks => Status::of_modification(tasks),
         };
         cluster.enqueue(status, tasks)
     })?;

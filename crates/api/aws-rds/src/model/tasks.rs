@@ -92,6 +92,7 @@ pub(crate) enum Task {
     SetInstanceClass(String),
     /// Restarts the outdated instances, and records this version or else the installed one.
     UpgradeEngine(Option<String>),
+    UpgradeMajorVersion(MajorUpgrade),
     // Backups.
     Restore(Box<Restore>),
     /// In days.
@@ -125,6 +126,25 @@ pub(crate) enum Task {
     AttachCluster(String),
 }
 
+/// A later major version, with the parameter groups of its family. `None` is the default group.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct MajorUpgrade {
+    pub(crate) version: String,
+    pub(crate) cluster_group: Option<String>,
+    pub(crate) instance_group: Option<String>,
+}
+
+impl Task {
+    /// The `EngineVersion` that a modification has asked for.
+    pub(crate) fn engine_version(&self) -> Option<&str> {
+        match self {
+            Task::UpgradeEngine(version) => version.as_deref(),
+            Task::UpgradeMajorVersion(upgrade) => Some(&upgrade.version),
+            _ => None,
+        }
+    }
+}
+
 impl Work {
     pub(crate) fn deletes_cluster(&self) -> bool {
         self.instance.is_none() && self.status == Status::Deleting
@@ -132,6 +152,13 @@ impl Work {
 }
 
 impl Status {
+    pub(crate) fn of_modification(tasks: &[Task]) -> Status {
+        match tasks.iter().any(|task| matches!(task, Task::UpgradeMajorVersion(_))) {
+            true => Status::Upgrading,
+            false => Status::Modifying,
+        }
+    }
+
     /// Whether further work can wait in the queue of a resource with this status.
     pub(crate) fn accepts_work(self) -> bool {
         !matches!(

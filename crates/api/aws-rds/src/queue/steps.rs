@@ -10,7 +10,7 @@ use control_api::{ErrorCode, error, fail, require};
 
 use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps};
 use crate::configuration::parameter_groups::attachment;
-use crate::configuration::{instance_classes, maintenance};
+use crate::configuration::{instance_classes, maintenance, major_upgrade};
 use crate::global::membership;
 use crate::model::aspect::Step;
 use crate::model::tag_sets::{TagChange, Tags};
@@ -51,6 +51,7 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::ResetParameters => attachment::reset(step),
         Task::SetInstanceClass(class) => instance_classes::apply(step, class),
         Task::UpgradeEngine(version) => maintenance::upgrade_engine(step, version.as_deref()),
+        Task::UpgradeMajorVersion(upgrade) => major_upgrade::apply(step, upgrade),
         // Backups.
         Task::Restore(restore) => restore_steps::create(step, restore),
         Task::SetBackupRetention(days) => backups::settings::set_retention(step, *days),

@@ -1,9 +1,9 @@
-// The settings, the registered services, the tags and the removal of a cluster.
+// The settings, the registered services, the tags, the engine version and the removal of a cluster.
 
 /**
  * @import { Action, Field } from "../dialog.js"
  * @import { View } from "../dom.js"
- * @import { Cluster, ConfigEntry, RegisteredBucket, RegisteredService } from "../types"
+ * @import { Cluster, ConfigEntry, EngineUpgrades, RegisteredBucket, RegisteredService } from "../types"
  *
  * @typedef {object} Kind How the values of a setting are edited.
  * @property {Omit<Field, "name">} field
@@ -16,7 +16,7 @@ import { removeCluster, removeTag, restart, setDeletionProtection, setTag } from
 import { attempt, query, slowQuery } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { period } from "../format.js";
+import { local, period } from "../format.js";
 import { SERVING, badge, card, muted, notice, orFailure, table } from "../widgets.js";
 
 const MIB = 2 ** 20;
@@ -58,11 +58,12 @@ const ACTIVATIONS = {
 /** @param {Cluster} cluster */
 export async function settingsPage(cluster) {
   const { name, state, tags } = cluster;
-  const [config, description, status, services] = await Promise.all([
+  const [config, description, status, services, versions] = await Promise.all([
     attempt(query("ListConfig", name)),
     query("DescribeCluster", name, {}),
     slowQuery("GetStatus", name),
     attempt(Promise.all([query("ListModels", name), query("ListFunctions", name), query("ListBuckets", name)])),
+    attempt(slowQuery("DescribeEngineUpgrades", name)),
   ]);
   const pending = [...new Set(status.instances.flatMap((instance) => instance.pending_restart ?? []))];
   const restarts = state !== "stopped" && [actionButton(restart(name)), actionButton(restart(name, "proxy"))];
@@ -79,6 +80,11 @@ export async function settingsPage(cluster) {
       orFailure(config, (entries) => settingTable(name, entries)),
     ),
     card("Models, functions and buckets", null, orFailure(services, serviceTable)),
+    card(
+      "Engine version",
+      null,
+      orFailure(versions, (found) => versionControls(name, found)),
+    ),
     h(
       "div.columns",
       {},
@@ -136,6 +142,38 @@ function serviceTable([models, functions, buckets]) {
     ["Server", ({ url }) => url ?? muted("On each host"), "wide"],
     ["Credentials", ({ credentials }) => credentials],
   ]);
+}
+
+/** @type {(cluster: string, versions: EngineUpgrades) => View} */
+function versionControls(cluster, { engine_version, targets, previous }) {
+  const last = previous[previous.length - 1];
+  const kept = last && ` The volume of version ${last.engine_version} is kept, as of ${local(last.upgraded_at)}.`;
+  const disabledBecause = targets.length === 0 && "No later major version is installed.";
+  const buttons = [true, false].map((isCheck) => actionButton(upgradeEngine(cluster, targets, isCheck), { disabledBecause }));
+  /** @type {(title: string, operation: string, flag: string) => View} */
+  const destructive = (title, operation, flag) => {
+    const request = () => ({ operation, command: ["upgrade", flag] });
+    return actionButton({ title, cluster, confirmation: cluster, request }, { kind: "danger" });
+  };
+  const rollBack = last && destructive("Roll back the upgrade", "RollBackEngineUpgrade", "--rollback");
+  const discard = last && destructive("Discard previous volumes", "DiscardPreviousVolumes", "--discard-previous");
+  return [h("p", {}, `The cluster runs version ${engine_version}.`, kept), h("div.controls", {}, buttons, rollBack, discard)];
+}
+
+/** @type {(cluster: string, targets: string[], isCheck: boolean) => Action} */
+function upgradeEngine(cluster, targets, isCheck) {
+  return {
+    title: isCheck ? "Rehearse an upgrade" : "Upgrade",
+    cluster,
+    fields: [{ name: "version", label: "Major version", choices: targets.map((version) => [version]) }],
+    request: ({ version }) => ({
+      operation: "UpgradeEngine",
+      input: { engine_version: version, is_check: isCheck },
+      command: ["upgrade", "--engine-version", version, ...(isCheck ? ["--check"] : [])],
+    }),
+    outcome: ({ engine_version, notices }) =>
+      [`${cluster} ${isCheck ? "can be" : "is"} upgraded to version ${engine_version}.`, ...notices].join(" "),
+  };
 }
 
 /** @type {(cluster: Cluster, isProtected: boolean) => View} */

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::group::{CLUSTER, Group, INSTANCE, Level, default_name};
-use crate::configuration::engine_versions::family;
+use crate::configuration::engine_versions::{family, upgrade_target};
 use crate::model::aspect::{Aspect, Occasion, Step};
 use crate::model::db_cluster::DbCluster;
 use crate::model::inventory::{self, Inventory};
@@ -44,6 +44,10 @@ struct Wanted {
 
 impl Aspect for ParameterGroups {
     fn configure_cluster(&self, call: &Call<'_>, occasion: Occasion, cluster: &mut DbCluster) -> Result<Vec<Task>> {
+        if occasion == Occasion::Modification && upgrade_target(call.input, cluster).is_some() {
+            // The upgrade changes the groups when it has succeeded.
+            return Ok(Vec::new());
+        }
         let is_changed = choose(call, &CLUSTER, cluster.series(), &mut cluster.record.parameter_group)?;
         let reset = (occasion == Occasion::Restore).then_some(Task::ResetParameters);
         Ok(reset
@@ -218,8 +222,13 @@ fn choose(call: &Call<'_>, level: &Level, series: Series, chosen: &mut Option<St
     if call.input.text(&level.member("Name")).is_none_or(str::is_empty) {
         return Ok(false);
     }
-    let name = level.name(call.input)?;
-    let group = match level.get(call.host, &name)? {
+    let previous = std::mem::replace(chosen, custom_group(call.host, level, level.name(call.input)?, series)?);
+    Ok(previous.is_some() || chosen.is_some())
+}
+
+/// Requires that a group exists and has the family of this series. Returns its name, unless it is the default group.
+pub(crate) fn custom_group(host: &Host, level: &Level, name: String, series: Series) -> Result<Option<String>> {
+    let group = match level.get(host, &name)? {
         Some(group) => group,
         None if level.kind == Kind::ParameterGroup => return Err(level.not_found(&name)),
         None => refuse!(
@@ -234,8 +243,7 @@ fn choose(call: &Call<'_>, level: &Level, series: Series, chosen: &mut Option<St
             "Parameter group {name} has the family {found}, and the cluster needs {needed}."
         );
     }
-    let previous = std::mem::replace(chosen, (name != default_name(series)).then_some(name));
-    Ok(previous.is_some() || chosen.is_some())
+    Ok((name != default_name(series)).then_some(name))
 }
 
 fn name_or_default(cluster: &DbCluster, name: Option<&String>) -> String {

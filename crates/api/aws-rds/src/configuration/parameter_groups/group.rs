@@ -14,6 +14,7 @@ use crate::configuration::engine_versions::family;
 use crate::model::names::Kind;
 use crate::model::records::ClusterRecord;
 use crate::model::store::Table;
+use crate::model::tasks::Task;
 
 /// The parameter groups of each kind, without the default ones.
 pub(crate) const PARAMETER_GROUPS_MAX: usize = 200;
@@ -94,6 +95,16 @@ impl Level {
     }
 
     pub(super) fn is_used_by(&self, name: &str, cluster: &ClusterRecord) -> bool {
+        let mut of_upgrades = cluster.pending(None).filter_map(|task| match task {
+            Task::UpgradeMajorVersion(upgrade) if self.kind == Kind::ClusterParameterGroup => {
+                upgrade.cluster_group.as_deref()
+            }
+            Task::UpgradeMajorVersion(upgrade) => upgrade.instance_group.as_deref(),
+            _ => None,
+        });
+        if of_upgrades.any(|group| group == name) {
+            return true;
+        }
         match self.kind {
             Kind::ClusterParameterGroup => cluster.parameter_group.as_deref() == Some(name),
             _ => cluster
