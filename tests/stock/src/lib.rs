@@ -59,6 +59,21 @@ pub fn folder(option: &str) -> PathBuf {
     run(Command::new(Path::new(bin()).join("pg_config")).arg(option)).into()
 }
 
+/// The command that compiles a C file into a library for the version under test.
+pub fn library_compiler(source: &Path, library: &Path) -> Command {
+    // The headers of conda-forge's PostgreSQL 18 include this file, which glibc no longer has.
+    std::fs::write(library.with_file_name("xlocale.h"), "").expect("the library's folder is writable");
+    let headers = [
+        folder("--includedir-server"),
+        folder("--includedir"),
+        library.with_file_name("."),
+    ];
+    let mut command = Command::new("cc");
+    command.args(headers.map(|folder| format!("-I{}", folder.display())));
+    command.args(["-shared", "-fPIC", "-o"]).args([library, source]);
+    command
+}
+
 fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)

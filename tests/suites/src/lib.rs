@@ -6,6 +6,7 @@
 
 mod comparison;
 pub mod extension;
+mod older_server;
 mod plans;
 mod server;
 mod sources;

@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::Cluster;
 use stock_postgresql::Scratch;
 
@@ -130,6 +130,11 @@ impl Server {
 
     /// Fails if the server was lost on the way: a cluster's writer is back in an instant, and no test may need that.
     pub fn check(&self) -> Result<()> {
+        if let Server::Stock(server, _) = self
+            && let Some((_, crash)) = server.log().split_once("was terminated by")
+        {
+            bail!("stock PostgreSQL has crashed, so give --source of its own minor release:{crash:.500}");
+        }
         if let Server::Cluster(cluster) = self {
             let epoch = cluster.epoch()?;
             ensure!(

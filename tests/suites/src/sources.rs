@@ -6,16 +6,12 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use stock_postgresql::Major;
 
+use crate::older_server;
 use crate::server::{as_postgres, make_folder};
 
 const DEBIAN: &str = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian";
 /// Libraries of contrib that the regression suite loads beside its own.
 const TRIGGER_LIBRARIES: [&str; 2] = ["autoinc.so", "refint.so"];
-/// What the suite's library uses of recent minor releases, with substitutes for a server that is older than the suite.
-const RECENT_MACROS: [(&str, &str); 2] = [
-    ("HeapTupleHeaderIsVersionedDatum", "false"),
-    ("HeapTupleHeaderClearDatum", ""),
-];
 const HOW_TO_GET_THEM: &str = "give a source tree of PostgreSQL: make regression ARGUMENTS='--source DIR'
 (unpacked from https://ftp.postgresql.org/pub/source/, of the major version under test)";
 
@@ -50,6 +46,7 @@ impl Sources {
                 .arg(tree.join(from))
                 .arg(sources.folder.join(to)))?;
         }
+        older_server::remove_crashing_sections(&tree, &sources.regress())?;
         sources.compile()?;
         run(Command::new("chmod").args(["-R", "a+rX"]).arg(&sources.folder))?;
         Ok(sources)
@@ -59,23 +56,9 @@ impl Sources {
     fn compile(&self) -> Result<()> {
         let libraries = self.libraries();
         std::fs::create_dir_all(&libraries).with_context(|| format!("make {}", libraries.display()))?;
-        // The headers of conda-forge's PostgreSQL 18 include this file, which glibc no longer has.
-        std::fs::write(libraries.join("xlocale.h"), "")?;
-        let headers = ["--includedir-server", "--includedir"].map(stock_postgresql::folder);
-        let tuples =
-            std::fs::read_to_string(headers[0].join("access/htup_details.h")).context("read the server's headers")?;
-        let missing_macros = RECENT_MACROS.iter().filter(|(name, _)| !tuples.contains(name));
-        run(Command::new("cc")
-            .args(
-                headers
-                    .iter()
-                    .chain([&libraries])
-                    .map(|folder| format!("-I{}", folder.display())),
-            )
-            .args(missing_macros.map(|(name, body)| format!("-D{name}(tuple)={body}")))
-            .args(["-O1", "-fPIC", "-shared", "-o"])
-            .arg(libraries.join("regress.so"))
-            .arg(self.regress().join("regress.c")))?;
+        let mut compiler =
+            stock_postgresql::library_compiler(&self.regress().join("regress.c"), &libraries.join("regress.so"));
+        run(compiler.arg("-O1").args(older_server::missing_macros()?))?;
         run(Command::new("cc")
             .args(["-fPIC", "-shared", "-o"])
             .arg(self.by_port())

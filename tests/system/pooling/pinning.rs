@@ -1,8 +1,6 @@
 //! A session keeps its backend while it has state that cannot be shared, and no longer.
 
-use std::process::Command;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use harness::wire::{Wire, execute, parse, query};
 use harness::{Cluster, Major, SOON, postgresql_major};
 use serde_json::{Value, json};
@@ -87,20 +85,9 @@ fn a_session_is_pinned_by_what_it_really_holds() -> Result<()> {
 
 /// Compiles a library that counts its calls in a static variable. Returns its path.
 fn compile_counter(cluster: &Cluster) -> Result<String> {
-    let headers = String::from_utf8(
-        cluster
-            .client_command("pg_config")
-            .arg("--includedir-server")
-            .output()?
-            .stdout,
-    )?;
     let [source, library] = ["counter.c", "counter.so"].map(|name| cluster.directory().with_file_name(name));
     std::fs::write(&source, COUNTER)?;
-    let output = Command::new("cc")
-        .args(["-shared", "-fPIC", "-I", headers.trim(), "-o"])
-        .args([&library, &source])
-        .output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    harness::run_tool(&mut stock_postgresql::library_compiler(&source, &library))?;
     Ok(library.display().to_string())
 }
 

@@ -1,7 +1,6 @@
 //! An extension that would write records of its own is refused at start, by name.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
@@ -21,19 +20,12 @@ void _PG_init(void) { RegisterCustomRmgr(RM_EXPERIMENTAL_ID, &manager); }
 
 /// Compiles the extension into the folder where the cluster's own library lies.
 fn compile(folder: &Path) -> Result<()> {
-    let headers = Command::new("pg_config").arg("--includedir-server").output()?;
-    let headers = String::from_utf8(headers.stdout)?;
     let source = folder.join("of_the_test.c");
     std::fs::write(&source, SOURCE)?;
-    let output = Command::new("cc")
-        .args(["-shared", "-fPIC", "-I", headers.trim(), "-o"])
-        .arg(folder.join("of_the_test.so"))
-        .arg(&source)
-        .output()
-        .context("run cc")?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{said}");
-    Ok(())
+    harness::run_tool(&mut stock_postgresql::library_compiler(
+        &source,
+        &source.with_extension("so"),
+    ))
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod ordinary_sql;
 mod overlay_limits;
 mod refusals;
 mod replayed;
+mod storage_manager;
 mod subscriptions;
 mod tablespaces;
 mod unlogged;

@@ -1,0 +1,73 @@
+//! Lets the regression suite run on a server that is older than the suite.
+//!
+//! Debian has the sources of only the latest minor release, whose suite provokes the crashes that this release has fixed.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+/// Sections that crash stock PostgreSQL 16.14 and 17.10: the test, the section's first words, and those that follow it, if any.
+const CRASHING: [(&str, &str, Option<&str>); 7] = [
+    (
+        "aggregates",
+        "-- single input sorted on two keys",
+        Some("-- test a more complex permutation"),
+    ),
+    (
+        "create_index",
+        "CREATE TABLE concur_reindex_ddl_tab",
+        Some("-- Partitions"),
+    ),
+    ("foreign_key", "-- Re-entrant ON DELETE CASCADE", None),
+    ("hash_part", "-- variadic null", Some("-- too many arguments")),
+    ("portals_inflight", "-- Limit noise", None),
+    ("rowtypes", "CREATE TABLE compositetable_type (", None),
+    ("sqljson", "CREATE FUNCTION sqljson_mystr_in", Some("SELECT '' IS JSON")),
+];
+
+/// What the suite's library uses of recent minor releases, with substitutes.
+const RECENT_MACROS: [(&str, &str); 2] = [
+    ("HeapTupleHeaderIsVersionedDatum", "false"),
+    ("HeapTupleHeaderClearDatum", ""),
+];
+
+/// Removes those sections from the copy of the suite in `regress`, if the server is older than the source `tree`.
+pub fn remove_crashing_sections(tree: &Path, regress: &Path) -> Result<()> {
+    let server = version_in(&header("pg_config.h")?, "#define PACKAGE_VERSION \"")?;
+    let suite = version_in(
+        &std::fs::read_to_string(tree.join("configure.ac"))?,
+        "AC_INIT([PostgreSQL], [",
+    )?;
+    for (test, first, following) in CRASHING {
+        let file = regress.join(format!("sql/{test}.sql"));
+        if server < suite
+            && file.exists()
+            && let Some((before, rest)) = std::fs::read_to_string(&file)?.split_once(first)
+        {
+            let end = following.map_or(Some(rest.len()), |words| rest.find(words));
+            let end = end.with_context(|| format!("{test} has changed: update {}", file!()))?;
+            std::fs::write(&file, [before, &rest[end..]].concat())?;
+            println!("a section of {test} is left out, because the server is older than the suite");
+        }
+    }
+    Ok(())
+}
+
+/// The compiler's arguments that define what the server's headers lack.
+pub fn missing_macros() -> Result<Vec<String>> {
+    let tuples = header("access/htup_details.h")?;
+    let missing = RECENT_MACROS.iter().filter(|(name, _)| !tuples.contains(name));
+    Ok(missing.map(|(name, body)| format!("-D{name}(tuple)={body}")).collect())
+}
+
+fn header(name: &str) -> Result<String> {
+    let file = stock_postgresql::folder("--includedir-server").join(name);
+    std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))
+}
+
+/// The major and the minor version that follow `prefix`.
+fn version_in(text: &str, prefix: &str) -> Result<Vec<u32>> {
+    let (_, rest) = text.split_once(prefix).with_context(|| format!("find {prefix}"))?;
+    let numbers = rest.split(|character: char| !character.is_ascii_digit());
+    Ok(numbers.take(2).map_while(|number| number.parse().ok()).collect())
+}
