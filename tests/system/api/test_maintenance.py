@@ -82,3 +82,42 @@ def test_a_window_applies_an_update_and_a_deferred_class(server):
         rds.modify_db_cluster(**main, PreferredMaintenanceWindow=window(in_hours=-1))
         wait_for_update()
         assert borealis.psql("main", "SHOW shared_buffers") == "128MB"
+
+
+@pytest.mark.long
+def test_a_major_version_upgrade_changes_the_parameter_group_with_it():
+    with Installation.running("--engine-version", "17", "--readers", "0") as borealis:
+        rds, main = borealis.client("rds"), {"DBClusterIdentifier": "main"}
+
+        def modify(**members):
+            return rds.modify_db_cluster(**main, **members)["DBCluster"]
+
+        for major in ("17", "18"):
+            group = {"DBClusterParameterGroupName": f"of{major}"}
+            family = f"aurora-postgresql{major}"
+            rds.create_db_cluster_parameter_group(**group, DBParameterGroupFamily=family, Description=family)
+            parameter = {"ParameterName": "join_collapse_limit", "ParameterValue": major, "ApplyMethod": "immediate"}
+            rds.modify_db_cluster_parameter_group(**group, Parameters=[parameter])
+        modify(DBClusterParameterGroupName="of17", PreferredMaintenanceWindow=window(in_hours=24))
+        borealis.wait("db_cluster_available", **main)
+        (offer,) = rds.describe_db_engine_versions(Engine="aurora-postgresql", EngineVersion="17")["DBEngineVersions"]
+        (target,) = (one["EngineVersion"] for one in offer["ValidUpgradeTarget"])
+
+        with refused("InvalidParameterCombination", "AllowMajorVersionUpgrade"):
+            modify(EngineVersion=target)
+        upgrade = {"EngineVersion": target, "AllowMajorVersionUpgrade": True}
+        with refused("InvalidParameterCombination", "of17 is custom"):
+            modify(**upgrade)
+        with refused("InvalidParameterCombination", "needs aurora-postgresql18"):
+            modify(**upgrade, DBClusterParameterGroupName="of17")
+        waiting = modify(**upgrade, DBClusterParameterGroupName="of18")
+        assert (waiting["Status"], waiting["DBClusterParameterGroup"]) == ("available", "of17")
+        assert waiting["PendingModifiedValues"] == {"EngineVersion": target}
+
+        assert modify(ApplyImmediately=True)["Status"] == "upgrading"
+        borealis.wait("db_cluster_available", **main)
+        (cluster,) = rds.describe_db_clusters(**main)["DBClusters"]
+        assert (cluster["EngineVersion"], cluster["DBClusterParameterGroup"]) == (target, "of18")
+        assert borealis.psql("main", "SHOW server_version").startswith(target)
+        assert borealis.psql("main", "SHOW join_collapse_limit") == "18"
+        assert any("runs PostgreSQL 18" in event["Message"] for event in rds.describe_events()["Events"])

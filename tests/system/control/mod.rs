@@ -9,12 +9,12 @@ use harness::Cluster;
 use serde_json::Value;
 
 /// The result of a command that succeeds.
-fn json(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+pub fn json(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
     let text = cluster.borealis(&[arguments, &["--json"]].concat())?;
     serde_json::from_str(&text).with_context(|| format!("{arguments:?} printed {text}"))
 }
 
-fn list(cluster: &Cluster, arguments: &[&str]) -> Result<Vec<Value>> {
+pub fn list(cluster: &Cluster, arguments: &[&str]) -> Result<Vec<Value>> {
     Ok(serde_json::from_value(json(cluster, arguments)?)?)
 }
 
@@ -27,7 +27,7 @@ pub fn code(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
     Ok(error["error"]["code"].as_str().context(text)?.to_owned())
 }
 
-fn names(cluster: &Cluster) -> Result<Vec<String>> {
+pub fn names(cluster: &Cluster) -> Result<Vec<String>> {
     let listed = list(cluster, &["cluster", "list"])?;
     Ok(listed
         .iter()

@@ -1,3 +1,4 @@
 //! The major versions of PostgreSQL.
 
 mod choice;
+mod upgrades;

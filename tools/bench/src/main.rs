@@ -119,6 +119,8 @@ enum Command {
     Restore(time::restore::Size),
     /// The import and the export of a data directory, beside `cp`.
     Transfer(transfer::Size),
+    /// How long an upgrade to a later major version holds writes.
+    Upgrade(time::upgrade::Size),
     /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
     Mariadb(mariadb::Sizes),
     /// Several MariaDB writers beside one: throughput, and the others' stall when one dies.
@@ -164,6 +166,7 @@ fn main() -> Result<()> {
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Restore(size)) => return time::restore::run(size),
         Some(Command::Transfer(size)) => return transfer::run(size),
+        Some(Command::Upgrade(size)) => return time::upgrade::run(size),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         Some(Command::MariadbWriters(sizes)) => return mariadb_writers::run(sizes),
         Some(Command::MariadbReaders(sizes)) => return mariadb::readers::run(sizes),

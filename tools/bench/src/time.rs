@@ -3,6 +3,7 @@
 mod backup;
 mod forks;
 pub mod restore;
+pub mod upgrade;
 mod window;
 
 use std::time::Instant;

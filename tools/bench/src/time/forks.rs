@@ -80,7 +80,10 @@ fn clones(cluster: &Cluster) -> Result<String> {
 }
 
 /// Of a client that commits now and then during the `work`. One without a pause would take the other half of the cluster.
-fn longest_commit<T: Send>(probe: &Session, work: impl FnOnce() -> Result<T> + Send) -> Result<(Duration, T)> {
+pub(super) fn longest_commit<T: Send>(
+    probe: &Session,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<(Duration, T)> {
     std::thread::scope(|scope| {
         let (working, mut longest) = (scope.spawn(work), Duration::ZERO);
         while !working.is_finished() {
