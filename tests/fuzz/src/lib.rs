@@ -28,6 +28,7 @@ mod scan;
 mod seeds;
 mod server_request;
 mod services;
+mod slots;
 mod store;
 mod tls;
 mod wire;
@@ -88,6 +89,7 @@ pub const TARGETS: &[Target] = &[
     target_of("mariadb-messages", innodb::messages),
     target_of("mariadb-session", mariadb_session::converse),
     target_of("audit-log", audit::log),
+    target_of("replication-slots", slots::follow),
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),
     target_of("iam-token", iam_token::verify),

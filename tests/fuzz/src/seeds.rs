@@ -58,6 +58,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "mariadb-binlog" => vec![crate::innodb::binlog_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "audit-log" => crate::audit::seeds(),
+        "replication-slots" => vec![crate::slots::seed()],
         "replication" => vec![messages::walsender()],
         "mariadb-session" => crate::mariadb_session::seeds(),
         "tls-records" => crate::tls::seeds(),

@@ -27,7 +27,7 @@ impl Cluster {
         let silent = UnixListener::bind(&socket)?;
         fs::set_permissions(&socket, PermissionsExt::from_mode(0o777))?;
         let terminated = self.sql(&format!(
-            "SELECT pg_terminate_backend(active_pid, {}) FROM pg_replication_slots WHERE active",
+            "SELECT pg_terminate_backend(active_pid, {}) FROM pg_replication_slots WHERE active AND plugin IS NULL",
             SOON.as_millis()
         ))?;
         ensure!(terminated == "t", "the walsender was not terminated");

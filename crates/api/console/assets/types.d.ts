@@ -97,7 +97,18 @@ export interface Region {
   transfer: { bytes: number; bytes_expected: number } | null;
 }
 
+export interface ReplicationSlot {
+  name: string;
+  plugin: string;
+  state: string;
+  lag_bytes: number | null;
+  retained_bytes: number;
+  retained_bytes_max: number | null;
+  invalid_because: string | null;
+}
+
 export interface Volume {
+  replication_slots?: ReplicationSlot[];
   async_commit_window_ms: number | null;
   durable_lsn: string | null;
   size_bytes: number | null;

@@ -33,6 +33,7 @@ const TONES = {
     "unresponsive",
     "waiting-for-quorum",
     "lost",
+    "invalid",
     "alarm",
     "unreachable",
     "disconnected",

@@ -34,6 +34,7 @@ static FILES: &[(&str, &str)] = embedded![
     "pages/security.js",
     "pages/settings.js",
     "pages/timeline.js",
+    "pages/slots.js",
     "pages/topology.js",
     "route.js",
     "styles/diagrams.css",

@@ -22,6 +22,7 @@ use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
 use crate::pin::DurableEnd;
 pub use crate::replay::ReplayProgress;
+use crate::slots::SlotStatus;
 use crate::state::StateReader;
 use crate::status::{InstanceStatus, Role};
 use crate::volume_reader::VolumeReader;
@@ -144,6 +145,11 @@ pub trait Database {
 
     /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
     fn log_needed_from(durable: Lsn) -> Lsn;
+
+    /// The replication slots in this volume's catalog. The floor also stays below what they need.
+    fn slots(_catalog: &Catalog, _volume: VolumeId) -> Vec<SlotStatus> {
+        Vec::new()
+    }
 
     /// Starts a server, which reads from `source` and keeps `catalog` in step with its log.
     fn start(

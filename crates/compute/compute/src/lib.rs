@@ -31,7 +31,7 @@
 //! | [`topology`] | the cluster as statements see it |
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
 //! | [`memory`], [`capacity`] | how much memory the host has, and how much of it is assigned to this instance |
-//! | `gc_horizon` | what no reader needs any more |
+//! | `gc_horizon`, [`slots`] | what no reader or replication slot needs any more |
 //! | [`status`], [`pause_marker`], [`metrics`], `sampling` | what the instance tells about itself |
 
 pub mod activity;
@@ -93,6 +93,7 @@ mod scan_link;
 mod scans;
 pub mod server_log;
 mod shipping;
+pub mod slots;
 pub mod socket;
 pub mod state;
 pub mod status;

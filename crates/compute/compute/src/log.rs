@@ -17,7 +17,7 @@ use wire_format::log::{LogAsked, LogPart, LoggedFlush};
 use wire_format::message::Standing;
 use wire_format::{Item, Member, Refusal, Request, Response};
 
-use crate::pages::ReadCopy;
+use crate::pages::{PageSource, ReadCopy};
 use crate::read_links::ReadLinks;
 use crate::state::{StateReader, Unreachable, said};
 
@@ -88,6 +88,13 @@ impl LogReader {
             members: members.collect(),
             groups: BTreeMap::new(),
         }
+    }
+
+    /// For the history that a writer reads from `source`, with connections of its own, so that no page waits behind the log.
+    pub fn of_writer(source: &PageSource, limit: Duration) -> Option<LogReader> {
+        let history = source.history.borrow();
+        let (descriptor, path, caller) = history.as_ref()?;
+        Some(LogReader::new(descriptor, path.clone(), caller, limit))
     }
 
     /// Asks the full copies of a group.

@@ -33,7 +33,18 @@ impl Held {
         });
         let for_regions = process.mesh.hold(process.instance.limits.hold_bytes_max);
         let for_regions = for_regions.filter(|_| !self.gc_horizon.is_short_of_room);
+        let slots = D::slots(&self.catalog.borrow(), descriptor.volume);
+        let for_slots = slots
+            .iter()
+            .filter_map(|slot| slot.needed_from)
+            .min()
+            .map(Lsn::from_raw);
+        let for_slots = self
+            .slot_hold
+            .advance(for_slots, self.shipping.shipper.sent_end(), durable);
+        process.status.borrow_mut().replication_slots = slots;
         let needed = limit
+            .min(D::log_needed_from(for_slots))
             .min(self.source.lowest_read_point())
             .min(D::log_needed_from(durable.min(for_regions.unwrap_or(Lsn::MAX))))
             .min(self.feed.held())
@@ -60,6 +71,9 @@ impl Held {
             .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping, growth)?;
         if is_amended {
             self.feed.note_descriptor(self.holding.holder.descriptor());
+            if let Some((descriptor, ..)) = &mut *self.source.history.borrow_mut() {
+                descriptor.clone_from(self.holding.holder.descriptor());
+            }
         }
         process
             .mesh

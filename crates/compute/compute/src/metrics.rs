@@ -41,6 +41,16 @@ telemetry::metrics! {
     pub(crate) ASYNC_WAITS: Sampled = Sampled::counter("instance_async_commit_waits_total", &[]);
     /// WAL between the durable LSN and the last asynchronous commit, which a crash could lose.
     pub(crate) ASYNC_PENDING_BYTES: Sampled = Sampled::gauge("instance_async_commit_pending_bytes", &[]);
+    /// WAL that a logical replication slot retains in the volume.
+    pub(crate) SLOT_RETAINED_BYTES: Sampled = Sampled::gauge("instance_replication_slot_retained_bytes", &["slot"]);
+    /// The slot is invalidated if it retains more than this.
+    pub(crate) SLOT_LIMIT_BYTES: Sampled = Sampled::gauge("instance_replication_slot_limit_bytes", &["slot"]);
+    /// Durable WAL that the slot's consumer has not confirmed.
+    pub(crate) SLOT_LAG_BYTES: Sampled = Sampled::gauge("instance_replication_slot_lag_bytes", &["slot"]);
+    /// Whether a consumer is using the slot (1) or not (0).
+    pub(crate) SLOT_ACTIVE: Sampled = Sampled::gauge("instance_replication_slot_active", &["slot"]);
+    /// Whether the slot has been invalidated (1) or not (0).
+    pub(crate) SLOT_INVALID: Sampled = Sampled::gauge("instance_replication_slot_invalid", &["slot"]);
     /// The current writer epoch.
     pub(crate) EPOCH: Sampled = Sampled::gauge("instance_epoch", &[]);
     /// Writer epochs started. Each one performs volume recovery and starts the database server.

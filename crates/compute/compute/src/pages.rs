@@ -12,10 +12,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use node_link::Distance;
+use node_link::{Caller, Distance};
+use timeline::Path;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentKind};
+use volume::VolumeDescriptor;
 use wire_format::{Refusal, Response, SentPage};
 
 use crate::catalog::Catalog;
@@ -75,6 +77,8 @@ pub struct PageSource {
     replay: Option<Rc<Replay>>,
     /// Set for a reader that goes on reading as of its start.
     pub(crate) held: Cell<Option<Lsn>>,
+    /// Of a writer: what it takes to read its log again.
+    pub(crate) history: RefCell<Option<(VolumeDescriptor, Path, Caller)>>,
     copies: RefCell<BTreeMap<GroupId, Vec<Rc<ReadCopy>>>>,
     /// Which group has which page.
     catalog: Rc<RefCell<Catalog>>,
@@ -103,6 +107,7 @@ impl PageSource {
             epoch: Cell::new(epoch),
             replay: None,
             held: Cell::new(None),
+            history: RefCell::default(),
             copies: RefCell::default(),
             catalog,
             groups,

@@ -29,6 +29,7 @@ use crate::pages::PageSource;
 use crate::pauses::Stage;
 use crate::pausing::Pausing;
 use crate::shipping::Shipping;
+use crate::slots::SlotHold;
 use crate::state::StateReader;
 use crate::status::SharedStatus;
 use crate::system::random_bytes;
@@ -62,6 +63,7 @@ pub(crate) struct Held {
     pub(crate) shipping: Shipping,
     pub(crate) holding: Holding,
     pub(crate) gc_horizon: GcHorizon,
+    pub(crate) slot_hold: SlotHold,
     pub(crate) feed: Feed,
     pub(crate) catalog: Rc<RefCell<Catalog>>,
     pub(crate) source: Rc<PageSource>,
@@ -245,6 +247,10 @@ impl<'a, D: Database> Process<'a, D> {
             Duration::from_millis(limits.page_read_ms_max),
             limits.hedge(),
         ));
+        let (descriptor, path) = (holding.holder.descriptor().clone(), shipping.shipper.path().clone());
+        source
+            .history
+            .replace(Some((descriptor, path, self.instance.caller.clone())));
         let feed = Feed::start(
             self.instance,
             holding.holder.descriptor(),
@@ -256,6 +262,7 @@ impl<'a, D: Database> Process<'a, D> {
             shipping,
             holding,
             gc_horizon,
+            slot_hold: SlotHold::default(),
             feed,
             catalog,
             source,

@@ -15,6 +15,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     look_up_memory(&status.borrow(), scrape);
     look_up_parallel_query(&status.borrow(), scrape);
     look_up_async_commits(&status.borrow(), scrape);
+    look_up_slots(&status.borrow(), scrape);
     let InstanceStatus {
         role,
         state,
@@ -148,4 +149,15 @@ fn look_up_async_commits(status: &InstanceStatus, scrape: &mut Scrape) {
     scrape.set(&metrics::ASYNC_COMMITS, &[], report.commits);
     scrape.set(&metrics::ASYNC_WAITS, &[], report.waits);
     scrape.set(&metrics::ASYNC_PENDING_BYTES, &[], report.pending_bytes);
+}
+
+fn look_up_slots(status: &InstanceStatus, scrape: &mut Scrape) {
+    for slot in &status.replication_slots {
+        let name = &[slot.name.as_str()];
+        scrape.set(&metrics::SLOT_RETAINED_BYTES, name, slot.retained_bytes(status.durable));
+        scrape.set_known(&metrics::SLOT_LIMIT_BYTES, name, slot.retained_bytes_max);
+        scrape.set_known(&metrics::SLOT_LAG_BYTES, name, slot.lag_bytes(status.durable));
+        scrape.set(&metrics::SLOT_ACTIVE, name, slot.is_active.into());
+        scrape.set(&metrics::SLOT_INVALID, name, slot.invalid_because.is_some().into());
+    }
 }

@@ -13,6 +13,7 @@ use volume::CopyStanding;
 use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
 
+use crate::slots::SlotStatus;
 use crate::socket::{accept, listen};
 
 /// What an instance does for its cluster.
@@ -149,6 +150,9 @@ pub struct InstanceStatus {
     /// The asynchronous commits of a writer's latest server.
     #[serde(default)]
     pub async_commits: AsyncCommitStatus,
+    /// Of a writer: its logical replication slots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replication_slots: Vec<SlotStatus>,
     /// The memory of the running server.
     #[serde(default)]
     pub memory: Option<MemoryStatus>,

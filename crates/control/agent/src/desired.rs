@@ -87,7 +87,7 @@ impl Agent {
             events::record(&self.layout.store()?, event)?;
             self.unrecorded.pop_front();
         }
-        Ok(())
+        self.invalid_slots.record(&self.layout)
     }
 
     pub(crate) fn add_missing_instances(&mut self) {

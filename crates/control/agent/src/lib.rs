@@ -38,6 +38,7 @@ mod routing;
 mod sampling;
 mod settings;
 mod silence;
+mod slots;
 mod storage;
 mod surplus;
 mod upgrade;
@@ -127,6 +128,7 @@ pub(crate) struct Agent {
     further: Vec<Rc<RefCell<Agent>>>,
     /// The events that the metadata store does not have yet. No failover waits for it.
     unrecorded: VecDeque<Event>,
+    invalid_slots: slots::InvalidSlots,
     /// The data keys of all clusters.
     keys: Arc<keys::Holder>,
     /// Of the first cluster: how this host's memory is divided, and the signal to divide it again at once.
@@ -173,6 +175,7 @@ impl Agent {
             switching: false,
             further: Vec::new(),
             unrecorded: VecDeque::new(),
+            invalid_slots: slots::InvalidSlots::default(),
             keys,
             capacity: HostCapacity::default(),
             capacity_wakeup: Rc::default(),

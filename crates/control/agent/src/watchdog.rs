@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use compute::status::{InstanceState, InstanceStatus};
+use compute::status::{InstanceState, InstanceStatus, Role};
 use compute::task::Task;
 use planner::detector::{self, Detector, INTERVAL, Observation};
 use rustix::process::Signal;
@@ -17,6 +17,7 @@ use super::auto_pause::Rounds;
 use super::component::Component;
 use super::metrics::FAILURES_DETECTED;
 use super::planning::daemon_kind;
+use super::slots::InvalidSlots;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::daemon::Kind;
 use cluster_config::frozen::{self, Frozen};
@@ -48,7 +49,8 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
                     let frozen = frozen::find(process);
                     with_frozen.extend(frozen.iter().map(|_| agent.cluster.identity.id.clone()));
                     let has_server = component.kind == Kind::Instance && !agent.was_auto_paused;
-                    let is_silent = has_server && watch.poll_silence(&agent.layout, &component.name);
+                    let is_silent =
+                        has_server && watch.poll_silence(&agent.layout, &component.name, &mut agent.invalid_slots);
                     watch.examine(&agent.layout, component, process, frozen, is_silent);
                     watches.insert(process.pid(), watch);
                 }
@@ -110,7 +112,7 @@ impl Watch {
     }
 
     /// Whether the instance owes an answer. Sends the next health check once the last one is over.
-    fn poll_silence(&mut self, layout: &Layout, name: &str) -> bool {
+    fn poll_silence(&mut self, layout: &Layout, name: &str, slots: &mut InvalidSlots) -> bool {
         match self.health_check.as_mut().map(|(answer, _)| answer.try_recv()) {
             // Between two servers an instance blocks legitimately, for example while it checks the settings.
             Some(Err(oneshot::error::TryRecvError::Empty)) => {
@@ -118,6 +120,9 @@ impl Watch {
             }
             Some(Ok(Ok(status))) if status.state == InstanceState::Available => {
                 self.server = status.postmaster_pid.and_then(Process::of);
+                if status.role == Some(Role::Writer) {
+                    slots.observe(&status.replication_slots);
+                }
             }
             _ => self.server = None,
         }

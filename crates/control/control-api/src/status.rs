@@ -15,7 +15,7 @@ use crate::encryption::Encryption;
 use crate::global::GlobalDatabase;
 use crate::membership::ListedHost;
 pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, ParallelQuery, Proxy, Role, Scrub, Storage};
-pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
+pub use volume::{Quorum, Quorums, ReplicationSlot, Segment, SegmentKinds, SegmentMove, SlotState, Volume};
 
 operations! {
     /// A query for the status of a cluster.

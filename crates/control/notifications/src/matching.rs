@@ -5,7 +5,10 @@ use control_api::notifications::{Category, EventFilter};
 
 /// An event has the first category for which its kind contains one of the texts.
 const CATEGORIES: &[(Category, &[&str])] = &[
-    (Category::Failure, &["failed", "conflict", "key-unavailable"]),
+    (
+        Category::Failure,
+        &["failed", "conflict", "key-unavailable", "invalidated"],
+    ),
     (Category::Notification, &["alarm", "job-"]),
     (
         Category::Failover,

@@ -16,16 +16,18 @@ use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry};
 use cluster_config::probe::{self, ProbeError};
 use cluster_config::{api, daemon, global};
+use compute::slots::SlotStatus;
 use compute::status::InstanceStatus;
 use control_api::instances::State;
 use control_api::membership::ListedHost;
 use control_api::status::{
-    Agent, Api, Control, Endpoints, GetHealth, GetStatus, GetTopology, Health, Proxy, Quorum, Quorums, Role,
-    SegmentKinds, SegmentMove, Status, StatusRequest, Topology, Volume,
+    Agent, Api, Control, Endpoints, GetHealth, GetStatus, GetTopology, Health, Proxy, Quorum, Quorums, ReplicationSlot,
+    Role, SegmentKinds, SegmentMove, SlotState, Status, StatusRequest, Topology, Volume,
 };
 use control_api::{Error, ErrorCode};
 use metadata_store::ControlError;
 use serde_json::Value;
+use units::Lsn;
 use volume::VolumeDescriptor;
 
 use crate::context::{Context, Query, block_on};
@@ -257,8 +259,13 @@ fn volume_of_writer(writer: InstanceStatus) -> Volume {
         copied_bytes_expected: change.copied_bytes_expected,
         why: change.why,
     });
+    let durable = writer.durable_lsn.as_ref().and_then(|lsn| lsn.parse().ok());
+    let slots = writer.replication_slots.into_iter();
     Volume {
         epoch: writer.epoch,
+        replication_slots: slots
+            .filter_map(|slot| Some(replication_slot(slot, durable?)))
+            .collect(),
         durable_lsn: writer.durable_lsn,
         async_commit_window_ms: Some(writer.async_commits.window_ms),
         size_bytes: is_open.then_some(writer.size_bytes),
@@ -270,6 +277,24 @@ fn volume_of_writer(writer: InstanceStatus) -> Volume {
         log_bytes_shipped: Some(writer.log_bytes_shipped),
         log_bytes_received: Some(writer.log_bytes_received),
         ..Volume::default()
+    }
+}
+
+fn replication_slot(slot: SlotStatus, durable: Lsn) -> ReplicationSlot {
+    ReplicationSlot {
+        state: match slot.invalid_because {
+            Some(_) => SlotState::Invalid,
+            None if slot.is_active => SlotState::Active,
+            None => SlotState::Inactive,
+        },
+        confirmed_lsn: Lsn::from_raw(slot.confirmed).to_string(),
+        lag_bytes: slot.lag_bytes(durable),
+        retained_bytes: slot.retained_bytes(durable),
+        retained_bytes_max: slot.retained_bytes_max,
+        name: slot.name,
+        plugin: slot.plugin,
+        invalid_because: slot.invalid_because,
+        is_inherited: slot.is_inherited,
     }
 }
 

@@ -10,19 +10,20 @@ use compute::catalog::Catalog;
 use compute::database::{Conversion, Converted, Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::metrics::SPILL_BYTES;
 use compute::pages::PageSource;
+use compute::slots::SlotStatus;
 use compute::status::Role;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::{BootstrapDirectory, blob};
 use telemetry::metrics::Scrape;
-use units::{EngineId, Lsn, Position};
+use units::{EngineId, Lsn, Position, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
 
 use crate::cache::Cache;
 use crate::catalog::tablespaces;
 use crate::config::{InstanceConfig, Managed};
-use crate::derived_settings::raised_limits;
+use crate::derived_settings::{raised_limits, switch_for_slots};
 use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::first_start::Subscriptions;
 use crate::last_page::LogFacts;
@@ -33,7 +34,7 @@ use crate::settings_check::{self, Depth, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::standby::HotStandby;
-use crate::{data_directory, first_contents, import, inheritance, log_end, postgresql, state, user_settings};
+use crate::{data_directory, first_contents, import, inheritance, log_end, postgresql, slots, state, user_settings};
 
 /// How often the settings files are looked at while PostgreSQL does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -101,6 +102,10 @@ impl Database for PostgreSql {
         crate::server::log_needed_from(durable)
     }
 
+    fn slots(catalog: &Catalog, volume: VolumeId) -> Vec<SlotStatus> {
+        slots::status(catalog, volume)
+    }
+
     fn identifier_counter(opened: &RecoveredVolume, _: &Catalog) -> Result<u32, Ended> {
         Ok(marks_of(opened)?.state.next_oid)
     }
@@ -135,7 +140,7 @@ impl Database for PostgreSql {
             .map_err(|error| broken("write the data directory", &error))?;
         let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
         let data = config.data_directory();
-        let restored = Restored {
+        let mut restored = Restored {
             raised_limits: raised_limits(config.programs(), &config.directory, &data, &prepared_bytes)
                 .map_err(|error| broken("the limits for prepared transactions", &error))?,
             subscriptions: Subscriptions::prepare(opened.descriptor.first_start, end.catalog, &data)?,
@@ -145,6 +150,10 @@ impl Database for PostgreSql {
             facts,
             settings,
         };
+        if slots::exist(end.catalog) {
+            let switch = switch_for_slots(config.programs(), &config.directory, &data);
+            restored.raised_limits.extend(switch);
+        }
         Ok((restored, flush))
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use crate::settings;
+use crate::settings::{self, LOGICAL_REPLICATION};
 
 /// A lock takes this much of a prepared transaction's state: `TwoPhaseRecordOnDisk` and an aligned `TwoPhaseLockRecord` or
 /// `TwoPhasePredicateRecord`.
@@ -42,6 +42,18 @@ pub(crate) fn raised_limits(
         let server = settings::server(programs, directory);
         show(server, data, name, &[])?.parse().map_err(io::Error::other)
     })
+}
+
+/// PostgreSQL does not start with a logical slot and a lower `wal_level`, and nobody could then drop the slot.
+pub(crate) fn switch_for_slots(
+    programs: settings::Programs<'_>,
+    directory: &Path,
+    data: &Path,
+) -> Option<(&'static str, usize)> {
+    // Without the library, the setting is unknown unless a file has it.
+    let value = show(settings::server(programs, directory), data, LOGICAL_REPLICATION, &[]).unwrap_or_default();
+    let is_on = ["1", "on", "t", "true", "y", "yes"].contains(&value.to_ascii_lowercase().as_str());
+    (!is_on).then_some((LOGICAL_REPLICATION, 1))
 }
 
 fn limits_for(

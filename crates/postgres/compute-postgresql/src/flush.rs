@@ -24,6 +24,7 @@ use wire_format::{CatalogEntry, Item};
 use crate::cache::Cache;
 use crate::catalog::{apply_all, prepared};
 use crate::last_page::LogFacts;
+use crate::slots::Slots;
 
 /// WAL that is not what it should be: PostgreSQL and this build do not understand each other. Nothing of it is shipped, so no
 /// commit behind it is ever acknowledged.
@@ -51,6 +52,7 @@ pub(crate) struct FlushBuilder {
     touches: Vec<Touch>,
     /// Where it is noted which pages change, if anywhere.
     cache: Option<Rc<RefCell<Cache>>>,
+    slots: Option<Slots>,
 }
 
 struct Long {
@@ -84,6 +86,7 @@ impl FlushBuilder {
             long: None,
             touches: Vec::new(),
             cache: None,
+            slots: None,
         }
     }
 
@@ -93,6 +96,11 @@ impl FlushBuilder {
             cache: Some(cache),
             ..self
         }
+    }
+
+    /// The changes of these slots become entries of the catalog.
+    pub(crate) fn with_slots(self, slots: Option<Slots>) -> FlushBuilder {
+        FlushBuilder { slots, ..self }
     }
 
     /// Takes WAL. Call [`FlushBuilder::next`] until it has nothing more before the next push.
@@ -168,6 +176,10 @@ impl FlushBuilder {
             return Err(unreadable(what));
         }
         let mut catalog = self.catalog.borrow_mut();
+        if let Some(slots) = &mut self.slots {
+            let followed = slots.follow(decoded, record.end, &mut catalog, &mut self.entries);
+            followed.map_err(|error| unreadable(error.to_string()))?;
+        }
         let is_one_group = catalog.stripes.groups_count() == 1;
         if !is_one_group || self.cache.is_some() {
             self.touches.clear();

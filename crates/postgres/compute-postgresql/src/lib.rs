@@ -19,6 +19,7 @@
 //! | `postgresql`, `postgresql_log`, `log_severity`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `replication`, `channel`, `wal_reader` | the connection to the walsender, the channel to the backends, and the WAL files |
+//! | `slots`, `stored_wal` | logical replication slots in the catalog, and older WAL for their decoders |
 //! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
 
 mod async_commits;
@@ -58,11 +59,13 @@ pub mod settings_check;
 pub mod settings_files;
 pub mod settings_that_worked;
 mod shared_memory;
+mod slots;
 pub mod standalone;
 mod standby;
 mod standby_feed;
 mod starting_point;
 pub mod state;
+mod stored_wal;
 pub mod upgrade;
 pub mod user_settings;
 mod wal_reader;

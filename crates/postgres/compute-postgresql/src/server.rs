@@ -35,7 +35,9 @@ use crate::flush::FlushBuilder;
 use crate::last_page::LogFacts;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
+use crate::settings::LOGICAL_REPLICATION;
 use crate::settings_that_worked::SettingsThatWorked;
+use crate::slots::{Slots, Takeover};
 use crate::wal_reader::WalFiles;
 use crate::{inheritance, starting_point};
 
@@ -63,6 +65,7 @@ pub(crate) struct Running {
     settings: Option<SettingsThatWorked>,
     raised_limits: Vec<(&'static str, usize)>,
     subscriptions: Subscriptions,
+    slot_notices: Vec<String>,
     replication: Replication,
     bytes_received: u64,
     flushes: FlushBuilder,
@@ -82,6 +85,15 @@ impl Running {
     ) -> Result<Running, Ended> {
         inheritance::begin(&config, restored.volume, restored.epoch)
             .map_err(|error| broken("write the data directory", &error))?;
+        let takeover = Takeover {
+            config: &config,
+            volume: restored.volume,
+            marks: &restored.marks,
+            facts: restored.facts,
+            catalog: &catalog,
+            source: source.clone(),
+        };
+        let mut slots = takeover.begin(pg_slots::LOGICAL_FOLDER)?;
         let launch = Launch {
             config,
             topology,
@@ -101,12 +113,19 @@ impl Running {
             settings: Some(restored.settings),
             raised_limits: restored.raised_limits,
             subscriptions: restored.subscriptions,
-            ..Running::of(launched, restored.marks, restored.facts, catalog)
+            slot_notices: std::mem::take(&mut slots.notices),
+            ..Running::of(launched, restored.marks, restored.facts, catalog, Some(slots))
         })
     }
 
     /// A PostgreSQL whose own log begins behind the shutdown checkpoint that `marks` are as of.
-    pub(crate) fn of(launched: Launched, marks: Marks, facts: LogFacts, catalog: Rc<RefCell<Catalog>>) -> Running {
+    pub(crate) fn of(
+        launched: Launched,
+        marks: Marks,
+        facts: LogFacts,
+        catalog: Rc<RefCell<Catalog>>,
+        slots: Option<Slots>,
+    ) -> Running {
         let flushes = FlushBuilder::new(marks, catalog.clone(), facts, launched.config.limits.flush_bytes_max);
         let files = WalFiles {
             data_directory: launched.config.data_directory(),
@@ -114,10 +133,11 @@ impl Running {
             file_bytes: facts.wal_file_bytes,
         };
         Running {
-            flushes: flushes.noting_in(launched.cache.clone()),
+            flushes: flushes.noting_in(launched.cache.clone()).with_slots(slots),
             settings: None,
             raised_limits: Vec::new(),
             subscriptions: Subscriptions::Unchanged,
+            slot_notices: Vec::new(),
             replication: Replication::new(launched.walsender.clone(), launched.channel.clone(), files, marks.end),
             bytes_received: 0,
             catalog,
@@ -193,9 +213,15 @@ impl Server for Running {
 
     fn start_report(&mut self) -> Result<StartReport, Ended> {
         let mut report = self.subscriptions.report(&self.launched.config.data_directory())?;
-        report.notices.extend(self.raised_limits.iter().map(|(name, value)| {
-            format!("{name} is raised to {value} for this start, because of the transactions in pg_prepared_xacts")
-        }));
+        report
+            .notices
+            .extend(self.raised_limits.iter().map(|(name, value)| match *name {
+                LOGICAL_REPLICATION => format!("{name} stays on until all logical replication slots are dropped"),
+                _ => format!(
+                    "{name} is raised to {value} for this start, because of the transactions in pg_prepared_xacts"
+                ),
+            }));
+        report.notices.append(&mut self.slot_notices);
         Ok(report)
     }
 

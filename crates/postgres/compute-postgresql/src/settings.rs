@@ -12,8 +12,8 @@ use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
 pub use pg_settings::{
-    LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, batching, dynamic_library_path, library_path, parallel_query,
-    refusal, version,
+    LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, batching, dynamic_library_path, library_path,
+    logical_replication, parallel_query, refusal, version,
 };
 use units::{Lsn, VolumeId};
 
@@ -41,6 +41,17 @@ pub struct StartFacts<'a> {
 /// Names the socket on which a standby finds its log. No server has this port.
 pub(crate) const FEED_PORT: u16 = 1;
 
+/// The setting that switches logical replication on.
+pub(crate) const LOGICAL_REPLICATION: &str = match logical_replication::SWITCH.to_str() {
+    Ok(name) => name,
+    Err(_) => unreachable!(),
+};
+
+/// Whether a server with these parameters has `wal_level = logical`.
+pub(crate) fn is_logical(parameters: &Parameters) -> bool {
+    parameters.wal_level == 2
+}
+
 /// What a standby is told after all else, so that it wins.
 fn of_standby(followed: Parameters) -> Vec<(&'static str, String)> {
     let fixed = [
@@ -63,7 +74,10 @@ fn of_standby(followed: Parameters) -> Vec<(&'static str, String)> {
     ];
     // Seen from the data directory: libpq would take a comma in the cluster's path for a list of hosts.
     let feed = format!("host=/proc/self/cwd/../sockets hostaddr='' port={FEED_PORT} user=borealis");
-    let mut settings = vec![("primary_conninfo", feed)];
+    let mut settings = vec![
+        ("primary_conninfo", feed),
+        (LOGICAL_REPLICATION, is_logical(&followed).to_string()),
+    ];
     settings.extend(fixed.map(|(name, value)| (name, value.to_owned())));
     settings.extend(followed.required().map(|(name, value)| (name, value.to_string())));
     settings
@@ -167,7 +181,7 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
         ("wal_recycle", "on".into()),
         ("restart_after_crash", "off".into()),
         ("max_wal_senders", "10".into()),
-        ("max_replication_slots", "10".into()),
+        ("max_replication_slots", (pg_slots::config::SLOTS_MAX + 1).to_string()),
         ("max_slot_wal_keep_size", "-1".into()),
         ("wal_sender_timeout", "0".into()),
         (

@@ -36,7 +36,8 @@ use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::last_page::LogFacts;
 use crate::launched::{KILL_LIMIT, Launch, Launched};
 use crate::server::Running;
-use crate::settings::FEED_PORT;
+use crate::settings::{FEED_PORT, LOGICAL_REPLICATION, is_logical};
+use crate::slots::{Slots, Takeover};
 use crate::standby_feed::StandbyFeed;
 use crate::starting_point::PresumedAborted;
 use crate::{data_directory, inheritance, postgresql, starting_point, state};
@@ -76,6 +77,8 @@ pub(crate) struct HotStandby {
     launched: RefCell<Launched>,
     /// Until it is promoted.
     writers_cache: Cell<Option<File>>,
+    /// From its promotion on.
+    slots: Cell<Option<Slots>>,
     parameters: Parameters,
     facts: LogFacts,
     began: Instant,
@@ -157,6 +160,7 @@ impl HotStandby {
             sampler_socket,
             launched: RefCell::new(launch.start()?),
             writers_cache: Cell::new(writers_cache),
+            slots: Cell::new(None),
             parameters: marks.parameters,
             facts,
             began: Instant::now(),
@@ -191,6 +195,10 @@ impl HotStandby {
 
     /// With lower settings than the writer's PostgreSQL would pause its replay for ever.
     fn require(&self, writers: &Parameters) -> Result<(), Ended> {
+        // After a promotion, its WAL has to serve the writer's slots.
+        if is_logical(writers) != is_logical(&self.parameters) {
+            return Err(Ended::Broken(format!("the writer has changed {}", LOGICAL_REPLICATION)));
+        }
         let mut both = writers.required().into_iter().zip(self.parameters.required());
         match both.find(|(writers, own)| own.1 < writers.1) {
             Some(((name, value), _)) => Err(Ended::Broken(format!("the writer has raised {name} to {value}"))),
@@ -337,7 +345,17 @@ impl Standby for HotStandby {
         source: Rc<PageSource>,
     ) -> Result<(), Ended> {
         let marks = &promotion.marks;
-        let data = self.launched.borrow().config.data_directory();
+        let config = self.launched.borrow().config.clone();
+        let data = config.data_directory();
+        let takeover = Takeover {
+            config: &config,
+            volume: promotion.volume,
+            marks,
+            facts: self.facts,
+            catalog: &catalog,
+            source: source.clone(),
+        };
+        self.slots.set(Some(takeover.begin(pg_slots::STAGED_FOLDER)?));
         self.launched.borrow().broker.change_over_at(marks.end, source, catalog);
         self.launched.borrow_mut().resizer.prepare_promotion();
         let own_cache = self.adopt_cache(promotion).await;
@@ -366,7 +384,7 @@ impl Standby for HotStandby {
     fn into_server(self, promotion: Promotion, catalog: Rc<RefCell<Catalog>>) -> Running {
         let mut launched = self.launched.into_inner();
         launched.resizer.finish_promotion();
-        Running::of(launched, promotion.marks, self.facts, catalog)
+        Running::of(launched, promotion.marks, self.facts, catalog, self.slots.take())
     }
 
     async fn end(self) -> Result<(), Ended> {

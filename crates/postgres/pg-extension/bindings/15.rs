@@ -16,12 +16,15 @@ function! { fn BufTableDelete(tagPtr: *mut BufferTag, hashcode: u32) }
 function! { fn BufTableHashCode(tagPtr: *mut BufferTag) -> u32 }
 function! { fn BufTableLookup(tagPtr: *mut BufferTag, hashcode: u32) -> i32 }
 function! { fn CLOGShmemSize() -> usize }
+function! { fn CacheInvalidateRelcacheAll() }
 function! { fn CacheRegisterSyscacheCallback(cacheid: i32, func: SyscacheCallbackFunction, arg: Datum) }
 function! { fn CallSyscacheCallbacks(cacheid: i32, hashvalue: u32) }
 function! { fn CatalogCacheFlushCatalog(catId: Oid) }
+function! { fn CatalogTupleUpdate(heapRel: Relation, otid: ItemPointer, tup: HeapTuple) }
 function! { fn CommandCounterIncrement() }
 function! { fn CommitTransactionCommand() }
 function! { fn CompleteCachedPlan(plansource: *mut CachedPlanSource, querytree_list: *mut List, querytree_context: MemoryContext, param_types: *mut Oid, num_params: i32, parserSetup: ParserSetupHook, parserSetupArg: *mut c_void, cursor_options: i32, fixed_result: bool) }
+function! { fn ConditionVariableBroadcast(cv: *mut ConditionVariable) }
 function! { fn ConditionalLockRelationOid(relid: Oid, lockmode: LOCKMODE) -> bool }
 function! { fn CopyErrorData() -> *mut ErrorData }
 function! { fn CopyGetAttnums(tupDesc: TupleDesc, rel: Relation, attnamelist: *mut List) -> *mut List }
@@ -83,11 +86,13 @@ function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetFlushRecPtr(insertTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetHeapamTableAmRoutine() -> *const TableAmRoutine }
+function! { fn GetLastImportantRecPtr() -> XLogRecPtr }
 function! { fn GetNamedLWLockTranche(tranche_name: *const c_char) -> *mut LWLockPadded }
 function! { fn GetOldestActiveTransactionId() -> TransactionId }
 function! { fn GetOuterUserId() -> Oid }
 function! { fn GetRelationPath(dbNode: Oid, spcNode: Oid, relNode: Oid, backendId: i32, forkNumber: ForkNumber::Type) -> *mut c_char }
 function! { fn GetSessionUserId() -> Oid }
+function! { fn GetSystemIdentifier() -> u64 }
 function! { fn GetTempNamespaceState(tempNamespaceId: *mut Oid, tempToastNamespaceId: *mut Oid) }
 function! { fn GetTopTransactionIdIfAny() -> TransactionId }
 function! { fn GetTransactionSnapshot() -> Snapshot }
@@ -128,6 +133,7 @@ function! { fn PreventCommandIfParallelMode(cmdname: *const c_char) }
 function! { fn PreventCommandIfReadOnly(cmdname: *const c_char) }
 function! { fn ProcessClientReadInterrupt(blocked: bool) }
 function! { fn ProcessClientWriteInterrupt(blocked: bool) }
+function! { fn ProcessConfigFile(context: GucContext::Type) }
 function! { fn ProcessCopyOptions(pstate: *mut ParseState, ops_out: *mut CopyFormatOptions, is_from: bool, options: *mut List) }
 function! { fn ProcessInterrupts() }
 function! { fn PushActiveSnapshot(snapshot: Snapshot) }
@@ -150,6 +156,9 @@ function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
 function! { fn RelidByRelfilenode(reltablespace: Oid, relfilenode: Oid) -> Oid }
+function! { fn ReorderBufferProcessXid(arg1: *mut ReorderBuffer, xid: TransactionId, lsn: XLogRecPtr) }
+function! { fn ReplicationSlotsComputeRequiredLSN() }
+function! { fn ReplicationSlotsComputeRequiredXmin(already_locked: bool) }
 function! { fn ReportChangedGUCOptions() }
 function! { fn RequestAddinShmemSpace(size: usize) }
 function! { fn RequestNamedLWLockTranche(tranche_name: *const c_char, num_lwlocks: i32) }
@@ -165,6 +174,7 @@ function! { fn SPI_gettypeid(tupdesc: TupleDesc, fnumber: i32) -> Oid }
 function! { fn SaveCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn ScanKeyInit(entry: ScanKey, attributeNumber: AttrNumber, strategy: StrategyNumber, procedure: RegProcedure, argument: Datum) }
 function! { fn SearchSysCache1(cacheId: i32, key1: Datum) -> HeapTuple }
+function! { fn SearchSysCacheCopy(cacheId: i32, key1: Datum, key2: Datum, key3: Datum, key4: Datum) -> HeapTuple }
 function! { fn SearchSysCacheList(cacheId: i32, nkeys: i32, key1: Datum, key2: Datum, key3: Datum) -> *mut catclist }
 function! { fn SerializeLibraryState(maxsize: usize, start_address: *mut c_char) }
 function! { fn SetConfigOption(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type) }
@@ -173,6 +183,7 @@ function! { fn SetLatch(latch: *mut Latch) }
 function! { fn SetUserIdAndSecContext(userid: Oid, sec_context: i32) }
 function! { fn ShmemInitStruct(name: *const c_char, size: usize, foundPtr: *mut bool) -> *mut c_void }
 function! { fn StartTransactionCommand() }
+function! { fn StartupReplicationSlots() }
 function! { fn StorePreparedStatement(stmt_name: *const c_char, plansource: *mut CachedPlanSource, from_sql: bool) }
 function! { fn StrategyFreeBuffer(buf: *mut BufferDesc) }
 function! { fn SyncRepWaitForLSN(lsn: XLogRecPtr, commit: bool) }
@@ -189,8 +200,14 @@ function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_e
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
 function! { fn WaitLatch(latch: *mut Latch, wakeEvents: i32, timeout: i64, wait_event_info: u32) -> i32 }
 function! { fn WaitLatchOrSocket(latch: *mut Latch, wakeEvents: i32, sock: pgsocket, timeout: i64, wait_event_info: u32) -> i32 }
+function! { fn XLOGShmemSize() -> usize }
+function! { fn XLogBeginInsert() }
 function! { fn XLogFlush(RecPtr: XLogRecPtr) }
+function! { fn XLogGetLastRemovedSegno() -> XLogSegNo }
+function! { fn XLogInsert(rmid: RmgrId, info: u8) -> XLogRecPtr }
 function! { fn XLogInsertAllowed() -> bool }
+function! { fn XLogRegisterData(data: *mut c_char, len: i32) }
+function! { fn XLogSetRecordFlags(flags: u8) }
 function! { fn XidInMVCCSnapshot(xid: TransactionId, snapshot: Snapshot) -> bool }
 function! { fn addNSItemToQuery(pstate: *mut ParseState, nsitem: *mut ParseNamespaceItem, addToJoinList: bool, addToRelNameSpace: bool, addToVarNameSpace: bool) }
 function! { fn addRangeTableEntryForRelation(pstate: *mut ParseState, rel: Relation, lockmode: i32, alias: *mut Alias, inh: bool, inFromCl: bool) -> *mut ParseNamespaceItem }
@@ -262,6 +279,7 @@ function! { fn get_func_signature(funcid: Oid, argtypes: *mut *mut Oid, nargs: *
 function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables() -> *mut *mut config_generic }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
+function! { fn get_publication_oid(pubname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_oid(rolename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
@@ -276,6 +294,7 @@ function! { fn getmissingattr(tupleDesc: TupleDesc, attnum: i32, isnull: *mut bo
 function! { fn grouping_is_hashable(groupClause: *mut List) -> bool }
 function! { fn grouping_is_sortable(groupClause: *mut List) -> bool }
 function! { fn has_privs_of_role(member: Oid, role: Oid) -> bool }
+function! { fn has_rolreplication(roleid: Oid) -> bool }
 function! { fn hash_search(hashp: *mut HTAB, keyPtr: *const c_void, action: HASHACTION::Type, foundPtr: *mut bool) -> *mut c_void }
 function! { fn hash_seq_init(status: *mut HASH_SEQ_STATUS, hashp: *mut HTAB) }
 function! { fn have_free_buffer() -> bool }
@@ -830,6 +849,7 @@ pub const PG_WAIT_EXTENSION: u32 = 117440512;
 pub const PROC_IN_VACUUM: u32 = 2;
 pub const PROVOLATILE_IMMUTABLE: u8 = 105u8;
 pub const PROVOLATILE_VOLATILE: u8 = 118u8;
+pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_MATVIEW: u8 = 109u8;
 pub const RELKIND_RELATION: u8 = 114u8;
@@ -874,6 +894,7 @@ pub const WL_TIMEOUT: u32 = 8;
 pub const XACT_REPEATABLE_READ: u32 = 2;
 pub const XACT_SERIALIZABLE: u32 = 3;
 pub const XLOG_BLCKSZ: u32 = 8192;
+pub const XLOG_MARK_UNIMPORTANT: u32 = 2;
 pub const XLR_CHECK_CONSISTENCY: u32 = 2;
 unsafe extern "C" { pub static TTSOpsBufferHeapTuple: TupleTableSlotOps; }
 unsafe extern "C" { pub static TTSOpsMinimalTuple: TupleTableSlotOps; }
@@ -914,6 +935,7 @@ unsafe extern "C" { pub static mut MyLatch: *mut Latch; }
 unsafe extern "C" { pub static mut MyProc: *mut PGPROC; }
 unsafe extern "C" { pub static mut MyProcPid: i32; }
 unsafe extern "C" { pub static mut MyProcPort: *mut Port; }
+unsafe extern "C" { pub static mut MyReplicationSlot: *mut ReplicationSlot; }
 unsafe extern "C" { pub static mut MyWalSnd: *mut WalSnd; }
 unsafe extern "C" { pub static mut NBuffers: i32; }
 unsafe extern "C" { pub static mut NLocBuffer: i32; }
@@ -943,6 +965,7 @@ unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
 unsafe extern "C" { pub static mut XactIsoLevel: i32; }
 unsafe extern "C" { pub static mut XactLastCommitEnd: XLogRecPtr; }
 unsafe extern "C" { pub static mut XactLastRecEnd: XLogRecPtr; }
+unsafe extern "C" { pub static mut am_db_walsender: bool; }
 unsafe extern "C" { pub static mut am_walsender: bool; }
 unsafe extern "C" { pub static mut client_min_messages: i32; }
 unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
@@ -960,6 +983,7 @@ unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
 unsafe extern "C" { pub static mut max_replication_slots: i32; }
 unsafe extern "C" { pub static mut max_standby_archive_delay: i32; }
 unsafe extern "C" { pub static mut max_standby_streaming_delay: i32; }
+unsafe extern "C" { pub static mut max_wal_senders: i32; }
 unsafe extern "C" { pub static mut max_worker_processes: i32; }
 unsafe extern "C" { pub static mut my_exec_path: [c_char; 0]; }
 unsafe extern "C" { pub static mut my_wait_event_info: *mut u32; }
@@ -1305,6 +1329,10 @@ values! { mod CommandTag: u32;
     CMDTAG_SELECT = 178,
     CMDTAG_UPDATE = 190,
 }
+record! { struct ConditionVariable, align 4, size 12;
+    pub mutex: slock_t = 0,
+    pub wakeup: proclist_head = 4,
+}
 record! { struct Const, align 8, size 40;
     pub xpr: Expr = 0,
     pub _gap4: Gap<20> = 4,
@@ -1345,6 +1373,13 @@ record! { struct CreateFunctionStmt, align 8, size 48;
     pub _gap24: Gap<8> = 24,
     pub options: *mut List = 32,
     pub _gap40: Gap<8> = 40,
+}
+record! { struct CreatePublicationStmt, align 8, size 40;
+    pub type_: NodeTag = 0,
+    pub pubname: *mut c_char = 8,
+    pub options: *mut List = 16,
+    pub _gap24: Gap<8> = 24,
+    pub for_all_tables: bool = 32,
 }
 record! { struct CreateRoleStmt, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -1692,6 +1727,13 @@ record! { struct FormData_pg_proc, align 4, size 136;
     pub provolatile: c_char = 101,
     pub _gap102: Gap<34> = 102,
 }
+record! { struct FormData_pg_publication, align 4, size 80;
+    pub oid: Oid = 0,
+    pub pubname: NameData = 4,
+    pub _gap68: Gap<4> = 68,
+    pub puballtables: bool = 72,
+    pub _gap73: Gap<7> = 73,
+}
 pub type Form_pg_class = *mut FormData_pg_class;
 record! { struct FullTransactionId, align 8, size 8;
     pub value: u64 = 0,
@@ -1770,6 +1812,7 @@ pub type GucRealCheckHook = Option<unsafe extern "C-unwind" fn(*mut f64, *mut *m
 pub type GucShowHook = Option<unsafe extern "C-unwind" fn() -> *const c_char>;
 values! { mod GucSource: u32;
     PGC_S_DEFAULT = 0,
+    PGC_S_DYNAMIC_DEFAULT = 1,
     PGC_S_GLOBAL = 5,
     PGC_S_DATABASE = 6,
     PGC_S_USER = 7,
@@ -1894,6 +1937,7 @@ record! { struct Instrumentation, align 8, size 448;
     pub nfiltered1: f64 = 264,
     pub _gap272: Gap<176> = 272,
 }
+pub type ItemPointer = *mut ItemPointerData;
 record! { struct ItemPointerData, align 2, size 6;
     pub ip_blkid: BlockIdData = 0,
     pub ip_posid: OffsetNumber = 4,
@@ -1990,6 +2034,23 @@ values! { mod LockAcquireResult: u32;
 values! { mod LockTagType: u32;
     LOCKTAG_OBJECT = 8,
 }
+record! { struct LogicalDecodingContext, align 8, size 304;
+    pub context: MemoryContext = 0,
+    pub slot: *mut ReplicationSlot = 8,
+    pub reader: *mut XLogReaderState = 16,
+    pub reorder: *mut ReorderBuffer = 24,
+    pub _gap32: Gap<16> = 32,
+    pub callbacks: OutputPluginCallbacks = 48,
+    pub options: OutputPluginOptions = 216,
+    pub _gap224: Gap<16> = 224,
+    pub write: LogicalOutputPluginWriterWrite = 240,
+    pub update_progress: LogicalOutputPluginWriterUpdateProgress = 248,
+    pub _gap256: Gap<44> = 256,
+    pub end_xact: bool = 300,
+    pub _gap301: Gap<3> = 301,
+}
+pub type LogicalOutputPluginWriterUpdateProgress = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
+pub type LogicalOutputPluginWriterWrite = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
 record! { struct Memoize, align 8, size 152;
     pub plan: Plan = 0,
     pub _gap104: Gap<24> = 104,
@@ -2168,6 +2229,7 @@ values! { struct NodeTag: u32;
     T_CreateExtensionStmt = 334,
     T_AlterExtensionStmt = 335,
     T_AlterSystemStmt = 341,
+    T_CreatePublicationStmt = 346,
     T_RangeTblFunction = 382,
     T_ReturnSetInfo = 422,
     T_SupportRequestSimplify = 432,
@@ -2210,6 +2272,12 @@ record! { struct OpExpr, align 8, size 48;
     pub inputcollid: Oid = 24,
     pub args: *mut List = 32,
     pub location: i32 = 40,
+}
+record! { struct OutputPluginCallbacks, align 8, size 168;
+    pub _gap0: Gap<168> = 0,
+}
+record! { struct OutputPluginOptions, align 4, size 8;
+    pub _gap0: Gap<8> = 0,
 }
 record! { struct OverrideSearchPath, align 8, size 24;
     pub _gap0: Gap<24> = 0,
@@ -2792,7 +2860,38 @@ record! { struct RenameStmt, align 8, size 56;
     pub relation: *mut RangeVar = 16,
     pub object: *mut Node = 24,
     pub subname: *mut c_char = 32,
-    pub _gap40: Gap<16> = 40,
+    pub newname: *mut c_char = 40,
+    pub _gap48: Gap<8> = 48,
+}
+record! { struct ReorderBuffer, align 8, size 336;
+    pub _gap0: Gap<56> = 0,
+    pub begin: ReorderBufferBeginCB = 56,
+    pub _gap64: Gap<16> = 64,
+    pub commit: ReorderBufferCommitCB = 80,
+    pub message: ReorderBufferMessageCB = 88,
+    pub _gap96: Gap<8> = 96,
+    pub prepare: ReorderBufferPrepareCB = 104,
+    pub _gap112: Gap<96> = 112,
+    pub context: MemoryContext = 208,
+    pub _gap216: Gap<48> = 216,
+    pub size: usize = 264,
+    pub _gap272: Gap<64> = 272,
+}
+pub type ReorderBufferBeginCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN)>;
+pub type ReorderBufferCommitCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+pub type ReorderBufferMessageCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr, bool, *const c_char, usize, *const c_char)>;
+pub type ReorderBufferPrepareCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+record! { struct ReorderBufferTXN, align 8, size 304;
+    pub _gap0: Gap<4> = 0,
+    pub xid: TransactionId = 4,
+    pub _gap8: Gap<8> = 8,
+    pub gid: *mut c_char = 16,
+    pub _gap24: Gap<128> = 24,
+    pub changes: dlist_head = 152,
+    pub _gap168: Gap<72> = 168,
+    pub node: dlist_node = 240,
+    pub size: usize = 256,
+    pub _gap264: Gap<40> = 264,
 }
 pub type RepOriginId = u16;
 record! { struct ReplicationSlot, align 8, size 264;
@@ -2801,7 +2900,9 @@ record! { struct ReplicationSlot, align 8, size 264;
     pub active_pid: pid_t = 4,
     pub _gap8: Gap<16> = 8,
     pub data: ReplicationSlotPersistentData = 24,
-    pub _gap208: Gap<56> = 208,
+    pub _gap208: Gap<16> = 208,
+    pub active_cv: ConditionVariable = 224,
+    pub _gap236: Gap<28> = 236,
 }
 record! { struct ReplicationSlotCtlData, align 8, size 264;
     pub replication_slots: [ReplicationSlot; 1] = 0,
@@ -2813,7 +2914,8 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
     pub xmin: TransactionId = 72,
     pub _gap76: Gap<4> = 76,
     pub restart_lsn: XLogRecPtr = 80,
-    pub _gap88: Gap<96> = 88,
+    pub _gap88: Gap<25> = 88,
+    pub plugin: NameData = 113,
 }
 pub type ResourceOwner = *mut ResourceOwnerData;
 record! { struct ResourceOwnerData, align 1, size 0;
@@ -2848,7 +2950,8 @@ record! { struct RmgrData, align 8, size 64;
     pub _gap16: Gap<16> = 16,
     pub rm_startup: Option<unsafe extern "C-unwind" fn()> = 32,
     pub rm_cleanup: Option<unsafe extern "C-unwind" fn()> = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub rm_decode: Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, *mut XLogRecordBuffer)> = 56,
 }
 pub type RmgrId = u8;
 record! { struct RoleSpec, align 8, size 24;
@@ -3055,6 +3158,7 @@ values! { mod SysCacheIdentifier: u32;
     LANGOID = 34,
     PROCNAMEARGSNSP = 44,
     PROCOID = 45,
+    PUBLICATIONOID = 49,
     RELNAMENSP = 54,
     TSCONFIGNAMENSP = 71,
     TSDICTNAMENSP = 73,
@@ -3227,6 +3331,9 @@ record! { struct WaitEvent, align 8, size 24;
     pub fd: pgsocket = 8,
     pub _gap12: Gap<12> = 12,
 }
+values! { mod WaitEventActivity: u32;
+    WAIT_EVENT_CHECKPOINTER_MAIN = 83886084,
+}
 values! { mod WaitEventIO: u32;
     WAIT_EVENT_DATA_FILE_EXTEND = 167772173,
     WAIT_EVENT_DATA_FILE_READ = 167772177,
@@ -3239,6 +3346,9 @@ values! { mod WaitEventIPC: u32;
 }
 record! { struct WaitEventSet, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+values! { mod WaitEventTimeout: u32;
+    WAIT_EVENT_CHECKPOINT_WRITE_DELAY = 150994945,
 }
 values! { mod WalCompression: u32;
     WAL_COMPRESSION_PGLZ = 1,
@@ -3267,8 +3377,11 @@ record! { struct WalSndCtlData, align 8, size 80;
     pub SyncRepQueue: [SHM_QUEUE; 3] = 0,
     pub lsn: [XLogRecPtr; 3] = 48,
     pub _gap72: Gap<8> = 72,
+    pub walsnds: FlexibleArray<WalSnd> = 80,
 }
 values! { mod WalSndState: u32;
+    WALSNDSTATE_BACKUP = 1,
+    WALSNDSTATE_STOPPING = 4,
 }
 record! { struct WalUsage, align 8, size 24;
     pub _gap0: Gap<16> = 0,
@@ -3294,11 +3407,19 @@ record! { struct XLogReaderState, align 8, size 1320;
 }
 pub type XLogRecPtr = u64;
 record! { struct XLogRecord, align 8, size 24;
-    pub _gap0: Gap<16> = 0,
+    pub _gap0: Gap<4> = 0,
+    pub xl_xid: TransactionId = 4,
+    pub _gap8: Gap<8> = 8,
     pub xl_info: u8 = 16,
     pub xl_rmid: RmgrId = 17,
     pub _gap18: Gap<6> = 18,
 }
+record! { struct XLogRecordBuffer, align 8, size 24;
+    pub origptr: XLogRecPtr = 0,
+    pub endptr: XLogRecPtr = 8,
+    pub record: *mut XLogReaderState = 16,
+}
+pub type XLogSegNo = u64;
 pub type XactCallback = Option<unsafe extern "C-unwind" fn(XactEvent::Type, *mut c_void)>;
 values! { mod XactEvent: u32;
     XACT_EVENT_COMMIT = 0,
@@ -3392,6 +3513,9 @@ values! { mod config_type: u32;
 }
 pub type copy_data_source_cb = Option<unsafe extern "C-unwind" fn(*mut c_void, i32, i32) -> i32>;
 pub type create_upper_paths_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, UpperRelationKind::Type, *mut RelOptInfo, *mut RelOptInfo, *mut c_void)>;
+record! { struct dlist_head, align 8, size 16;
+    pub head: dlist_node = 0,
+}
 record! { struct dlist_node, align 8, size 16;
     pub prev: *mut dlist_node = 0,
     pub next: *mut dlist_node = 8,
@@ -3439,6 +3563,10 @@ pub type pgsocket = i32;
 pub type pid_t = __pid_t;
 pub type planner_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query, *const c_char, i32, ParamListInfo) -> *mut PlannedStmt>;
 pub type pqsigfunc = Option<unsafe extern "C-unwind" fn(i32)>;
+record! { struct proclist_head, align 4, size 8;
+    pub head: i32 = 0,
+    pub tail: i32 = 4,
+}
 record! { struct proclist_node, align 4, size 8;
     pub next: i32 = 0,
     pub prev: i32 = 4,

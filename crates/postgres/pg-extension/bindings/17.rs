@@ -16,12 +16,15 @@ function! { fn BufTableDelete(tagPtr: *mut BufferTag, hashcode: u32) }
 function! { fn BufTableHashCode(tagPtr: *mut BufferTag) -> u32 }
 function! { fn BufTableLookup(tagPtr: *mut BufferTag, hashcode: u32) -> i32 }
 function! { fn CLOGShmemSize() -> usize }
+function! { fn CacheInvalidateRelcacheAll() }
 function! { fn CacheRegisterSyscacheCallback(cacheid: i32, func: SyscacheCallbackFunction, arg: Datum) }
 function! { fn CallSyscacheCallbacks(cacheid: i32, hashvalue: u32) }
 function! { fn CatalogCacheFlushCatalog(catId: Oid) }
+function! { fn CatalogTupleUpdate(heapRel: Relation, otid: ItemPointer, tup: HeapTuple) }
 function! { fn CommandCounterIncrement() }
 function! { fn CommitTransactionCommand() }
 function! { fn CompleteCachedPlan(plansource: *mut CachedPlanSource, querytree_list: *mut List, querytree_context: MemoryContext, param_types: *mut Oid, num_params: i32, parserSetup: ParserSetupHook, parserSetupArg: *mut c_void, cursor_options: i32, fixed_result: bool) }
+function! { fn ConditionVariableBroadcast(cv: *mut ConditionVariable) }
 function! { fn ConditionalLockRelationOid(relid: Oid, lockmode: LOCKMODE) -> bool }
 function! { fn CopyErrorData() -> *mut ErrorData }
 function! { fn CopyGetAttnums(tupDesc: TupleDesc, rel: Relation, attnamelist: *mut List) -> *mut List }
@@ -83,11 +86,13 @@ function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetFlushRecPtr(insertTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetHeapamTableAmRoutine() -> *const TableAmRoutine }
+function! { fn GetLastImportantRecPtr() -> XLogRecPtr }
 function! { fn GetNamedLWLockTranche(tranche_name: *const c_char) -> *mut LWLockPadded }
 function! { fn GetOldestActiveTransactionId() -> TransactionId }
 function! { fn GetOuterUserId() -> Oid }
 function! { fn GetRelationPath(dbOid: Oid, spcOid: Oid, relNumber: RelFileNumber, procNumber: i32, forkNumber: ForkNumber::Type) -> *mut c_char }
 function! { fn GetSessionUserId() -> Oid }
+function! { fn GetSystemIdentifier() -> u64 }
 function! { fn GetSystemUser() -> *const c_char }
 function! { fn GetTempNamespaceState(tempNamespaceId: *mut Oid, tempToastNamespaceId: *mut Oid) }
 function! { fn GetTopTransactionIdIfAny() -> TransactionId }
@@ -130,6 +135,7 @@ function! { fn PreventCommandIfParallelMode(cmdname: *const c_char) }
 function! { fn PreventCommandIfReadOnly(cmdname: *const c_char) }
 function! { fn ProcessClientReadInterrupt(blocked: bool) }
 function! { fn ProcessClientWriteInterrupt(blocked: bool) }
+function! { fn ProcessConfigFile(context: GucContext::Type) }
 function! { fn ProcessCopyOptions(pstate: *mut ParseState, opts_out: *mut CopyFormatOptions, is_from: bool, options: *mut List) }
 function! { fn ProcessInterrupts() }
 function! { fn PushActiveSnapshot(snapshot: Snapshot) }
@@ -152,6 +158,9 @@ function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
 function! { fn ReleaseSysCache(tuple: HeapTuple) }
 function! { fn RelidByRelfilenumber(reltablespace: Oid, relfilenumber: RelFileNumber) -> Oid }
+function! { fn ReorderBufferProcessXid(rb: *mut ReorderBuffer, xid: TransactionId, lsn: XLogRecPtr) }
+function! { fn ReplicationSlotsComputeRequiredLSN() }
+function! { fn ReplicationSlotsComputeRequiredXmin(already_locked: bool) }
 function! { fn ReportChangedGUCOptions() }
 function! { fn RequestAddinShmemSpace(size: usize) }
 function! { fn RequestNamedLWLockTranche(tranche_name: *const c_char, num_lwlocks: i32) }
@@ -167,6 +176,7 @@ function! { fn SPI_gettypeid(tupdesc: TupleDesc, fnumber: i32) -> Oid }
 function! { fn SaveCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn ScanKeyInit(entry: ScanKey, attributeNumber: AttrNumber, strategy: StrategyNumber, procedure: RegProcedure, argument: Datum) }
 function! { fn SearchSysCache1(cacheId: i32, key1: Datum) -> HeapTuple }
+function! { fn SearchSysCacheCopy(cacheId: i32, key1: Datum, key2: Datum, key3: Datum, key4: Datum) -> HeapTuple }
 function! { fn SearchSysCacheList(cacheId: i32, nkeys: i32, key1: Datum, key2: Datum, key3: Datum) -> *mut catclist }
 function! { fn SerializeLibraryState(maxsize: usize, start_address: *mut c_char) }
 function! { fn SetConfigOption(name: *const c_char, value: *const c_char, context: GucContext::Type, source: GucSource::Type) }
@@ -175,6 +185,7 @@ function! { fn SetLatch(latch: *mut Latch) }
 function! { fn SetUserIdAndSecContext(userid: Oid, sec_context: i32) }
 function! { fn ShmemInitStruct(name: *const c_char, size: usize, foundPtr: *mut bool) -> *mut c_void }
 function! { fn StartTransactionCommand() }
+function! { fn StartupReplicationSlots() }
 function! { fn StorePreparedStatement(stmt_name: *const c_char, plansource: *mut CachedPlanSource, from_sql: bool) }
 function! { fn StrategyFreeBuffer(buf: *mut BufferDesc) }
 function! { fn SyncRepWaitForLSN(lsn: XLogRecPtr, commit: bool) }
@@ -192,8 +203,14 @@ function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_e
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
 function! { fn WaitLatch(latch: *mut Latch, wakeEvents: i32, timeout: i64, wait_event_info: u32) -> i32 }
 function! { fn WaitLatchOrSocket(latch: *mut Latch, wakeEvents: i32, sock: pgsocket, timeout: i64, wait_event_info: u32) -> i32 }
+function! { fn XLOGShmemSize() -> usize }
+function! { fn XLogBeginInsert() }
 function! { fn XLogFlush(record: XLogRecPtr) }
+function! { fn XLogGetLastRemovedSegno() -> XLogSegNo }
+function! { fn XLogInsert(rmid: RmgrId, info: u8) -> XLogRecPtr }
 function! { fn XLogInsertAllowed() -> bool }
+function! { fn XLogRegisterData(data: *mut c_char, len: u32) }
+function! { fn XLogSetRecordFlags(flags: u8) }
 function! { fn XidInMVCCSnapshot(xid: TransactionId, snapshot: Snapshot) -> bool }
 function! { fn addNSItemToQuery(pstate: *mut ParseState, nsitem: *mut ParseNamespaceItem, addToJoinList: bool, addToRelNameSpace: bool, addToVarNameSpace: bool) }
 function! { fn addRangeTableEntryForRelation(pstate: *mut ParseState, rel: Relation, lockmode: i32, alias: *mut Alias, inh: bool, inFromCl: bool) -> *mut ParseNamespaceItem }
@@ -265,6 +282,7 @@ function! { fn get_func_signature(funcid: Oid, argtypes: *mut *mut Oid, nargs: *
 function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables(num_vars: *mut i32) -> *mut *mut config_generic }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
+function! { fn get_publication_oid(pubname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
@@ -280,6 +298,7 @@ function! { fn grouping_is_hashable(groupClause: *mut List) -> bool }
 function! { fn grouping_is_sortable(groupClause: *mut List) -> bool }
 function! { fn guc_free(ptr: *mut c_void) }
 function! { fn has_privs_of_role(member: Oid, role: Oid) -> bool }
+function! { fn has_rolreplication(roleid: Oid) -> bool }
 function! { fn hash_search(hashp: *mut HTAB, keyPtr: *const c_void, action: HASHACTION::Type, foundPtr: *mut bool) -> *mut c_void }
 function! { fn hash_seq_init(status: *mut HASH_SEQ_STATUS, hashp: *mut HTAB) }
 function! { fn have_free_buffer() -> bool }
@@ -838,6 +857,7 @@ pub const PG_WAIT_EXTENSION: u32 = 117440512;
 pub const PROC_IN_VACUUM: u32 = 2;
 pub const PROVOLATILE_IMMUTABLE: u8 = 105u8;
 pub const PROVOLATILE_VOLATILE: u8 = 118u8;
+pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_MATVIEW: u8 = 109u8;
 pub const RELKIND_RELATION: u8 = 114u8;
@@ -884,6 +904,7 @@ pub const WL_TIMEOUT: u32 = 8;
 pub const XACT_REPEATABLE_READ: u32 = 2;
 pub const XACT_SERIALIZABLE: u32 = 3;
 pub const XLOG_BLCKSZ: u32 = 8192;
+pub const XLOG_MARK_UNIMPORTANT: u32 = 2;
 pub const XLR_CHECK_CONSISTENCY: u32 = 2;
 unsafe extern "C" { pub static TTSOpsBufferHeapTuple: TupleTableSlotOps; }
 unsafe extern "C" { pub static TTSOpsMinimalTuple: TupleTableSlotOps; }
@@ -926,6 +947,7 @@ unsafe extern "C" { pub static mut MyLatch: *mut Latch; }
 unsafe extern "C" { pub static mut MyProc: *mut PGPROC; }
 unsafe extern "C" { pub static mut MyProcPid: i32; }
 unsafe extern "C" { pub static mut MyProcPort: *mut Port; }
+unsafe extern "C" { pub static mut MyReplicationSlot: *mut ReplicationSlot; }
 unsafe extern "C" { pub static mut MyWalSnd: *mut WalSnd; }
 unsafe extern "C" { pub static mut NBuffers: i32; }
 unsafe extern "C" { pub static mut NLocBuffer: i32; }
@@ -957,6 +979,7 @@ unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
 unsafe extern "C" { pub static mut XactIsoLevel: i32; }
 unsafe extern "C" { pub static mut XactLastCommitEnd: XLogRecPtr; }
 unsafe extern "C" { pub static mut XactLastRecEnd: XLogRecPtr; }
+unsafe extern "C" { pub static mut am_db_walsender: bool; }
 unsafe extern "C" { pub static mut am_walsender: bool; }
 unsafe extern "C" { pub static mut client_min_messages: i32; }
 unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
@@ -976,6 +999,7 @@ unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
 unsafe extern "C" { pub static mut max_replication_slots: i32; }
 unsafe extern "C" { pub static mut max_standby_archive_delay: i32; }
 unsafe extern "C" { pub static mut max_standby_streaming_delay: i32; }
+unsafe extern "C" { pub static mut max_wal_senders: i32; }
 unsafe extern "C" { pub static mut max_worker_processes: i32; }
 unsafe extern "C" { pub static mut my_exec_path: [c_char; 0]; }
 unsafe extern "C" { pub static mut my_wait_event_info: *mut u32; }
@@ -1369,6 +1393,13 @@ record! { struct CreateFunctionStmt, align 8, size 48;
     pub options: *mut List = 32,
     pub _gap40: Gap<8> = 40,
 }
+record! { struct CreatePublicationStmt, align 8, size 40;
+    pub type_: NodeTag = 0,
+    pub pubname: *mut c_char = 8,
+    pub options: *mut List = 16,
+    pub _gap24: Gap<8> = 24,
+    pub for_all_tables: bool = 32,
+}
 record! { struct CreateRoleStmt, align 8, size 24;
     pub type_: NodeTag = 0,
     pub _gap4: Gap<4> = 4,
@@ -1726,6 +1757,13 @@ record! { struct FormData_pg_proc, align 4, size 136;
     pub provolatile: c_char = 101,
     pub _gap102: Gap<34> = 102,
 }
+record! { struct FormData_pg_publication, align 4, size 80;
+    pub oid: Oid = 0,
+    pub pubname: NameData = 4,
+    pub _gap68: Gap<4> = 68,
+    pub puballtables: bool = 72,
+    pub _gap73: Gap<7> = 73,
+}
 pub type Form_pg_class = *mut FormData_pg_class;
 record! { struct FullTransactionId, align 8, size 8;
     pub value: u64 = 0,
@@ -1804,6 +1842,7 @@ pub type GucRealCheckHook = Option<unsafe extern "C-unwind" fn(*mut f64, *mut *m
 pub type GucShowHook = Option<unsafe extern "C-unwind" fn() -> *const c_char>;
 values! { mod GucSource: u32;
     PGC_S_DEFAULT = 0,
+    PGC_S_DYNAMIC_DEFAULT = 1,
     PGC_S_GLOBAL = 5,
     PGC_S_DATABASE = 6,
     PGC_S_USER = 7,
@@ -1931,6 +1970,7 @@ record! { struct Instrumentation, align 8, size 400;
     pub nfiltered1: f64 = 232,
     pub _gap240: Gap<160> = 240,
 }
+pub type ItemPointer = *mut ItemPointerData;
 record! { struct ItemPointerData, align 2, size 6;
     pub ip_blkid: BlockIdData = 0,
     pub ip_posid: OffsetNumber = 4,
@@ -2028,6 +2068,23 @@ values! { mod LockAcquireResult: u32;
 values! { mod LockTagType: u32;
     LOCKTAG_OBJECT = 8,
 }
+record! { struct LogicalDecodingContext, align 8, size 304;
+    pub context: MemoryContext = 0,
+    pub slot: *mut ReplicationSlot = 8,
+    pub reader: *mut XLogReaderState = 16,
+    pub reorder: *mut ReorderBuffer = 24,
+    pub _gap32: Gap<16> = 32,
+    pub callbacks: OutputPluginCallbacks = 48,
+    pub options: OutputPluginOptions = 216,
+    pub _gap224: Gap<16> = 224,
+    pub write: LogicalOutputPluginWriterWrite = 240,
+    pub update_progress: LogicalOutputPluginWriterUpdateProgress = 248,
+    pub _gap256: Gap<44> = 256,
+    pub end_xact: bool = 300,
+    pub _gap301: Gap<3> = 301,
+}
+pub type LogicalOutputPluginWriterUpdateProgress = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
+pub type LogicalOutputPluginWriterWrite = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
 record! { struct Memoize, align 8, size 152;
     pub plan: Plan = 0,
     pub _gap104: Gap<24> = 104,
@@ -2151,6 +2208,7 @@ values! { struct NodeTag: u32;
     T_DiscardStmt = 242,
     T_PrepareStmt = 249,
     T_DeallocateStmt = 251,
+    T_CreatePublicationStmt = 258,
     T_CustomPath = 286,
     T_AppendPath = 287,
     T_GatherPath = 293,
@@ -2248,6 +2306,12 @@ record! { struct OpExpr, align 8, size 48;
     pub inputcollid: Oid = 24,
     pub args: *mut List = 32,
     pub location: ParseLoc = 40,
+}
+record! { struct OutputPluginCallbacks, align 8, size 168;
+    pub _gap0: Gap<168> = 0,
+}
+record! { struct OutputPluginOptions, align 4, size 8;
+    pub _gap0: Gap<8> = 0,
 }
 pub type PGFunction = Option<unsafe extern "C-unwind" fn(FunctionCallInfo) -> Datum>;
 record! { struct PGPROC, align 8, size 888;
@@ -2852,7 +2916,39 @@ record! { struct RenameStmt, align 8, size 56;
     pub relation: *mut RangeVar = 16,
     pub object: *mut Node = 24,
     pub subname: *mut c_char = 32,
-    pub _gap40: Gap<16> = 40,
+    pub newname: *mut c_char = 40,
+    pub _gap48: Gap<8> = 48,
+}
+record! { struct ReorderBuffer, align 8, size 376;
+    pub _gap0: Gap<80> = 0,
+    pub begin: ReorderBufferBeginCB = 80,
+    pub _gap88: Gap<16> = 88,
+    pub commit: ReorderBufferCommitCB = 104,
+    pub message: ReorderBufferMessageCB = 112,
+    pub _gap120: Gap<8> = 120,
+    pub prepare: ReorderBufferPrepareCB = 128,
+    pub _gap136: Gap<104> = 136,
+    pub context: MemoryContext = 240,
+    pub _gap248: Gap<48> = 248,
+    pub size: usize = 296,
+    pub _gap304: Gap<72> = 304,
+}
+pub type ReorderBufferBeginCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN)>;
+pub type ReorderBufferCommitCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+pub type ReorderBufferMessageCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr, bool, *const c_char, usize, *const c_char)>;
+pub type ReorderBufferPrepareCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+record! { struct ReorderBufferTXN, align 8, size 344;
+    pub _gap0: Gap<4> = 0,
+    pub xid: TransactionId = 4,
+    pub _gap8: Gap<8> = 8,
+    pub gid: *mut c_char = 16,
+    pub _gap24: Gap<128> = 24,
+    pub changes: dlist_head = 152,
+    pub _gap168: Gap<72> = 168,
+    pub node: dlist_node = 240,
+    pub _gap256: Gap<40> = 256,
+    pub size: usize = 296,
+    pub _gap304: Gap<40> = 304,
 }
 pub type RepOriginId = u16;
 values! { mod ReplicationKind: u32;
@@ -2864,10 +2960,14 @@ record! { struct ReplicationSlot, align 8, size 280;
     pub active_pid: pid_t = 4,
     pub _gap8: Gap<16> = 8,
     pub data: ReplicationSlotPersistentData = 24,
-    pub _gap208: Gap<72> = 208,
+    pub _gap208: Gap<16> = 208,
+    pub active_cv: ConditionVariable = 224,
+    pub _gap236: Gap<44> = 236,
 }
 record! { struct ReplicationSlotCtlData, align 8, size 280;
     pub replication_slots: [ReplicationSlot; 1] = 0,
+}
+values! { mod ReplicationSlotInvalidationCause: u32;
 }
 record! { struct ReplicationSlotPersistentData, align 8, size 184;
     pub name: NameData = 0,
@@ -2876,7 +2976,10 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
     pub xmin: TransactionId = 72,
     pub _gap76: Gap<4> = 76,
     pub restart_lsn: XLogRecPtr = 80,
-    pub _gap88: Gap<90> = 88,
+    pub invalidated: ReplicationSlotInvalidationCause::Type = 88,
+    pub _gap92: Gap<21> = 92,
+    pub plugin: NameData = 113,
+    pub _gap177: Gap<1> = 177,
     pub failover: bool = 178,
 }
 pub type ResourceOwner = *mut ResourceOwnerData;
@@ -2912,7 +3015,8 @@ record! { struct RmgrData, align 8, size 64;
     pub _gap16: Gap<16> = 16,
     pub rm_startup: Option<unsafe extern "C-unwind" fn()> = 32,
     pub rm_cleanup: Option<unsafe extern "C-unwind" fn()> = 40,
-    pub _gap48: Gap<16> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub rm_decode: Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, *mut XLogRecordBuffer)> = 56,
 }
 pub type RmgrId = u8;
 record! { struct RoleSpec, align 8, size 24;
@@ -3119,6 +3223,7 @@ values! { mod SysCacheIdentifier: u32;
     LANGOID = 34,
     PROCNAMEARGSNSP = 44,
     PROCOID = 45,
+    PUBLICATIONOID = 49,
     RELNAMENSP = 54,
     TSCONFIGNAMENSP = 71,
     TSDICTNAMENSP = 73,
@@ -3294,6 +3399,9 @@ record! { struct WaitEvent, align 8, size 24;
     pub fd: pgsocket = 8,
     pub _gap12: Gap<12> = 12,
 }
+values! { mod WaitEventActivity: u32;
+    WAIT_EVENT_CHECKPOINTER_MAIN = 83886084,
+}
 values! { mod WaitEventIO: u32;
     WAIT_EVENT_DATA_FILE_EXTEND = 167772173,
     WAIT_EVENT_DATA_FILE_READ = 167772177,
@@ -3306,6 +3414,9 @@ values! { mod WaitEventIPC: u32;
 }
 record! { struct WaitEventSet, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+values! { mod WaitEventTimeout: u32;
+    WAIT_EVENT_CHECKPOINT_WRITE_DELAY = 150994945,
 }
 values! { mod WalCompression: u32;
     WAL_COMPRESSION_PGLZ = 1,
@@ -3337,8 +3448,11 @@ record! { struct WalSndCtlData, align 8, size 112;
     pub _gap72: Gap<4> = 72,
     pub wal_flush_cv: ConditionVariable = 76,
     pub _gap88: Gap<24> = 88,
+    pub walsnds: FlexibleArray<WalSnd> = 112,
 }
 values! { mod WalSndState: u32;
+    WALSNDSTATE_BACKUP = 1,
+    WALSNDSTATE_STOPPING = 4,
 }
 record! { struct WalUsage, align 8, size 24;
     pub _gap0: Gap<16> = 0,
@@ -3364,11 +3478,19 @@ record! { struct XLogReaderState, align 8, size 1320;
 }
 pub type XLogRecPtr = u64;
 record! { struct XLogRecord, align 8, size 24;
-    pub _gap0: Gap<16> = 0,
+    pub _gap0: Gap<4> = 0,
+    pub xl_xid: TransactionId = 4,
+    pub _gap8: Gap<8> = 8,
     pub xl_info: u8 = 16,
     pub xl_rmid: RmgrId = 17,
     pub _gap18: Gap<6> = 18,
 }
+record! { struct XLogRecordBuffer, align 8, size 24;
+    pub origptr: XLogRecPtr = 0,
+    pub endptr: XLogRecPtr = 8,
+    pub record: *mut XLogReaderState = 16,
+}
+pub type XLogSegNo = u64;
 pub type XactCallback = Option<unsafe extern "C-unwind" fn(XactEvent::Type, *mut c_void)>;
 values! { mod XactEvent: u32;
     XACT_EVENT_COMMIT = 0,

@@ -15,6 +15,7 @@ pub mod file_io;
 pub mod fopen;
 pub mod needs_fmgr;
 pub mod object_access;
+pub mod open;
 pub mod planner;
 pub mod process_utility;
 pub mod set_rel_pathlist;

@@ -10,6 +10,7 @@
 //! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
 //! | `wal` | flush notices for the instance process, the release of commits, and the reuse of WAL files |
 //! | `replica` | WAL replay on a reader, and promotion |
+//! | `replication` | outgoing logical replication |
 //! | `query` | parallel query |
 //! | `aws` | Aurora's extensions for models, Lambda and S3 |
 //! | `sql` | SQL functions, and statements that are changed or refused |
@@ -38,6 +39,7 @@ mod load;
 mod memory;
 mod query;
 mod replica;
+mod replication;
 mod server;
 mod session;
 mod sql;
@@ -67,8 +69,10 @@ pub extern "C-unwind" fn _PG_init() {
     aws::ml::setting::define();
     server::async_commits::define();
     aws::s3::export::define();
+    replication::settings::define();
     settings::define();
     hooks::fopen::install();
+    hooks::open::install();
     server::isolation::install();
     hooks::stat::install();
     if trial_start::is_trial() {
@@ -117,6 +121,7 @@ pub extern "C-unwind" fn _PG_init() {
     }
     tablespaces::install();
     subscriptions::install();
+    replication::install();
     initial_privileges::install();
     load::worker::install();
     if promotion::is_reader() {

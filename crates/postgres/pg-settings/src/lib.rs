@@ -8,6 +8,7 @@
 pub mod async_commit;
 pub mod batching;
 pub mod library;
+pub mod logical_replication;
 pub mod parallel_query;
 pub mod pause;
 pub mod roles;
@@ -44,7 +45,10 @@ pub const OWNED: &[OwnedSetting] = &[
         "wal_log_hints",
         "hint bits need no log: the storage makes pages from records",
     ),
-    owned("wal_level", "readers and the storage need at least `replica`"),
+    owned(
+        "wal_level",
+        "readers and the storage need at least `replica`, and rds.logical_replication makes it `logical`",
+    ),
     owned(
         "restart_after_crash",
         "after a crash, volume recovery replaces PostgreSQL's recovery from local files",
@@ -55,7 +59,7 @@ pub const OWNED: &[OwnedSetting] = &[
     ),
     owned(
         "max_slot_wal_keep_size",
-        "the log shipper must never lose the log it has not shipped",
+        "the log shipper must never lose the log it has not shipped; borealis.max_slot_wal_keep_size limits logical slots",
     ),
     owned("max_wal_senders", "the log shipper needs a WAL sender"),
     owned("max_replication_slots", "the log shipper needs a slot"),
@@ -125,6 +129,7 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "insights",
     "poolable_libraries",
     "async_commit_window",
+    "max_slot_wal_keep_size",
     "s3_export_file_size",
     "parallel_query_min_table_size",
     "parallel_query_location",

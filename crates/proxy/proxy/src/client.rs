@@ -290,7 +290,7 @@ impl Endpoint {
         let (instance, declined) = declined.map(|routed| (routed.instance, routed.backend)).unzip();
         let route_request = RouteRequest {
             startup,
-            pool_key: Some(&pool_key).filter(|_| startup.begins_session()),
+            pool_key: Some(&pool_key).filter(|_| startup.begins_session() && !startup.is_replication()),
             may_be_superuser: true,
             instance,
             declined,
@@ -423,6 +423,7 @@ impl Endpoint {
                 }
                 Ok(None)
             }
+            Ok(introduced) if introduced.startup.is_replication() => Ok(None),
             Ok(introduced) => self.slot(instance, introduced).await,
             Err(_) => Ok(None),
         }

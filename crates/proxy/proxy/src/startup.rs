@@ -171,6 +171,12 @@ impl Startup {
         self.code.is_none()
     }
 
+    /// Whether it may ask for a walsender, which takes no pool slot and keeps its client until either ends.
+    pub(crate) fn is_replication(&self) -> bool {
+        self.option("replication")
+            .is_some_and(|value| !["false", "off", "no", "0"].contains(&&*value))
+    }
+
     /// Whether it names a role and a database.
     pub(crate) fn begins_session(&self) -> bool {
         !self.is_cancel() && !self.asks_for_encryption() && !self.is_direct_tls()

@@ -66,6 +66,11 @@ pub const TESTS: &[Need] = &[
         package: "postgresql-{major}-pgaudit",
     },
     Need {
+        what: "wal2json, for the tests of logical replication",
+        files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
+        package: "postgresql-{major}-wal2json",
+    },
+    Need {
         what: "PyMySQL, for the tests of MariaDB's sessions",
         files: &["/usr/lib/python3/dist-packages/pymysql"],
         package: "python3-pymysql",

@@ -38,6 +38,7 @@ const AREAS: &[Area] = &[
     Area::new("query", "pg-scan"),
     Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-version pg-wal recorded"),
+    Area::new("replication", "pg-slots"),
     Area::new("scaling", "scaling"),
     Area::new("security", "audit-log audit-report server-user sigv4"),
     Area::new(

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { latest, loadChart, metricChart, readLoad, readMetrics, timeRange } from "../history.js";
 import { clusterLink } from "../route.js";
 import { card, copyable, labelled, muted, notice, orFailure, prose } from "../widgets.js";
+import { replicationSlots } from "./slots.js";
 import { topology } from "./topology.js";
 
 const FIGURES = [
@@ -35,6 +36,7 @@ export async function overviewPage(cluster) {
     ),
     labelled("figures", Object.fromEntries(figures)),
     topology(cluster),
+    replicationSlots(cluster),
     h(
       "div.columns",
       {},

@@ -44,6 +44,44 @@ pub struct Volume {
     pub log_bytes_shipped: Option<u64>,
     /// The bytes of log that the writer has received from its server since it started.
     pub log_bytes_received: Option<u64>,
+    /// Its logical replication slots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replication_slots: Vec<ReplicationSlot>,
+}
+
+/// A logical replication slot.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReplicationSlot {
+    /// Its name.
+    pub name: String,
+    /// Its output plugin.
+    pub plugin: String,
+    /// Whether it is in use, or can be.
+    pub state: SlotState,
+    /// Its consumer has confirmed the commits below this LSN.
+    pub confirmed_lsn: String,
+    /// The durable WAL beyond that, unless the slot is invalid.
+    pub lag_bytes: Option<u64>,
+    /// The WAL that it retains in the volume.
+    pub retained_bytes: u64,
+    /// It is invalidated if it retains more.
+    pub retained_bytes_max: Option<u64>,
+    /// Why it is invalid.
+    pub invalid_because: Option<String>,
+    /// It predates a clone, a restore, a backtrack or a change of the primary region.
+    pub is_inherited: bool,
+}
+
+/// The state of a replication slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SlotState {
+    /// A consumer is using it.
+    Active,
+    /// It waits for its consumer.
+    Inactive,
+    /// It can only be dropped.
+    Invalid,
 }
 
 /// One replica of a protection group.

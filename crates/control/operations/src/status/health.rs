@@ -114,6 +114,10 @@ fn impairments(status: &Status) -> Vec<String> {
     if volume.is_some_and(|volume| volume.is_retention_reduced == Some(true)) {
         reasons.push("a storage node's disk is nearly full".to_owned());
     }
+    // Every clone of a publisher has inherited slots.
+    let slots = volume.iter().flat_map(|volume| &volume.replication_slots);
+    let lost = slots.filter(|slot| slot.invalid_because.is_some() && !slot.is_inherited);
+    reasons.extend(lost.map(|slot| format!("the replication slot {} is invalid", slot.name)));
     reasons.extend(status.global.iter().flat_map(region_problems));
     reasons.extend(status.backup.iter().flat_map(backup_problems));
     if status.unfetched.as_ref().is_some_and(|rest| rest.error.is_some()) {

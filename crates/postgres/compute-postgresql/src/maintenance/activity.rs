@@ -13,6 +13,8 @@ use crate::replication::USER_BYTES;
 
 const BACKGROUND_WORK: &str = "
     SELECT 'replication (enabled subscriptions)' FROM pg_subscription WHERE subenabled
+    UNION SELECT 'replication (connected consumers)' FROM pg_stat_get_activity(NULL)
+    WHERE backend_type = 'walsender' AND (client_port <> -1 OR pid IN (SELECT active_pid FROM pg_replication_slots WHERE plugin IS NOT NULL))
     UNION SELECT CASE backend_type WHEN 'autovacuum worker' THEN 'a running autovacuum'
                                    ELSE format('a background worker (%s)', backend_type) END
     FROM pg_stat_get_activity(NULL)

@@ -10,14 +10,15 @@ use std::time::SystemTime;
 use super::session::Session;
 use crate::config::{InstanceConfig, Managed};
 use crate::managed_settings::{self, CLASS_FILE, PARAMETERS_FILE};
-use crate::settings::{PRELOAD, preloaded, refusal};
+use crate::settings::{LOGICAL_REPLICATION, PRELOAD, preloaded, refusal};
 use crate::settings_files::SettingsFiles;
 use crate::settings_that_worked::SettingsThatWorked;
 
 /// The postmaster writes this file once, when it starts.
 const START_FILE: &str = "postmaster.opts";
 /// A reader takes these from its writer, and keeps them when it is promoted.
-const FOLLOWED: [&str; 4] = [
+const FOLLOWED: [&str; 5] = [
+    LOGICAL_REPLICATION,
     "max_connections",
     "max_worker_processes",
     "max_prepared_transactions",

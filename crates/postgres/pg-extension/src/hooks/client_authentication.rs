@@ -7,9 +7,9 @@ use pgrx::{pg_guard, pg_sys};
 use super::before_authentication;
 use crate::load::accounting;
 use crate::memory::sizing;
+use crate::replication::consumer;
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::session::{audit, authentication, builtin_hba, handover, pooling, send_guard, shipper_login};
-use crate::sql::physical_backups;
 use crate::wal::walsender;
 
 static mut PREVIOUS: AuthenticationHook = None;
@@ -39,7 +39,6 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
         if is_authenticated {
             handover::refuse_foreign_trust();
             shipper_login::admit(port.cast());
-            physical_backups::refuse_foreign_replication();
             let login = port.cast::<Port>();
             accounting::note_login((*login).user_name, (*login).database_name);
             if !builtin_hba::is_shipper() {
@@ -51,6 +50,9 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
         }
         send_guard::begin();
         walsender::begin();
+        if is_authenticated {
+            consumer::admit((*port).user_name);
+        }
         if is_authenticated && handover::is_enabled() {
             handover::take_client(port.cast());
         }

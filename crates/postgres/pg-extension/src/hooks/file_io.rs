@@ -11,6 +11,8 @@ use libc::{iovec, off_t};
 use pg_version::Major;
 use pgrx::pg_sys::WaitEventIO::{WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE};
 
+use crate::replication::stored_wal;
+use crate::server::guard::guarded;
 use crate::server::{self_check, wait_events};
 use crate::version::smgr::COMPLETED_READ;
 use crate::version::{MAJOR, md};
@@ -29,12 +31,20 @@ pub fn install() {
     }
 }
 
-unsafe extern "C" fn pread(file: c_int, into: *mut c_void, bytes: usize, offset: off_t) -> isize {
+unsafe extern "C-unwind" fn pread(file: c_int, into: *mut c_void, bytes: usize, offset: off_t) -> isize {
     if file == COMPLETED_READ || walsender::skips_read() {
         return bytes.cast_signed();
     }
     // SAFETY: the server's own call.
-    checked(file, || unsafe { libc::pread(file, into, bytes, offset) }).unwrap_or(-1)
+    let read = checked(file, || unsafe { libc::pread(file, into, bytes, offset) }).unwrap_or(-1);
+    if read < 0 || !stored_wal::is_decoding(file) {
+        return read;
+    }
+    // SAFETY: the buffer is a WAL reader's page, whose callback may raise errors. This frame has nothing to drop.
+    unsafe {
+        let page = std::slice::from_raw_parts_mut(into.cast(), bytes);
+        guarded(|| stored_wal::after_read(page, offset.cast_unsigned(), read))
+    }
 }
 
 unsafe extern "C" fn preadv(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {

@@ -6,6 +6,7 @@ use wire_format::broker::READER_FILE;
 use crate::configuration::settings;
 use crate::memory::{cache_memory, resizing, shared_memory};
 use crate::replica::promotion;
+use crate::replication::takeover;
 use crate::server::{log_position, wait_events};
 
 static mut PREVIOUS: pg_sys::shmem_startup_hook_type = None;
@@ -33,5 +34,6 @@ unsafe extern "C-unwind" fn dispatch() {
     resizing::start();
     if promotion::is_reader() {
         log_position::note_replayed(settings::start_lsn());
+        takeover::prepare();
     }
 }

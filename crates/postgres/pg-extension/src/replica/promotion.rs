@@ -18,6 +18,7 @@ use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
 use crate::memory::cache_memory;
 use crate::replica::{first_logins, last_log_file};
+use crate::replication::takeover;
 use crate::server::{builtin_functions, errors, log_position};
 use crate::storage::{broker_client, storage_manager};
 use crate::version::relations;
@@ -112,6 +113,7 @@ unsafe extern "C-unwind" fn end_replay() {
             errors::die(format!("cannot make an empty relation of {}: {error}", size.fork), "");
         }
     });
+    takeover::load_slots();
     // SAFETY: a plain variable of this process, of which PostgreSQL from here on only takes the successor for its own timeline.
     let timeline = unsafe { std::ptr::replace(&raw mut pg_sys::recoveryTargetTLI, pg_sys::recoveryTargetTLI - 1) };
     last_log_file::keep(timeline, end);

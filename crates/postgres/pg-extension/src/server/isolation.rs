@@ -56,7 +56,6 @@ pub fn install() {
     if !library::is_isolated() {
         return;
     }
-    self_check::replace_import("open", libc::open as _, open as _);
     self_check::replace_import("opendir", stock::opendir as _, opendir as _);
     self_check::replace_import("getsockopt", libc::getsockopt as _, getsockopt as _);
     self_check::replace_import("SSL_CTX_use_certificate_chain_file",
@@ -84,15 +83,12 @@ pub fn open_for_reading(path: &CStr) -> *mut libc::FILE {
 }
 
 /// Before `ALTER SYSTEM` replaces the link to the cluster's file, it opens that file for writing in order to sync it, unless it is
-/// missing (`durable_rename` in fd.c). On x86-64 the optional argument is passed like a fixed one.
-unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: libc::mode_t) -> c_int {
-    // SAFETY: the arguments are the server's, and each thread has an `errno`.
-    unsafe {
-        let (file, errno) = (libc::open(path, flags, mode), libc::__errno_location());
-        if file < 0 && *errno == libc::EACCES && CStr::from_ptr(path).to_bytes() == AUTO_SETTINGS.as_bytes() {
-            *errno = libc::ENOENT;
-        }
-        file
+/// missing (`durable_rename` in fd.c).
+pub fn after_failed_open(path: &CStr) {
+    // SAFETY: each thread has an `errno`.
+    let errno = unsafe { &mut *libc::__errno_location() };
+    if *errno == libc::EACCES && path.to_bytes() == AUTO_SETTINGS.as_bytes() && library::is_isolated() {
+        *errno = libc::ENOENT;
     }
 }
 

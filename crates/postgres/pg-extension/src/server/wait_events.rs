@@ -16,6 +16,8 @@ pub static OVERLAY_SPACE: OwnEvent = OwnEvent::new("IO", c"OverlaySpace");
 pub static SWITCHOVER: OwnEvent = OwnEvent::new("IPC", c"Switchover");
 /// A statement waits for the read lease.
 pub static READ_LEASE: OwnEvent = OwnEvent::new("IPC", c"ReadLease");
+/// Logical replication waits for WAL to become durable.
+pub static DURABLE_WAL: OwnEvent = OwnEvent::new("IO", c"DurableWal");
 /// A parallel query waits for the storage nodes.
 pub static STORAGE_SCAN: OwnEvent = OwnEvent::new("IO", c"ParallelQuery");
 /// A statement waits for a model, a Lambda function or S3.
@@ -23,7 +25,14 @@ pub static MODEL_GATEWAY: OwnEvent = OwnEvent::new("Extension", c"ModelGateway")
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
 pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
 
-static OWN_EVENTS: &[&OwnEvent] = &[&OVERLAY_SPACE, &STORAGE_SCAN, &MODEL_GATEWAY, &SWITCHOVER, &READ_LEASE];
+static OWN_EVENTS: &[&OwnEvent] = &[
+    &OVERLAY_SPACE,
+    &STORAGE_SCAN,
+    &MODEL_GATEWAY,
+    &SWITCHOVER,
+    &READ_LEASE,
+    &DURABLE_WAL,
+];
 const FIRST_OWN_NUMBER: u32 = 0xB0;
 
 /// A wait event that stock PostgreSQL does not have.

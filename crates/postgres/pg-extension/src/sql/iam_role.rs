@@ -1,30 +1,33 @@
-//! Creates the role `rds_iam` when it is first granted.
+//! Creates the roles `rds_iam` and `rds_replication` when they are first granted.
 //!
 //! A predefined role would appear in every `pg_dumpall`, and would conflict with the `CREATE ROLE rds_iam` of a dump that is loaded.
 
 use pgrx::pg_sys::{self, Node, NodeTag};
 use pgrx::{PgSqlErrorCode, Spi};
 
+use crate::replication::privileges;
 use crate::server::c_string::text;
 use crate::server::errors;
 use crate::server::lists::pointers;
-use crate::session::iam::ROLE;
+use crate::session::iam;
 
-/// Creates the role, with the privileges and in the transaction of a statement that grants it, unless it exists.
+/// Creates each role, with the privileges and in the transaction of a statement that grants it, unless it exists.
 ///
 /// # Safety
 /// `statement` must be a utility statement that PostgreSQL is about to execute.
 pub unsafe fn provide_for(statement: *mut Node) {
-    let role = text(ROLE.as_ptr());
-    // SAFETY: see above. The statements that grant roles run in a transaction.
-    let is_missing =
-        unsafe { grants(statement, role) && pg_sys::get_role_oid(ROLE.as_ptr(), true) == pg_sys::InvalidOid };
-    if is_missing && let Err(error) = Spi::run(&format!("CREATE ROLE {role}")) {
-        errors::raise(
-            PgSqlErrorCode::ERRCODE_INTERNAL_ERROR,
-            format!("cannot create the role {role}: {error}"),
-            "",
-        );
+    for name in [iam::ROLE, privileges::ROLE] {
+        let role = text(name.as_ptr());
+        // SAFETY: see above. The statements that grant roles run in a transaction.
+        let is_missing =
+            unsafe { grants(statement, role) && pg_sys::get_role_oid(name.as_ptr(), true) == pg_sys::InvalidOid };
+        if is_missing && let Err(error) = Spi::run(&format!("CREATE ROLE {role}")) {
+            errors::raise(
+                PgSqlErrorCode::ERRCODE_INTERNAL_ERROR,
+                format!("cannot create the role {role}: {error}"),
+                "",
+            );
+        }
     }
 }
 

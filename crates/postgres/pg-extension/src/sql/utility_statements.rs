@@ -7,6 +7,7 @@ use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
 
 use crate::configuration::{auto_settings, protected_settings};
+use crate::replication::{privileges, publications};
 use crate::server::c_string::text;
 use crate::server::{errors, lists};
 use crate::session::pooling::connected::{self, ExclusiveUse};
@@ -48,6 +49,8 @@ impl Prepared {
                 connected::note_dropped(database);
             }
             Afterwards::ExtensionInstalled => master_extensions::grant_usage(),
+            // SAFETY: the statement has created it, and still has its name.
+            Afterwards::PublicationCreated(name) => unsafe { publications::widen(name) },
             Afterwards::SettingsWritten => auto_settings::keep(),
             Afterwards::TablespaceCreated => tablespaces::created(),
             Afterwards::TablespaceGone(tablespace) => tablespaces::dropped(tablespace),
@@ -66,6 +69,8 @@ enum Afterwards {
     DatabaseGone(u32),
     /// An extension was installed or updated.
     ExtensionInstalled,
+    /// This publication is meant for all tables.
+    PublicationCreated(*const std::ffi::c_char),
     /// `ALTER SYSTEM` wrote its file.
     SettingsWritten,
     /// A tablespace was made.
@@ -91,9 +96,15 @@ pub unsafe fn prepare(
     unsafe {
         connected::expect(exclusive_use((*planned).utilityStmt));
         protected_roles::check((*planned).utilityStmt);
+        privileges::check((*planned).utilityStmt);
         match (*(*planned).utilityStmt).type_ {
             NodeTag::T_CreateExtensionStmt | NodeTag::T_AlterExtensionStmt => {
                 afterwards = Afterwards::ExtensionInstalled
+            }
+            NodeTag::T_CreatePublicationStmt => {
+                if let Some((empty, name)) = publications::narrow(planned) {
+                    (planned, afterwards) = (empty, Afterwards::PublicationCreated(name));
+                }
             }
             NodeTag::T_CreateTableSpaceStmt => afterwards = Afterwards::TablespaceCreated,
             NodeTag::T_DropTableSpaceStmt => {

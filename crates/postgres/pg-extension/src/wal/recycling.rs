@@ -4,7 +4,8 @@
 //! writes them to the disk. When PostgreSQL creates a file under a temporary name, the oldest unneeded one takes that name, and
 //! PostgreSQL installs it under its own lock.
 //!
-//! Invariant: a file stays while a slot, `wal_keep_size` or a prepared transaction may need it.
+//! Invariant: a file stays while a slot, `wal_keep_size` or a prepared transaction may need it. A logical slot reads its older WAL
+//! from the volume (`replication/stored_wal.rs`).
 //!
 //! Source: xlog.c (`XLogFileInitInternal`, `KeepLogSeg`), twophase.c (`XlogReadTwoPhaseData`) of PostgreSQL 15.
 
@@ -12,6 +13,7 @@ use std::ffi::c_int;
 use std::fs;
 use std::io::{self, ErrorKind};
 
+use pg_slots::config::LOCAL_WAL_BYTES_MAX;
 use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_INIT_WRITE;
 use pgrx::pg_sys::{self, ReplicationSlot};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -69,18 +71,22 @@ fn needed_from(file_bytes: u64) -> u64 {
     // lock gives an older value at worst.
     unsafe {
         let kept_bytes = file_bytes.max(u64::from(pg_sys::wal_keep_size_mb.cast_unsigned()) << 20);
+        let durable = log_position::durable().raw();
         let slots = pg_sys::ReplicationSlotCtl.cast::<ReplicationSlot>();
         (0..pg_sys::max_replication_slots as usize)
             .map(|index| slots.add(index))
             .filter(|&slot| (&raw const (*slot).in_use).read_volatile())
-            .map(|slot| (&raw const (*slot).data.restart_lsn).read_volatile())
-            .filter(|&restart| restart != 0)
-            .fold(log_position::durable().raw().saturating_sub(kept_bytes), u64::min)
+            .filter_map(|slot| match (&raw const (*slot).data.restart_lsn).read_volatile() {
+                0 => None,
+                restart if (&raw const (*slot).data.database).read_volatile() == pg_sys::InvalidOid => Some(restart),
+                restart => Some(restart.max(durable.saturating_sub(LOCAL_WAL_BYTES_MAX))),
+            })
+            .fold(durable.saturating_sub(kept_bytes), u64::min)
     }
 }
 
 /// A name has eight hexadecimal digits each for the timeline, the upper half of the LSN, and the file within that.
-fn file_number(name: &str, file_bytes: u64) -> Option<u64> {
+pub fn file_number(name: &str, file_bytes: u64) -> Option<u64> {
     let digits = name.get(8..).filter(|digits| digits.len() == 16)?;
     let place = u64::from_str_radix(digits, 16).ok()?;
     Some((place >> 32) * ((1 << 32) / file_bytes) + u64::from(place as u32))

@@ -6,7 +6,8 @@ use crate::command::capacity;
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{
-    Cache, Endpoints, Instance, Quorum, Role, Scrub, SegmentKinds, SegmentMove, Status, Storage, Volume,
+    Cache, Endpoints, Instance, Quorum, ReplicationSlot, Role, Scrub, SegmentKinds, SegmentMove, Status, Storage,
+    Volume,
 };
 use control_api::word;
 
@@ -65,6 +66,7 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
     if volume.is_retention_reduced == Some(true) {
         out += "a storage node's disk is nearly full, so old versions are deleted before the retention period ends\n";
     }
+    out.extend(volume.replication_slots.iter().map(replication_slot));
     if 1 < status.clusters.len() {
         out += &clusters(status);
     }
@@ -80,6 +82,22 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
     out.extend(status.unfetched.iter().map(restore));
     out.extend(volume.changes.iter().flatten().map(segment_move));
     out
+}
+
+fn replication_slot(slot: &ReplicationSlot) -> String {
+    let mib = |bytes: Option<u64>| word(&bytes.map(|bytes| bytes >> 20));
+    let details = match &slot.invalid_because {
+        Some(why) => {
+            format!("because {why}\nhint:  drop it; its consumer needs a new slot and a fresh copy of the data")
+        }
+        None => format!(
+            "{} MiB behind, retains {} of {} MiB",
+            mib(slot.lag_bytes),
+            slot.retained_bytes >> 20,
+            mib(slot.retained_bytes_max)
+        ),
+    };
+    format!("replication slot {}: {}, {details}\n", slot.name, word(&slot.state))
 }
 
 /// One line for each host that runs an instance.

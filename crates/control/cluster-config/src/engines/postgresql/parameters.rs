@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::{async_commit, batching, parallel_query, refusal};
+use compute_postgresql::settings::{async_commit, batching, logical_replication, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
@@ -115,6 +115,7 @@ impl ParameterRules for Rules {
         }
         definitions.extend(SWITCHES.map(switch));
         definitions.push(async_commit_window());
+        definitions.extend(replication_definitions());
         Ok(definitions)
     }
 
@@ -123,7 +124,7 @@ impl ParameterRules for Rules {
         if let Some(reason) = refusal(name).or(is_of_host.then_some(OF_HOST)) {
             fail!(InvalidArgument, "{name} cannot be modified: {reason}");
         }
-        if is_switch(name) {
+        if is_switch(name) || name.as_bytes() == logical_replication::SWITCH.to_bytes() {
             return require_boolean(name, value);
         }
         require!(
@@ -131,6 +132,12 @@ impl ParameterRules for Rules {
             InvalidArgument,
             "{name} takes a whole number of ms or s, from 0 to {} ms",
             async_commit::WINDOW_MS_MAX
+        );
+        require!(
+            name.as_bytes() != logical_replication::RETENTION.to_bytes()
+                || logical_replication::is_valid_retention(value),
+            InvalidArgument,
+            "{name} takes a positive whole number of MB, GB or TB"
         );
         // A name with a dot belongs to an extension or to the application.
         require!(
@@ -232,6 +239,26 @@ fn async_commit_window() -> Definition {
         is_static: false,
         refusal: None,
     }
+}
+
+fn replication_definitions() -> [Definition; 2] {
+    use logical_replication::{RETENTION, RETENTION_DESCRIPTION, RETENTION_MIB, SWITCH, SWITCH_DESCRIPTION};
+    [
+        Definition {
+            default: Some("off".to_owned()),
+            is_static: true,
+            ..switch((SWITCH, SWITCH_DESCRIPTION))
+        },
+        Definition {
+            name: RETENTION.to_string_lossy().into_owned(),
+            description: format!("(MB) {}", RETENTION_DESCRIPTION.to_string_lossy()),
+            data_type: DataType::Integer,
+            default: Some(RETENTION_MIB.default.to_string()),
+            allowed_values: Some(format!("{}-{}", RETENTION_MIB.min, RETENTION_MIB.max)),
+            is_static: false,
+            refusal: None,
+        },
+    ]
 }
 
 /// The chosen lines of a log, without their severity.

@@ -32,6 +32,7 @@ fn from_variables(variables: &[(String, String)]) -> Result<Option<String>> {
             );
         }
         let setting = match name.strip_prefix(LIBRARY_PREFIX) {
+            None if name == "rds_logical_replication" => name.replacen('_', ".", 1),
             Some(library) if LIBRARY_SETTINGS.contains(&library) => format!("borealis.{library}"),
             Some(library) => fail!(InvalidConfiguration,
                 "{variable}: borealis.{library} cannot be set"; "these can be set: {}",
