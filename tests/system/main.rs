@@ -16,6 +16,7 @@ mod pooling;
 mod postgresql;
 mod query;
 mod readers;
+mod replication;
 mod scaling;
 mod security;
 mod sessions;

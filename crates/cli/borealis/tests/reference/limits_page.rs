@@ -16,6 +16,8 @@ use std::path::Path;
 
 use compute_postgresql::settings::OWNED;
 use pg_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
+use pg_settings::logical_replication::RETENTION_MIB;
+use pg_slots::config as slots;
 use serde::Serialize;
 use serde_json::{Value, json};
 use storage_node::StorageConfig;
@@ -257,6 +259,12 @@ fn library() -> String {
             "The writer waits for the volume, then fails with SQLSTATE 53100.",
         ),
         (
+            "MAX_SLOT_WAL_KEEP_SIZE",
+            size(u64::from(RETENTION_MIB.default.unsigned_abs()) << 20),
+            "WAL that a logical replication slot retains",
+            "The slot is invalidated.",
+        ),
+        (
             "RELATION_SIZES",
             format!("{} forks", RELATION_SIZES.default),
             "Relation size cache",
@@ -277,7 +285,21 @@ fn library() -> String {
         )
         .expect("a string");
     }
-    table
+    table + &logical_replication()
+}
+
+fn logical_replication() -> String {
+    format!(
+        "\n| Logical replication | Limit | At the limit |\n|---|---|---|\n\
+         | Slots | {} | The next one is refused with SQLSTATE 53400. |\n\
+         | Connections, including those of the instance process | {} | The next one is refused with SQLSTATE 53300. |\n\
+         | WAL that a slot keeps on the writer's disk | {} | Older WAL is read from the volume. |\n\
+         | Mappings of rewritten catalogs that a slot needs | {} | The slot is invalidated. |\n",
+        slots::SLOTS_MAX,
+        slots::CONNECTIONS_MAX,
+        size(slots::LOCAL_WAL_BYTES_MAX),
+        size(slots::MAPPING_BYTES_MAX),
+    )
 }
 
 /// What Borealis sets in PostgreSQL, one row for each reason.

@@ -1,0 +1,5 @@
+//! Outgoing logical replication.
+
+mod consumers;
+mod failures;
+mod slots;
