@@ -37,6 +37,11 @@ pub fn library_path(series: Series) -> String {
     }
 }
 
+/// Whether a host's directory has that library.
+pub fn has_library(home: &Layout, series: Series) -> bool {
+    home.directory().join(library_path(series)).exists()
+}
+
 /// Fails with the reason unless a directory that has been started can run this series.
 pub fn require(home: &Layout, series: Series) -> Result<()> {
     Installed::in_directory(home)?.require(series)
@@ -89,10 +94,9 @@ impl Installed {
     /// What it has now. Its daemons may be of another build than this program.
     pub fn in_directory(layout: &Layout) -> Result<Installed> {
         let home = layout.home();
-        let is_built = |series: &Series| home.directory().join(library_path(*series)).exists();
         Ok(Installed {
             folders: postgresql_folders(&home)?,
-            built: Series::all().filter(is_built).collect(),
+            built: Series::all().filter(|series| has_library(&home, *series)).collect(),
         })
     }
 

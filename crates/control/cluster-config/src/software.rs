@@ -40,10 +40,13 @@ pub struct Server {
 }
 
 impl Software {
-    /// Runs this host's programs to learn their versions.
+    /// Runs this host's programs to learn their versions. A version of PostgreSQL counts only if the directory has its library.
     pub fn installed(home: &Layout) -> Result<Software> {
         let mut majors = BTreeMap::new();
         for (major, folder) in installed::postgresql_folders(home)? {
+            if home.cluster_file().exists() && !installed::has_library(home, Series::Postgresql(major)) {
+                continue;
+            }
             let server = Server {
                 version: postgresql_version(&folder)?,
                 icu: version_after(

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use cluster_config::engines::Libraries;
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_config::{audit, installed};
 use control_api::{Notice, Observer, Operation, Plan, require};
 use serde_json::Value;
 
@@ -43,6 +44,13 @@ impl<'a> Context<'a> {
             is_dry_run: false,
             observer,
         }
+    }
+
+    /// Lets the daemons find a version of PostgreSQL that only the caller's environment has.
+    pub(crate) fn remember_programs(&self) -> Result<()> {
+        // The search runs programs, whose loader would ignore `$ORIGIN` with the mixed user IDs of `as_owner`.
+        let discovered = pg_programs::discover();
+        audit::as_owner(self.home, || installed::remember(self.home, discovered))
     }
 
     /// The cluster that the call is for.

@@ -28,7 +28,11 @@ pub fn postgresql_bin(layout: &Layout, major: Major) -> PathBuf {
 
 /// The folders of all installed versions. The environment chooses only for versions that no cluster runs.
 pub fn postgresql_folders(layout: &Layout) -> Result<Folders> {
-    let (mut folders, discovered) = (recorded(layout)?, pg_programs::discover());
+    merged(layout, pg_programs::discover())
+}
+
+fn merged(layout: &Layout, discovered: Folders) -> Result<Folders> {
+    let mut folders = recorded(layout)?;
     if discovered
         .iter()
         .any(|(major, folder)| folders.get(major) != Some(folder))
@@ -48,10 +52,9 @@ pub fn postgresql_folders(layout: &Layout) -> Result<Folders> {
     Ok(discovered.into_iter().chain(folders).collect())
 }
 
-/// Records [`postgresql_folders`], so that the daemons find a version that only the caller's environment has. Root must call it with the
-/// rights of the directory's owner.
-pub fn remember(home: &Layout) -> Result<()> {
-    record(home, &postgresql_folders(home)?)
+/// Records the `discovered` folders of the versions that no cluster runs. Root must call it with the rights of the directory's owner.
+pub fn remember(home: &Layout, discovered: Folders) -> Result<()> {
+    record(home, &merged(home, discovered)?)
 }
 
 /// Records the folders for a start, at which the variable also replaces the programs of existing clusters.

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
-use cluster_config::audit::as_owner;
 use cluster_config::engine_name::{EngineFacts, Major, Series, stored_major};
 use cluster_config::identity::new_id;
 use cluster_config::installed;
@@ -246,7 +245,7 @@ impl Creation {
     }
 
     pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
-        as_owner(context.home, || installed::remember(context.home))?;
+        context.remember_programs()?;
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 
@@ -308,6 +307,8 @@ impl Creation {
         let name = self.name.clone();
         let warnings: Vec<String> = ask(context.home, AgentRequest::ClusterAdd { name, new })?;
         warnings.into_iter().for_each(|warning| context.warn(warning));
+        require!(Cluster::load(&self.layout(context)?)?.major == self.major, Unsupported,
+            "the daemons are of a release without PostgreSQL {}", self.major; "`borealis upgrade` replaces them");
         // From the next step on, another host can complete the job.
         propagation::distribute(context, &self.layout(context)?).map(drop)
     }

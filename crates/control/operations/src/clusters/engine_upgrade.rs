@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::audit::as_owner;
 use cluster_config::crash_points::crash_point;
 use cluster_config::engine_name::{Major, Series, stored_major};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{installed, maintenance, validation};
+use cluster_config::{maintenance, validation};
 use control_api::clusters::{CloneCluster, ClusterOptions, EngineUpgraded, JobKind, JobStep, UpgradeEngine};
 use control_api::{Plan, error};
 use serde::{Deserialize, Serialize};
@@ -60,7 +59,7 @@ impl Change for UpgradeEngine {
     fn apply(self, context: &Context<'_>) -> Result<EngineUpgraded> {
         let layout = context.layout()?;
         let (target, cluster) = (checks::target(&layout, self.engine_version)?, Cluster::load(&layout)?);
-        as_owner(context.home, || installed::remember(context.home))?;
+        context.remember_programs()?;
         block_on(async {
             checks::require_ready(context, &layout, target).await?;
             let task = UpgradeTask {

@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs
 
 use cluster_config::engine_name::Series;
 use cluster_config::files::{make_folder, remove_file};
-use cluster_config::installed::{Installed, Libraries, library_path};
+use cluster_config::installed::{Installed, Libraries, has_library, library_path};
 use cluster_config::layout::{Layout, write_atomically};
 use cluster_config::programs::Programs;
 
@@ -47,7 +47,7 @@ pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) ->
 pub(crate) fn require_libraries(home: &Layout, libraries: Libraries) -> Result<()> {
     let installed = Installed::for_start(home, libraries)?;
     for (layout, cluster) in home.clusters()? {
-        if cluster.exists() && home.directory().join(library_path(cluster.series())).exists() {
+        if cluster.exists() && has_library(home, cluster.series()) {
             installed
                 .require_library(cluster.series())
                 .with_context(|| format!("the cluster {}", layout.name()))?;
