@@ -47,7 +47,6 @@ function! { fn DropPreparedStatement(stmt_name: *const c_char, showError: bool) 
 function! { fn DropRelationBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *mut ForkNumber::Type, nforks: i32, firstDelBlock: *mut BlockNumber) }
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
-function! { fn EstimateLibraryStateSpace() -> usize }
 function! { fn ExecCheckPermissions(rangeTable: *mut List, rteperminfos: *mut List, ereport_on_violation: bool) -> bool }
 function! { fn ExecEndNode(node: *mut PlanState) }
 function! { fn ExecEvalStepOp(state: *mut ExprState, op: *mut ExprEvalStep) -> ExprEvalOp::Type }

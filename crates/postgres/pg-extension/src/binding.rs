@@ -20,8 +20,7 @@ mod version;
 
 pub use conversion::{FromDatum, IntoDatum, pg_getarg, pg_return_null, varlena_to_byte_slice};
 pub use guard::{catch, guarded, pg_guard_ffi_boundary, pg_try};
-pub(crate) use inline::check_for_interrupts;
-pub use inline::is_a;
+pub use inline::{check_for_interrupts, is_a};
 pub use memory::give_to_context;
 pub use pg_guard::pg_guard;
 pub use pg_sys::PgSqlErrorCode;

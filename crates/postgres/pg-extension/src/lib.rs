@@ -26,10 +26,6 @@
 
 // A version that the build has not selected compiles to nothing (see build.rs).
 #![cfg(any(selected, clippy))]
-#![allow(clashing_extern_declarations)]
-
-extern crate self as pgrx;
-use binding::*;
 
 mod aws;
 mod binding;
@@ -47,6 +43,7 @@ mod storage;
 mod version;
 mod wal;
 
+use binding::{pg_guard, pg_sys};
 use configuration::{auto_settings, protected_settings, reserved_name, settings, trial_start};
 use memory::huge_pages;
 use replica::{promotion, replay};
@@ -58,7 +55,7 @@ use storage::{file_numbers, final_pages, function_table, spill_file, tablespaces
 /// What PostgreSQL calls when it loads the library: in the postmaster, before shared memory exists.
 ///
 /// Loaded any other way (`LOAD`, a SQL function in a server that did not preload it) it defines nothing.
-#[pgrx::pg_guard]
+#[pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn _PG_init() {
     // SAFETY: a plain flag, read on the only thread of the process.
@@ -80,7 +77,7 @@ pub extern "C-unwind" fn _PG_init() {
         return hooks::shmem_startup::install();
     }
     if !settings::is_active() {
-        pgrx::log!("borealis: borealis.broker_socket is empty, so relations stay in the files of this cluster");
+        binding::log!("borealis: borealis.broker_socket is empty, so relations stay in the files of this cluster");
         return;
     }
     if !settings::start_lsn_is_valid() {
@@ -88,7 +85,7 @@ pub extern "C-unwind" fn _PG_init() {
     }
     parent_death::end_with_instance_process();
     if let Err(error) = server::postmaster::install() {
-        pgrx::log!("borealis: backends poll the postmaster's pipe, for lack of a robust futex: {error}");
+        binding::log!("borealis: backends poll the postmaster's pipe, for lack of a robust futex: {error}");
     }
     function_table::install();
     spill_file::create();

@@ -6,7 +6,6 @@ pub mod c_string;
 pub mod catalog;
 pub mod contexts;
 pub mod errors;
-pub mod guard;
 pub mod isolation;
 pub mod lists;
 pub mod log_position;

@@ -27,7 +27,7 @@ pub mod tuples;
 use pg_version::Major;
 
 /// The version that this library is compiled for.
-pub const MAJOR: Major = match pgrx::pg_sys::PG_MAJORVERSION_NUM {
+pub const MAJOR: Major = match crate::binding::pg_sys::PG_MAJORVERSION_NUM {
     15 => Major::V15,
     16 => Major::V16,
     17 => Major::V17,

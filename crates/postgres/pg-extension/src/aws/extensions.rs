@@ -16,11 +16,10 @@ use std::sync::OnceLock;
 use std::{fs, io};
 
 use pg_settings::roles::RDS_SUPERUSER;
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 
 use crate::aws::values;
-use crate::server::guard::guarded;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
+use crate::binding::{PgSqlErrorCode, guarded};
 use crate::server::{builtin_functions, c_string, errors, process};
 use crate::sql::master_extensions;
 use crate::sql::protected_roles::is_master_user;

@@ -6,10 +6,10 @@
 use std::ffi::c_int;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use pgrx::{PgSqlErrorCode, pg_sys};
 use service_messages::{Class, Failure, Interest, SOCKET};
 
 use crate::aws::values::UTF8;
+use crate::binding::{self, PgSqlErrorCode, pg_sys};
 use crate::server::{errors, wait_events};
 use crate::session::iam;
 use crate::sql::functions::require_shared_memory;
@@ -57,7 +57,7 @@ fn wait(socket: BorrowedFd<'_>, interest: Interest) -> Result<(), Failure> {
         Interest::Write => pg_sys::WL_SOCKET_WRITEABLE,
     };
     let events = (ready | pg_sys::WL_LATCH_SET | pg_sys::WL_EXIT_ON_PM_DEATH) as c_int;
-    pgrx::check_for_interrupts!();
+    binding::check_for_interrupts();
     // SAFETY: the socket is open, and the latch is this process's own.
     unsafe {
         pg_sys::WaitLatchOrSocket(
@@ -69,6 +69,6 @@ fn wait(socket: BorrowedFd<'_>, interest: Interest) -> Result<(), Failure> {
         );
         pg_sys::ResetLatch(pg_sys::MyLatch);
     }
-    pgrx::check_for_interrupts!();
+    binding::check_for_interrupts();
     Ok(())
 }

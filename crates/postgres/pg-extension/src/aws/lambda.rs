@@ -2,12 +2,12 @@
 //!
 //! Invariant: one call sends at most one request. The function is volatile, so no batch reads ahead of it.
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
 use service_messages::Invocation;
 
 use crate::aws::gateway;
 use crate::aws::values::{self, Arguments, required, text_datum};
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
 use crate::session::pooling;
 use crate::sql::functions::{datum, export};
 

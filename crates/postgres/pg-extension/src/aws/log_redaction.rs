@@ -9,8 +9,8 @@ use std::ffi::{CStr, CString, c_char};
 use std::ptr::null_mut;
 
 use load_sample::{Dialect, normalize};
-use pgrx::pg_sys::{self, ErrorData, TimestampTz};
 
+use crate::binding::pg_sys::{self, ErrorData, TimestampTz};
 use crate::server::process_local::ProcessLocal;
 use crate::server::{c_string, unguarded};
 

@@ -5,12 +5,12 @@ pub mod export;
 pub mod import;
 mod statement;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
 use service_messages::s3::{Credentials, Operation, Request};
 
 use crate::aws::log_redaction;
 use crate::aws::values::{Arguments, required, text_datum};
-use crate::server::guard::guarded;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
 use crate::server::pending_error::PendingError;
 use crate::sql::functions::{self, datum};
 use statement::Statement;

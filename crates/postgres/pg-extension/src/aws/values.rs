@@ -3,9 +3,8 @@
 use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, TupleDesc};
-
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, TupleDesc};
 use crate::server::errors;
 use crate::version::tuples::columns;
 

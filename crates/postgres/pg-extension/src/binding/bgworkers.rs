@@ -98,7 +98,7 @@ pub fn wait_latch(limit: Duration) -> bool {
             pg_sys::PG_WAIT_EXTENSION,
         );
         pg_sys::ResetLatch(pg_sys::MyLatch);
-        pg_sys::CHECK_FOR_INTERRUPTS();
+        pg_sys::check_for_interrupts();
         occurred & pg_sys::WL_POSTMASTER_DEATH as c_int == 0
     }
 }

@@ -10,17 +10,9 @@ pub const InvalidOid: Oid = Oid::INVALID;
 pub const InvalidBlockNumber: BlockNumber = BlockNumber::MAX;
 pub const InvalidTransactionId: TransactionId = TransactionId::INVALID;
 
-/// `CHECK_FOR_INTERRUPTS` (miscadmin.h).
-macro_rules! check_for_interrupts {
-    () => {
-        $crate::binding::pg_sys::CHECK_FOR_INTERRUPTS()
-    };
-}
-pub(crate) use check_for_interrupts;
-
 /// Acts on a request to cancel or to terminate, unless interrupts are held.
 #[inline]
-pub fn CHECK_FOR_INTERRUPTS() {
+pub fn check_for_interrupts() {
     // SAFETY: signal handlers set the flag. PostgreSQL decides whether the interrupt may be processed now.
     unsafe {
         if (&raw const pg_sys::InterruptPending).read_volatile() != 0 {

@@ -7,14 +7,6 @@ pub use super::types::{Datum, Oid, TransactionId};
 pub use super::version::{expression_tree_mutator, expression_tree_walker, planstate_tree_walker};
 pub use generated::*;
 
-pub(crate) use super::inline::check_for_interrupts;
-pub mod ffi {
-    pub use crate::binding::pg_guard_ffi_boundary;
-}
-pub mod panic {
-    pub use crate::binding::{ErrorReport, guarded as pgrx_extern_c_guard};
-}
-
 // The sources mention some names for one version only.
 #[allow(dead_code, nonstandard_style, clippy::all)]
 mod generated {

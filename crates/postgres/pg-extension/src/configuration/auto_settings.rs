@@ -18,10 +18,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use ::io::{Access, replace_file};
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Oid};
 use server_user::requests::Request;
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, Oid};
 use crate::configuration::shared_settings;
 use crate::configuration::trial_start::{self, AUTO_SETTINGS as FILE};
 use crate::server::errors;

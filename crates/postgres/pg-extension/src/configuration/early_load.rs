@@ -14,8 +14,8 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use pg_settings::version::strip_library;
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::{aws, query};
 
 const VARIABLE: &str = "LD_PRELOAD";

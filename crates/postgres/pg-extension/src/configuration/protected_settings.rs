@@ -5,9 +5,8 @@
 
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, VariableSetKind};
-use pgrx::{PgSqlErrorCode, pg_guard};
-
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, VariableSetKind};
+use crate::binding::{self, PgSqlErrorCode, pg_guard, pg_guard_ffi_boundary};
 use crate::server::c_string::text;
 use crate::server::{builtin_functions, errors};
 
@@ -48,11 +47,11 @@ fn check_name(name: &str) {
 #[pg_guard]
 unsafe extern "C-unwind" fn set_config(call: FunctionCallInfo) -> Datum {
     // SAFETY: PostgreSQL calls this function with the arguments declared for it, of which any may be null.
-    if let Some(name) = unsafe { pgrx::pg_getarg::<String>(call, 0) } {
+    if let Some(name) = unsafe { binding::pg_getarg::<String>(call, 0) } {
         check_name(&name);
     }
     let stock = STOCK_SET_CONFIG.get().and_then(|functions| functions[0]);
     let stock = stock.expect("set when the function was replaced");
     // SAFETY: the stock function, with the call it was meant for.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(call)) }
+    unsafe { pg_guard_ffi_boundary(|| stock(call)) }
 }

@@ -6,9 +6,8 @@
 
 use std::ffi::{CStr, c_char, c_void};
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, GucSource, GucStringCheckHook};
-
+use crate::binding::pg_sys::{self, GucSource, GucStringCheckHook};
+use crate::binding::{pg_guard, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::server::errors;
 use crate::session::client_socket;
@@ -39,8 +38,7 @@ pub fn install() {
 #[pg_guard]
 unsafe extern "C-unwind" fn check(value: *mut *mut c_char, extra: *mut *mut c_void, source: GucSource::Type) -> bool {
     // SAFETY: PostgreSQL's own check, with its own arguments; set before any process could call us.
-    let accepted =
-        unsafe { STOCK_CHECK.is_none_or(|stock| pg_sys::ffi::pg_guard_ffi_boundary(|| stock(value, extra, source))) };
+    let accepted = unsafe { STOCK_CHECK.is_none_or(|stock| pg_guard_ffi_boundary(|| stock(value, extra, source))) };
     // SAFETY: PostgreSQL gives a text, or null for an unset default.
     let name = unsafe {
         if (*value).is_null() {

@@ -7,9 +7,9 @@ use std::ptr;
 
 use page_cache::Layout;
 use pg_settings::library::{self, Range};
-use pgrx::pg_sys;
 use units::{Lsn, VolumeId};
 
+use crate::binding::pg_sys;
 use crate::version;
 
 static mut BROKER_SOCKET: *mut c_char = ptr::null_mut();

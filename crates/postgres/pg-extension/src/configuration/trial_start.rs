@@ -12,8 +12,8 @@ use std::process::Stdio;
 use std::{env, fs, io};
 
 use pg_settings::TRIAL_VARIABLE;
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::configuration::early_load;
 use crate::server::c_string::text;
 

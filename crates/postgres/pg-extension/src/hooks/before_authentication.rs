@@ -8,8 +8,7 @@
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use pgrx::{pg_guard, pg_sys};
-
+use crate::binding::{pg_guard, pg_sys};
 use crate::server::self_check;
 use crate::session::{authentication, builtin_hba, handover};
 use crate::version;

@@ -2,9 +2,8 @@
 
 use std::ffi::c_int;
 
-use pgrx::{pg_guard, pg_sys};
-
 use super::before_authentication;
+use crate::binding::{pg_guard, pg_sys};
 use crate::load::accounting;
 use crate::memory::sizing;
 use crate::replication::consumer;

@@ -2,10 +2,9 @@
 
 use std::ffi::c_void;
 
-use pgrx::pg_sys::{self, PlannerInfo, RelOptInfo, UpperRelationKind};
-
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, PlannerInfo, RelOptInfo, UpperRelationKind};
 use crate::query::aggregate;
-use crate::server::guard::guarded;
 
 static mut PREVIOUS: pg_sys::create_upper_paths_hook_type = None;
 

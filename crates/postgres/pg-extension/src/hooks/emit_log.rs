@@ -1,8 +1,7 @@
 //! `emit_log_hook`: PostgreSQL is about to write a message to its log.
 
-use pgrx::pg_sys;
-
 use crate::aws::log_redaction;
+use crate::binding::pg_sys;
 use crate::session::{audit, builtin_hba, handover};
 
 static mut PREVIOUS: pg_sys::emit_log_hook_type = None;

@@ -1,7 +1,6 @@
 //! `ExecutorEnd_hook`: a planned statement has run to its end.
 
-use pgrx::pg_sys::{self, QueryDesc};
-
+use crate::binding::pg_sys::{self, QueryDesc};
 use crate::session::pooling;
 
 static mut PREVIOUS: pg_sys::ExecutorEnd_hook_type = None;

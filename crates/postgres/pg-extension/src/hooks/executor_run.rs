@@ -1,9 +1,8 @@
 //! `ExecutorRun_hook`: rows are fetched from a statement.
 
-use pgrx::guarded;
-use pgrx::pg_sys::QueryDesc;
-
 use crate::aws::ml::execution;
+use crate::binding::guarded;
+use crate::binding::pg_sys::QueryDesc;
 use crate::version::executor;
 
 /// Installs the hook in this process, unless it has it. Only a process that batches calls of models needs it.

@@ -2,12 +2,11 @@
 
 use std::ffi::c_int;
 
-use pgrx::pg_sys::{self, QueryDesc};
-
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, QueryDesc};
 use crate::load::accounting;
 use crate::memory::sizing;
 use crate::query::bloom;
-use crate::server::guard::guarded;
 use crate::session::{drain, pooling, read_lease};
 use crate::version::read_streams;
 

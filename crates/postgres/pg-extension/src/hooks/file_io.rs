@@ -9,10 +9,12 @@ use std::path::Path;
 
 use libc::{iovec, off_t};
 use pg_version::Major;
-use pgrx::pg_sys::WaitEventIO::{WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE};
 
+use crate::binding::guarded;
+use crate::binding::pg_sys::WaitEventIO::{
+    WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE,
+};
 use crate::replication::stored_wal;
-use crate::server::guard::guarded;
 use crate::server::{self_check, wait_events};
 use crate::version::smgr::COMPLETED_READ;
 use crate::version::{MAJOR, md};

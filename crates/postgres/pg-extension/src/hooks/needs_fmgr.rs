@@ -1,9 +1,8 @@
 //! `needs_fmgr_hook`: PostgreSQL looks up a function, and asks whether calls must go through the function manager.
 
-use pgrx::pg_sys::{self, Oid};
-
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, Oid};
 use crate::server::builtin_functions;
-use crate::server::guard::guarded;
 use crate::session::pooling;
 
 static mut PREVIOUS: pg_sys::needs_fmgr_hook_type = None;

@@ -2,9 +2,8 @@
 
 use std::ffi::{c_int, c_void};
 
-use pgrx::pg_sys::{self, ObjectAccessType, Oid};
-
-use crate::server::guard::guarded;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, ObjectAccessType, Oid};
 use crate::session::pooling::{self, connected};
 use crate::storage::{databases, tablespaces};
 

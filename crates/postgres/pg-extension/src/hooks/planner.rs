@@ -2,11 +2,10 @@
 
 use std::ffi::{c_char, c_int};
 
-use pgrx::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
-
 use crate::aws::ml;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 use crate::query::{eligibility, jit};
-use crate::server::guard::guarded;
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
 

@@ -2,11 +2,10 @@
 
 use std::ffi::c_char;
 
-use pgrx::pg_sys::{self, PlannedStmt};
-
 use crate::aws::s3;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, PlannedStmt};
 use crate::load::accounting;
-use crate::server::guard::guarded;
 use crate::session::pooling;
 use crate::sql::{iam_role, utility_statements};
 

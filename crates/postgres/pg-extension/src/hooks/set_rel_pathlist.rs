@@ -1,9 +1,8 @@
 //! `set_rel_pathlist_hook`: the planner has found its ways to scan a relation.
 
-use pgrx::pg_sys::{self, Index, PlannerInfo, RangeTblEntry, RelOptInfo};
-
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, Index, PlannerInfo, RangeTblEntry, RelOptInfo};
 use crate::query::rows;
-use crate::server::guard::guarded;
 
 static mut PREVIOUS: pg_sys::set_rel_pathlist_hook_type = None;
 

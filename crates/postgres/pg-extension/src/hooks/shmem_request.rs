@@ -1,7 +1,6 @@
 //! `shmem_request_hook`: the postmaster has loaded all libraries, and sizes its shared memory.
 
-use pgrx::{pg_guard, pg_sys};
-
+use crate::binding::{pg_guard, pg_guard_ffi_boundary, pg_sys};
 use crate::memory::shared_memory;
 use crate::session::pooling;
 use crate::sql::resource_managers;
@@ -22,7 +21,7 @@ unsafe extern "C-unwind" fn dispatch() {
     // SAFETY: `PREVIOUS` was set in `install`.
     unsafe {
         if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous());
+            pg_guard_ffi_boundary(|| previous());
         }
     }
     resource_managers::refuse_custom();

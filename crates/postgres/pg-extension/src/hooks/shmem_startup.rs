@@ -1,8 +1,8 @@
 //! `shmem_startup_hook`: the postmaster has created its shared memory.
 
-use pgrx::{pg_guard, pg_sys};
 use wire_format::broker::READER_FILE;
 
+use crate::binding::{pg_guard, pg_guard_ffi_boundary, pg_sys};
 use crate::configuration::settings;
 use crate::memory::{cache_memory, resizing, shared_memory};
 use crate::replica::promotion;
@@ -25,7 +25,7 @@ unsafe extern "C-unwind" fn dispatch() {
     // SAFETY: `PREVIOUS` was set in `install`.
     unsafe {
         if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous());
+            pg_guard_ffi_boundary(|| previous());
         }
     }
     wait_events::register();

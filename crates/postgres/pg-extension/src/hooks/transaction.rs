@@ -4,10 +4,9 @@
 
 use std::ffi::c_void;
 
-use pgrx::pg_sys::{self, XactEvent};
-
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, XactEvent};
 use crate::load::accounting;
-use crate::server::guard::guarded;
 use crate::session::{audit, commit_guard, login_triggers, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, logged_later};

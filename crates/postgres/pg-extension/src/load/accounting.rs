@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::ffi::c_char;
 
 use load_sample::{Dialect, QueryCounts, STATEMENT_BYTES_MAX, Statement};
-use pgrx::pg_sys::{self, BackendType, TimestampTz, XactEvent};
 
+use crate::binding::pg_sys::{self, BackendType, TimestampTz, XactEvent};
 use crate::configuration::settings;
 use crate::memory::shared_memory;
 use crate::server::process_local::ProcessLocal;

@@ -5,9 +5,9 @@
 use std::net::SocketAddr;
 
 use load_sample::{Counters, Dialect, STATEMENT_BYTES_MAX, Session, normalize};
-use pgrx::pg_sys::{self, BackendState, BackendType, PgBackendStatus};
 use rustix::net::SocketAddrAny;
 
+use crate::binding::pg_sys::{self, BackendState, BackendType, PgBackendStatus};
 use crate::memory::shared_memory;
 use crate::server::{c_string, process, wait_events};
 use crate::version::statistics;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use load_sample::Counters;
-use pgrx::pg_sys::{self, Oid};
 
+use crate::binding::pg_sys::{self, Oid};
 use crate::version::statistics;
 
 /// Commits, rollbacks, deadlocks, buffer hits and buffer misses.

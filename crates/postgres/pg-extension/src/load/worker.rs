@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use load_sample::Sample;
-use pgrx::bgworkers::Worker;
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum, GucContext, GucSource};
 
+use crate::binding::bgworkers::Worker;
+use crate::binding::pg_sys::{self, Datum, GucContext, GucSource};
+use crate::binding::{self, pg_guard};
 use crate::configuration::settings;
 use crate::load::sessions::Backends;
 use crate::load::statistics::Statistics;
@@ -53,7 +53,7 @@ pub extern "C-unwind" fn borealis_sample_load(_argument: Datum) {
     let served = serve();
     remove_socket();
     if let Err(error) = served {
-        pgrx::error!("borealis: cannot sample the load: {error}");
+        binding::error!("borealis: cannot sample the load: {error}");
     }
 }
 
@@ -77,7 +77,7 @@ fn serve() -> io::Result<()> {
         calls += queries.iter().map(|(_, counts)| counts.calls).sum::<u64>();
         counters.queries = calls;
         if let Err(error) = Sample::new(sessions, queries, counters).send(stream) {
-            pgrx::debug1!("borealis: a load sample was not delivered: {error}");
+            binding::debug1!("borealis: a load sample was not delivered: {error}");
         }
     }
     Ok(())

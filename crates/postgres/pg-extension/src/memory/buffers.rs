@@ -13,12 +13,12 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use pgrx::pg_sys::{
+use units::{PAGE_BYTES, PageKey};
+
+use crate::binding::pg_sys::{
     self, BM_DIRTY, BM_LOCKED, BM_TAG_VALID, BM_VALID, BUF_REFCOUNT_MASK, BUF_REFCOUNT_ONE, BufferDesc, BufferTag,
     LWLockMode,
 };
-use units::{PAGE_BYTES, PageKey};
-
 use crate::memory::buffer_runs::{self, Run};
 use crate::memory::shared_memory;
 use crate::server::memory_access::{self, HUGE_PAGE_BYTES};
@@ -36,7 +36,7 @@ pub fn resize(limit: usize, is_wanted: impl Fn() -> bool) -> bool {
     }
     let mut is_complete = !plan.exceeds_limit;
     for ((page, _), _) in released.iter().filter(|((_, run), _)| run.withdrawn < run.buffers) {
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
         if !is_wanted() {
             return false;
         }

@@ -18,9 +18,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys;
 use supervision::is_every_processor_taken;
 
+use crate::binding::{self, pg_sys};
 use crate::memory::{cache_memory, sizing};
 use crate::replica::promotion;
 use crate::server::memory_access::{HUGE_PAGE_BYTES, map_shared};
@@ -105,7 +105,7 @@ fn start() {
         started
     };
     if let Err(error) = started {
-        pgrx::log!("borealis: shared memory stays in small pages: {error}");
+        binding::log!("borealis: shared memory stays in small pages: {error}");
     }
 }
 

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use async_commit::Window;
 use load_sample::{QueryTable, SharedText};
 use pg_scan::placement::PushedTables;
-use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
 
+use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::memory::client_states::{ClientState, PauseState};
 use crate::memory::counters::Counters;

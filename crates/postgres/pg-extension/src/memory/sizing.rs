@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use page_cache::sizing::{Request, Shared, Sizes, VARIABLE};
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::server::memory_access::map_named;
 

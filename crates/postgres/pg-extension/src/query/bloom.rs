@@ -18,9 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use pg_scan::bloom::{BloomFilter, FILTERS_MAX};
 use pg_scan::program::Expression;
-use pgrx::pg_sys::{self, HashJoinState, NodeTag, ParallelContext, PlanState};
 
 use self::collector::Collector;
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, HashJoinState, NodeTag, ParallelContext, PlanState};
 use crate::server::lists;
 
 thread_local! {
@@ -154,7 +155,7 @@ pub unsafe fn connect(query: &pg_sys::QueryDesc) {
 }
 
 /// Adds the hash joins of a tree to a `Vec<*mut HashJoinState>`, the lower ones first.
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn find_joins(node: *mut PlanState, joins: *mut c_void) -> bool {
     // SAFETY: the walker passes valid nodes and the context of `connect`, which is borrowed only after the recursion.
     unsafe {

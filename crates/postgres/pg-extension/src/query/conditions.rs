@@ -2,8 +2,7 @@
 //!
 //! Invariant: a condition that could fail or have an effect sees exactly the rows that it sees in a sequential scan.
 
-use pgrx::pg_sys::{self, Index, List, Node, NodeTag, RestrictInfo};
-
+use crate::binding::pg_sys::{self, Index, List, Node, NodeTag, RestrictInfo};
 use crate::query::translate;
 use crate::server::lists;
 

@@ -5,8 +5,7 @@
 
 use std::ptr::{from_ref, null_mut};
 
-use pgrx::pg_sys::{self, Cost, Path, PlannerInfo, RelOptInfo};
-
+use crate::binding::pg_sys::{self, Cost, Path, PlannerInfo, RelOptInfo};
 use crate::query::{conditions, eligibility};
 use crate::server::lists;
 

@@ -5,8 +5,7 @@ use std::ptr::null_mut;
 use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use pgrx::pg_sys::{self, CmdType, Index, List, PlannerInfo, RTEKind, RelOptInfo, RelOptKind};
-
+use crate::binding::pg_sys::{self, CmdType, Index, List, PlannerInfo, RTEKind, RelOptInfo, RelOptKind};
 use crate::query::settings;
 use crate::version::heap_scans;
 

@@ -4,8 +4,8 @@ use std::ffi::{CStr, CString};
 use std::ptr::null;
 
 use pg_scan::outcome::HandBack;
-use pgrx::pg_sys::{self, ExplainState, PlanState};
 
+use crate::binding::pg_sys::{self, ExplainState, PlanState};
 use crate::query::counters::ScanCounts;
 
 /// Adds the counts to the node's properties. The text format leaves out the details that are zero.

@@ -1,7 +1,6 @@
 //! Restricts PostgreSQL's own `Seq Scan` node to the blocks that an aggregate's evaluator has handed back.
 
-use pgrx::pg_sys::{self, HeapScanDescData, PlanState, ScanOptions, ScanState, TupleTableSlot};
-
+use crate::binding::pg_sys::{self, HeapScanDescData, PlanState, ScanOptions, ScanState, TupleTableSlot};
 use crate::version::heap_scans;
 
 /// Takes the place of the descriptor's `rs_parallelworkerdata`, which a serial scan frees but never reads.

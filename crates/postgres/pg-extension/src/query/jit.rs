@@ -1,7 +1,6 @@
 //! Keeps evaluated scans from triggering JIT compilation, which takes time in every worker and cannot speed up the evaluator.
 
-use pgrx::pg_sys::{self, Cost, NodeTag, Plan, PlannedStmt};
-
+use crate::binding::pg_sys::{self, Cost, NodeTag, Plan, PlannedStmt};
 use crate::query::{aggregate, conditions, rows};
 use crate::server::lists;
 

@@ -2,9 +2,10 @@
 
 use std::ffi::{CStr, c_int, c_void};
 
-use pgrx::pg_sys::{self, CustomExecMethods, CustomScan, CustomScanState, EState, ParallelContext, TupleTableSlot};
-use pgrx::{give_to_context, pg_guard};
-
+use crate::binding::pg_sys::{
+    self, CustomExecMethods, CustomScan, CustomScanState, EState, ParallelContext, TupleTableSlot,
+};
+use crate::binding::{give_to_context, pg_guard};
 use crate::query::explain;
 use crate::query::page_scan::{PageScan, Shared};
 

@@ -20,8 +20,9 @@ use pg_scan::page::AlignedPage;
 use pg_scan::placement::Backoff;
 use pg_scan::program::Program;
 use pg_scan::rows::Rows;
-use pgrx::pg_sys::{self, PlanState, Relation};
 
+use crate::binding;
+use crate::binding::pg_sys::{self, PlanState, Relation};
 use crate::query::bloom::JoinFilters;
 use crate::query::{counters, eligibility};
 use crate::server::errors;
@@ -115,7 +116,7 @@ impl PageScan {
         }
         self.add_bloom_filters();
         while !self.progress.is_finished {
-            pgrx::check_for_interrupts!();
+            binding::check_for_interrupts();
             if self.evaluation.is_none() && !self.progress.backoff.is_paused(self.progress.scanned_pages) {
                 self.prepare(translate);
             }

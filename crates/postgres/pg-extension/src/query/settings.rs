@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32};
 
 use pg_settings::parallel_query::{DESCRIPTION, INJECTED_BUGS_VARIABLE, MIN_TABLE_BLOCKS, SWITCH};
-use pgrx::pg_sys::{self, GucContext, config_enum_entry};
 
+use crate::binding::pg_sys::{self, GucContext, config_enum_entry};
 use crate::configuration::settings;
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(true);

@@ -15,9 +15,9 @@ use pg_scan::answer::Answer;
 use pg_scan::bloom::BloomFilter;
 use pg_scan::program::Program;
 use pg_scan::pushdown::Pushdown;
-use pgrx::pg_sys;
 use units::fork;
 
+use crate::binding::{self, pg_sys};
 use crate::load::accounting;
 use crate::version::{heap_scans, relations};
 use connection::Connection;
@@ -134,8 +134,8 @@ impl StorageScan {
 fn report(error: &io::Error) {
     let message = format!("borealis: a parallel query continues without the storage nodes: {error}");
     if error.kind() == io::ErrorKind::InvalidData {
-        pgrx::log!("{message}");
+        binding::log!("{message}");
     } else {
-        pgrx::debug1!("{message}");
+        binding::debug1!("{message}");
     }
 }

@@ -17,12 +17,14 @@ mod values;
 use pg_scan::config::{DEPTH_MAX, STEPS_MAX};
 use pg_scan::program::{ColumnIndex, Comparison, Expression};
 use pg_scan::value::{Type, Value};
-use pgrx::pg_sys::{self, BoolExprType, BoolTestType, Datum, EState, Index, Node, NullTestType, Oid};
 
 use constants::Constant;
 use functions::Operation;
 pub use locale::{is_deterministic, orders_by_bytes};
 use tree::{Call, Kind, Tree};
+
+use crate::binding::pg_sys::{self, BoolExprType, BoolTestType, Datum, EState, Index, Node, NullTestType, Oid};
+
 pub use values::{columns, type_of};
 
 /// One of PostgreSQL's nodes becomes at most this many levels of the evaluator's.

@@ -7,10 +7,9 @@
 //!
 //! Source: relcache.c (`RelationCacheInitializePhase3`) of PostgreSQL 15.
 
-use pgrx::bgworkers::{self, Worker};
-use pgrx::pg_guard;
-use pgrx::pg_sys::Datum;
-
+use crate::binding::bgworkers::{self, Worker};
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::Datum;
 use crate::server::shared_catalogs::databases;
 use crate::storage::warm_start::{self, connect, is_told_to_end};
 

@@ -14,9 +14,9 @@ use std::io::{self, Read};
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::MetadataExt;
 
-use pgrx::pg_sys;
 use units::Lsn;
 
+use crate::binding::pg_sys;
 use crate::server::self_check;
 
 thread_local! {

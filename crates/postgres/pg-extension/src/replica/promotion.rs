@@ -11,11 +11,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
 
-use pgrx::pg_sys::{self, Datum, ForkNumber, FunctionCallInfo, RmgrData};
-use pgrx::{PgSqlErrorCode, pg_guard};
 use units::{Lsn, PAGE_BYTES, RelationKey, fork};
 use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
+use crate::binding::pg_sys::{self, Datum, ForkNumber, FunctionCallInfo, RmgrData};
+use crate::binding::{PgSqlErrorCode, pg_guard};
 use crate::memory::cache_memory;
 use crate::replica::{first_logins, last_log_file};
 use crate::replication::takeover;

@@ -12,12 +12,12 @@
 use std::sync::OnceLock;
 
 use pg_wal::{SideEffect, resource_manager};
-use pgrx::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMode, RmgrData, XLogReaderState};
 use units::{Lsn, PageKey, fork};
 
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMode, RmgrData, XLogReaderState};
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
-use crate::server::guard::guarded;
 use crate::server::log_position;
 use crate::storage::{cache, databases, last_written, overlay, storage_manager, tablespaces};
 use crate::version::{MAJOR, relations, replay};

@@ -8,12 +8,11 @@ use std::ffi::{c_char, c_int};
 use std::sync::OnceLock;
 
 use pg_slots::config::CONNECTIONS_MAX;
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, WalSndState};
 
 use super::{gate, privileges, settings, slot_table};
+use crate::binding::pg_sys::{self, WalSndState};
+use crate::binding::{self, PgSqlErrorCode, guarded};
 use crate::configuration::reserved_name;
-use crate::server::guard::guarded;
 use crate::server::{errors, log_position, process};
 use crate::session::send_guard::{METHODS, Methods};
 
@@ -53,7 +52,7 @@ pub unsafe fn admit(user: *const c_char) {
     }
     if CONNECTIONS_MAX <= senders_count() {
         let code = PgSqlErrorCode::ERRCODE_TOO_MANY_CONNECTIONS;
-        pgrx::ereport!(
+        binding::ereport!(
             FATAL,
             code,
             "borealis: too many replication connections",

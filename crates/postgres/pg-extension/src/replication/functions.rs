@@ -3,11 +3,10 @@
 use std::ffi::CStr;
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
-
 use super::{gate, privileges, stored_wal};
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
+use crate::binding::{guarded, pg_guard_ffi_boundary};
 use crate::server::builtin_functions::{self, Function};
-use crate::server::guard::guarded;
 
 const REPLACEMENTS: [(&CStr, Function); 10] = [
     (c"pg_create_logical_replication_slot", call::<0>),
@@ -48,7 +47,7 @@ unsafe extern "C-unwind" fn call<const INDEX: usize>(arguments: FunctionCallInfo
             let stock = STOCK.get().and_then(|stock| stock[INDEX]).expect("it was replaced");
             let _cleanup = Cleanup;
             privileges::grant(pg_sys::GetUserId());
-            let result = pg_sys::ffi::pg_guard_ffi_boundary(|| stock(arguments));
+            let result = pg_guard_ffi_boundary(|| stock(arguments));
             if INDEX < FIRST_DECODING {
                 gate::await_all();
             }

@@ -9,10 +9,10 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use pg_wal::resource_manager;
-use pgrx::pg_sys::{self, LogicalDecodingContext, RmgrData, XLogRecordBuffer};
 use units::Lsn;
 
-use crate::server::guard::guarded;
+use crate::binding::pg_sys::{self, LogicalDecodingContext, RmgrData, XLogRecordBuffer};
+use crate::binding::{guarded, pg_guard_ffi_boundary};
 use crate::server::log_position;
 use crate::server::wait_events::{DURABLE_WAL, ShownWait};
 
@@ -61,7 +61,7 @@ unsafe fn keep_alive(context: *mut LogicalDecodingContext) {
     unsafe {
         if let Some(update) = (*context).update_progress {
             (*context).end_xact = false;
-            pg_sys::ffi::pg_guard_ffi_boundary(|| update(context, 0, pg_sys::InvalidTransactionId, false));
+            pg_guard_ffi_boundary(|| update(context, 0, pg_sys::InvalidTransactionId, false));
         }
     }
 }
@@ -69,7 +69,7 @@ unsafe fn keep_alive(context: *mut LogicalDecodingContext) {
 fn wait(end: Lsn, between_polls: impl Fn()) {
     let mut began = None;
     while log_position::durable() < end {
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
         between_polls();
         let (_shown, waited) = (
             ShownWait::begin(DURABLE_WAL.number()),

@@ -9,9 +9,9 @@ use std::ffi::{CStr, c_int};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pg_settings::roles::RDS_SUPERUSER;
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, Node, NodeTag, Oid, SysCacheIdentifier};
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, Datum, Node, NodeTag, Oid, SysCacheIdentifier};
 use crate::server::errors;
 use crate::sql::protected_roles;
 

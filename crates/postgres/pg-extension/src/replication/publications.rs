@@ -6,8 +6,7 @@
 
 use std::ffi::{c_char, c_int};
 
-use pgrx::pg_sys::{self, CreatePublicationStmt, Datum, PlannedStmt, SysCacheIdentifier};
-
+use crate::binding::pg_sys::{self, CreatePublicationStmt, Datum, PlannedStmt, SysCacheIdentifier};
 use crate::sql::protected_roles;
 
 /// If the user needs it: the statement for an empty publication, and the name for [`widen`].

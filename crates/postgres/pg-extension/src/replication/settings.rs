@@ -5,8 +5,8 @@ use std::ptr;
 
 use pg_settings::logical_replication::{RETENTION, RETENTION_DESCRIPTION, RETENTION_MIB, SWITCH, SWITCH_DESCRIPTION};
 use pg_slots::config::SENDERS_MAX;
-use pgrx::pg_sys::{self, GucContext, GucSource};
 
+use crate::binding::pg_sys::{self, GucContext, GucSource};
 use crate::server::c_string::text;
 use crate::server::errors;
 

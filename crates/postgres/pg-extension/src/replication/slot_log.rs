@@ -11,12 +11,11 @@ use std::{fs, io};
 use pg_slots::config::SLOTS_MAX;
 use pg_slots::{Change, LOGICAL_FOLDER, State};
 use pg_wal::resource_manager;
-use pgrx::{PgSqlErrorCode, pg_sys};
 use units::Lsn;
 
 use super::{consumer, privileges, settings, slot_table};
+use crate::binding::{PgSqlErrorCode, guarded, pg_sys};
 use crate::configuration::settings::synchronous_name;
-use crate::server::guard::guarded;
 use crate::server::{errors, log_position, process, self_check};
 use crate::session::builtin_hba;
 

@@ -5,8 +5,8 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use pg_slots::{STATE_BYTES, State};
-use pgrx::pg_sys::{self, ReplicationSlot};
 
+use crate::binding::pg_sys::{self, ReplicationSlot};
 use crate::server::process;
 
 /// The number of `ReplicationSlotControlLock` (lwlocknames.h).

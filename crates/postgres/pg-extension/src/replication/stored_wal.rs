@@ -16,11 +16,11 @@ use std::time::Duration;
 use pg_slots::config::LOCAL_WAL_BYTES_MAX;
 use pg_slots::{ERROR_FRAME, WAL_SOCKET};
 use pg_wal::{PageHeader, WAL_PAGE_BYTES, page_flag};
-use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_READ;
-use pgrx::{PgSqlErrorCode, pg_sys};
 use units::Lsn;
 
 use super::{slot_table, takeover};
+use crate::binding::pg_sys::WaitEventIO::WAIT_EVENT_WAL_READ;
+use crate::binding::{PgSqlErrorCode, pg_sys};
 use crate::configuration::settings;
 use crate::memory::shared_memory;
 use crate::server::process_local::ProcessLocal;
@@ -196,7 +196,7 @@ fn receive(mut socket: &UnixStream, mut into: &mut [u8]) -> io::Result<()> {
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => into = &mut into[bytes..],
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-                pg_sys::check_for_interrupts!();
+                pg_sys::check_for_interrupts();
             }
             Err(error) => return Err(error),
         }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use pg_slots::{LOGICAL_FOLDER, STAGED_FOLDER};
-use pgrx::pg_sys;
 
 use super::settings;
+use crate::binding::pg_sys;
 use crate::server::errors;
 
 /// `XLogCtlData` is shorter than this.

@@ -7,13 +7,13 @@ use std::{fs, io};
 
 use pg_slots::config::MAPPING_BYTES_MAX;
 use pg_slots::{Change, Invalidation, LOGICAL_FOLDER, Mapping, Progress};
-use pgrx::bgworkers::{Worker, wait_latch};
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum};
 use units::Lsn;
 
 use super::slot_table::{self, Entry};
 use super::{settings, slot_log};
+use crate::binding::bgworkers::{Worker, wait_latch};
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Datum};
 use crate::server::{errors, log_position};
 use crate::storage::warm_start::{SignalHandlerForShutdownRequest, is_told_to_end};
 

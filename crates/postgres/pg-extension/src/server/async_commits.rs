@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 
 use async_commit::shared::{Shared, VARIABLE};
 use pg_settings::async_commit::{DESCRIPTION, WINDOW, WINDOW_MS_MAX};
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use units::Lsn;
 
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
+use crate::binding::{pg_guard, pg_guard_ffi_boundary};
 use crate::server::memory_access::map_named;
 use crate::server::{builtin_functions, log_position};
 
@@ -84,5 +84,5 @@ unsafe extern "C-unwind" fn current_lsn(call: FunctionCallInfo) -> Datum {
     flush();
     let stock = STOCK_CURRENT_LSN.get().copied().flatten().expect("it was replaced");
     // SAFETY: the stock function, with the call that it was meant for.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(call)) }
+    unsafe { pg_guard_ffi_boundary(|| stock(call)) }
 }

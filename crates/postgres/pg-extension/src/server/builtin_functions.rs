@@ -9,8 +9,7 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int};
 use std::mem::ManuallyDrop;
 
-use pgrx::pg_sys::{Datum, FunctionCallInfo, Oid, PGFunction};
-
+use crate::binding::pg_sys::{Datum, FunctionCallInfo, Oid, PGFunction};
 use crate::server::{errors, memory_access};
 
 /// A function as the server calls it.

@@ -2,7 +2,8 @@
 
 use std::ffi::c_int;
 
-use pgrx::pg_sys::{self, Datum, SysCacheIdentifier};
+use crate::binding::FromDatum;
+use crate::binding::pg_sys::{self, Datum, SysCacheIdentifier};
 
 /// A copy of the fixed part of a catalog's row.
 ///
@@ -17,11 +18,7 @@ pub unsafe fn row<Row>(cache: SysCacheIdentifier::Type, key: Datum) -> Option<Ro
 ///
 /// # Safety
 /// In a transaction; `Value` must own its data, and match the type of the column.
-pub unsafe fn column<Value: pgrx::FromDatum>(
-    cache: SysCacheIdentifier::Type,
-    key: Datum,
-    number: u32,
-) -> Option<Value> {
+pub unsafe fn column<Value: FromDatum>(cache: SysCacheIdentifier::Type, key: Datum, number: u32) -> Option<Value> {
     // SAFETY: see above.
     unsafe {
         read(cache, key, |tuple| {

@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_char, c_void};
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-use pgrx::pg_sys::{self, MemoryContextData};
+use crate::binding::pg_sys::{self, MemoryContextData};
 
 /// The bytes of PostgreSQL's `HTAB`, behind which its name stands, and where it points to that (`hash_create`, dynahash.c).
 const TABLE_BYTES: usize = 96;

@@ -1,7 +1,6 @@
 //! How this library complains: PostgreSQL's own errors, each with what to do next.
 
-use pgrx::pg_sys::panic::ErrorReport;
-use pgrx::{PgLogLevel, PgSqlErrorCode};
+use crate::binding::{ErrorReport, PgLogLevel, PgSqlErrorCode};
 
 /// Ends the current statement with an error.
 #[track_caller]

@@ -1,6 +1,7 @@
 //! PostgreSQL's lists as Rust's.
 
-use pgrx::pg_sys::{List, ListCell};
+use crate::binding;
+use crate::binding::pg_sys::{List, ListCell};
 
 /// The elements of a list, without a copy.
 ///
@@ -27,6 +28,6 @@ pub unsafe fn pointers<T>(list: *mut List) -> Vec<*mut T> {
 /// A list of these pointers in the current memory context.
 pub fn from_pointers<T>(elements: impl IntoIterator<Item = *mut T>) -> *mut List {
     // SAFETY: the list is null or was returned by `lappend`, which does not read its elements.
-    let append = |list, element: *mut T| unsafe { pgrx::pg_sys::lappend(list, element.cast()) };
+    let append = |list, element: *mut T| unsafe { binding::pg_sys::lappend(list, element.cast()) };
     elements.into_iter().fold(std::ptr::null_mut(), append)
 }

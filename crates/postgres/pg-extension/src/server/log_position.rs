@@ -6,9 +6,9 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys;
 use units::Lsn;
 
+use crate::binding::pg_sys;
 use crate::memory::shared_memory;
 use crate::wal::channel;
 
@@ -34,7 +34,7 @@ pub fn wait_until(position: impl Fn() -> Lsn, wanted: Lsn, limit: Duration) -> b
             return false;
         }
         std::thread::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
     }
     true
 }

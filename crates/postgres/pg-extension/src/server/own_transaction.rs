@@ -2,8 +2,7 @@
 
 use std::cell::Cell;
 
-use pgrx::pg_sys;
-
+use crate::binding::pg_sys;
 use crate::server::process_local::ProcessLocal;
 
 static IS_UNDER_WAY: ProcessLocal<Cell<bool>> = ProcessLocal(Cell::new(false));

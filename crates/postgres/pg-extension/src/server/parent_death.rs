@@ -17,9 +17,9 @@ use std::ptr;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use pgrx::pg_sys;
 use rustix::process::{Pid, getpid, getppid};
 
+use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::memory::cache_memory;
 use crate::server::{errors, self_check};

@@ -2,6 +2,8 @@
 //!
 //! The binding's guard rebuilds an error without its position, its context and the names of the table and constraint.
 
+use crate::binding;
+
 unsafe extern "C-unwind" {
     fn pg_re_throw() -> !;
 }
@@ -16,7 +18,7 @@ pub struct PendingError(());
 /// `body` must not panic or hold a value with a destructor. After an error, the caller must not call PostgreSQL before it rethrows.
 pub unsafe fn catch(body: impl Fn()) -> Result<(), PendingError> {
     // SAFETY: see above.
-    unsafe { pgrx::pg_try(&body) }.ok_or(PendingError(()))
+    unsafe { binding::pg_try(&body) }.ok_or(PendingError(()))
 }
 
 impl PendingError {

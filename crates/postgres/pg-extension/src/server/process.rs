@@ -2,7 +2,7 @@
 //!
 //! PostgreSQL writes them on the main thread while the process starts, so reading them later is safe.
 
-use pgrx::pg_sys::{self, BackendType, Oid};
+use crate::binding::pg_sys::{self, BackendType, Oid};
 
 /// `MyProcPid`.
 pub fn pid() -> i32 {

@@ -1,6 +1,6 @@
 //! Rows of shared catalogs, for a process that has no database.
 
-use pgrx::pg_sys::{self, Oid};
+use crate::binding::pg_sys::{self, Oid};
 
 /// `DATCONNLIMIT_INVALID_DB` (pg_database.h): what is left of a database that was not dropped to the end.
 pub const INVALID_DATABASE: i32 = -2;

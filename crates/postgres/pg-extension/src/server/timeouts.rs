@@ -3,7 +3,7 @@
 
 use std::ffi::c_int;
 
-use pgrx::pg_sys::TimeoutId;
+use crate::binding::pg_sys::TimeoutId;
 
 pub const STARTUP: c_int = TimeoutId::STARTUP_PACKET_TIMEOUT as c_int;
 /// It also limits an authentication.

@@ -2,7 +2,7 @@
 //!
 //! The binding wraps each call in a `sigsetjmp`, which costs more than these functions do.
 
-use pgrx::pg_sys::{FullTransactionId, TimestampTz};
+use crate::binding::pg_sys::{FullTransactionId, TimestampTz};
 
 // SAFETY: each takes no argument, and only reads variables of this process that are valid from its start.
 unsafe extern "C" {

@@ -5,8 +5,7 @@
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use pgrx::pg_sys;
-
+use crate::binding::pg_sys;
 use crate::server::c_string;
 use crate::version::statistics;
 

@@ -4,8 +4,7 @@ use std::ffi::{c_int, c_long};
 use std::ptr::null_mut;
 use std::time::Duration;
 
-use pgrx::pg_sys;
-
+use crate::binding::pg_sys;
 use crate::version::backends::create_wait_set;
 
 /// See the module.

@@ -15,10 +15,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use audit_report::{Event, NAME_BYTES_MAX, RECORD_BYTES_MAX, Report};
-use pgrx::PgSqlErrorCode::{ERRCODE_ADMIN_SHUTDOWN, ERRCODE_CANNOT_CONNECT_NOW};
-use pgrx::pg_sys::{self, ErrorData, XactEvent};
 use rustix::net::SocketAddrAny;
 
+use crate::binding::PgSqlErrorCode::{ERRCODE_ADMIN_SHUTDOWN, ERRCODE_CANNOT_CONNECT_NOW};
+use crate::binding::pg_sys::{self, ErrorData, XactEvent};
 use crate::configuration::settings;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{c_string, errors};

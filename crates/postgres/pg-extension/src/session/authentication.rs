@@ -10,10 +10,8 @@
 use std::cell::Cell;
 use std::ffi::{CStr, c_int};
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, HbaLine, UserAuth};
-
+use crate::binding::pg_sys::{self, HbaLine, UserAuth};
+use crate::binding::{self, PgSqlErrorCode, pg_guard_ffi_boundary};
 use crate::session::client_socket::{AuthenticationHook, Port};
 use crate::session::{audit, iam};
 use crate::version::login;
@@ -102,5 +100,5 @@ fn fail(user: &CStr, outcome: c_int) -> ! {
         unsafe { pg_sys::proc_exit(0) };
     }
     let message = format!("password authentication failed for user \"{}\"", user.to_string_lossy());
-    pgrx::ereport!(FATAL, PgSqlErrorCode::ERRCODE_INVALID_PASSWORD, message);
+    binding::ereport!(FATAL, PgSqlErrorCode::ERRCODE_INVALID_PASSWORD, message);
 }

@@ -12,9 +12,9 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use pgrx::{pg_guard, pg_sys};
 use rustix::fs::{MemfdFlags, memfd_create};
 
+use crate::binding::{pg_guard, pg_guard_ffi_boundary, pg_sys};
 use crate::configuration::{reserved_name, settings};
 use crate::server::errors;
 use crate::session::handover;
@@ -67,7 +67,7 @@ unsafe extern "C-unwind" fn first_message(kind: c_char, content: *const c_char, 
         return 0;
     }
     // SAFETY: PostgreSQL's own function, with what we were given.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(kind, content, bytes)) }
+    unsafe { pg_guard_ffi_boundary(|| stock(kind, content, bytes)) }
 }
 
 fn has_read(rule: &[u8]) -> bool {
@@ -85,7 +85,7 @@ fn read(rule: &[u8]) -> io::Result<()> {
     let is_read = unsafe {
         let of_the_people = pg_sys::HbaFileName;
         pg_sys::HbaFileName = path.as_ptr().cast_mut();
-        let is_read = pg_sys::ffi::pg_guard_ffi_boundary(|| load_hba());
+        let is_read = pg_guard_ffi_boundary(|| load_hba());
         pg_sys::HbaFileName = of_the_people;
         is_read
     };

@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
-use pgrx::{pg_guard, pg_sys};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use wire_format::handover::{Call, Ends};
 
+use crate::binding::{self, pg_guard, pg_sys};
 use crate::server::self_check;
 use crate::server::timeouts::AuthenticationTimeout;
 use crate::session::client_socket::{self, Port, store_address};
@@ -41,7 +41,7 @@ pub fn report_authenticated() {
     if let Some((_, ends)) = client_socket::connection().filter(|(_, ends)| ends.is_forwarded())
         && let Err(error) = endpoint::call(Call::Authenticated(ends), &[])
     {
-        pgrx::log!("borealis: could not report a login to the endpoint: {error}");
+        binding::log!("borealis: could not report a login to the endpoint: {error}");
     }
 }
 
@@ -90,7 +90,7 @@ fn replace_addresses(port: &mut Port) {
             return store_address(endpoint, &mut port.laddr);
         }
         Ok(None) => {}
-        Err(error) => pgrx::log!("borealis: could not get the client's address from the endpoint: {error}"),
+        Err(error) => binding::log!("borealis: could not get the client's address from the endpoint: {error}"),
     }
     // SAFETY: the process has not touched shared memory yet, so it may end as in `process_startup_packet_die`.
     unsafe { libc::_exit(1) }

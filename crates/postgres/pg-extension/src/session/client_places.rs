@@ -1,7 +1,6 @@
 //! What the backends of clients do, as any process or thread of the server can see it without a lock.
 
-use pgrx::pg_sys::{self, PGPROC};
-
+use crate::binding::pg_sys::{self, PGPROC};
 use crate::version::backends::local_transaction;
 
 /// One client's backend.

@@ -11,11 +11,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
-use pgrx::pg_sys;
-pub use pgrx::pg_sys::Port;
+pub use crate::binding::pg_sys::Port;
 use rustix::net::SocketAddrAny;
 use wire_format::handover::Ends;
 
+use crate::binding::pg_sys;
 use crate::server::{errors, process};
 use crate::version::backends::WaitSetFields;
 use crate::version::login;

@@ -23,9 +23,9 @@ mod subscriptions;
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
-use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 use units::Lsn;
 
+use crate::binding::pg_sys::{self, SyncCommitLevel, XactEvent};
 use crate::server::{log_position, process, unguarded};
 use crate::session::{client_socket, pooling};
 

@@ -4,8 +4,7 @@
 use std::ffi::c_int;
 use std::sync::atomic::Ordering;
 
-use pgrx::{pg_guard, pg_sys};
-
+use crate::binding::{pg_guard, pg_sys};
 use crate::memory::shared_memory;
 use crate::server::process;
 use crate::session::pause::{self, State};
@@ -21,7 +20,7 @@ pub fn count_in() {
             pause::publish(State::Unkept);
             // A login at the instance's own port must not begin a transaction that a pause would abort.
             pause::wait_while_held(|| {
-                pg_sys::check_for_interrupts!();
+                pg_sys::check_for_interrupts();
             });
         }
     }

@@ -10,9 +10,9 @@ use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
+use crate::binding::{self, pg_sys};
 use crate::memory::shared_memory;
 use crate::server::wait_events::SWITCHOVER;
 use crate::server::{log_position, process};
@@ -50,7 +50,7 @@ pub fn hold_if_late() {
     };
     if since != 0 && !HOLDS_READS.load(Ordering::Relaxed) && is_late() {
         hold(since, || {
-            pg_sys::check_for_interrupts!();
+            pg_sys::check_for_interrupts();
         });
     }
 }
@@ -122,7 +122,7 @@ pub fn take(step: Drain) {
     let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());
     // The first step has the longer limit, and leaves little for the second one to flush.
     if !make_wal_durable(|| began.elapsed() < step.limit()) && step == Drain::Hold {
-        pgrx::log!("borealis: the latest WAL is not durable yet, so sequences may repeat values as after a crash");
+        binding::log!("borealis: the latest WAL is not durable yet, so sequences may repeat values as after a crash");
     }
     let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {
         (Drain::Finish, Some(now), Some(before)) => now.transaction != 0 && now.transaction == before.transaction,

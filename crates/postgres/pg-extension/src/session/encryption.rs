@@ -14,8 +14,8 @@ use std::ptr::null_mut;
 
 use pg_session::handshake::Observer;
 use pg_session::{Number, Secrets};
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::server::errors;
 use crate::session::client_socket::Port;
 

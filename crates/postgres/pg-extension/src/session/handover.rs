@@ -15,9 +15,9 @@ use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use pgrx::pg_sys;
 use wire_format::handover::{Call, FULL, Handover, YES, cancel_key};
 
+use crate::binding::{self, PgSqlErrorCode, pg_sys};
 use crate::configuration::settings;
 use crate::server::{errors, process};
 use crate::session::client_socket::{Port, connection};
@@ -70,8 +70,8 @@ pub fn is_returning() -> bool {
 /// Ends the login of a loopback client of another host that has shown no credentials. A rule for loopback trusts only this host.
 pub fn refuse_foreign_trust() {
     if client_address::is_foreign_loopback() && pooling::was_admitted_by_location() {
-        let code = pgrx::PgSqlErrorCode::ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION;
-        pgrx::ereport!(
+        let code = PgSqlErrorCode::ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION;
+        binding::ereport!(
             FATAL,
             code,
             "borealis: trust and ident authentication do not apply to a loopback client of another host",
@@ -92,7 +92,7 @@ pub unsafe fn take_client(port: *mut Port) {
         (is_superuser, is_superuser || direct_clients::may_use_reserved(role))
     });
     let given = ask(may_use_reserve).unwrap_or_else(|error| {
-        pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
+        binding::debug1!("borealis: the client's connection stays with the endpoint: {error}");
         None
     });
     let channel = given.as_ref().and_then(|given| given.channel.as_ref());
@@ -146,8 +146,8 @@ fn ask(may_use_reserve: bool) -> io::Result<Option<Given>> {
         (YES, files) => files.into_iter(),
         (FULL, client) => {
             client.into_iter().for_each(client_socket::take_over);
-            let code = pgrx::PgSqlErrorCode::ERRCODE_TOO_MANY_CONNECTIONS;
-            pgrx::ereport!(
+            let code = PgSqlErrorCode::ERRCODE_TOO_MANY_CONNECTIONS;
+            binding::ereport!(
                 FATAL,
                 code,
                 "sorry, too many clients already",

@@ -10,9 +10,9 @@ use std::ffi::{CStr, c_char, c_int};
 use std::path::{Path, PathBuf};
 
 use login_messages::{Request, TokenLogin};
-use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, InvalidOid};
 
+use crate::binding::pg_sys::{self, InvalidOid};
+use crate::binding::{self, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::session::client_socket::Port;
 use crate::version::roles;
@@ -105,7 +105,7 @@ fn ask(request: &Request) -> Option<bool> {
     let reply = login_messages::ask(&socket(), request);
     reply
         .inspect_err(|error| {
-            pgrx::log!("borealis: could not ask the instance process about IAM authentication: {error}");
+            binding::log!("borealis: could not ask the instance process about IAM authentication: {error}");
         })
         .ok()
 }

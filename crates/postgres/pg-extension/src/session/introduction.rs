@@ -14,6 +14,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use wire_format::handover::{CANCEL_REQUEST, Call, STARTUP_BYTES_MAX};
 
+use crate::binding;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::session::encryption::{self, Opaque, SSL_shutdown, SSL_write};
 use crate::session::{client_socket, endpoint};
@@ -39,7 +40,7 @@ pub fn overhear(connection: Opaque, bytes: &[u8]) {
     if (is_cancel || encryption::secrets().is_some())
         && let Err(error) = introduce(connection, &message, is_cancel)
     {
-        pgrx::log!("borealis: could not report a TLS client to the proxy: {error}");
+        binding::log!("borealis: could not report a TLS client to the proxy: {error}");
     }
 }
 

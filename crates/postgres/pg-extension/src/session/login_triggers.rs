@@ -3,8 +3,7 @@
 //! They do not run again when the session gets a new backend, because their settings move with it. They do not run for the instance
 //! process either, whose logins must not depend on a user's code.
 
-use pgrx::pg_sys::XactEvent;
-
+use crate::binding::pg_sys::XactEvent;
 use crate::session::{builtin_hba, handover};
 use crate::version::login::triggers;
 

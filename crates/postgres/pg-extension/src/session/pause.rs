@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use pg_session::PinReason;
 use pg_settings::pause::{HOLD_LOGIN, OBSERVE_LOGIN};
-use pgrx::{pg_guard, pg_sys};
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::binding::{pg_guard, pg_guard_ffi_boundary, pg_sys};
 use crate::memory::shared_memory;
 use crate::server::process;
 use crate::session::client_places::{self, Client};
@@ -113,9 +113,7 @@ pub fn answer(user: &[u8]) {
         ]
         .concat();
         // SAFETY: PostgreSQL's own function copies the bytes. If the client has gone, the login fails next.
-        unsafe {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| ((*METHODS).putmessage)(DATA_ROW, row.as_ptr().cast(), row.len()))
-        };
+        unsafe { pg_guard_ffi_boundary(|| ((*METHODS).putmessage)(DATA_ROW, row.as_ptr().cast(), row.len())) };
     }
 }
 

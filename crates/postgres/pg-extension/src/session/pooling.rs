@@ -50,11 +50,11 @@ pub use last_async_commit::note_async_commit;
 pub use libraries::{has_only_known_libraries, warn_of_unknown_libraries};
 pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_location};
 use pg_session::{Change, SharedState, Topic};
-use pgrx::{pg_guard, pg_sys};
 pub use readmission::reserve_names;
 pub use routines::note_function_use;
 pub use statements::{Utility, before_execution, before_external_effect, note_completion, on_transaction_event};
 
+use crate::binding::{pg_guard, pg_sys};
 use crate::session::{drain, encryption, send_guard};
 use crate::version;
 

@@ -8,8 +8,8 @@ use std::fs::File;
 use std::sync::OnceLock;
 
 use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::server::memory_access::map_read_only;
 use crate::server::wait_events::READ_LEASE;
 use crate::server::{errors, process};
@@ -50,6 +50,6 @@ pub fn wait() {
             );
             pg_sys::ResetLatch(pg_sys::MyLatch);
         }
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
     }
 }

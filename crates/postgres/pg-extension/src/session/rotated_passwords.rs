@@ -13,9 +13,8 @@ use std::ptr::null;
 use std::sync::OnceLock;
 
 use pg_settings::roles::{pending_password_holder, previous_password_holders};
-use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, panic::pgrx_extern_c_guard as guarded};
 
+use crate::binding::{guarded, pg_guard_ffi_boundary, pg_sys};
 use crate::server::memory_access;
 use crate::version::scram::{self, Key, State};
 

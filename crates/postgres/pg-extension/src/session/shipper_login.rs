@@ -12,10 +12,10 @@
 
 use std::ffi::{CStr, c_int};
 
-use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
+use crate::binding::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use crate::memory::resizing;
 use crate::server::shared_catalogs::databases;
 use crate::server::{async_commits, errors};

@@ -3,11 +3,11 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, Pg_finfo_record};
-use pgrx::{FromDatum, PgSqlErrorCode, Spi, pg_guard};
 use rustix::process::{Pid, Signal, kill_process};
 use wire_format::feed::Directive;
 
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, Pg_finfo_record};
+use crate::binding::{self, FromDatum, PgSqlErrorCode, Spi, pg_guard, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::server::{builtin_functions, errors, log_position};
 use crate::sql::functions::{datum, export, require_shared_memory};
@@ -33,12 +33,12 @@ unsafe extern "C-unwind" fn reload(call: FunctionCallInfo) -> Datum {
     broker_client::direct(Directive::Reload);
     let stock = STOCK_RELOAD.get().copied().flatten().expect("it was replaced");
     // SAFETY: PostgreSQL's own function, with its own arguments.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(call)) }
+    unsafe { pg_guard_ffi_boundary(|| stock(call)) }
 }
 
 fn argument<T: FromDatum>(call: FunctionCallInfo, index: usize) -> T {
     // SAFETY: PostgreSQL's call of a function whose declaration has an argument of this type there.
-    unsafe { pgrx::pg_getarg(call, index) }.expect("the function is strict")
+    unsafe { binding::pg_getarg(call, index) }.expect("the function is strict")
 }
 
 fn refuse(message: String, hint: &str) -> ! {
@@ -92,7 +92,7 @@ pub extern "C-unwind" fn borealis_crash(call: FunctionCallInfo) -> Datum {
             "Valid values are 'instance', 'dispatcher' and 'node'.",
         ),
     };
-    pgrx::log!("borealis: process {victim} is killed, as aurora_inject_crash asks");
+    binding::log!("borealis: process {victim} is killed, as aurora_inject_crash asks");
     if victim != postmaster && server_user::library::is_isolated() {
         // No reply comes from a process that has killed itself.
         let _ = server_user::requests::Request::Crash.send();

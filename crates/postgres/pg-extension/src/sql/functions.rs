@@ -4,9 +4,8 @@
 
 use std::sync::atomic::Ordering;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, Pg_finfo_record};
-use pgrx::{IntoDatum, PgSqlErrorCode, Spi, pg_guard};
-
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, Pg_finfo_record};
+use crate::binding::{IntoDatum, PgSqlErrorCode, Spi, pg_guard};
 use crate::memory::{shared_memory, sizing};
 use crate::query;
 use crate::server::errors;

@@ -2,9 +2,8 @@
 //!
 //! A predefined role would appear in every `pg_dumpall`, and would conflict with the `CREATE ROLE rds_iam` of a dump that is loaded.
 
-use pgrx::pg_sys::{self, Node, NodeTag};
-use pgrx::{PgSqlErrorCode, Spi};
-
+use crate::binding::pg_sys::{self, Node, NodeTag};
+use crate::binding::{PgSqlErrorCode, Spi};
 use crate::replication::privileges;
 use crate::server::c_string::text;
 use crate::server::errors;

@@ -9,10 +9,9 @@
 use std::ffi::c_int;
 use std::time::Duration;
 
-use pgrx::bgworkers::{self, Worker};
-use pgrx::pg_sys::{self, Datum, GucContext, GucSource, Oid};
-use pgrx::{Spi, pg_guard};
-
+use crate::binding::bgworkers::{self, Worker};
+use crate::binding::pg_sys::{self, Datum, GucContext, GucSource, Oid};
+use crate::binding::{Spi, pg_guard};
 use crate::configuration::settings;
 use crate::replica::promotion;
 use crate::server::errors;

@@ -10,11 +10,10 @@ use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::fd::{AsRawFd, IntoRawFd};
 
-use pgrx::Spi;
-use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::server::guard::guarded;
+use crate::binding::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
+use crate::binding::{Spi, guarded};
 use crate::sql::protected_roles::is_master_user;
 
 /// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. None requires another

@@ -2,9 +2,8 @@
 //!
 //! `pg_backup_start` and `pg_backup_stop` are replaced by errors. `replication/consumer.rs` refuses `BASE_BACKUP`.
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{Datum, FunctionCallInfo};
-
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{Datum, FunctionCallInfo};
 use crate::replication::consumer::BACKUP_HINT;
 use crate::server::builtin_functions;
 use crate::sql::utility_statements::refuse;

@@ -9,9 +9,9 @@
 //! Source: user.c of PostgreSQL 15.
 
 use pg_settings::roles::RDS_SUPERUSER;
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, FormData_pg_authid, Node, NodeTag, Oid, RoleSpec, SysCacheIdentifier};
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, FormData_pg_authid, Node, NodeTag, Oid, RoleSpec, SysCacheIdentifier};
 use crate::server::c_string::text;
 use crate::server::lists::pointers;
 use crate::server::{catalog, errors, shared_catalogs};

@@ -6,10 +6,10 @@
 use std::ffi::{CStr, c_int};
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction, Relation};
-use pgrx::{FromDatum, IntoDatum, pg_guard};
 use units::{ForkKey, PAGE_BYTES};
 
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction, Relation};
+use crate::binding::{self, FromDatum, IntoDatum, pg_guard, pg_guard_ffi_boundary};
 use crate::server::builtin_functions;
 use crate::storage::{broker_client, sizes};
 use crate::version::relations;
@@ -109,14 +109,14 @@ fn total_bytes(relation: Relation) -> i64 {
 /// An argument of a strict function.
 fn argument<T: FromDatum>(call: FunctionCallInfo, index: usize) -> T {
     // SAFETY: PostgreSQL calls these functions with arguments of the types declared for them, none of them null.
-    unsafe { pgrx::pg_getarg(call, index) }.expect("the functions are strict")
+    unsafe { binding::pg_getarg(call, index) }.expect("the functions are strict")
 }
 
 fn answer(call: FunctionCallInfo, bytes: Option<i64>) -> Datum {
     match bytes.and_then(IntoDatum::into_datum) {
         Some(bytes) => bytes,
         // SAFETY: the call that PostgreSQL gave us.
-        None => unsafe { pgrx::pg_return_null(call) },
+        None => unsafe { binding::pg_return_null(call) },
     }
 }
 
@@ -155,7 +155,7 @@ fn with_stock(call: FunctionCallInfo, stock: PGFunction, blocks: impl FnOnce() -
     let stock = stock.expect("replaced functions are not null");
     // SAFETY: the stock function, with the call it was meant for.
     let (in_files, is_null) = unsafe {
-        let in_files = pg_sys::ffi::pg_guard_ffi_boundary(|| stock(call));
+        let in_files = pg_guard_ffi_boundary(|| stock(call));
         (in_files, (*call).isnull)
     };
     if is_null {

@@ -3,8 +3,7 @@
 
 use std::ffi::CStr;
 
-use pgrx::pg_sys::{self, RmgrData};
-
+use crate::binding::pg_sys::{self, RmgrData};
 use crate::server::errors;
 
 /// `RM_MAX_ID`.

@@ -15,10 +15,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{io, ptr};
 
-use pgrx::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
 use units::Lsn;
 use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
+use crate::binding::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
 use crate::memory::buffers;
 use crate::server::errors;
 

@@ -3,9 +3,8 @@
 //! Refused until it works: moving a database to another tablespace. Refused permanently: setting what Borealis owns
 //! (`protected_settings`).
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
-
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
 use crate::configuration::{auto_settings, protected_settings};
 use crate::replication::{privileges, publications};
 use crate::server::c_string::text;

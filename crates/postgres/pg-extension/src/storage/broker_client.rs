@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 
-use pgrx::{PgSqlErrorCode, pg_sys};
 use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey, fork};
 use wire_format::broker::{
     ANSWER_HEADER_BYTES, ANSWER_PAGES_MAX, ANSWER_PAYLOAD_BYTES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion,
@@ -17,6 +16,7 @@ use wire_format::broker::{
 };
 use wire_format::feed::Directive;
 
+use crate::binding::{PgSqlErrorCode, pg_sys};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;

@@ -4,9 +4,9 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use pgrx::pg_sys::{self, XactEvent};
 use units::ForkKey;
 
+use crate::binding::pg_sys::{self, XactEvent};
 use crate::storage::{cache, overlay, range_maps, sizes};
 
 const NONE: u32 = 0;

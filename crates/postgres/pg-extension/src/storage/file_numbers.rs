@@ -18,10 +18,10 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::ptr;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Oid, XactEvent};
 use units::{ForkKey, RelationKey};
 
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Oid, XactEvent};
 use crate::memory::shared_memory;
 use crate::server::unguarded;
 use crate::server::{errors, self_check};

@@ -11,11 +11,11 @@ use std::ffi::c_int;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum};
 use units::{PAGE_BYTES, PageKey, fork};
 use wire_format::final_pages::{FILE, encode};
 
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Datum};
 use crate::memory::shared_memory;
 use crate::server::errors;
 use crate::storage::overlay;

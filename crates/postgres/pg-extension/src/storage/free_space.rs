@@ -20,9 +20,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ffi::c_int;
 
-use pgrx::pg_sys::{self, ForkNumber, XactEvent};
 use units::{ForkKey, PageKey, RelationKey, fork};
 
+use crate::binding::pg_sys::{self, ForkNumber, XactEvent};
 use crate::server::process_local::ProcessLocal;
 use crate::server::{log_position, process};
 use crate::storage::overlay_partition::Keep;

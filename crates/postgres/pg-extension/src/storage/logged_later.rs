@@ -11,9 +11,9 @@
 
 use std::cell::RefCell;
 
-use pgrx::pg_sys::XactEvent;
 use units::{ForkKey, PageKey};
 
+use crate::binding::pg_sys::XactEvent;
 use crate::server::log_position;
 use crate::server::process_local::ProcessLocal;
 use crate::storage::overlay_partition::Keep;

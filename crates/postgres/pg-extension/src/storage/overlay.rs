@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use page_cache::Hashed;
-use pgrx::PgSqlErrorCode;
 use units::{ByteCount, ForkKey, Lsn, PageKey, RelationKey};
 
+use crate::binding::PgSqlErrorCode;
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;

@@ -18,9 +18,9 @@
 //!   page is not read; one that truncates has the relation for itself. Such reads wait for the volume, so these pages, too,
 //!   go only when there is no room.
 
-use pgrx::pg_sys;
 use units::{ForkKey, Lsn, PageKey, fork};
 
+use crate::binding::pg_sys;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
 use crate::server::log_position;

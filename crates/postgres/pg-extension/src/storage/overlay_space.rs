@@ -9,9 +9,9 @@
 use std::time::{Duration, Instant};
 
 use page_cache::Hashed;
-use pgrx::{PgSqlErrorCode, pg_sys};
 use units::{Lsn, PageKey};
 
+use crate::binding::{PgSqlErrorCode, pg_sys};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;

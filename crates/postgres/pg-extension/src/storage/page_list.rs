@@ -4,8 +4,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use pgrx::pg_sys;
 use units::PageKey;
+
+use crate::binding::pg_sys;
 
 /// What stands before the names.
 struct Head {

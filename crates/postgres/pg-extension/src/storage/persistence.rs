@@ -13,9 +13,9 @@
 use std::cell::Cell;
 use std::ffi::c_char;
 
-use pgrx::pg_sys::{self, SMgrRelation};
 use units::{PAGE_BYTES, PageKey, RelationKey, fork};
 
+use crate::binding::pg_sys::{self, SMgrRelation};
 use crate::memory::buffers;
 use crate::server::log_position;
 use crate::storage::broker_client;

@@ -8,10 +8,10 @@
 
 use std::cell::RefCell;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, ForkNumber, ReadBufferMode};
 use units::{ForkKey, RelationKey, fork};
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, ForkNumber, ReadBufferMode};
 use crate::memory::buffers;
 use crate::server::errors;
 use crate::storage::page::{self, PageBytes};

@@ -15,9 +15,9 @@ use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 use page_cache::Hashed;
-use pgrx::PgSqlErrorCode;
 use units::{ForkKey, Lsn, fork};
 
+use crate::binding::PgSqlErrorCode;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
 use crate::server::process_local::ProcessLocal;

@@ -19,10 +19,10 @@ use std::cell::Cell;
 use std::ffi::c_char;
 use std::ops::Range;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
 use units::{ForkKey, PAGE_BYTES, PageKey, RelationKey, fork};
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;

@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
-use pgrx::{IntoDatum, PgSqlErrorCode, pg_guard};
 use wire_format::broker::TABLESPACE_LOCATIONS;
 
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
+use crate::binding::{self, IntoDatum, PgSqlErrorCode, pg_guard, pg_guard_ffi_boundary};
 use crate::server::{builtin_functions, errors};
 
 static STOCK_LOCATION: OnceLock<[PGFunction; 1]> = OnceLock::new();
@@ -120,7 +120,7 @@ fn noted(tablespace: u32) -> Option<PathBuf> {
 unsafe extern "C-unwind" fn location(call: FunctionCallInfo) -> Datum {
     // SAFETY: PostgreSQL calls this strict function with one OID; zero stands for the database's tablespace.
     let tablespace = unsafe {
-        let asked = pgrx::pg_getarg::<Oid>(call, 0).expect("the function is strict");
+        let asked = binding::pg_getarg::<Oid>(call, 0).expect("the function is strict");
         match asked {
             Oid::INVALID => pg_sys::MyDatabaseTableSpace,
             asked => asked,
@@ -133,5 +133,5 @@ unsafe extern "C-unwind" fn location(call: FunctionCallInfo) -> Datum {
     let [stock] = STOCK_LOCATION.get().expect("set when the function was replaced");
     let stock = stock.expect("replaced functions are not null");
     // SAFETY: the stock function, with the call it was meant for.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(call)) }
+    unsafe { pg_guard_ffi_boundary(|| stock(call)) }
 }

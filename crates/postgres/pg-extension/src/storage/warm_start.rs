@@ -16,11 +16,11 @@
 use std::ffi::c_int;
 use std::time::{Duration, Instant};
 
-use pgrx::bgworkers::{self, Worker};
-use pgrx::pg_sys::{self, Datum, ForkNumber, GucContext, GucSource, Oid};
-use pgrx::{PgSqlErrorCode, pg_guard};
 use units::{PageKey, RelationKey, fork};
 
+use crate::binding::bgworkers::{self, Worker};
+use crate::binding::pg_sys::{self, Datum, ForkNumber, GucContext, GucSource, Oid};
+use crate::binding::{self, PgSqlErrorCode, pg_guard};
 use crate::configuration::settings;
 use crate::memory::sizing;
 use crate::server::process;
@@ -199,7 +199,8 @@ fn in_transaction(body: impl FnOnce()) -> bool {
         unsafe { pg_sys::CommitTransactionCommand() };
         None
     };
-    let error = pgrx::catch(all).unwrap_or_else(|error| Some(!error.has_code(PgSqlErrorCode::ERRCODE_QUERY_CANCELED)));
+    let error =
+        binding::catch(all).unwrap_or_else(|error| Some(!error.has_code(PgSqlErrorCode::ERRCODE_QUERY_CANCELED)));
     if error.is_some() {
         // SAFETY: gives back whatever the transaction had: locks, buffers, a read that had begun.
         unsafe { pg_sys::AbortCurrentTransaction() };

@@ -1,6 +1,6 @@
 //! Who may connect, and for whom connections are reserved.
 
-use pgrx::pg_sys::{self, Oid};
+use crate::binding::pg_sys::{self, Oid};
 
 /// Whether the role has the `CONNECT` privilege.
 ///

@@ -2,7 +2,7 @@
 
 use std::ffi::c_int;
 
-use pgrx::pg_sys::{self, PGPROC};
+use crate::binding::pg_sys::{self, PGPROC};
 
 /// The beginning of `WaitEventSet`, which is private to latch.c or waiteventset.c.
 #[repr(C)]

@@ -4,8 +4,7 @@
 
 use std::ffi::{CStr, c_int};
 
-use pgrx::pg_sys::{self, FormData_pg_attribute};
-
+use crate::binding::pg_sys::{self, FormData_pg_attribute};
 use crate::version::tuples::first_column;
 
 /// Whether the table of compiled functions belongs to the server, and has SQL functions as well as those in PL/pgSQL.

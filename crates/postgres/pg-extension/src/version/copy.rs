@@ -1,6 +1,6 @@
 //! The privileges of `COPY FROM`. From 16 on they are recorded apart from the range table.
 
-use pgrx::pg_sys::{self, Bitmapset, ParseNamespaceItem, ParseState};
+use crate::binding::pg_sys::{self, Bitmapset, ParseNamespaceItem, ParseState};
 
 /// Raises an error unless the current user may insert into these columns of the table, and read those that the parser has seen.
 ///

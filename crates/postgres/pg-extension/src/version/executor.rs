@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::{self, ExprState, HashState, NullableDatum, QueryDesc, ScanDirection};
+use crate::binding::pg_sys::{self, ExprState, HashState, NullableDatum, QueryDesc, ScanDirection};
 
 /// Receives the statement and the number of rows that are fetched.
 type Observer = unsafe fn(*mut QueryDesc, u64);

@@ -5,7 +5,7 @@
 //!
 //! Source: walsender.c (`WalSndWakeup`, `WalSndWait`), condition_variable.c, latch.c (`SetLatch`) of PostgreSQL 15 to 18.
 
-use pgrx::pg_sys;
+use crate::binding::pg_sys;
 
 #[cfg(since_16)]
 pub use by_condition_variable::{SHARED_BYTES, rearm, substitute};

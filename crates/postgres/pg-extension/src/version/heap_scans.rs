@@ -1,6 +1,6 @@
 //! Scans of single heap pages. From 17 on, a scan gets its pages from a read stream.
 
-use pgrx::pg_sys::{self, HeapScanDescData};
+use crate::binding::pg_sys::{self, HeapScanDescData};
 
 /// Whether `old_snapshot_threshold` is set, which 17 has removed.
 pub fn snapshots_expire() -> bool {

@@ -4,7 +4,7 @@
 
 use std::ffi::{CStr, CString, c_char};
 
-use pgrx::pg_sys::{self, UserAuth};
+use crate::binding::pg_sys::{self, UserAuth};
 
 /// Whether a new backend has begun the transaction in which it authenticates its client. In 18 that takes no snapshot.
 pub fn can_read_roles() -> bool {
@@ -114,7 +114,7 @@ fn identity_variables() -> (*mut UserAuth::Type, *mut *const c_char) {
 /// Login event triggers, which run after the greeting and before the first `ReadyForQuery`.
 #[cfg(since_17)]
 pub mod triggers {
-    use pgrx::pg_sys;
+    use crate::binding::pg_sys;
 
     /// Whether the database may have any.
     pub fn exist_in(database: &pg_sys::FormData_pg_database) -> bool {
@@ -137,7 +137,7 @@ pub mod triggers {
 /// There are no login event triggers before 17.
 #[cfg(not(since_17))]
 pub mod triggers {
-    pub fn exist_in(_database: &pgrx::pg_sys::FormData_pg_database) -> bool {
+    pub fn exist_in(_database: &crate::binding::pg_sys::FormData_pg_database) -> bool {
         false
     }
 

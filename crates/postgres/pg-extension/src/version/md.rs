@@ -8,8 +8,7 @@ use std::ffi::c_char;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use pgrx::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
-
+use crate::binding::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
 use crate::version::relations::BackendLocator;
 
 /// PostgreSQL 18 holds interrupts around each call of md but a truncation, because processing one may close md's files.

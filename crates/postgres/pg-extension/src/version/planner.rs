@@ -1,6 +1,6 @@
 //! Paths, plans and expressions.
 
-use pgrx::pg_sys::{
+use crate::binding::pg_sys::{
     self, JoinType, List, NodeTag, PartitionPruneInfo, Path, Plan, PlannedStmt, PlannerInfo, RelOptInfo,
 };
 

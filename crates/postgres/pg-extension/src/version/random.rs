@@ -4,7 +4,7 @@
 
 use std::ffi::CStr;
 
-use pgrx::pg_sys::{Datum, NullableDatum, pg_prng_state};
+use crate::binding::pg_sys::{Datum, NullableDatum, pg_prng_state};
 
 /// Computes a function's result from its arguments, of which none is null. `None`: PostgreSQL's own function has the error for them.
 /// An error may also pass over the caller's frame.
@@ -31,12 +31,12 @@ unsafe extern "C-unwind" {
     #[cfg(since_17)]
     safe fn pg_prng_int64_range(state: &mut pg_prng_state, min: i64, max: i64) -> i64;
     #[cfg(since_17)]
-    fn pg_detoast_datum(value: *mut pgrx::pg_sys::varlena) -> *mut pgrx::pg_sys::varlena;
+    fn pg_detoast_datum(value: *mut crate::binding::pg_sys::varlena) -> *mut crate::binding::pg_sys::varlena;
     #[cfg(since_17)]
     fn random_numeric(
         state: &mut pg_prng_state,
-        min: *mut pgrx::pg_sys::varlena,
-        max: *mut pgrx::pg_sys::varlena,
+        min: *mut crate::binding::pg_sys::varlena,
+        max: *mut crate::binding::pg_sys::varlena,
     ) -> Datum;
 }
 

@@ -3,7 +3,7 @@
 //! A scan of PostgreSQL 18 pins up to `effective_io_concurrency + 1` reads ahead, within its backend's share of *all* buffers.
 
 #[cfg(since_18)]
-use pgrx::pg_sys;
+use crate::binding::pg_sys;
 
 /// Shortens the reads of this process's next scans, so that they fit its share of the usable buffers.
 #[cfg(since_18)]

@@ -4,8 +4,9 @@
 
 use std::ffi::{CStr, c_int};
 
-use pgrx::pg_sys::{self, BufferTag, ForkNumber, Oid, Relation, SMgrRelation};
 use units::{PageKey, RelationKey};
+
+use crate::binding::pg_sys::{self, BufferTag, ForkNumber, Oid, Relation, SMgrRelation};
 
 /// The name of a relation's files.
 #[cfg(not(since_16))]

@@ -1,8 +1,8 @@
 //! What a reader's replay needs of decoded WAL records.
 
-use pgrx::pg_sys;
 use units::{PageKey, RelationKey};
 
+use crate::binding::pg_sys;
 use crate::version::relations;
 
 /// The page that a record refers to.

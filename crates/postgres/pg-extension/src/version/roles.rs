@@ -3,7 +3,7 @@
 //! From PostgreSQL 16 on, a user with `CREATEROLE` becomes a member of each role that it creates, with only the `ADMIN` option.
 //! PostgreSQL counts that as a membership, although it gives neither the role's privileges nor `SET ROLE`.
 
-use pgrx::pg_sys::{self, Oid};
+use crate::binding::pg_sys::{self, Oid};
 
 /// The predefined roles that reach the server's files, programs or passwords. `pg_read_all_data` reads `pg_authid`, also through
 /// `pg_stats`, and an MD5 hash suffices to log in. A subscription's connection string can name key files of the server.

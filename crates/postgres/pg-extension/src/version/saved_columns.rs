@@ -3,7 +3,8 @@
 use std::mem::offset_of;
 
 use pg_version::Major;
-use pgrx::pg_sys::FormData_pg_attribute;
+
+use crate::binding::pg_sys::FormData_pg_attribute;
 
 const NAME_AT: usize = 4;
 const TYPE_AT: usize = 68;

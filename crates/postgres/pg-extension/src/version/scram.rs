@@ -4,7 +4,7 @@
 
 use std::ffi::{CStr, c_char, c_int};
 
-use pgrx::pg_sys;
+use crate::binding::pg_sys;
 
 /// A key of SCRAM-SHA-256.
 pub type Key = [u8; 32];

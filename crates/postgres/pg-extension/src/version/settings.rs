@@ -8,7 +8,7 @@ pub use table::{all, count, forget_source, remove_placeholders};
 mod table {
     use std::ffi::c_int;
 
-    use pgrx::pg_sys::{self, GucSource, config_generic};
+    use crate::binding::pg_sys::{self, GucSource, config_generic};
 
     /// `endbr64`, with which a function may begin.
     const LANDING: [u8; 4] = [0xF3, 0x0F, 0x1E, 0xFA];
@@ -85,7 +85,7 @@ mod table {
     use std::cell::LazyCell;
     use std::ffi::c_char;
 
-    use pgrx::pg_sys::{self, GucSource, config_generic};
+    use crate::binding::pg_sys::{self, GucSource, config_generic};
 
     use crate::server::contexts::{self, Table};
     use crate::server::process_local::ProcessLocal;

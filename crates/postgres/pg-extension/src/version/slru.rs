@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 use std::ops::Range;
 
-use pgrx::pg_sys::{LWLock, SlruSharedData};
+use crate::binding::pg_sys::{LWLock, SlruSharedData};
 
 /// Their name in the index of shared memory.
 pub const TRANSACTION_STATUS: &CStr = if cfg!(since_17) { c"transaction" } else { c"Xact" };

@@ -5,9 +5,8 @@
 
 use std::ffi::{CStr, c_char, c_int};
 
-use pgrx::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
-
-use crate::server::guard::guarded;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, BlockNumber, ForkNumber, SMgrRelation};
 use crate::storage::storage_manager as manager;
 use crate::version::md;
 use crate::version::relations::BackendLocator;

@@ -2,7 +2,7 @@
 
 use std::ffi::{CStr, c_int};
 
-use pgrx::pg_sys::{self, PgBackendStatus, PgStat_StatDBEntry, PgStat_TableStatus};
+use crate::binding::pg_sys::{self, PgBackendStatus, PgStat_StatDBEntry, PgStat_TableStatus};
 
 /// Adds to a table's `seq_tup_read` and `heap_blks_read`.
 pub fn count_reads(table: &mut PgStat_TableStatus, rows: i64, pages: i64) {

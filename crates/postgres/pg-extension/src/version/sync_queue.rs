@@ -3,7 +3,7 @@
 use std::mem::offset_of;
 use std::ptr;
 
-use pgrx::pg_sys::{self, PGPROC};
+use crate::binding::pg_sys::{self, PGPROC};
 
 /// Removes the first process from a queue, if `lsn` covers its commit. The queue is ordered by LSN.
 ///

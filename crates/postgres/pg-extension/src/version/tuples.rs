@@ -1,6 +1,6 @@
 //! Tuple descriptors and slots.
 
-use pgrx::pg_sys::{FormData_pg_attribute, MinimalTuple, TupleDesc, TupleTableSlot};
+use crate::binding::pg_sys::{FormData_pg_attribute, MinimalTuple, TupleDesc, TupleTableSlot};
 
 /// `TupleDescAttr` of all columns.
 ///
@@ -22,7 +22,7 @@ pub unsafe fn first_column(descriptor: TupleDesc) -> *mut FormData_pg_attribute 
         return (&raw mut (*descriptor).attrs).cast();
         #[cfg(since_18)]
         return (&raw mut (*descriptor).compact_attrs)
-            .cast::<pgrx::pg_sys::CompactAttribute>()
+            .cast::<crate::binding::pg_sys::CompactAttribute>()
             .add((*descriptor).natts as usize)
             .cast();
     }

@@ -15,9 +15,9 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 
 use commit_channel::Acknowledged;
-use pgrx::pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP;
-use pgrx::pg_sys::{self, PGPROC};
 
+use crate::binding::pg_sys::WaitEventIPC::WAIT_EVENT_SYNC_REP;
+use crate::binding::pg_sys::{self, PGPROC};
 use crate::server::wait_events;
 use crate::version::sync_queue;
 use crate::wal::channel::{self, Channel};

@@ -14,10 +14,11 @@ use std::fs;
 use std::io::{self, ErrorKind};
 
 use pg_slots::config::LOCAL_WAL_BYTES_MAX;
-use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_INIT_WRITE;
-use pgrx::pg_sys::{self, ReplicationSlot};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use crate::binding;
+use crate::binding::pg_sys::WaitEventIO::WAIT_EVENT_WAL_INIT_WRITE;
+use crate::binding::pg_sys::{self, ReplicationSlot};
 use crate::server::{log_position, process, wait_events};
 use crate::wal::channel;
 
@@ -42,7 +43,7 @@ pub fn after_write(written: isize, offset: libc::off_t) {
         // A checkpoint may have taken the file first, and not every file system can exchange names.
         && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
     {
-        pgrx::log!("borealis: cannot reuse a WAL file: {error}");
+        binding::log!("borealis: cannot reuse a WAL file: {error}");
     }
 }
 

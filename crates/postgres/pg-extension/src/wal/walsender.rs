@@ -9,8 +9,8 @@ use std::ffi::c_char;
 use std::sync::OnceLock;
 
 use bytes::Buf;
-use pgrx::pg_sys::WaitEventIO::WAIT_EVENT_WAL_READ;
 
+use crate::binding::pg_sys::WaitEventIO::WAIT_EVENT_WAL_READ;
 use crate::server::{process, wait_events};
 use crate::session::builtin_hba;
 use crate::session::send_guard::{METHODS, Methods};

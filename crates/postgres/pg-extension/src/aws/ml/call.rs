@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
 use service_messages::config::{BATCH_ROWS_MAX, BEDROCK_BATCH_ROWS_MAX};
 use service_messages::{BedrockInput, EmbeddingInput, Failure, Rows, Sentiment, SentimentInput, csv};
 
 use crate::aws::gateway;
 use crate::aws::values::{Arguments, required, text_datum};
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
 use crate::server::{catalog, errors};
 use crate::sql::functions::datum;
 

@@ -8,10 +8,9 @@
 use std::collections::HashMap;
 use std::ffi::c_void;
 
-use pgrx::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
-use pgrx::pg_sys::{self, JoinState, LimitState, NodeTag, PlanState, SubLinkType, SubPlan, SubPlanState};
-
 use super::expressions;
+use crate::binding::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
+use crate::binding::pg_sys::{self, JoinState, LimitState, NodeTag, PlanState, SubLinkType, SubPlan, SubPlanState};
 use crate::server::lists;
 
 /// The node will be read to its end.

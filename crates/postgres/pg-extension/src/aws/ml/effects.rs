@@ -2,10 +2,9 @@
 //!
 //! Every function here requires the nodes of a finished plan.
 
-use pgrx::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
-use pgrx::pg_sys::{self, List, Node, NodeTag, Plan};
-
 use super::expressions;
+use crate::binding::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
+use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan};
 use crate::server::lists;
 
 #[derive(Clone, Copy)]

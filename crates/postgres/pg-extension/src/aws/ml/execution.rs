@@ -7,11 +7,10 @@ use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use pgrx::pg_sys::{self, MemoryContext, PlanState};
-
 use super::batch::Batch;
 use super::call::{Answer, Call};
 use super::demand::{self, Consumers};
+use crate::binding::pg_sys::{self, MemoryContext, PlanState};
 use crate::server::process_local::ProcessLocal;
 
 static EXECUTIONS: ProcessLocal<RefCell<BTreeMap<MemoryContext, Weak<Execution>>>> =

@@ -9,18 +9,17 @@ use std::ptr::null_mut;
 use std::rc::Rc;
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::{
-    self, CustomScan, CustomScanState, FuncExpr, MinimalTuple, NullableDatum, PlanState, TupleTableSlot,
-};
-use pgrx::{give_to_context, pg_guard};
 use service_messages::config::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, FIRST_BATCH_ROWS};
 
 use super::call::{Call, Function};
 use super::execution::Execution;
 use crate::aws::values::Arguments;
+use crate::binding::pg_sys::{
+    self, CustomScan, CustomScanState, FuncExpr, MinimalTuple, NullableDatum, PlanState, TupleTableSlot,
+};
+use crate::binding::{self, give_to_context, guarded, pg_guard};
 use crate::query::node::{Methods, allocate};
 use crate::query::rows::{expressions, slot};
-use crate::server::guard::guarded;
 use crate::server::lists;
 use crate::version::tuples;
 
@@ -213,7 +212,7 @@ unsafe fn read_batch(node: *mut BatchNode) {
 
 /// Puts a row into the scan slot, which is virtual, and frees what was computed for the previous one.
 unsafe fn load(node: *mut BatchNode, row: MinimalTuple, is_last_use: bool) {
-    pgrx::check_for_interrupts!();
+    binding::check_for_interrupts();
     // SAFETY: both slots have the columns of the row.
     unsafe {
         let (source, target) = ((*node).row_slot, (*node).base.ss.ss_ScanTupleSlot);

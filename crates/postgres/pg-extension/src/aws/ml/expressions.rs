@@ -4,10 +4,9 @@
 
 use std::ffi::c_void;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, FuncExpr, List, Node, NodeTag, Plan};
-
 use super::call::Function;
+use crate::binding::pg_sys::{self, FuncExpr, List, Node, NodeTag, Plan};
+use crate::binding::{self, pg_guard, pg_guard_ffi_boundary};
 use crate::server::lists;
 
 /// Returns the replacement of a node, or `None` to copy the node and visit its operands.
@@ -16,7 +15,7 @@ type Replace<'a> = &'a mut dyn FnMut(*mut Node) -> Option<*mut Node>;
 /// Whether the node itself is the call of a model.
 pub unsafe fn is_call(node: *mut Node) -> bool {
     // SAFETY: the tag is checked before the cast.
-    unsafe { pgrx::is_a(node, NodeTag::T_FuncExpr) && Function::of((*node.cast::<FuncExpr>()).funcid).is_some() }
+    unsafe { binding::is_a(node, NodeTag::T_FuncExpr) && Function::of((*node.cast::<FuncExpr>()).funcid).is_some() }
 }
 
 /// The outermost nodes that match.
@@ -48,7 +47,7 @@ pub unsafe fn certain_calls(node: *mut Node, accepts_arguments: &dyn Fn(*mut Nod
 /// Copies an expression with some nodes replaced.
 pub unsafe fn replace(node: *mut Node, mut replacement: Replace) -> *mut Node {
     // SAFETY: `mutate` gets the context that it expects, and raises errors as PostgreSQL does.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| mutate(node, (&raw mut replacement).cast())) }
+    unsafe { pg_guard_ffi_boundary(|| mutate(node, (&raw mut replacement).cast())) }
 }
 
 /// The list of functions, if the inner side of a join is a scan of functions.

@@ -2,13 +2,12 @@
 
 use std::rc::Rc;
 
-use pgrx::pg_sys::{Datum, FunctionCallInfo, Pg_finfo_record};
-
 use super::call::{self, Call, Function};
 use super::execution::Execution;
 use crate::aws::gateway;
 use crate::aws::values::Arguments;
-use crate::server::guard::guarded;
+use crate::binding::pg_sys::{Datum, FunctionCallInfo, Pg_finfo_record};
+use crate::binding::{self, guarded};
 use crate::sql::functions::export;
 
 macro_rules! model_function {
@@ -18,7 +17,7 @@ macro_rules! model_function {
         #[unsafe(no_mangle)]
         unsafe extern "C-unwind" fn $symbol(call: FunctionCallInfo) -> Datum {
             // SAFETY: PostgreSQL is the caller, and this frame has no destructor.
-            unsafe { guarded(|| evaluate(Function::$function, call).unwrap_or_else(|| pgrx::pg_return_null(call))) }
+            unsafe { guarded(|| evaluate(Function::$function, call).unwrap_or_else(|| binding::pg_return_null(call))) }
         }
     };
 }

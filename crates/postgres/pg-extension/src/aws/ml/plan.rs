@@ -8,10 +8,11 @@
 
 use std::ptr::null_mut;
 
-use pgrx::pg_sys::{self, CustomScan, FuncExpr, INDEX_VAR, List, Node, NodeTag, OUTER_VAR, Plan, TargetEntry, Var};
-
 use super::effects::{self, Effects};
 use super::{executor, expressions, setting};
+use crate::binding::pg_sys::{
+    self, CustomScan, FuncExpr, INDEX_VAR, List, Node, NodeTag, OUTER_VAR, Plan, TargetEntry, Var,
+};
 use crate::query::eligibility;
 use crate::query::node::allocate;
 use crate::server::lists;

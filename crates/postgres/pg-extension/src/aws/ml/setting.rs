@@ -5,8 +5,8 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pg_settings::batching::{DESCRIPTION, SWITCH};
-use pgrx::pg_sys;
 
+use crate::binding::pg_sys;
 use crate::query::settings::replan_if;
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(true);

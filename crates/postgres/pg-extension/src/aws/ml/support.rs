@@ -9,10 +9,9 @@
 use std::cell::Cell;
 use std::ptr::null_mut;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum, FuncExpr, FunctionCallInfo, Node, NodeTag, Oid, Pg_finfo_record};
-
 use super::expressions;
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Datum, FuncExpr, FunctionCallInfo, Node, NodeTag, Oid, Pg_finfo_record};
 use crate::query::node::allocate;
 use crate::server::lists;
 use crate::server::process_local::ProcessLocal;

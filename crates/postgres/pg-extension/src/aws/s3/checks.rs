@@ -5,9 +5,8 @@
 use std::ffi::c_int;
 use std::ptr::null_mut;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, CopyStmt, FirstLowInvalidHeapAttributeNumber, Node, Oid, ParseState, Relation};
-
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, CopyStmt, FirstLowInvalidHeapAttributeNumber, Node, Oid, ParseState, Relation};
 use crate::server::{errors, lists};
 use crate::version::copy;
 

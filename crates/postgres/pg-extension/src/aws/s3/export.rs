@@ -8,14 +8,13 @@ use std::cell::{Cell, RefCell};
 use std::ffi::{c_char, c_int};
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use pgrx::{PgSqlErrorCode, pg_sys};
 use service_messages::s3::{self, Next, PIECE_BYTES};
 use service_messages::{Failure, Request};
 
 use crate::aws::gateway::{self, Connection};
 use crate::aws::s3::statement::Statement;
+use crate::binding::{PgSqlErrorCode, guarded, pg_sys};
 use crate::server::errors;
-use crate::server::guard::guarded;
 use crate::server::pending_error::PendingError;
 use crate::server::process_local::ProcessLocal;
 use crate::session::pooling;

@@ -6,17 +6,17 @@ use std::cell::RefCell;
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr::null;
 
-use pgrx::PgSqlErrorCode::ERRCODE_BAD_COPY_FILE_FORMAT;
-use pgrx::pg_sys::{self, CopyFormatOptions, CopyFromState, CopyStmt, List, PlannedStmt};
 use service_messages::s3::{self, Encoding};
 use service_messages::{Failure, Request};
 
 use crate::aws::gateway::{self, Connection};
 use crate::aws::s3::checks;
 use crate::aws::s3::statement::Statement;
+use crate::binding::PgSqlErrorCode::ERRCODE_BAD_COPY_FILE_FORMAT;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, CopyFormatOptions, CopyFromState, CopyStmt, List, PlannedStmt};
 use crate::query::node::allocate;
 use crate::server::errors;
-use crate::server::guard::guarded;
 use crate::server::pending_error::PendingError;
 use crate::server::process_local::ProcessLocal;
 

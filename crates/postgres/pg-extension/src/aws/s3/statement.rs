@@ -6,10 +6,9 @@
 use std::ffi::{c_char, c_void};
 use std::ptr::null_mut;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, CopyStmt, Node, NodeTag, PlannedStmt, QueryCompletion, RawStmt};
-
 use crate::aws::values::text_datum;
+use crate::binding::pg_sys::{self, CopyStmt, Node, NodeTag, PlannedStmt, QueryCompletion, RawStmt};
+use crate::binding::{PgSqlErrorCode, pg_guard};
 use crate::query::node::allocate;
 use crate::server::pending_error::{self, PendingError};
 use crate::server::{errors, lists};
@@ -122,7 +121,7 @@ impl Statement {
 }
 
 /// An error's position refers to this statement, and not to the client's.
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn attribute_position(text: *mut c_void) {
     // SAFETY: PostgreSQL calls this while it builds a message, with the statement's text.
     unsafe {

@@ -3,8 +3,8 @@
 use pg_scan::outcome::State;
 use pg_scan::partial_state;
 use pg_scan::value::{Type, Value};
-use pgrx::pg_sys::{self, Datum, Oid};
 
+use crate::binding::pg_sys::{self, Datum, Oid};
 use crate::query::node::allocate;
 
 /// The form of an aggregate's partial state (PostgreSQL 15, `pg_aggregate.dat`).

@@ -4,15 +4,17 @@ use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
 
 use pg_scan::outcome::Group;
-use pgrx::pg_sys::{self, CustomScan, CustomScanState, Datum, EState, PlanState, TargetEntry, TupleTableSlot};
 
 use super::outputs::Outputs;
+use crate::binding::pg_sys::{
+    self, CustomScan, CustomScanState, Datum, EState, PlanState, TargetEntry, TupleTableSlot,
+};
+use crate::binding::{guarded, pg_guard};
 use crate::query::handed_back;
 use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::slot;
 use crate::query::translate::Stage;
-use crate::server::guard::guarded;
 use crate::server::lists;
 
 pub const NAME: &CStr = c"Parallel Query Aggregate";
@@ -39,13 +41,13 @@ struct Aggregation {
     is_in_pass: bool,
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 pub unsafe extern "C-unwind" fn create(_plan: *mut CustomScan) -> *mut pg_sys::Node {
     // SAFETY: the executor is initializing the node, and the methods expect this state.
     unsafe { node::create(&METHODS, Aggregation::default()) }
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn begin(scan: *mut CustomScanState, execution: *mut EState, flags: c_int) {
     // SAFETY: the node comes from `create`, and its plan has the layout that `plan` describes.
     unsafe {
@@ -159,7 +161,7 @@ unsafe fn end_pass(state: &mut Aggregation) {
     }
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn rescan(scan: *mut CustomScanState) {
     // SAFETY: the node has begun.
     unsafe {
@@ -173,7 +175,7 @@ unsafe extern "C-unwind" fn rescan(scan: *mut CustomScanState) {
     }
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn end(scan: *mut CustomScanState) {
     // SAFETY: the node has begun.
     unsafe {

@@ -4,9 +4,9 @@ use pg_scan::config::{GROUPS_BYTES_MAX, GROUPS_MAX};
 use pg_scan::outcome::{Group, State};
 use pg_scan::program::{Aggregate, Expression, Function, Operator, Output, Program};
 use pg_scan::value::{Type, Value};
-use pgrx::pg_sys::{self, Aggref, Datum, Node, NodeTag, TargetEntry};
 
 use super::datums::{self, StateForm};
+use crate::binding::pg_sys::{self, Aggref, Datum, Node, NodeTag, TargetEntry};
 use crate::query::translate::{self, Stage, boolean, null, when};
 use crate::server::lists;
 

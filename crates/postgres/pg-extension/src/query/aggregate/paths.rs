@@ -2,12 +2,11 @@
 
 use std::ptr::null_mut;
 
-use pgrx::pg_sys::{
-    self, AggClauseCosts, AggSplit, AggStrategy, GroupPathExtraData, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo,
-};
-
 use super::outputs::Outputs;
 use super::{plan, tables, target};
+use crate::binding::pg_sys::{
+    self, AggClauseCosts, AggSplit, AggStrategy, GroupPathExtraData, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo,
+};
 use crate::query::translate::Stage;
 use crate::query::{cost, eligibility, settings};
 use crate::server::lists;

@@ -2,9 +2,9 @@
 //!
 //! The node's `custom_scan_tlist` has the keys and aggregates, and the `Seq Scan` below it has the conditions.
 
-use pgrx::pg_sys::{self, CustomPath, CustomScan, List, NodeTag, Path, Plan};
-
 use super::execution::{self, NAME};
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, CustomPath, CustomScan, List, NodeTag, Path, Plan};
 use crate::query::node::{Methods, allocate};
 use crate::server::lists;
 
@@ -54,7 +54,7 @@ pub unsafe fn is_plan(plan: *mut Plan) -> bool {
     }
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn create_plan(
     _root: *mut pg_sys::PlannerInfo,
     table: *mut pg_sys::RelOptInfo,

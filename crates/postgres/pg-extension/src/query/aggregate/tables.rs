@@ -1,9 +1,9 @@
 //! Which tables of an aggregation the evaluator can take.
 
 use pg_scan::evaluator::Evaluator;
-use pgrx::pg_sys::{self, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo};
 
 use super::outputs::Outputs;
+use crate::binding::pg_sys::{self, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo};
 use crate::query::translate::Stage;
 use crate::query::{eligibility, rows};
 use crate::server::lists;

@@ -2,8 +2,8 @@
 
 use std::ffi::c_void;
 
-use pgrx::pg_sys::{self, AggSplit, Node, NodeTag, PathTarget, PlannerInfo, RelOptInfo};
-
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, AggSplit, Node, NodeTag, PathTarget, PlannerInfo, RelOptInfo};
 use crate::server::lists;
 use crate::version::planner;
 
@@ -85,7 +85,7 @@ pub unsafe fn inherited(
 }
 
 /// A tree walker that adds an expression's aggregates to a `PathTarget`. It stops with true at a column outside of keys and aggregates.
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn add_aggregates(node: *mut Node, partial: *mut c_void) -> bool {
     // SAFETY: the node is null or an expression, and the context is the target.
     unsafe {

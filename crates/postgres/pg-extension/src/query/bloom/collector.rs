@@ -12,10 +12,10 @@ use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 
 use pg_scan::bloom::{self, BloomFilter, Builder, JoinEstimate, KeyHash};
-use pgrx::give_to_context;
-use pgrx::pg_sys::{self, Datum, ExprState, HashJoinState, HashState, PlanState};
 
 use super::keys::Key;
+use crate::binding::give_to_context;
+use crate::binding::pg_sys::{self, Datum, ExprState, HashJoinState, HashState, PlanState};
 use crate::query::eligibility;
 use crate::version::executor::{self, HashKey};
 

@@ -3,8 +3,9 @@
 use pg_scan::bloom::KeyHash;
 use pg_scan::program::{ColumnIndex, Expression};
 use pg_scan::value::Type;
-use pgrx::pg_sys::{self, Datum};
 
+use crate::binding;
+use crate::binding::pg_sys::{self, Datum};
 use crate::query::translate;
 
 // Declared without the binding's error guard, because it runs for each row.
@@ -87,7 +88,7 @@ impl Key {
                 // SAFETY: text is a varlena, and is neither compressed nor external once it is detoasted.
                 let mut text = unsafe {
                     *datum = pg_detoast_datum_packed(datum.cast_mut_ptr()).into();
-                    pgrx::varlena_to_byte_slice(datum.cast_mut_ptr())
+                    binding::varlena_to_byte_slice(datum.cast_mut_ptr())
                 };
                 while let (Inner::PaddedText, [rest @ .., b' ']) = (self.inner, text) {
                     text = rest;

@@ -6,10 +6,10 @@
 //! Every function here requires nodes of a plan whose executor has started.
 
 use pg_scan::program::Expression;
-use pgrx::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_SEMI};
-use pgrx::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 
 use super::keys::Key;
+use crate::binding::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_SEMI};
+use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 use crate::query::conditions;
 use crate::server::lists;
 use crate::version::planner;

@@ -6,9 +6,11 @@ use std::ptr::null_mut;
 
 use pg_scan::evaluator::Visible;
 use pg_scan::page::Page;
-use pgrx::pg_sys::{self, Buffer, ForkNumber, HeapScanDescData, Relation, ScanOptions, Snapshot, TableScanDesc};
 use units::{ForkKey, fork};
 
+use crate::binding::pg_sys::{
+    self, Buffer, ForkNumber, HeapScanDescData, Relation, ScanOptions, Snapshot, TableScanDesc,
+};
 use crate::memory::buffers;
 use crate::storage::{cache, overlay, page};
 use crate::version::{heap_scans, relations, statistics};

@@ -11,9 +11,9 @@ use pg_scan::answer::{Answer, PageOutcome};
 use pg_scan::bloom::BloomFilter;
 use pg_scan::placement::{self, Backoff, Table};
 use pg_scan::program::Program;
-use pgrx::pg_sys;
 use units::PAGE_BYTES;
 
+use crate::binding::pg_sys;
 use crate::memory::{cache_memory, shared_memory};
 use crate::query::page_scan::heap::{self, Heap};
 use crate::query::settings::{self, Location};

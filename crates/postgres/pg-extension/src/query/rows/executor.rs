@@ -8,16 +8,17 @@ use std::ops::Range;
 use std::ptr::null_mut;
 
 use pg_scan::program::{ColumnIndex, Output, Program};
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, CustomScan, CustomScanState, List, NodeTag, ScanDirection, TableScanDesc, TupleTableSlot};
 
+use crate::binding::pg_sys::{
+    self, CustomScan, CustomScanState, List, NodeTag, ScanDirection, TableScanDesc, TupleTableSlot,
+};
+use crate::binding::{guarded, pg_guard};
 use crate::query::bloom::JoinFilters;
 use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::expressions;
 use crate::query::rows::slot::{self, Filler};
 use crate::query::{eligibility, translate};
-use crate::server::guard::guarded;
 use crate::server::lists;
 use crate::version::tuples;
 

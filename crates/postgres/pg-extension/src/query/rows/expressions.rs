@@ -2,8 +2,7 @@
 //!
 //! The functions for each row follow the inline functions of `executor.h`. They have no guard and no destructor.
 
-use pgrx::pg_sys::{self, Datum, ExprContext, ExprState, List, PlanState, TupleTableSlot};
-
+use crate::binding::pg_sys::{self, Datum, ExprContext, ExprState, List, PlanState, TupleTableSlot};
 use crate::query::rows::slot;
 use crate::server::lists;
 

@@ -5,9 +5,8 @@
 
 use std::ptr::null_mut;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Cost, CustomPath, CustomScan, List, NodeTag, Path, PlannerInfo, RelOptInfo};
-
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Cost, CustomPath, CustomScan, List, NodeTag, Path, PlannerInfo, RelOptInfo};
 use crate::query::node::{self, Methods};
 use crate::query::rows::executor;
 use crate::query::{conditions, cost, eligibility};

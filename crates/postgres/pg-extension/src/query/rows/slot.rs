@@ -7,8 +7,8 @@ use std::ffi::c_int;
 use pg_scan::page::AlignedPage;
 use pg_scan::program::ColumnIndex;
 use pg_scan::rows::{Field, Rows};
-use pgrx::pg_sys::{self, Datum, TupleDesc, TupleTableSlot};
 
+use crate::binding::pg_sys::{self, Datum, TupleDesc, TupleTableSlot};
 use crate::version::tuples;
 
 // Declared without the binding's error guard.

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BytesMut;
 use pg_scan::config::PROCESS_STORAGE_SCANS_MAX;
-use pgrx::pg_sys;
 use wire_format::CodecError;
 use wire_format::frame::{decode_fed, encode_fed, take_frame};
 use wire_format::scan::{SCAN_FRAME_BYTES_MAX, SCAN_GREETING, ScanCommand, ScanReply};
 
+use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::server::wait_events::{STORAGE_SCAN, ShownWait};
 use crate::storage::broker_client;

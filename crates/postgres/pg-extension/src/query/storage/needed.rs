@@ -7,9 +7,9 @@
 use std::cell::Cell;
 
 use pg_scan::config::DURABILITY_WAIT_MAX;
-use pgrx::pg_sys;
 use units::Lsn;
 
+use crate::binding::pg_sys;
 use crate::configuration::settings::start_lsn;
 use crate::query::settings::{InjectedBug, injected_bug};
 use crate::server::wait_events::{STORAGE_SCAN, ShownWait};

@@ -8,10 +8,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 
 use pg_scan::page::Page;
-use pgrx::pg_sys::SlruPageStatus::{SLRU_PAGE_VALID, SLRU_PAGE_WRITE_IN_PROGRESS};
-use pgrx::pg_sys::{self, SlruSharedData};
 use units::PAGE_BYTES;
 
+use crate::binding::pg_sys::SlruPageStatus::{SLRU_PAGE_VALID, SLRU_PAGE_WRITE_IN_PROGRESS};
+use crate::binding::pg_sys::{self, SlruSharedData};
 use crate::version::slru;
 
 const SLRU_PAGES_PER_SEGMENT: u32 = 32;

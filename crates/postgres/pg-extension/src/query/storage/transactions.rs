@@ -3,9 +3,9 @@
 use pg_scan::page::Page;
 use pg_scan::snapshot::{Snapshot, Transactions};
 use pg_scan::verdicts::Horizon;
-use pgrx::pg_sys::{self, TransactionId};
 
 use super::status_pages;
+use crate::binding::pg_sys::{self, TransactionId};
 use crate::query::settings::{InjectedBug, injected_bug};
 
 pub struct ServerTransactions {
@@ -50,7 +50,7 @@ pub unsafe fn describe(snapshot: pg_sys::Snapshot, oldest: TransactionId) -> (Sn
 
 impl Transactions for ServerTransactions {
     fn status_page(&self, number: u32) -> Option<Page> {
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
         // Without the page, the rows are left to PostgreSQL, which reports the error if it needs the page too.
         let page = status_pages::read(number).ok()?;
         Some(match injected_bug() {

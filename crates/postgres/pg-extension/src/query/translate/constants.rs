@@ -4,11 +4,10 @@
 //! built-in functions are called. If one fails, PostgreSQL's executor does the scan, and raises the error if and when it is due.
 //! A subquery is never run here: the scan hands pages back until PostgreSQL's executor has run it.
 
-use pgrx::pg_sys::{self, Datum, EState, ParamKind};
-use pgrx::{ErrorReport, PgSqlErrorCode};
-
 use super::tree::{Kind, Tree};
 use super::{functions, values};
+use crate::binding::pg_sys::{self, Datum, EState, ParamKind};
+use crate::binding::{self, ErrorReport, PgSqlErrorCode, pg_guard_ffi_boundary};
 
 const DEPTH_MAX: usize = 16;
 
@@ -66,7 +65,7 @@ impl<'a> Constant<'a> {
             let state = pg_sys::ExecInitExprWithParams(self.tree.as_ptr(), (*execution).es_param_list_info);
             let evaluate = (*state).evalfunc.expect("an initialized expression has a function");
             let mut is_null = false;
-            let datum = match pgrx::catch(|| pgrx::pg_guard_ffi_boundary(|| evaluate(state, context, &mut is_null))) {
+            let datum = match binding::catch(|| pg_guard_ffi_boundary(|| evaluate(state, context, &mut is_null))) {
                 Ok(datum) => Some((!is_null).then_some(datum)),
                 Err(error) if rejects_arguments(&error) => None,
                 Err(error) => error.raise(),

@@ -1,7 +1,8 @@
 //! The built-in functions that parallel query knows, by OID (PostgreSQL 15, `pg_proc.dat`).
 
 use pg_scan::program::{Comparison, Operator};
-use pgrx::pg_sys::*;
+
+use crate::binding::pg_sys::*;
 
 /// What the evaluator does in place of a function.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! When the collation, the encoding and the time zone allow the evaluator to ignore them.
 
 use pg_scan::program::Encoding;
-use pgrx::pg_sys::{self, Oid, SysCacheIdentifier};
 
+use crate::binding::pg_sys::{self, Oid, SysCacheIdentifier};
 use crate::server::{c_string, catalog};
 use crate::version::planner;
 

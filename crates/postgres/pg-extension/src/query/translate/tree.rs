@@ -2,8 +2,7 @@
 
 use std::marker::PhantomData;
 
-use pgrx::pg_sys::{self, List, Node, NodeTag, Oid};
-
+use crate::binding::pg_sys::{self, List, Node, NodeTag, Oid};
 use crate::server::lists;
 
 /// A node of a planned expression.

@@ -5,9 +5,9 @@ use std::ptr::null_mut;
 use pg_scan::config::{CONSTANTS_BYTES_MAX, LIST_ELEMENTS_MAX};
 use pg_scan::program::Column;
 use pg_scan::value::{Type, Value};
-use pgrx::FromDatum;
-use pgrx::pg_sys::{self, Datum, Oid};
 
+use crate::binding::FromDatum;
+use crate::binding::pg_sys::{self, Datum, Oid};
 use crate::version::tuples;
 
 /// The evaluator's type for a type or a domain.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use async_commit::shared::Shared;
 use async_commit::{Commit, Window};
-use pgrx::pg_sys::{self, SyncCommitLevel};
 use units::Lsn;
 
+use crate::binding::pg_sys::{self, SyncCommitLevel};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;

@@ -17,9 +17,8 @@
 
 use std::ffi::{c_char, c_int};
 
-use pgrx::pg_sys::{self, GucContext, GucSource, WalReceiverConn};
-
-use crate::server::guard::guarded;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, GucContext, GucSource, WalReceiverConn};
 use crate::session::commit_guard;
 
 /// First byte of a message that brings log; the others are about the connection.

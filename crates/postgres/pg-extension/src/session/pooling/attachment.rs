@@ -13,6 +13,7 @@ use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
 use super::channel::SharedChannel;
 use super::sequences::Known;
+use crate::binding;
 use crate::configuration::settings;
 use crate::server::errors;
 use crate::server::process_local::ProcessLocal;
@@ -88,7 +89,7 @@ pub(super) fn with<R>(step: impl FnOnce(&mut Attachment) -> R) -> Option<R> {
 /// The same while the backend works for its client.
 pub(super) fn in_request<R>(step: impl FnOnce(&mut Attachment) -> R) -> Option<R> {
     // SAFETY: a plain variable of this process.
-    let is_ending = unsafe { pgrx::pg_sys::proc_exit_inprogress };
+    let is_ending = unsafe { binding::pg_sys::proc_exit_inprogress };
     with(|attachment| (attachment.prologue.is_none() && !is_ending).then(|| step(attachment)))?
 }
 
@@ -109,7 +110,7 @@ pub(super) fn has_left() -> bool {
 pub(super) fn close() {
     with(|attachment| attachment.shared_state.end());
     if let Some(Err(error)) = with(|attachment| attachment.shared_state.say_goodbye()) {
-        pgrx::debug1!("borealis: could not send close_notify to the client: {error}");
+        binding::debug1!("borealis: could not send close_notify to the client: {error}");
     }
 }
 

@@ -12,10 +12,9 @@
 use std::cell::Cell;
 use std::ffi::c_int;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
-
 use super::libraries;
+use crate::binding::pg_guard;
+use crate::binding::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
 use crate::server::contexts;
 use crate::version::caches::{FUNCTION_TABLE, FunctionEntry, HAS_SQL_FUNCTIONS, forget_text_search_configuration};
 

@@ -11,14 +11,15 @@ use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use pgrx::PgLogLevel;
-use pgrx::PgSqlErrorCode::{self, ERRCODE_INSUFFICIENT_PRIVILEGE, ERRCODE_OBJECT_IN_USE, ERRCODE_TOO_MANY_CONNECTIONS};
-use pgrx::pg_sys::SysCacheIdentifier::{AUTHOID, DATABASEOID};
-use pgrx::pg_sys::panic::ErrorReport;
-use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, ObjectAccessType, Oid};
 use wire_format::handover::{Call, Server};
 
 use super::attachment;
+use crate::binding::PgSqlErrorCode::{
+    self, ERRCODE_INSUFFICIENT_PRIVILEGE, ERRCODE_OBJECT_IN_USE, ERRCODE_TOO_MANY_CONNECTIONS,
+};
+use crate::binding::pg_sys::SysCacheIdentifier::{AUTHOID, DATABASEOID};
+use crate::binding::pg_sys::{self, FormData_pg_authid, FormData_pg_database, ObjectAccessType, Oid};
+use crate::binding::{ErrorReport, PgLogLevel};
 use crate::configuration::settings;
 use crate::server::c_string::text;
 use crate::server::process_local::ProcessLocal;
@@ -139,7 +140,7 @@ fn require_unused(database: Oid, kind: &str) {
             1 => break "There is 1 other session using the database.".to_owned(),
             count => break format!("There are {count} other sessions using the database."),
         }
-        pg_sys::check_for_interrupts!();
+        pg_sys::check_for_interrupts();
     };
     // SAFETY: in the statement's transaction, which does not see its own change of the name yet.
     let name = text(unsafe { pg_sys::get_database_name(database) });

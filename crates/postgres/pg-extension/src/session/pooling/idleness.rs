@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pg_session::{Change, Outlook, PinReason, Topic};
-use pgrx::pg_sys;
 
 use super::attachment::{self, IS_WATCHED};
 use super::sharing;
+use crate::binding::pg_sys;
 use crate::session::pause::{self, State};
 
 /// The backend has published another state than [`State::Busy`].

@@ -11,11 +11,11 @@ use std::path::Path;
 use std::ptr::null_mut;
 
 use pg_session::PinReason;
-use pgrx::pg_sys::{self, PGFunction};
-use pgrx::{PgLogLevel, PgSqlErrorCode};
 
 use super::attachment;
 use super::library_names::{is_poolable, name_of};
+use crate::binding::pg_sys::{self, PGFunction};
+use crate::binding::{self, PgLogLevel, PgSqlErrorCode, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
 use crate::server::process_local::ProcessLocal;
@@ -62,7 +62,7 @@ static SUMMARY: ProcessLocal<Cell<Summary>> = ProcessLocal(Cell::new(Summary {
 pub(super) fn serialized() -> Vec<u8> {
     // SAFETY: there is as much room as PostgreSQL has asked for.
     unsafe {
-        let mut paths = vec![0_u8; pg_sys::EstimateLibraryStateSpace()];
+        let mut paths = vec![0_u8; unguarded::EstimateLibraryStateSpace()];
         pg_sys::SerializeLibraryState(paths.len(), paths.as_mut_ptr().cast());
         paths
     }
@@ -151,7 +151,7 @@ fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
         fdw_disconnect: path_of("postgres_fdw").map(|path| function(path, c"postgres_fdw_disconnect_all")),
     });
     if !pinning.is_empty() && !before.uses_unknown {
-        pgrx::ereport!(
+        binding::ereport!(
             PgLogLevel::LOG_SERVER_ONLY,
             PgSqlErrorCode::ERRCODE_SUCCESSFUL_COMPLETION,
             format!(
@@ -172,7 +172,7 @@ fn function(path: &CStr, name: &CStr) -> Function {
 /// Calls a function of the [`Summary`].
 fn call(function: Function) -> bool {
     // SAFETY: both functions return a boolean, and use neither their arguments nor a transaction.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function(null_mut())) }.value() != 0
+    unsafe { pg_guard_ffi_boundary(|| function(null_mut())) }.value() != 0
 }
 
 /// Whether a call of a function could be the session's first use of an unknown preloaded library.

@@ -17,16 +17,16 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
 use pg_session::{Change, Session, Topic};
-use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier, UserAuth};
 use wire_format::handover::CancelKey;
 
 use super::settings::{self, APPLICATION};
 use super::{attachment, credentials, pins, session};
+use crate::binding::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier, UserAuth};
+use crate::binding::{pg_guard, pg_guard_ffi_boundary};
 use crate::server::catalog::row;
 use crate::server::process_local::ProcessLocal;
 use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
-use crate::server::{own_transaction, process};
+use crate::server::{own_transaction, process, unguarded};
 use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::session::{audit, authentication};
 use crate::version::{access, login};
@@ -116,8 +116,7 @@ pub fn keep_rules() {
 pub(super) fn note_greeting() {
     FIRST.with_borrow_mut(|first| {
         if let Some(first) = first {
-            // SAFETY: adds up the lengths of a few names.
-            first.libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+            first.libraries_bytes = unguarded::EstimateLibraryStateSpace();
             first.application = settings::default_of(APPLICATION);
         }
     });
@@ -247,7 +246,7 @@ pub(super) fn authenticate() -> Option<CancelKey> {
     Some(key)
 }
 
-#[pgrx::pg_guard]
+#[pg_guard]
 unsafe extern "C-unwind" fn conclude(port: *mut pg_sys::Port, status: c_int) {
     // SAFETY: PostgreSQL calls its authentication hook with this process's `Port`.
     unsafe { authentication::conclude(port, status, None) }

@@ -9,9 +9,9 @@ use std::ffi::{CStr, c_int};
 
 use pg_session::{Change, Conversation, PinReason, Session, Topic, fields};
 use pg_version::Major;
-use pgrx::pg_sys;
 
 use super::{attachment, credentials, libraries, prepared};
+use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::server::{errors, own_transaction};
 use crate::version::{MAJOR, saved_columns};

@@ -16,7 +16,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
@@ -24,6 +23,7 @@ use wire_format::handover::{GUEST_LEFT, PARTED, Parting};
 
 use super::channel::{Place, SharedChannel};
 use super::time_slice_timer;
+use crate::binding::pg_sys;
 use crate::server::wait_set::WaitSet;
 use crate::session::endpoint::with_number;
 

@@ -4,9 +4,9 @@ use std::ffi::CStr;
 use std::sync::OnceLock;
 
 use pg_session::PinReason;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 
 use super::attachment;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 use crate::server::builtin_functions::{self, Function};
 use crate::server::{contexts, process};
 

@@ -5,8 +5,7 @@
 use std::cell::Cell;
 use std::ffi::CStr;
 
-use pgrx::pg_sys::{self, GucSource, config_generic};
-
+use crate::binding::pg_sys::{self, GucSource, config_generic};
 use crate::server::process_local::ProcessLocal;
 use crate::version::settings;
 

@@ -13,9 +13,9 @@ use std::mem::offset_of;
 use std::ptr::null_mut;
 
 use pg_session::{PinReason, fields};
-use pgrx::pg_sys::{self, CachedPlanSource, Oid, RawStmt};
 
 use super::attachment;
+use crate::binding::pg_sys::{self, CachedPlanSource, Oid, RawStmt};
 use crate::server::errors;
 use crate::version::caches::descriptor_of;
 use crate::version::tuples::first_column;

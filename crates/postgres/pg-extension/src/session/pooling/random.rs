@@ -10,14 +10,14 @@ use std::ffi::{c_int, c_void};
 use std::sync::OnceLock;
 
 use pg_session::{Change, Topic};
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, pg_prng_state};
 use rustix::rand::{GetRandomFlags, getrandom};
 
 use super::attachment;
+use crate::binding::guarded;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, pg_prng_state};
 use crate::configuration::settings;
 use crate::server::builtin_functions::{self, Function};
 use crate::server::errors;
-use crate::server::guard::guarded;
 use crate::server::process_local::ProcessLocal;
 use crate::version::random::FUNCTIONS;
 

@@ -11,9 +11,9 @@ use std::cell::RefCell;
 use std::ffi::{c_char, c_int};
 
 use pg_session::Identity;
-use pgrx::pg_sys::SysCacheIdentifier::{self, AUTHNAME, AUTHOID, DATABASEOID};
-use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, NameData, Oid};
 
+use crate::binding::pg_sys::SysCacheIdentifier::{self, AUTHNAME, AUTHOID, DATABASEOID};
+use crate::binding::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, NameData, Oid};
 use crate::server::{catalog, shared_catalogs};
 
 const UNLIMITED: i32 = -1;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use pg_session::lineage::VolumeChange;
 use pg_session::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
-use pgrx::pg_sys;
 
 use super::attachment::{self, Parameters};
 use super::sequences::Known;
@@ -18,6 +17,7 @@ use super::settings::APPLICATION;
 use super::{
     credentials, last_async_commit, libraries, major_upgrade, placeholders, prepared, readmission, session, settings,
 };
+use crate::binding::pg_sys;
 use crate::server::{errors, log_position, own_transaction};
 
 /// How long a reader may take to come as far as the session was.

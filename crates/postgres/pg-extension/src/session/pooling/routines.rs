@@ -8,11 +8,10 @@
 use std::ffi::CStr;
 use std::sync::OnceLock;
 
-use pgrx::pg_sys::SysCacheIdentifier::{LANGOID, PROCOID};
-use pgrx::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, Oid, PGFunction};
-
 use super::caches::{self, Exposure};
 use super::{attachment, libraries};
+use crate::binding::pg_sys::SysCacheIdentifier::{LANGOID, PROCOID};
+use crate::binding::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, Oid, PGFunction};
 use crate::server::builtin_functions::{self, Function};
 use crate::server::{c_string, catalog};
 

@@ -4,11 +4,11 @@ use std::cell::Cell;
 use std::io;
 
 use pg_session::{Outlook, Session};
-use pgrx::pg_sys;
 use wire_format::handover::TimeSlice;
 
 use super::multiplexing::{self, MultiplexedGroup};
 use super::{attachment, sharing, watch};
+use crate::binding::pg_sys;
 
 thread_local! {
     /// The last change of members had to make settings or statements anew.

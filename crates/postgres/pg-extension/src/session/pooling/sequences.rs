@@ -7,11 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
-
 use super::attachment;
-use crate::server::guard::guarded;
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
+use crate::binding::{self, PgSqlErrorCode, guarded, pg_guard_ffi_boundary};
 use crate::server::{builtin_functions, contexts, own_transaction};
 
 /// PostgreSQL's `SeqTableData`.
@@ -190,7 +188,7 @@ fn last_value() -> Option<i64> {
         pg_sys::GetUserIdAndSecContext(&raw mut role, &raw mut context);
         pg_sys::SetUserIdAndSecContext(Oid::from_u32(pg_sys::BOOTSTRAP_SUPERUSERID), context);
         let stock = stock(1);
-        let value = match pgrx::catch(|| pgrx::pg_guard_ffi_boundary(|| stock(std::ptr::null_mut()))) {
+        let value = match binding::catch(|| pg_guard_ffi_boundary(|| stock(std::ptr::null_mut()))) {
             Ok(value) => Some(value.value() as i64),
             Err(error) if error.has_code(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE) => None,
             Err(error) => error.raise(),

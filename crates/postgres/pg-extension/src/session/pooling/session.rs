@@ -8,13 +8,13 @@ use std::sync::OnceLock;
 use std::time::{Instant, SystemTime};
 
 use pg_session::{Change, Identity, PinReason, Topic};
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
 use super::{
     attachment, connected, last_async_commit, libraries, major_upgrade, pins, placeholders, random, sequences, settings,
 };
+use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use crate::server::{async_commits, builtin_functions, log_position, own_transaction, process, unguarded};
 
 /// The name under which a session has the lineage of its global database.

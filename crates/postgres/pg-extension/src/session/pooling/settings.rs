@@ -10,9 +10,10 @@ use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char};
 
 use pg_session::fields;
-use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 
 use super::{placeholders, socket_options};
+use crate::binding::pg_guard_ffi_boundary;
+use crate::binding::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, process, unguarded};
 use crate::version;
@@ -128,7 +129,7 @@ pub(super) fn take_defaults_anew() -> bool {
             (database, any, GucSource::PGC_S_DATABASE),
             (any, any, GucSource::PGC_S_GLOBAL),
         ] {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| ApplySetting(snapshot, database, role, catalog, source));
+            pg_guard_ffi_boundary(|| ApplySetting(snapshot, database, role, catalog, source));
         }
         pg_sys::UnregisterSnapshot(snapshot);
         pg_sys::table_close(catalog, pg_sys::AccessShareLock as i32);

@@ -11,7 +11,6 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use pg_session::{Change, Outlook, PinReason, Session, SharedState, Topic};
-use pgrx::pg_sys;
 use rustix::rand::{GetRandomFlags, getrandom};
 use wire_format::handover::{TimeSlice, cancel_key};
 
@@ -19,7 +18,8 @@ use super::channel::SharedChannel;
 use super::{
     attachment, caches, libraries, login, pins, random, reply, resumption, sequences, session, settings, watch,
 };
-use crate::server::{errors, process, timeouts};
+use crate::binding::pg_sys;
+use crate::server::{errors, process, timeouts, unguarded};
 use crate::session::{client_socket, encryption};
 use crate::version;
 
@@ -85,7 +85,7 @@ fn traits() -> Traits {
     // SAFETY: adds up the lengths of a few names; plain variables of this process.
     unsafe {
         Traits {
-            libraries_bytes: pg_sys::EstimateLibraryStateSpace(),
+            libraries_bytes: unguarded::EstimateLibraryStateSpace(),
             temp_buffers: pg_sys::num_temp_buffers,
             has_used_temp_buffers: pg_sys::NLocBuffer != 0,
             has_temporary_schema: pins::temporary_schema().is_some(),

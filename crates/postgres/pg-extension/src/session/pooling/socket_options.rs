@@ -9,9 +9,9 @@ use std::ffi::c_int;
 use std::io;
 use std::os::fd::AsRawFd;
 
-use pgrx::pg_sys;
 use rustix::net::{AddressFamily, SocketType};
 
+use crate::binding::pg_sys;
 use crate::server::errors;
 use crate::session::client_socket;
 

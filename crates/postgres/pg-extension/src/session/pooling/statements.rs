@@ -5,12 +5,12 @@
 use std::ffi::{CStr, c_char};
 
 use pg_session::{Change, Completion, PinReason, Rest, Topic};
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{
-    self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
-};
 
 use super::{attachment, prepared, session};
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{
+    self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
+};
 use crate::server::{errors, own_transaction, unguarded};
 
 /// The client gets the shared state's own words for it.

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
-use pgrx::pg_sys;
+use crate::binding::pg_sys;
 
 /// A time slice is not short if it lasts from one tick to the next, and the backend has slept in between, or worked for half of that time.
 const TICK_US: i64 = 10_000;

@@ -11,12 +11,11 @@ use std::io::{self, Read};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use pg_session::{Answer, Loss, Topic, message};
-use pgrx::pg_sys;
 
 use super::{
     attachment, idleness, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch,
 };
-use crate::server::guard::guarded;
+use crate::binding::{self, guarded, pg_guard_ffi_boundary, pg_sys};
 use crate::server::self_check;
 use crate::session::client_socket::FeBeWaitSet;
 use crate::session::encryption::{Opaque, SSL_get_error, SSL_read};
@@ -63,7 +62,7 @@ pub(super) fn begin(socket: c_int) {
     // SAFETY: plain variables of this process. The last word of an authentication waits in PostgreSQL's own buffer; if the client
     // is gone, the next message finds that out.
     unsafe {
-        pg_sys::ffi::pg_guard_ffi_boundary(|| ((*METHODS).flush)());
+        pg_guard_ffi_boundary(|| ((*METHODS).flush)());
         METHODS = &raw const OURS;
     }
     SOCKET.store(socket, Ordering::Relaxed);
@@ -342,5 +341,5 @@ fn lose_client(error: &io::Error) {
     attachment::leave();
     // SAFETY: plain variables of this process.
     unsafe { (pg_sys::ClientConnectionLost, pg_sys::InterruptPending) = (1, 1) };
-    pgrx::log!("could not send data to client: {error}");
+    binding::log!("could not send data to client: {error}");
 }

@@ -12,7 +12,6 @@ use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use pgrx::pg_sys;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, PoolRequest, RETURNED, TimeSlice};
@@ -20,6 +19,7 @@ use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, PoolRequest, RETURNED
 use super::attachment::{self, IS_WATCHED};
 use super::channel::Place;
 use super::multiplexing::{self, MultiplexedGroup};
+use crate::binding::{self, pg_sys};
 use crate::server::process;
 use crate::server::timeouts::{self, RegisterTimeout, enable_timeout_after, get_timeout_active};
 use crate::server::wait_set::WaitSet;
@@ -218,6 +218,6 @@ fn attend() {
     });
     match called.transpose().map(Option::flatten) {
         Ok(endpoint) => endpoint.into_iter().for_each(keep),
-        Err(error) => pgrx::debug1!("borealis: could not register this client with the proxy: {error}"),
+        Err(error) => binding::debug1!("borealis: could not register this client with the proxy: {error}"),
     }
 }

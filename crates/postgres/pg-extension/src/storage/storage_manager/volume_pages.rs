@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::ffi::c_char;
 use std::sync::atomic::Ordering;
 
-use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, SMgrRelation};
 use units::{ForkKey, Lsn, PageKey, RelationKey, fork};
 
+use crate::binding::PgSqlErrorCode;
+use crate::binding::pg_sys::{self, SMgrRelation};
 use crate::configuration::settings;
 use crate::load::accounting;
 use crate::memory::counters::count;
