@@ -67,6 +67,16 @@ unsafe extern "C-unwind" fn begin_replay() {
             hurry as *const () as _,
         ))
     });
+    // Every tablespace is a folder of the data directory, at which `CheckTablespaceDirectory` would otherwise end the server.
+    // SAFETY: PostgreSQL's own setting, changed for this process only.
+    unsafe {
+        pg_sys::SetConfigOption(
+            c"allow_in_place_tablespaces".as_ptr(),
+            c"on".as_ptr(),
+            pg_sys::GucContext::PGC_SUSET,
+            pg_sys::GucSource::PGC_S_OVERRIDE,
+        );
+    }
     first_logins::start();
 }
 
