@@ -257,7 +257,7 @@ impl Import {
         };
         warnings.extend(source::foreign_files(data, self.major).map_err(explain)?);
         warnings.extend(listed(
-            "these replication slots are left out, so their consumers must start anew",
+            "these replication slots are left out, so their consumers must be set up again",
             &slots,
         ));
         Ok(staged)
