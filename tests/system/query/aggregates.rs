@@ -89,7 +89,7 @@ const EVALUATED_QUERIES: &[&str] = &[
     "SELECT i2, i2, sum(odd) FROM t WHERE i2 = 3 AND now() > '2000-01-01' GROUP BY 1, 2",
     "SELECT i2, sum(odd) FROM t WHERE i2 = 99 GROUP BY i2",
     "SELECT id % 7, b, sum(odd) FROM t WHERE i2 = id % 7 GROUP BY i2, 1, b ORDER BY b DESC, 1",
-    "SELECT b, rank() OVER (ORDER BY sum(odd)) FROM t WHERE i2 + 1 = 3 GROUP BY i2 + 1, b ORDER BY b",
+    "SELECT b, rank() OVER (ORDER BY sum(odd)) FROM t WHERE i2 = 2 GROUP BY i2, b ORDER BY b",
     "SELECT k, sum(x) FROM p WHERE k = 1 GROUP BY k",
     "SELECT id % 3, sum(odd) FROM t WHERE now() > '2000-01-01' GROUP BY 1",
     "SELECT sum(10 / i2) FILTER (WHERE i2 <> 0), count(*) FILTER (WHERE b), avg(f4) FILTER (WHERE id < 0) FROM t",

@@ -6,6 +6,7 @@ use tokio_postgres::error::SqlState;
 
 use super::answers::{Answer, Order, force, same_answer, same_rows, server_error};
 use super::pages::Pages;
+use super::server::has_library;
 
 /// A table of more than 32 pages is read through the ring.
 const SETTINGS: [&str; 5] = [
@@ -360,6 +361,10 @@ fn a_recovery_conflict_cancels_a_scan_on_a_reader() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn scans_of_rows_work_with_compiled_expressions() -> Result<()> {
+    if !has_library("llvmjit") {
+        test_support::skip("this build of PostgreSQL has no JIT compiler");
+        return Ok(());
+    }
     let cluster = Cluster::up_without_reader("query-jit", &SETTINGS)?;
     let session = Session::open(cluster.url())?;
     for statements in SCHEMA {

@@ -4,6 +4,7 @@ pub mod access;
 pub mod backends;
 pub mod caches;
 pub mod copy;
+pub mod current;
 pub mod executor;
 pub mod flush_wakeup;
 pub mod heap_scans;
@@ -23,14 +24,3 @@ pub mod smgr;
 pub mod statistics;
 pub mod sync_queue;
 pub mod tuples;
-
-use pg_version::Major;
-
-/// The version that this library is compiled for.
-pub const MAJOR: Major = match crate::binding::pg_sys::PG_MAJORVERSION_NUM {
-    15 => Major::V15,
-    16 => Major::V16,
-    17 => Major::V17,
-    18 => Major::V18,
-    _ => panic!("the bindings are for an unknown version"),
-};

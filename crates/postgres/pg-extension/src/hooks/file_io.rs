@@ -16,8 +16,9 @@ use crate::binding::pg_sys::WaitEventIO::{
 };
 use crate::replication::stored_wal;
 use crate::server::{self_check, wait_events};
+use crate::version::current::MAJOR;
+use crate::version::md;
 use crate::version::smgr::COMPLETED_READ;
-use crate::version::{MAJOR, md};
 use crate::wal::{recycling, walsender};
 
 /// Patches the imports that md uses in this major version. Runs in the postmaster.

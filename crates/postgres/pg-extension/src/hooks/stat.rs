@@ -6,7 +6,7 @@ use pg_version::Major;
 
 use crate::aws::extensions;
 use crate::server::{isolation, self_check};
-use crate::version::MAJOR;
+use crate::version::current::MAJOR;
 
 /// Patches the import if this server needs that. Runs in the postmaster, also in that of a trial start.
 pub fn install() {

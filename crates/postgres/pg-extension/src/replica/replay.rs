@@ -20,7 +20,8 @@ use crate::memory::counters::count;
 use crate::memory::shared_memory;
 use crate::server::log_position;
 use crate::storage::{cache, databases, last_written, overlay, storage_manager, tablespaces};
-use crate::version::{MAJOR, relations, replay};
+use crate::version::current::MAJOR;
+use crate::version::{relations, replay};
 
 type Redo = unsafe extern "C-unwind" fn(*mut XLogReaderState);
 

@@ -25,7 +25,7 @@ use crate::configuration::settings;
 use crate::memory::shared_memory;
 use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, log_position, wait_events};
-use crate::version::MAJOR;
+use crate::version::current::MAJOR;
 use crate::wal::recycling;
 
 /// How often a waiting decoder checks for interrupts.

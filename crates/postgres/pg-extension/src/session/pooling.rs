@@ -88,7 +88,7 @@ pub fn begin(channel: SharedChannel, endpoint: UnixStream, is_superuser: bool) {
     });
     let kept = shared_state.session();
     // A session of a later version is about to be closed, and may name a method that this one lacks.
-    let is_later = major_upgrade::other_version(&kept).is_some_and(|other| version::MAJOR.number() < other);
+    let is_later = major_upgrade::other_version(&kept).is_some_and(|other| version::current::MAJOR.number() < other);
     let saved = credentials::of(&kept).filter(|_| !is_later).map(<[u8]>::to_vec);
     attachment::begin(shared_state, left.has_begun());
     match saved {

@@ -29,7 +29,7 @@ const fn offsets(major: Major) -> (usize, usize) {
 }
 
 const _: () = {
-    let (modifier_at, collation_at) = offsets(super::MAJOR);
+    let (modifier_at, collation_at) = offsets(super::current::MAJOR);
     assert!(offset_of!(FormData_pg_attribute, attname) == NAME_AT);
     assert!(offset_of!(FormData_pg_attribute, atttypid) == TYPE_AT);
     assert!(offset_of!(FormData_pg_attribute, atttypmod) == modifier_at);

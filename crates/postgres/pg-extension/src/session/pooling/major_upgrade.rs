@@ -14,7 +14,8 @@ use super::{attachment, credentials, libraries, prepared};
 use crate::binding::pg_sys;
 use crate::configuration::settings;
 use crate::server::{errors, own_transaction};
-use crate::version::{MAJOR, saved_columns};
+use crate::version::current::MAJOR;
+use crate::version::saved_columns;
 
 /// A session without this entry was saved by PostgreSQL 15.
 const NAME: &[u8] = b"major";
