@@ -43,8 +43,9 @@ pub(crate) fn stream(data: &[u8]) {
 pub(crate) fn layout(data: &[u8]) {
     let mut input = Input::new(data);
     let mut end = START.advanced_by(u64::from(input.u8()) * 8 * 32);
-    let mut writer = PageWriter::new(Major::V15, end, 1, 7, WAL_FILE_BYTES, &[]);
-    let mut decoder = StreamDecoder::new(Major::V15, end, None, WAL_FILE_BYTES);
+    let major = Major::ALL[data.len() % Major::ALL.len()];
+    let mut writer = PageWriter::new(major, end, 1, 7, WAL_FILE_BYTES, &[]);
+    let mut decoder = StreamDecoder::new(major, end, None, WAL_FILE_BYTES);
     let (mut written, mut previous) = (Vec::new(), Lsn::ZERO);
     while !input.is_empty() && written.len() < 64 {
         let (manager, info) = (input.u8() % 22, input.u8());
@@ -52,7 +53,8 @@ pub(crate) fn layout(data: &[u8]) {
         let repeat = usize::from(input.u8()) + 1;
         let part = input.part();
         let data = part.repeat(repeat.min(20_000 / part.len().max(1) + 1));
-        let record = encode_record(manager, info, u32::from(info), previous, &data);
+        let mut record = encode_record(manager, info, u32::from(info), previous, &data);
+        pg_wal::set_major(&mut record, major);
         let start = record_start(end, WAL_FILE_BYTES);
         writer
             .append(start, &record)
@@ -81,14 +83,17 @@ fn record_end_of(record: &[u8], start: Lsn) -> Lsn {
     end
 }
 
-/// One record, as it is and under its true length.
+/// One record, as it is and under its true length in each version.
 pub(crate) fn record(data: &[u8]) {
     record_of(data);
     if pg_wal::RECORD_HEADER_BYTES <= data.len() {
         let mut data = data.to_vec();
         let length = data.len() as u32;
         data[..4].copy_from_slice(&length.to_le_bytes());
-        record_of(&data);
+        for major in Major::ALL {
+            pg_wal::set_major(&mut data, major);
+            record_of(&data);
+        }
     }
 }
 
@@ -99,6 +104,9 @@ fn record_of(bytes: &[u8]) {
     };
     let (mut pages, mut changes) = (Vec::new(), Vec::new());
     let _ = record.kind().map(|kind| kind.to_string());
+    let _ = pg_redo::check_layout(&record);
+    let header = record.header;
+    pg_wal::SideEffect::of(header.major, header.resource_manager, header.info, record.data);
     let _ = touches(&record, &mut pages);
     let _ = state_changes(&record, &mut changes);
     let mut marks = Marks::default();

@@ -27,7 +27,16 @@ pub(crate) fn apply_of(manager: u8, data: &[u8]) {
     if let Some(place) = record.get_mut(MANAGER_AT) {
         *place = manager;
     }
-    applied(record, &page(&mut input));
+    let page = page(&mut input);
+    // Its records differ most between versions.
+    if manager == pg_wal::resource_manager::HEAP2 {
+        for major in [Major::V16, Major::V18] {
+            let mut record = record.clone();
+            pg_wal::set_major(&mut record, major);
+            applied(record, &page);
+        }
+    }
+    applied(record, &page);
 }
 
 fn applied(mut record: Vec<u8>, page: &Page) {

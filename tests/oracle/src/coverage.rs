@@ -123,7 +123,7 @@ pub const COMMITTED: &str = "../../docs/internals/redo-coverage.md";
 const INTRODUCTION: &str = "\
 # What is proven of redo
 
-Made by `make oracle`; a test fails if a run does not bear it out. Every kind of record of PostgreSQL 15 stands here: the
+Made by `make oracle`; a test fails if a run does not bear it out. Every kind of record of PostgreSQL 15 to 18 stands here: the
 workload in `tests/oracle` reaches it, or it cannot be written at all.
 
 The oracle runs a stock PostgreSQL with `wal_consistency_checking = all` and `full_page_writes = off` and follows its log
@@ -136,6 +136,11 @@ how far a sequence is behind the 32 values that are logged ahead.
 
 A visibility map of a database made with `STRATEGY wal_log` is compared only as to what it must not claim: PostgreSQL
 logs the template's map without its bits.
+
+Every record must also pass the [layout check](formats/wal-records.md#the-layout-check). A run covers one release, whose major
+version `BOREALIS_TEST_POSTGRESQL` selects. The oracle has passed on 15.20, 16.14, 17.10, 17.12 and 18.6. For releases that are
+not installed, the tests of `pg-redo` replay one record of each form from `crates/postgres/pg-redo/samples`.
+`make oracle ARGUMENTS='--samples FILE'` writes such a file.
 
 | kind | versions | proven by |
 |---|---|---|

@@ -83,7 +83,9 @@ impl Replay {
                 format!("the record at {} would be refused: {error}", record.start),
             );
         }
-        self.samples.note(&decoded, &record.bytes, record.end, &self.state);
+        if !decoded.blocks().any(|block| self.hollow_maps.contains(&block.key)) {
+            self.samples.note(&decoded, &record.bytes, record.end, &self.state);
+        }
         let mut touches = Vec::new();
         PostgreSql(decoded.header.major).touches(&record.bytes, record.end, &mut touches)?;
         for touch in touches {

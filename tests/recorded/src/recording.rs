@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pg_wal::{Major, Record, StreamDecoder};
+use pg_wal::{Major, PageHeader, Record, StreamDecoder, WAL_PAGE_BYTES};
 use stock_postgresql::{Scratch, Server};
 use units::Lsn;
 
@@ -65,7 +65,7 @@ impl Recording {
 
     fn record(load: &Load) -> Recording {
         let scratch = Scratch::new(load.name);
-        let server = Server::initdb(scratch.path("data"), &[], SETTINGS);
+        let server = Server::initdb(scratch.path("data"), stock_postgresql::without_checksums(), SETTINGS);
         server.start();
         server.query("SELECT pg_switch_wal()");
         server.query("CHECKPOINT");
@@ -103,6 +103,16 @@ impl Recording {
         })
     }
 
+    /// The version that wrote it, according to the first page header of the load.
+    pub fn major(&self) -> Major {
+        let from = self.measured_from().raw();
+        let page = &self.measured[(from.next_multiple_of(WAL_PAGE_BYTES) - from) as usize..];
+        page.first_chunk()
+            .and_then(PageHeader::decode)
+            .expect("the load fills a page")
+            .major
+    }
+
     /// Where the log of the load begins.
     pub fn measured_from(&self) -> Lsn {
         self.start.advanced_by(self.before.len() as u64)
@@ -110,12 +120,12 @@ impl Recording {
 
     /// The records that come before the load.
     pub fn records_before(&self) -> Vec<Record> {
-        records(self.start, &self.before)
+        records(self.major(), self.start, &self.before)
     }
 
     /// The records of the load.
     pub fn records(&self) -> Vec<Record> {
-        records(self.measured_from(), &self.measured)
+        records(self.major(), self.measured_from(), &self.measured)
     }
 }
 
@@ -129,8 +139,8 @@ fn inserted(server: &Server) -> Lsn {
     end.parse().expect("PostgreSQL prints an LSN")
 }
 
-fn records(start: Lsn, log: &[u8]) -> Vec<Record> {
-    let mut decoder = StreamDecoder::new(Major::V15, start, None, WAL_FILE_BYTES);
+fn records(major: Major, start: Lsn, log: &[u8]) -> Vec<Record> {
+    let mut decoder = StreamDecoder::new(major, start, None, WAL_FILE_BYTES);
     decoder.push(start, log).expect("it begins there");
     let next = || decoder.next_record().expect("PostgreSQL wrote it");
     std::iter::from_fn(next).collect()

@@ -40,7 +40,7 @@ fn decode(decoder: &mut StreamDecoder, log: &[u8], pages: &mut Vec<Touch>) -> u6
 #[test]
 fn decoding_allocates_nothing() {
     let recording = Recording::sample();
-    let mut decoder = StreamDecoder::new(Major::V15, recording.start, None, WAL_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(recording.major(), recording.start, None, WAL_FILE_BYTES);
     let mut pages = Vec::with_capacity(64);
     decode(&mut decoder, &recording.before, &mut pages);
     // Short records, then some that are as long as several pages, to which the buffers have to grow.

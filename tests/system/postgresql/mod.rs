@@ -18,4 +18,5 @@ mod replayed;
 mod storage_manager;
 mod subscriptions;
 mod tablespaces;
+mod unknown_layout;
 mod unlogged;

@@ -120,6 +120,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "engine",
             "timeline",
             "pg-wal",
+            "pg-redo",
             "pg-datadir",
             "volume",
             "wire-format",

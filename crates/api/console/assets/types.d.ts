@@ -126,6 +126,7 @@ export interface Instance {
   capacity?: InstanceCapacity;
   lag_ms: number | null;
   failure: string | null;
+  refused_record?: string;
   pending_restart: string[] | null;
   isolation: { isolated: boolean; user_id: number | null; reason: string | null } | null;
 }

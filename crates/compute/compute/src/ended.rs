@@ -10,6 +10,9 @@ pub enum Ended {
     /// A group needs new segments, which only an opening can give it. This process begins the next reign, also if there are readers:
     /// another one would not know yet which segments are lost, and would open the volume without repairing it.
     QuorumLost(String),
+    /// The server wrote a record that the storage might misapply. This process begins the next reign without it, also if there are
+    /// readers, and keeps the reason in its status.
+    RecordRefused(String),
     /// The server does not start as things are, and says why: the next reign begins, but an operator has to put it right.
     Refused(String),
     /// The cluster goes on from another place of its history: the next reign begins at once.
@@ -35,6 +38,7 @@ impl std::fmt::Display for Ended {
             Ended::Reassigned => "the region has another duty",
             Ended::Broken(why)
             | Ended::QuorumLost(why)
+            | Ended::RecordRefused(why)
             | Ended::Refused(why)
             | Ended::Renewed(why)
             | Ended::Replaced(why)

@@ -113,7 +113,9 @@ pub(crate) async fn run<'a, D: Database>(
             Ended::Stopped => return Ok(Followed::Stopped),
             Ended::OtherEngine => return Ok(Followed::OtherEngine),
             Ended::Unusable(why) => return Err(why),
-            Ended::Broken(why) | Ended::QuorumLost(why) | Ended::Replaced(why) => (why, false),
+            Ended::Broken(why) | Ended::QuorumLost(why) | Ended::RecordRefused(why) | Ended::Replaced(why) => {
+                (why, false)
+            }
             Ended::Refused(why) => (why, true),
             Ended::Renewed(why) if !is_named => {
                 tracing::info!(%why, "reader.renew");

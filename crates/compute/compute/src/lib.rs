@@ -232,7 +232,7 @@ async fn reigns<D: Database>(
         process.mesh.note_end_of_epoch();
         let may_step_down = D::HAS_PHYSICAL_READERS
             && process.stage.get() == Stage::Available
-            && !matches!(ended, Ended::QuorumLost(_));
+            && !matches!(ended, Ended::QuorumLost(_) | Ended::RecordRefused(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),
             Ended::Backtracked | Ended::Reassigned | Ended::Renewed(_) => {
@@ -247,6 +247,11 @@ async fn reigns<D: Database>(
             Ended::OtherEngine => return Err(InstanceError::OtherEngine),
             Ended::Unusable(why) => return Err(InstanceError::Fatal(why)),
             Ended::Broken(why) | Ended::QuorumLost(why) => (why, false),
+            Ended::RecordRefused(why) => {
+                let without_hint = why.lines().next().unwrap_or_default().to_owned();
+                process.status.borrow_mut().refused_record = Some(why);
+                (without_hint, false)
+            }
             Ended::Refused(why) => (why, true),
         };
         WRITER_EPOCHS_BROKEN.increment();

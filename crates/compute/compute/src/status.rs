@@ -72,6 +72,9 @@ pub struct InstanceStatus {
     /// `hint:` what to do. Absent while nothing is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The last WAL record that this process has refused because of an unknown layout, and a line with a hint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_record: Option<String>,
     /// What the server's last start has changed that an operator has to know, such as subscriptions that were disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,

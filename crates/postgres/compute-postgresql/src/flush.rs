@@ -16,7 +16,8 @@ use std::rc::Rc;
 use compute::catalog::Catalog;
 use compute::route::{Route, Shares, route};
 use engine::Touch;
-use pg_wal::{DecodedRecord, Marks, Record, RunningTransactions, StateChange, StreamDecoder, StreamError};
+use pg_redo::UnknownLayout;
+use pg_wal::{DecodedRecord, Marks, Record, RecordError, RunningTransactions, StateChange, StreamDecoder, StreamError};
 use units::Lsn;
 use volume::FlushParts;
 use wire_format::{CatalogEntry, Item};
@@ -34,6 +35,8 @@ pub(crate) enum FlushError {
     Stream(#[from] StreamError),
     #[error("the record ending at {end} cannot be kept: {what}")]
     Record { end: Lsn, what: String },
+    #[error("the record ending at {end} has an unknown layout: {what}")]
+    Layout { end: Lsn, what: String },
 }
 
 /// Turns WAL into flushes of a bounded size.
@@ -165,6 +168,12 @@ impl FlushBuilder {
     /// What the record does to the catalog, and which groups it goes to.
     fn look(&mut self, record: &Record, decoded: &DecodedRecord<'_>) -> Result<Route, FlushError> {
         let unreadable = |what| unreadable(record, what);
+        match pg_redo::check_layout(decoded) {
+            Err(UnknownLayout::Kind(error @ RecordError::ExtensionManager(_))) => {
+                return Err(unsupported(record, error.to_string()));
+            }
+            checked => checked.map_err(|error| unreadable(error.to_string()))?,
+        }
         let mut changes = Vec::new();
         pg_wal::state_changes(decoded, &mut changes).map_err(|error| unreadable(error.to_string()))?;
         if let Some(StateChange::DatabaseCopied { database, .. }) = changes
@@ -173,7 +182,7 @@ impl FlushBuilder {
         {
             // The library makes every strategy wal_log and refuses to move databases: what came around it must not be lost.
             let what = format!("database {database} is a copy of files, and the volume has no files");
-            return Err(unreadable(what));
+            return Err(unsupported(record, what));
         }
         let mut catalog = self.catalog.borrow_mut();
         if let Some(slots) = &mut self.slots {
@@ -253,6 +262,10 @@ fn decode(record: &Record) -> Result<DecodedRecord<'_>, FlushError> {
 }
 
 fn unreadable(record: &Record, what: String) -> FlushError {
+    FlushError::Layout { end: record.end, what }
+}
+
+fn unsupported(record: &Record, what: String) -> FlushError {
     FlushError::Record { end: record.end, what }
 }
 
@@ -322,6 +335,21 @@ mod tests {
             assert!(refused.contains("resource manager 128"), "{refused}");
             assert!(refused.contains("shared_preload_libraries"), "{refused}");
             assert!(flushes.end() <= first_end);
+        }
+    }
+
+    #[test]
+    fn no_piece_of_a_record_with_an_unknown_layout_is_shipped() {
+        for data_bytes in [100, 2 * FLUSH_BYTES_MAX] {
+            let (mut flushes, first_end) = given(resource_manager::BTREE, data_bytes);
+            let refused = loop {
+                match flushes.next(0) {
+                    Ok(flush) => assert!(flush.expect("a piece of the first record").end <= first_end),
+                    Err(error) => break error,
+                }
+            };
+            let expected = format!("Btree/INSERT_LEAF has {data_bytes} bytes of main data instead of 2");
+            assert!(matches!(refused, FlushError::Layout { what, .. } if what == expected));
         }
     }
 

@@ -96,6 +96,8 @@ pub(crate) struct Replication {
     reported: Option<(Urgent, Instant)>,
     /// PostgreSQL is being stopped: the end of the stream is the end.
     is_last: bool,
+    /// As the walsender has reported it.
+    pub(crate) server_version: String,
 }
 
 /// The part of a report whose change is sent at once.
@@ -126,6 +128,7 @@ impl Replication {
             sent: start,
             reported: None,
             is_last: false,
+            server_version: String::new(),
         }
     }
 
@@ -135,7 +138,9 @@ impl Replication {
     pub(crate) async fn next(&mut self) -> Result<Received, ReplicationError> {
         let event = match &mut self.link {
             Link::Connecting(connecting) => {
-                self.link = Link::Connected(connecting.await?);
+                let connection = connecting.await?;
+                self.server_version = connection.client.server_version().to_owned();
+                self.link = Link::Connected(connection);
                 return Ok(Received::StreamStarted);
             }
             Link::Connected(connection) => tokio::select! {

@@ -31,7 +31,7 @@ use crate::cache::Cache;
 use crate::catalog::init_forks;
 use crate::config::InstanceConfig;
 use crate::first_start::Subscriptions;
-use crate::flush::FlushBuilder;
+use crate::flush::{FlushBuilder, FlushError};
 use crate::last_page::LogFacts;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
@@ -227,7 +227,14 @@ impl Server for Running {
 
     fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended> {
         let flush = self.flushes.next(written_at_us);
-        flush.map_err(|error| Ended::Unusable(error.to_string()))
+        flush.map_err(|error| match error {
+            FlushError::Layout { .. } => Ended::RecordRefused(format!(
+                "the WAL of PostgreSQL {} was refused, and the server was restarted without it: {error}\n\
+                 hint:  upgrade Borealis, or return to the previous minor release of PostgreSQL",
+                self.replication.server_version
+            )),
+            error => Ended::Unusable(error.to_string()),
+        })
     }
 
     fn log_end(&self) -> Lsn {

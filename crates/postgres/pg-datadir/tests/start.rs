@@ -156,7 +156,11 @@ fn check(case: &Case) {
     let scratch = Scratch::new(&format!("bootstrap-{}", case.name));
     let wal_file = format!("--wal-segsize={}", case.wal_file_megabytes);
     let settings = format!("{SETTINGS}{}", case.settings);
-    let crashed = Server::initdb(scratch.path("crashed"), &[&wal_file], &settings);
+    let crashed = Server::initdb(
+        scratch.path("crashed"),
+        &[&[wal_file.as_str()], stock_postgresql::without_checksums()].concat(),
+        &settings,
+    );
     (case.prepare)(&crashed);
     crashed.start();
     crashed.script(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/workload.sql"));

@@ -1,7 +1,7 @@
 //! Decoding recorded log as an instance process does: cut as a walsender cuts it, to records, and what they touch.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use pg_wal::{DecodedRecord, Major, StreamDecoder, touches};
+use pg_wal::{DecodedRecord, StreamDecoder, touches};
 use recorded_wal::{Load, Recording, WAL_FILE_BYTES};
 
 /// `MAX_SEND_SIZE` of PostgreSQL's walsender.
@@ -9,7 +9,7 @@ const MESSAGE_BYTES: usize = 128 << 10;
 
 /// Takes every record apart; how many there were.
 fn decode(recording: &Recording, pages: &mut Vec<engine::Touch>) -> u64 {
-    let mut decoder = StreamDecoder::new(Major::V15, recording.measured_from(), None, WAL_FILE_BYTES);
+    let mut decoder = StreamDecoder::new(recording.major(), recording.measured_from(), None, WAL_FILE_BYTES);
     let mut records = 0;
     for message in recording.measured.chunks(MESSAGE_BYTES) {
         decoder.push(decoder.next_push(), message).expect("it goes on");

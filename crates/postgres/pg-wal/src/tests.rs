@@ -5,6 +5,7 @@ mod golden;
 mod marks;
 mod meaning;
 mod stream;
+mod versions;
 mod wraparound;
 
 use units::Lsn;

@@ -6,6 +6,8 @@ use units::Lsn;
 /// The longest message that is taken. A walsender sends at most 128 KiB of WAL at once.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 const HEADER_BYTES: usize = 5;
+/// The server's version is cut to this length.
+const VERSION_BYTES_MAX: usize = 80;
 
 /// Why a connection is of no more use.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,6 +69,7 @@ pub enum Event {
 #[derive(Default, Debug)]
 pub struct Client {
     buffer: BytesMut,
+    server_version: String,
 }
 
 impl Client {
@@ -80,9 +83,21 @@ impl Client {
         &mut self.buffer
     }
 
+    /// The version that the server has reported, such as `17.6 (Debian 17.6-1)`. It is empty until then.
+    pub fn server_version(&self) -> &str {
+        &self.server_version
+    }
+
     /// The next event; `None`: more bytes are needed.
     pub fn next_event(&mut self) -> Result<Option<Event>, ProtocolError> {
         while let Some((kind, body)) = self.next_message()? {
+            if let (b'S', Some(value)) = (kind, body.strip_prefix(b"server_version\0")) {
+                let printable = value.iter().take_while(|byte| (b' '..=b'~').contains(*byte));
+                self.server_version = printable
+                    .take(VERSION_BYTES_MAX)
+                    .map(|byte| char::from(*byte))
+                    .collect();
+            }
             if let Some(event) = event(kind, body)? {
                 return Ok(Some(event));
             }

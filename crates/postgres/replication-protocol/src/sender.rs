@@ -80,6 +80,7 @@ impl Sender {
         if !std::mem::replace(&mut self.is_greeted, true) {
             let welcome = [
                 message(b'R', &[0; 4]),
+                // A walreceiver of any version accepts this. Only logical replication depends on it.
                 message(b'S', b"server_version\x0015.0\0"),
                 message(b'Z', b"I"),
             ];

@@ -13,7 +13,8 @@ use units::Lsn;
 const NAME: &str = "borealis_test";
 /// No walsender is silent for longer: they send a keepalive every half `wal_sender_timeout`.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-const WAL_PAGE_MAGIC: [u8; 2] = 0xD110u16.to_le_bytes();
+/// The upper byte of `XLOG_PAGE_MAGIC`, which all versions have in common.
+const WAL_PAGE_MAGIC: u8 = 0xD1;
 
 /// A server whose commits wait for a standby called [`NAME`].
 fn start(scratch: &Scratch) -> Server {
@@ -147,7 +148,7 @@ fn a_commit_waits_until_it_is_reported_durable() {
         );
     }
     for (page, bytes) in log.chunks(8192).enumerate() {
-        assert_eq!(bytes[..2], WAL_PAGE_MAGIC, "page {page}");
+        assert_eq!(bytes[1], WAL_PAGE_MAGIC, "page {page}");
         let address = start.advanced_by(page as u64 * 8192).raw().to_le_bytes();
         assert_eq!(bytes[8..16], address, "page {page}");
     }

@@ -3,7 +3,7 @@
 //! Only what happens inside of [`counted_decode`] and [`counted_apply`] is counted. `count records` prints how many records
 //! that is.
 
-use pg_wal::{DecodedRecord, Major, Record, StreamDecoder, touches};
+use pg_wal::{DecodedRecord, Record, StreamDecoder, touches};
 use recorded_wal::{Pages, Recording, WAL_FILE_BYTES};
 
 #[inline(never)]
@@ -31,7 +31,7 @@ fn main() {
     let what = std::env::args().nth(1).unwrap_or_default();
     let count = match what.as_str() {
         "decode" => {
-            let mut decoder = StreamDecoder::new(Major::V15, recording.measured_from(), None, WAL_FILE_BYTES);
+            let mut decoder = StreamDecoder::new(recording.major(), recording.measured_from(), None, WAL_FILE_BYTES);
             counted_decode(&recording, &mut decoder, &mut Vec::new())
         }
         "apply" => {

@@ -48,7 +48,7 @@ export function topology(cluster) {
 }
 
 /** @type {(cluster: Cluster, instance: Instance) => View} */
-function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, capacity, is_receiver }) {
+function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, refused_record, capacity, is_receiver }) {
   const zone = cluster.status.hosts?.find((listed) => listed.name === host)?.zone;
   const details = [
     is_receiver ? "Receiver" : role && label(role),
@@ -65,7 +65,7 @@ function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, c
     { key: name, class: role, role: "group", "aria-label": name },
     h("div.heading", {}, h("b", {}, name), badge(state)),
     h("div.heading", {}, muted(details.filter(Boolean).join(" · ")), h("div.controls", {}, buttons)),
-    notice("bad", failure),
+    notice("bad", failure ?? refused_record),
   );
 }
 

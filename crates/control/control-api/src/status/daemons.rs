@@ -133,6 +133,9 @@ pub struct Instance {
     pub activity: Option<String>,
     /// What prevents its server from starting.
     pub failure: Option<String>,
+    /// The last WAL record that this process has refused because of an unknown layout, and a line with a hint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_record: Option<String>,
     /// The changed settings that only a restart applies.
     pub pending_restart: Option<Vec<String>>,
     /// Whether its database server runs as a user of its own.

@@ -157,6 +157,7 @@ fn describe(answer: InstanceStatus) -> Instance {
         }),
         activity: Some(answer.activity),
         failure: answer.failure,
+        refused_record: answer.refused_record,
         isolation: answer.server_user.map(|user| Isolation {
             isolated: user.is_ok(),
             user_id: user.as_ref().ok().copied(),

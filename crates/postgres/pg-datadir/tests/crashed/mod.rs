@@ -90,7 +90,7 @@ pub fn two_phase_files(data: &Path) -> BTreeMap<u32, Vec<u8>> {
         let name = entry.file_name().into_string().expect("hexadecimal");
         let mut content = std::fs::read(entry.path()).expect("a file");
         content.truncate(content.len() - 4);
-        (u32::from_str_radix(&name, 16).expect("hexadecimal"), content)
+        (u64::from_str_radix(&name, 16).expect("hexadecimal") as u32, content)
     };
     files.map(file).collect()
 }

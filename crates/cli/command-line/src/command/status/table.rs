@@ -261,7 +261,8 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
             instance.host.as_ref().unwrap_or(&instance.address),
             activity.or(lag).unwrap_or_default(),
         );
-        out.extend(instance.failure.iter().map(|failure| format!("error: {failure}\n")));
+        let failures = instance.failure.iter().chain(&instance.refused_record);
+        out.extend(failures.map(|failure| format!("error: {failure}\n")));
     }
     out.extend(instances.iter().filter_map(pending_restart));
     let serverless = || instances.iter().filter_map(|one| one.capacity.as_ref());
