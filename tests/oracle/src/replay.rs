@@ -221,6 +221,9 @@ pub fn first_masked_difference(one: &Page, other: &Page, block: u32, manager: u8
     let (mut one, mut other) = (one.clone(), other.clone());
     mask(&mut one, block, manager);
     mask(&mut other, block, manager);
+    if one == other {
+        return None;
+    }
     let mut pairs = one.bytes().iter().zip(other.bytes());
     pairs.position(|(one, other)| one != other)
 }
