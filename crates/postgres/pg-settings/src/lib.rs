@@ -9,27 +9,18 @@ pub mod async_commit;
 pub mod batching;
 pub mod library;
 pub mod logical_replication;
+mod owned;
 pub mod parallel_query;
 pub mod pause;
 pub mod roles;
 pub mod version;
 
+pub use owned::OwnedSetting;
+use owned::owned;
 pub use version::{Major, dynamic_library_path, library_path};
 
 /// Set in the environment of a trial start, in which the library only sizes its shared memory.
 pub const TRIAL_VARIABLE: &str = "BOREALIS_TRIAL_START";
-
-/// A setting that users cannot change, and why.
-pub struct OwnedSetting {
-    /// Its name.
-    pub name: &'static str,
-    /// Why Borealis owns it, as the end of the sentence "… is set by Borealis: …".
-    pub reason: &'static str,
-}
-
-const fn owned(name: &'static str, reason: &'static str) -> OwnedSetting {
-    OwnedSetting { name, reason }
-}
 
 /// Every setting that Borealis owns in all versions. [`version::OWNED_SINCE`] has the others.
 pub const OWNED: &[OwnedSetting] = &[

@@ -4,7 +4,7 @@ use std::path::Path;
 
 pub use pg_version::Major;
 
-use crate::{OwnedSetting, owned};
+use crate::owned::{OwnedSetting, owned};
 
 /// The managed settings that PostgreSQL 15 lacks, each with its first version and its value.
 #[rustfmt::skip]
