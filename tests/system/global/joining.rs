@@ -44,10 +44,11 @@ fn check_refusals(us: &Region, eu: &Region, valid: &[String]) -> Result<()> {
     }
     let join = format!("borealis {} --listen {}", valid.join(" "), eu.host().address());
     let other_version = format!(
-        "cd {DISK}; printf '#!/bin/sh\\necho \"postgres (PostgreSQL) 15.99\"' >postgres; chmod 755 postgres
-        BOREALIS_POSTGRESQL_BIN={DISK} {join}"
+        "cd {DISK}; printf '#!/bin/sh\\necho \"postgres (PostgreSQL) {}.99\"' >postgres; chmod 755 postgres
+        BOREALIS_POSTGRESQL_BIN={DISK} {join}",
+        harness::postgresql_major()
     );
-    refused(eu.host().shell(&other_version), "version 15.99 instead of");
+    refused(eu.host().shell(&other_version), ".99 instead of");
     refused(eu.host().shell(&format!("{join} --dir {DISK}")), "is not empty");
     refused(us.join_with(valid, &[]), "is not empty");
     refused(eu.join_with(valid, &["--listen", "none"]), "could not reach");

@@ -36,8 +36,9 @@ fn a_join_needs_a_valid_token_and_the_same_engine_and_can_be_repeated() -> Resul
         refused(b.join_with(&altered(&valid, 90), &[]), "the token is wrong,")?;
         let Invitation { address, token } = &valid;
         b.shell(&format!(
-            "cd {DISK}; printf '#!/bin/sh\\necho \"postgres (PostgreSQL) 15.99\"' >postgres; chmod 755 postgres
-            umask 077; echo {token} >token"
+            "cd {DISK}; printf '#!/bin/sh\\necho \"postgres (PostgreSQL) {}.99\"' >postgres; chmod 755 postgres
+            umask 077; echo {token} >token",
+            harness::postgresql_major()
         ))?;
         let join = format!(
             "borealis join {address} --token-file {DISK}/token --listen {} --zone b",
@@ -45,7 +46,7 @@ fn a_join_needs_a_valid_token_and_the_same_engine_and_can_be_repeated() -> Resul
         );
         refused(
             b.shell(&format!("BOREALIS_POSTGRESQL_BIN={DISK} {join}")),
-            "version 15.99 instead of",
+            ".99 instead of",
         )?;
         ensure!(b.shell(&format!("{join} --dry-run"))?.contains("would join"));
 

@@ -52,6 +52,9 @@ fn a_cluster_shows_its_version_and_keeps_it() -> Result<()> {
 #[ignore = "needs all major versions of PostgreSQL"]
 fn all_versions_run_side_by_side_and_copies_keep_theirs() -> Result<()> {
     let directory = Cluster::up_without_reader("majors", &[])?;
+    let stores = directory.directory().with_file_name("stores");
+    fs::create_dir(&stores)?;
+    fs::set_permissions(&stores, PermissionsExt::from_mode(0o777))?;
     for major in Major::ALL {
         let (name, version) = (&format!("v{major}"), &major.to_string());
         let run = |arguments: &[&str]| directory.borealis(&[arguments, &["--cluster", name]].concat());
@@ -69,7 +72,12 @@ fn all_versions_run_side_by_side_and_copies_keep_theirs() -> Result<()> {
             fs::write(format!("{folder}/pg_hba.conf"), format!("include_dir {folder}/rules\n"))?;
         }
         run(&["reload"])?;
+        let store = format!("file://{}/{name}", stores.display());
+        run(&["backup", "to", &store])?;
         run(&["snapshot", "create", "first"])?;
+        if major == Major::V18 {
+            run(&["snapshot", "export", "first", "--to", &format!("{store}-tables")])?;
+        }
         for command in [&["clone", "copy"][..], &["restore", "copy", "--snapshot", "first"]] {
             run(command)?;
             check_version(&directory, "copy", major)?;
