@@ -150,6 +150,7 @@ fn backups_and_standbys_are_recovered_in_a_copy() -> Result<()> {
         "pg_basebackup",
         &["-D", &path, "-T", &mapping, "-R", "-c", "fast", "--no-sync"],
     );
+    std::fs::remove_file(data.join(".s.PGSQL.5432.lock"))?;
     let before = inventory(&data);
     kill_at(
         &cluster,

@@ -5,11 +5,13 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Seek, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
+use std::process::Command;
 
 use pg_wal::Parameters;
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 
 const SETTINGS: [&str; 16] = [
     "config_file=/dev/null",
@@ -39,7 +41,7 @@ const ROW: &str = "row:";
 pub struct Standalone<'a> {
     /// The folder of PostgreSQL's programs.
     pub bin: &'a Path,
-    /// The data directory. It belongs to the server's user, who need not be able to reach it by its path.
+    /// The data directory. It belongs to the server's user, and its path may lead through a descriptor of this process.
     pub data: &'a Path,
     /// The value of `dynamic_library_path`.
     pub library_path: &'a str,
@@ -52,6 +54,19 @@ pub fn rows(query: &str) -> String {
     format!(
         "COPY (SELECT '{ROW}' || encode(textsend(line::text), 'hex') FROM ({query}) AS result (line)) TO STDOUT;\n\n"
     )
+}
+
+/// Runs a program as the server's user.
+///
+/// Single-user mode, `initdb` and `pg_upgrade` refuse a user without a name. In a user namespace that maps no ID, an isolated server's
+/// user has the same rights as before, and the name `nobody`.
+pub(crate) fn command_with_user_name(program: &Path) -> Command {
+    if server_user::user().is_none() {
+        return Command::new(program);
+    }
+    let mut command = server_user::command("/usr/bin/unshare");
+    command.args(["--user", "--"]).arg(program);
+    command
 }
 
 impl Standalone<'_> {
@@ -68,8 +83,10 @@ impl Standalone<'_> {
         let mut input = std::fs::File::from(memfd_create("statements", MemfdFlags::CLOEXEC)?);
         input.write_all(statements)?;
         input.rewind()?;
-        let output = server_user::command(std::path::absolute(self.bin.join("postgres"))?)
-            .args(["--single", "-j", "-D", "/proc/self/cwd"])
+        // The server inherits the descriptor.
+        let data = server_user::impersonate(|| rustix::fs::open(self.data, OFlags::PATH, Mode::empty()))?;
+        let output = command_with_user_name(&std::path::absolute(self.bin.join("postgres"))?)
+            .args(["--single", "-j", "-D", &format!("/proc/self/fd/{}", data.as_raw_fd())])
             .args(SETTINGS.map(|setting| format!("--{setting}")))
             .args(
                 self.parameters
@@ -83,7 +100,7 @@ impl Standalone<'_> {
             .arg(format!("--dynamic_library_path={}", self.library_path))
             .arg("--")
             .arg(database)
-            .current_dir(self.data)
+            .current_dir("/")
             .env_remove("PGCLIENTENCODING")
             .stdin(input)
             .output()?;

@@ -125,7 +125,7 @@ pub(crate) fn convert(
         add_unlogged(reader, volume, &layout.instances_folder(), &reachable).context("copy the unlogged tables")?;
     let server = Standalone {
         bin: &bin,
-        data,
+        data: &reachable,
         library_path: "$libdir",
         parameters: control.parameters(),
     };

@@ -68,6 +68,7 @@ fn scratch(layout: &Layout) -> PathBuf {
 
 /// Whether a living command imports into this cluster.
 pub(crate) fn is_running(layout: &Layout) -> bool {
+    // With the dot, root opens nothing but a folder.
     File::open(scratch(layout).join("."))
         .is_ok_and(|folder| matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

@@ -11,6 +11,7 @@ use supervision::{kill_until_gone, working_in};
 use crate::config::InstanceConfig;
 use crate::launched::KILL_LIMIT;
 use crate::shared_memory;
+use crate::standalone::command_with_user_name;
 
 /// Ends the programs and removes the folder when it is dropped.
 pub(super) struct Workspace(InstanceConfig);
@@ -59,15 +60,8 @@ pub(crate) fn clear(config: &InstanceConfig) -> io::Result<()> {
 }
 
 /// Runs a program in the folder, as the server's user and without libpq's environment variables.
-///
-/// `initdb` and `pg_upgrade` refuse a user without a name. In a user namespace that maps no ID, an isolated server's user has the
-/// same rights as before, and the name `nobody`.
 pub(super) fn command(config: &InstanceConfig, program: &Path) -> Command {
-    let mut command = Command::new(program);
-    if server_user::user().is_some() {
-        command = server_user::command("/usr/bin/unshare");
-        command.args(["--user", "--"]).arg(program);
-    }
+    let mut command = command_with_user_name(program);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
         command.env_remove(name);
     }
