@@ -13,6 +13,9 @@ use std::process::Command;
 use pg_wal::Parameters;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 
+use crate::data_files::read_control;
+
+const ORIGINS_MAX: usize = 10_000;
 const SETTINGS: [&str; 16] = [
     "config_file=/dev/null",
     "allow_in_place_tablespaces=on",
@@ -83,6 +86,7 @@ impl Standalone<'_> {
         let mut input = std::fs::File::from(memfd_create("statements", MemfdFlags::CLOEXEC)?);
         input.write_all(statements)?;
         input.rewind()?;
+        let major = server_user::impersonate(|| read_control(self.data))?.major();
         // The server inherits the descriptor.
         let data = server_user::impersonate(|| rustix::fs::open(self.data, OFlags::PATH, Mode::empty()))?;
         let output = command_with_user_name(&std::path::absolute(self.bin.join("postgres"))?)
@@ -98,6 +102,10 @@ impl Standalone<'_> {
                 self.parameters.track_commit_timestamp
             ))
             .arg(format!("--dynamic_library_path={}", self.library_path))
+            .arg(format!(
+                "--{}={ORIGINS_MAX}",
+                pg_datadir::version::origins_setting(major)
+            ))
             .arg("--")
             .arg(database)
             .current_dir("/")

@@ -37,6 +37,14 @@ pub(crate) fn own_directories(major: Major) -> &'static [&'static str] {
     }
 }
 
+/// The setting that limits the replication origins. A server does not start if its data directory has more.
+pub fn origins_setting(major: Major) -> &'static str {
+    match major {
+        V15 | V16 | V17 => "max_replication_slots",
+        V18 => "max_active_replication_origins",
+    }
+}
+
 /// The content of `PG_VERSION`.
 pub fn version_file(major: Major) -> Vec<u8> {
     format!("{major}\n").into_bytes()

@@ -84,7 +84,7 @@ async fn write(
     if keys::master_key(layout)?.is_some() {
         warnings.push("the cluster is encrypted, but the exported files are not".to_owned());
     }
-    let settings = conversion::settings_files(layout, &data, &mut warnings)?;
+    let settings = conversion::settings_files(layout, &reader, &data, &mut warnings)?;
     warnings.extend(conversion::convert(layout, (&reader, descriptor.volume), &data, user)?);
     destination.finish(&settings)?;
     context.warn_all(warnings.clone());

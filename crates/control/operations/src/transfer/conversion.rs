@@ -21,7 +21,7 @@ use supervision::Process;
 use units::VolumeId;
 
 use super::findings::{COMMON, DISABLE_SUBSCRIPTIONS, Findings, PREPARED, SUBSCRIPTIONS, listed};
-use super::settings::Settings;
+use super::settings::{self, Settings};
 
 /// The objects that need the library, in an order in which they can be dropped.
 const OBJECTS: &str = "
@@ -38,6 +38,8 @@ local all all              peer
 host  all all 127.0.0.1/32 scram-sha-256
 host  all all ::1/128      scram-sha-256
 ";
+/// PostgreSQL's default for the number of replication origins.
+const SPARE_ORIGINS: usize = 10;
 const WARNINGS: [(&str, &str); 5] = [
     ("extension", "stock PostgreSQL lacks these extensions"),
     (
@@ -74,6 +76,7 @@ pub(crate) fn enter_isolation(layout: &Layout) -> Result<Option<ServerUser>> {
 /// The settings files for the exported directory.
 pub(crate) fn settings_files(
     layout: &Layout,
+    reader: &VolumeReader,
     data: &Path,
     warnings: &mut Vec<String>,
 ) -> Result<[(&'static str, String); 4]> {
@@ -93,7 +96,11 @@ pub(crate) fn settings_files(
         warnings.push(warning);
     }
     let [hba, ident] = AUTHENTICATION;
-    let lines = settings.portable(&read_control(data)?, warnings);
+    let control = read_control(data)?;
+    let mut lines = settings.portable(&control, warnings);
+    if let (count @ 1.., setting) = settings::origins(reader.catalog.blobs(), &control) {
+        lines += &format!("{setting} = {}\n", count + SPARE_ORIGINS);
+    }
     Ok([
         (SETTINGS, lines),
         (AUTO_SETTINGS, String::new()),
@@ -148,13 +155,8 @@ pub(crate) fn convert(
     if has_unlogged_rows {
         findings.take("unlogged");
     }
-    let slots = Vec::from_iter(
-        reader
-            .catalog
-            .blobs()
-            .keys()
-            .filter_map(|name| Some(name.strip_prefix("slot/")?.to_owned())),
-    );
+    let slots =
+        Vec::from_iter(pg_slots::store::slots(reader.catalog.blobs()).map(|slot| slot.state.name().into_owned()));
     Ok(findings
         .warnings(&WARNINGS)
         .into_iter()

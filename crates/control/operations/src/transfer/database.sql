@@ -1,4 +1,4 @@
--- What an imported database needs of this host. Each row begins with its kind. `:preloaded` is `shared_preload_libraries`.
+-- What an imported database needs of this host. Each row begins with its kind. `:preloaded` lists the libraries that the settings load.
 WITH collations AS (
     SELECT * FROM pg_collation WHERE collprovider <> 'd' AND oid IN (
         SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass UNION SELECT unnest(indcollation) FROM pg_index)
@@ -10,6 +10,9 @@ WITH collations AS (
     SELECT probin FROM pg_proc WHERE prolang = (SELECT oid FROM pg_language WHERE lanname = 'c')
     UNION
     SELECT btrim(item, ' "') FROM string_to_table(:preloaded, ',') AS item
+    UNION
+    SELECT btrim(item, ' "') FROM pg_db_role_setting, pg_options_to_table(setconfig), string_to_table(option_value, ',') AS item
+    WHERE option_name = 'session_preload_libraries'
 )
 SELECT format('file %s %I.%s', path, current_database(), oid::regclass) FROM pg_class, pg_relation_filepath(oid) AS path
 WHERE relpersistence <> 't' AND path IS NOT NULL

@@ -31,7 +31,7 @@ use volume::VolumeDescriptor;
 use super::findings::listed;
 use super::inspection::Inspection;
 use super::server::{Server, ServerFacts};
-use super::settings::Settings;
+use super::settings::{self, Settings};
 use super::source::{self, damaged, explain};
 use super::staging;
 use crate::context::Context;
@@ -302,6 +302,13 @@ fn prepare(
         return Err(damaged("the standby's WAL ends before the position that its pages have reached").into());
     }
     original.require_transaction_status().map_err(explain)?;
+    let ((origins_count, setting), origins_max) = (
+        settings::origins(&original.blobs, &control),
+        pg_slots::config::SLOTS_MAX,
+    );
+    require!(origins_count <= origins_max || pg_settings::refusal(setting).is_none(), LimitExceeded,
+        "the source has {origins_count} subscriptions or other replication origins, and a cluster has at most {origins_max}";
+        "drop some of them in the source");
     inspection.prepare_databases(&original, &preloaded)?;
     warnings.extend(inspection.add_administrator(&layout.password()?, !is_recovered)?);
     let mut files = scan()?;
@@ -346,7 +353,10 @@ fn bring_settings(context: &Context<'_>, layout: &Layout, config: &InstanceConfi
             "install what is missing, such as a locale, or change the setting in the source")
     })?;
     propagation::distribute(context, layout)?;
-    Ok(preloaded)
+    let of_sessions = files
+        .find("session_preload_libraries")
+        .map_or("", |setting| &setting.value);
+    Ok(format!("{preloaded},{of_sessions}"))
 }
 
 async fn fill_volume(config: &InstanceConfig, files: DataFiles, progress: &dyn Fn(u64)) -> Result<VolumeDescriptor> {

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use compute_postgresql::settings::{batching, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS, SettingsFiles};
 use pg_datadir::ControlFile;
+use pg_datadir::blob::Blob;
 
 use super::findings::listed;
 
@@ -129,6 +131,14 @@ impl Settings {
             }
         }
     }
+}
+
+/// The replication origins among a volume's small values, and the setting that must be at least their number.
+pub(super) fn origins(blobs: &BTreeMap<String, Bytes>, control: &ControlFile) -> (usize, &'static str) {
+    let origins = blobs
+        .keys()
+        .filter(|name| matches!(Blob::parse(name), Some(Blob::Origin { .. })));
+    (origins.count(), pg_datadir::version::origins_setting(control.major()))
 }
 
 fn is_portable(name: &str) -> bool {
