@@ -1,6 +1,7 @@
 //! What one call of `pg_regress` runs, and what became of each of its tests.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -136,6 +137,9 @@ impl Suite {
         make_folder(&output)?;
         // Tests let the server write files there, and that of a cluster is another user.
         make_folder(&output.join("results"))?;
+        // In the suite of 18, psql overwrites this file after the server has written it.
+        std::fs::File::create(output.join("results/copytest.csv"))?
+            .set_permissions(PermissionsExt::from_mode(0o666))?;
         let mut command = match self.is_isolation {
             true => isolation_program(),
             false => regress_program(),
