@@ -1,7 +1,7 @@
 //! What PostgreSQL 16, 17 and 18 add to logins and sessions. Each check begins with the first version that has its feature.
 
 use anyhow::Result;
-use harness::wire::{DIRECT_TLS, Wire, encrypted, query};
+use harness::wire::{DIRECT_TLS, Wire, encrypted, message, query};
 use harness::{Cluster, Major, SOON, postgresql_major};
 use serde_json::json;
 
@@ -19,12 +19,13 @@ fn the_features_of_the_servers_version_work_with_pooling_and_failovers() -> Resu
     let cluster = Cluster::up("later-versions", &["shared_buffers=16MB", "ssl=on"])?;
     cluster.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE t (n int); GRANT ALL ON t TO app")?;
     cluster.configure_proxy(json!({ "role_backends_max": 1, "idle_ms_max": 600_000 }))?;
-    let checks: [(Major, Check); 6] = [
+    let checks: [(Major, Check); 7] = [
         (Major::V15, check_protocols),
         (Major::V16, check_system_user),
         (Major::V17, check_login_triggers),
         (Major::V17, check_transaction_timeout),
         (Major::V18, check_scram_passthrough),
+        (Major::V18, check_oauth),
         (Major::V16, check_reserved_connections),
     ];
     let mut supported = checks.into_iter().filter(|(since, _)| *since <= postgresql_major());
@@ -171,6 +172,42 @@ fn check_scram_passthrough(cluster: &Cluster, url: &str) -> Result<()> {
     assert_ne!(value(&mut wire, PID)?, wire.first_pid().to_string());
     assert_eq!(wire.sql("TABLE remote")?, ONE);
     Ok(())
+}
+
+/// Two users share a role and its backend. The server never contacts the issuer.
+fn check_oauth(cluster: &Cluster, _url: &str) -> Result<()> {
+    let [source, library] = ["validator.c", "validator.so"].map(|name| cluster.directory().with_file_name(name));
+    std::fs::write(&source, include_str!("oauth_validator.c"))?;
+    let mut compiler = stock_postgresql::library_compiler(&source.with_file_name(""));
+    stock_postgresql::run(compiler.arg("-o").args([&library, &source]));
+    let rule = "host all people all oauth issuer=https://issuer.invalid scope=sql delegate_ident_mapping=1\n";
+    std::fs::write(cluster.directory().join("hba.d/oauth.conf"), rule)?;
+    cluster.script(&format!(
+        "CREATE ROLE people LOGIN; ALTER SYSTEM SET oauth_validator_libraries = '{}';
+         ALTER SYSTEM SET borealis.poolable_libraries = validator; SELECT pg_reload_conf();",
+        library.display()
+    ))?;
+    let log_in = |user: &'static str| {
+        let mut wire = Wire::knock(&url_of(cluster, "people", "postgres"), b"")?;
+        assert_eq!(wire.hear()?, "R");
+        let response = format!("n,,\x01auth=Bearer {user}\x01\x01");
+        let body = [
+            &b"OAUTHBEARER\0"[..],
+            &(response.len() as u32).to_be_bytes(),
+            response.as_bytes(),
+        ]
+        .concat();
+        wire.send(&message(b'p', &body))?;
+        let greeting = wire.answer()?;
+        assert!(greeting.ends_with("Z I"), "{greeting}");
+        anyhow::Ok((wire, user))
+    };
+    for (wire, user) in &mut [log_in("alice")?, log_in("bob")?] {
+        assert_eq!(value(wire, "SELECT SYSTEM_USER")?, format!("oauth:{user}"));
+    }
+    cluster
+        .audited(json!({ "user": "people", "method": "oauth" }))
+        .map(drop)
 }
 
 /// Two connections are left for ordinary roles, which wait for them instead of being refused.
