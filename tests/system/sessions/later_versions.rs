@@ -178,8 +178,7 @@ fn check_scram_passthrough(cluster: &Cluster, url: &str) -> Result<()> {
 fn check_oauth(cluster: &Cluster, _url: &str) -> Result<()> {
     let [source, library] = ["validator.c", "validator.so"].map(|name| cluster.directory().with_file_name(name));
     std::fs::write(&source, include_str!("oauth_validator.c"))?;
-    let mut compiler = stock_postgresql::library_compiler(&source.with_file_name(""));
-    stock_postgresql::run(compiler.arg("-o").args([&library, &source]));
+    stock_postgresql::run(&mut stock_postgresql::library_compiler(&source, &library));
     let rule = "host all people all oauth issuer=https://issuer.invalid scope=sql delegate_ident_mapping=1\n";
     std::fs::write(cluster.directory().join("hba.d/oauth.conf"), rule)?;
     cluster.script(&format!(

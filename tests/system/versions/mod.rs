@@ -1,5 +1,5 @@
 //! The major versions of PostgreSQL.
 
 mod choice;
-mod upgrades;
 mod sessions;
+mod upgrades;
