@@ -122,10 +122,12 @@ impl<'a> PgUpgrade<'a> {
         };
         let superuser = OsStr::from_bytes(superuser);
         self.initdb(superuser)?;
-        // Users' objects may depend on the library's, so the template has them all for now.
+        // Users' objects may depend on the library's, so the template has them all for now. `pg_upgrade` replaces the status of
+        // all transactions, and relies on the template being frozen.
+        let additions = function_statements("postgres") + "VACUUM FREEZE;\n\n";
         let available = self
             .new
-            .run(&(function_statements("postgres") + &rows("SELECT name FROM pg_available_extensions")))?;
+            .run(&(additions + &rows("SELECT name FROM pg_available_extensions")))?;
         let collations = checks::check_old(&self.old.server(), &available, self.new.major)?;
         self.pg_upgrade(superuser)?;
         collations.require_same(&self.new.server(), self.new.major)?;
