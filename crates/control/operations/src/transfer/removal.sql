@@ -9,9 +9,13 @@ DECLARE
 BEGIN
     FOR object IN SELECT name FROM (:objects) AS objects ORDER BY rank LOOP
         BEGIN
+            -- No error can be caught while this setting is on. An error also restores it.
+            SET LOCAL exit_on_error = off;
             EXECUTE 'DROP ' || object;
-        EXCEPTION WHEN dependent_objects_still_exist OR lock_not_available THEN
-            NULL;
+            SET LOCAL exit_on_error = on;
+        EXCEPTION
+            WHEN dependent_objects_still_exist OR lock_not_available THEN NULL;
+            WHEN OTHERS THEN RAISE EXCEPTION 'cannot drop %: %', object, SQLERRM;
         END;
     END LOOP;
     IF NOT current_setting('export.has_plpgsql')::boolean THEN
