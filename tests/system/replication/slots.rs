@@ -154,6 +154,12 @@ fn check_limit(cluster: &Cluster) -> Result<()> {
     ensure!(
         cluster
             .borealis(&["status"])?
+            .contains("replication slot slow: invalid, because")
+    );
+    ensure!(
+        cluster
+            .status()?
+            .to_string()
             .contains("the replication slot slow is invalid")
     );
     let metrics = scrape(

@@ -15,7 +15,7 @@ const QUESTION: &str =
 #[test]
 #[ignore = "needs all major versions of PostgreSQL"]
 fn a_session_is_converted_or_closed_with_the_reason() -> Result<()> {
-    let mut cluster = Cluster::prepare("upgraded-sessions", &["ssl=on"])?.without_reader();
+    let mut cluster = Cluster::prepare("crossing", &["ssl=on"])?.without_reader();
     cluster.start_with(&["--engine-version", "15"])?;
     cluster.sql(
         "CREATE ROLE staff; CREATE TYPE mood AS ENUM ('good');

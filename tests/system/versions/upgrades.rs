@@ -116,7 +116,7 @@ fn an_upgrade_keeps_rows_and_sessions_and_can_be_rolled_back() -> Result<()> {
 
 /// An encrypted cluster with a tablespace, a restricted master user, a rotated password and a backup passes through these versions.
 fn pass_through(majors: &[Major]) -> Result<()> {
-    let cluster = Cluster::prepare("majors-upgrade", &[])?;
+    let cluster = Cluster::prepare("all-majors", &[])?;
     let (_, key) = cluster.generate_key("master.key")?;
     let cluster = start(cluster, majors[0], &["--key", &key, "--retention", "1h"])?;
     cluster.script("SET allow_in_place_tablespaces = on; CREATE TABLESPACE space LOCATION ''; CREATE DATABASE shop TABLESPACE space;
@@ -188,7 +188,7 @@ fn a_cluster_passes_through_all_versions_and_its_backups_restore() -> Result<()>
 #[ignore = "needs all major versions of PostgreSQL"]
 fn what_the_new_version_would_lose_or_reject_is_refused_while_the_writer_runs() -> Result<()> {
     let cluster = start(
-        Cluster::prepare("upgrade-refusals", &["rds.logical_replication=on"])?.without_reader(),
+        Cluster::prepare("obstacles", &["rds.logical_replication=on"])?.without_reader(),
         Major::V16,
         &[],
     )?;
@@ -268,7 +268,7 @@ fn check_whole(cluster: &Cluster, rows: &str) -> Result<bool> {
 #[test]
 #[ignore = "takes minutes, and needs all major versions of PostgreSQL"]
 fn a_killed_writer_leaves_the_old_or_the_new_cluster() -> Result<()> {
-    let cluster = start(Cluster::prepare("upgrade-writer-kills", &[])?, Major::V16, &[])?;
+    let cluster = start(Cluster::prepare("writer-kills", &[])?, Major::V16, &[])?;
     let (rows, file) = (cluster.sql(ROWS)?, cluster.directory().join("run/crash"));
     for (point, target, result) in [
         ("upgrade-forked", "17", "16"),
@@ -297,7 +297,7 @@ fn a_killed_writer_leaves_the_old_or_the_new_cluster() -> Result<()> {
 #[ignore = "takes minutes"]
 fn the_job_upgrades_once_although_its_owner_is_killed_at_every_step() -> Result<()> {
     let mut cluster = start(
-        Cluster::prepare("upgrade-job-kills", &[])?.without_reader(),
+        Cluster::prepare("job-kills", &[])?.without_reader(),
         postgresql_major(),
         &[],
     )?;
