@@ -199,7 +199,7 @@ pub fn state_changes<'a>(record: &DecodedRecord<'a>, changes: &mut Vec<StateChan
         }
         resource_manager::REPLICATION_ORIGIN => changes.extend(origin(record, fields)?),
         // The others change pages only, or nothing that outlives the engine's process: locks, running transactions,
-        // mappings for logical decoding (replication slots are not kept).
+        // and mappings for logical decoding, which `pg-slots` keeps.
         _ => {}
     }
     Ok(())
