@@ -94,3 +94,19 @@ pub unsafe fn pruning(statement: *const PlannedStmt, plan: *mut Plan) -> Option<
         Some(*(*(*(*statement).partPruneInfos).elements.add(index)).ptr_value.cast())
     }
 }
+
+/// Records that a table's partitions are no longer pruned at the executor's start. PostgreSQL 18 would refuse to open them.
+///
+/// # Safety
+/// The table must belong to the statement, whose memory context must be the current one.
+#[cfg_attr(not(since_18), expect(unused_variables))]
+pub unsafe fn keep_partitions(statement: *mut PlannedStmt, table: &pg_sys::PartitionedRelPruneInfo) {
+    #[cfg(since_18)]
+    // SAFETY: see above. The map has an entry for each partition, which is zero unless the statement scans it.
+    unsafe {
+        let leaves = std::slice::from_raw_parts(table.leafpart_rti_map, table.nparts as usize);
+        for &leaf in leaves.iter().filter(|leaf| **leaf != 0) {
+            (*statement).unprunableRelids = pg_sys::bms_add_member((*statement).unprunableRelids, leaf);
+        }
+    }
+}

@@ -22,7 +22,7 @@ use crate::version::planner;
 const FIRST_NODE_ID: i32 = 1 << 30;
 
 struct Rewriter {
-    statement: *const pg_sys::PlannedStmt,
+    statement: *mut pg_sys::PlannedStmt,
     is_batching: bool,
     effects: Effects,
     next_node_id: i32,
@@ -60,7 +60,7 @@ impl Rewriter {
         unsafe {
             pg_sys::check_stack_depth();
             if let Some(pruning) = planner::pruning(self.statement, plan) {
-                defer_pruning(&pruning);
+                defer_pruning(self.statement, &pruning);
             }
             for place in effects::children(plan) {
                 let is_child_marked = match (*plan).type_ {
@@ -300,7 +300,7 @@ unsafe fn move_join_conditions(plan: *mut Plan) {
 }
 
 /// Moves partition pruning that calls a model from the executor's start, which `EXPLAIN` also runs, to the first row.
-unsafe fn defer_pruning(pruning: &pg_sys::PartitionPruneInfo) {
+unsafe fn defer_pruning(statement: *mut pg_sys::PlannedStmt, pruning: &pg_sys::PartitionPruneInfo) {
     // SAFETY: the list has a list of tables for each hierarchy.
     unsafe {
         for hierarchy in lists::pointers(pruning.prune_infos) {
@@ -309,6 +309,7 @@ unsafe fn defer_pruning(pruning: &pg_sys::PartitionPruneInfo) {
                     expressions::is_call(node)
                 }) {
                     let steps = std::mem::take(&mut (*table).initial_pruning_steps);
+                    planner::keep_partitions(statement, &*table);
                     // Steps for the execution, if there are any, include the initial ones.
                     if (*table).exec_pruning_steps.is_null() {
                         (*table).exec_pruning_steps = steps;
