@@ -49,7 +49,7 @@ const STATEMENTS: &[&str] = &[
     "SELECT concat_ws(' ', current_setting('tcp_keepalives_idle'), current_setting('tcp_user_timeout'))",
     "SELECT concat_ws(' ', show_limit(), tenant() % 't1', hstore(prices), 'T1'::citext = tenant()::citext) FROM prices",
     "SELECT digest(tenant() || {n}, 'sha1')",
-    "SELECT isn_weak(true) || ' ' || ('978-0-393-04002-' || ({n} % 10)::text)::isbn13::text || isn_weak(false)",
+    "SELECT ('978-0-393-04002-' || ({n} % 10 * isn_weak(true)::int)::text)::isbn13::text || isn_weak(false)",
     "SELECT isn_weak()",
     "SELECT pg_advisory_lock_shared({n}) || ' ' || pg_advisory_unlock_shared({n})",
     "SELECT string_agg(name, ' ' ORDER BY name) FROM pg_prepared_statements",

@@ -20,9 +20,13 @@ pub fn listing(fixture: &Fixture) -> Result<()> {
         session.sql("SELECT DISTINCT probin FROM pg_proc WHERE prosrc LIKE 'borealis_aws%'")?,
         "borealis"
     );
-    assert_eq!(session.sql("SHOW extension_destdir")?, "");
+    // Only Debian's builds have this setting.
+    assert_eq!(
+        session.sql("SELECT setting FROM pg_settings WHERE name = 'extension_destdir'")?,
+        ""
+    );
     session.sql(
-        "BEGIN; CREATE EXTENSION hstore; SET extension_destdir = '/elsewhere';
+        "BEGIN; CREATE EXTENSION hstore; SELECT set_config(name, '/elsewhere', false) FROM pg_settings WHERE name = 'extension_destdir';
          DROP EXTENSION aws_lambda; CREATE EXTENSION aws_lambda; ALTER EXTENSION aws_ml UPDATE; ROLLBACK",
     )?;
     Ok(())
