@@ -8,6 +8,7 @@ pub mod file_numbers;
 pub mod final_pages;
 pub mod free_space;
 pub mod function_table;
+pub mod init_forks;
 pub mod last_written;
 pub mod logged_later;
 pub mod overlay;

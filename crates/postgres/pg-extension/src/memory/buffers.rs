@@ -235,6 +235,16 @@ pub fn index_of(page: PageKey) -> Option<usize> {
     }
 }
 
+/// Pins a page that is in the volume, without opening its relation.
+///
+/// # Safety
+/// A transaction must be open, and must keep the page from being removed.
+pub unsafe fn pin(key: PageKey, mode: pg_sys::ReadBufferMode::Type) -> pg_sys::Buffer {
+    let (locator, fork) = (relations::locator(key.fork.relation), key.fork.fork.into());
+    // SAFETY: see above.
+    unsafe { pg_sys::ReadBufferWithoutRelcache(locator, fork, key.block, mode, std::ptr::null_mut(), true) }
+}
+
 /// Changes a page in a critical section, and logs all its bytes.
 ///
 /// # Safety

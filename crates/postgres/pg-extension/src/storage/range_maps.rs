@@ -11,12 +11,11 @@ use std::cell::RefCell;
 use units::{ForkKey, RelationKey, fork};
 
 use crate::binding::PgSqlErrorCode;
-use crate::binding::pg_sys::{self, ForkNumber, ReadBufferMode};
+use crate::binding::pg_sys::{self, ReadBufferMode};
 use crate::memory::buffers;
 use crate::server::errors;
 use crate::storage::page::{self, PageBytes};
 use crate::storage::sizes;
-use crate::version::relations;
 
 /// `BRIN_METAPAGE_BLKNO`.
 const META_BLOCK: u32 = 0;
@@ -117,11 +116,7 @@ fn replace(relation: RelationKey, block: u32, page: &PageBytes) {
 
 /// The buffer of a block of a permanent relation.
 fn pinned(relation: RelationKey, block: u32, mode: ReadBufferMode::Type) -> pg_sys::Buffer {
-    let locator = relations::locator(relation);
     // SAFETY: nobody else uses the relation, and it has the blocks that it was copied with. An error of PostgreSQL's releases pin
     // and lock at the transaction's end.
-    unsafe {
-        let strategy = std::ptr::null_mut();
-        pg_sys::ReadBufferWithoutRelcache(locator, ForkNumber::MAIN_FORKNUM, block, mode, strategy, true)
-    }
+    unsafe { buffers::pin(relation.fork(fork::MAIN).page(block), mode) }
 }

@@ -32,7 +32,7 @@ use crate::storage::persistence::{self, Persistence};
 use crate::storage::size_entry::SizeEntry;
 use crate::storage::storage_manager::volume_pages::{forget, keep, read_from_volume, remove_unknown, skip_to};
 use crate::storage::{
-    broker_client, cache, compare, databases, free_space, last_written, overlay, overlay_retention, sizes,
+    broker_client, cache, compare, databases, free_space, init_forks, last_written, overlay, overlay_retention, sizes,
 };
 use crate::version::md;
 use crate::version::relations::{self, BackendLocator};
@@ -248,6 +248,7 @@ pub fn unlink(files: BackendLocator, number: ForkNumber::Type, is_redo: bool) {
             cache::remove_blocks(fork, 0..blocks);
         }
         sizes::forget(fork);
+        init_forks::forget(fork);
     }
     md::unlink(files, number, is_redo);
 }

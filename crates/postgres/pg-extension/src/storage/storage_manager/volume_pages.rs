@@ -20,8 +20,8 @@ use crate::storage::page::{self, PageBytes};
 use crate::storage::readahead::Readahead;
 use crate::storage::storage_manager::known;
 use crate::storage::{
-    broker_client, cache, final_pages, free_space, last_written, logged_later, overlay, overlay_retention, persistence,
-    sizes,
+    broker_client, cache, final_pages, free_space, init_forks, last_written, logged_later, overlay, overlay_retention,
+    persistence, sizes,
 };
 use crate::version::relations;
 
@@ -58,6 +58,7 @@ pub fn grow_to(PageKey { fork, block }: PageKey) {
 pub(crate) fn forget(key: &PageKey) {
     overlay::remove(key);
     cache::remove(key);
+    init_forks::note(key);
 }
 
 /// Notes the page's last-written LSN and puts it into the cache, and into the overlay if it has to stay.
