@@ -137,9 +137,10 @@ impl Suite {
         make_folder(&output)?;
         // Tests let the server write files there, and that of a cluster is another user.
         make_folder(&output.join("results"))?;
-        // In the suite of 18, psql overwrites this file after the server has written it.
-        std::fs::File::create(output.join("results/copytest.csv"))?
-            .set_permissions(PermissionsExt::from_mode(0o666))?;
+        // Both psql and the server write these files.
+        for name in ["results/copytest.csv", "results/psql-output1"] {
+            std::fs::File::create(output.join(name))?.set_permissions(PermissionsExt::from_mode(0o666))?;
+        }
         let mut command = match self.is_isolation {
             true => isolation_program(),
             false => regress_program(),
