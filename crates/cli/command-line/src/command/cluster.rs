@@ -46,7 +46,7 @@ pub enum ClusterCommand {
         /// The database engine: postgresql or mariadb.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
-        /// The engine's version, such as 17; 17.10 requires that release or a later 17 [default: the newest installed]
+        /// The major version, such as 17, or a minimum release, such as 17.10 [default: newest installed]
         #[arg(long, value_name = "VERSION")]
         engine_version: Option<EngineVersion>,
         #[command(flatten)]

@@ -14,7 +14,7 @@ use percent_encoding::percent_decode_str;
 
 #[derive(Args)]
 pub struct ImportOption {
-    /// Copy a stock PostgreSQL: a stopped server's data directory, a base backup, or a running server's postgres:// URL.
+    /// Copy a stopped PostgreSQL's data directory, a base backup, or the server at a postgres:// URL.
     #[arg(long, value_name = "DATADIR|URL")]
     import: Option<String>,
 }
