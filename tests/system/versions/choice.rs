@@ -76,7 +76,13 @@ fn all_versions_run_side_by_side_and_copies_keep_theirs() -> Result<()> {
         run(&["backup", "to", &store])?;
         run(&["snapshot", "create", "first"])?;
         if major == Major::V18 {
-            run(&["snapshot", "export", "first", "--to", &format!("{store}-tables")])?;
+            run(&[
+                "snapshot",
+                "export",
+                "first",
+                "--to",
+                &format!("file://{}", stores.display()),
+            ])?;
         }
         for command in [&["clone", "copy"][..], &["restore", "copy", "--snapshot", "first"]] {
             run(command)?;
