@@ -424,7 +424,8 @@ fn a_worker_commits_nothing_without_its_quorum() -> Result<()> {
 
 /// A parallel apply worker has no connection to the publisher, and waits like its leader.
 fn check_parallel_worker(cluster: &Cluster, publisher: &Publisher) -> Result<()> {
-    const WORKER: &str = "FROM pg_stat_activity WHERE backend_type = 'logical replication parallel worker'";
+    const WORKER: &str = "FROM pg_stat_activity WHERE backend_type = 'logical replication parallel worker'
+        AND pid IN (SELECT pid FROM pg_stat_subscription WHERE subname = 'whole')";
     let insert = |n| {
         publisher.server.query(&format!(
             "INSERT INTO whole_heard SELECT {n} FROM generate_series(1, 2000)"

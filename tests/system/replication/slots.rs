@@ -79,7 +79,12 @@ fn check_refusals(cluster: &Cluster) -> Result<()> {
         "BASE_BACKUP (CHECKPOINT 'fast')",
         "CREATE_REPLICATION_SLOT p PHYSICAL",
     ] {
-        assert_eq!(consumer.sql(command)?, "E 0A000, Z I", "{command}");
+        // From 16 on, PostgreSQL warns that it aborts the backup.
+        assert_eq!(
+            consumer.sql(command)?.trim_start_matches("N 01000, "),
+            "E 0A000, Z I",
+            "{command}"
+        );
     }
     let (url, shipper) = (
         as_consumer(cluster.url()),

@@ -24,6 +24,10 @@ fn wait_for_metric(cluster: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn logins_and_statements_are_recorded_once_and_cannot_be_forged() -> Result<()> {
+    if !crate::query::server::has_library("pgaudit") {
+        test_support::skip("this build of PostgreSQL has no pgaudit");
+        return Ok(());
+    }
     let cluster = Cluster::up_without_reader("audit-entries", &["shared_buffers=16MB"])?;
     cluster.borealis(&["audit", "sql", "ddl,role,write"])?;
     cluster.script("CREATE ROLE app LOGIN PASSWORD 'hush'; CREATE TABLE t (a text); GRANT ALL ON t TO app;")?;
