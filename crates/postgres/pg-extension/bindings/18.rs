@@ -911,387 +911,133 @@ pub const XACT_SERIALIZABLE: u32 = 3;
 pub const XLOG_BLCKSZ: u32 = 8192;
 pub const XLOG_MARK_UNIMPORTANT: u32 = 2;
 pub const XLR_CHECK_CONSISTENCY: u32 = 2;
-unsafe extern "C" {
-    pub static TTSOpsBufferHeapTuple: TupleTableSlotOps;
-}
-unsafe extern "C" {
-    pub static TTSOpsMinimalTuple: TupleTableSlotOps;
-}
-unsafe extern "C" {
-    pub static mut BufferBlocks: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut BufferDescriptors: *mut BufferDescPadded;
-}
-unsafe extern "C" {
-    pub static mut ClientAuthInProgress: bool;
-}
-unsafe extern "C" {
-    pub static mut ClientConnectionLost: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut ConfigFileName: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut ConfigReloadPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut CritSectionCount: u32;
-}
-unsafe extern "C" {
-    pub static mut CurrentMemoryContext: MemoryContext;
-}
-unsafe extern "C" {
-    pub static mut DataDir: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut Dynamic_library_path: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut ErrorContext: MemoryContext;
-}
-unsafe extern "C" {
-    pub static mut ExecutorEnd_hook: ExecutorEnd_hook_type;
-}
-unsafe extern "C" {
-    pub static mut ExecutorRun_hook: ExecutorRun_hook_type;
-}
-unsafe extern "C" {
-    pub static mut ExecutorStart_hook: ExecutorStart_hook_type;
-}
-unsafe extern "C" {
-    pub static mut ExitOnAnyError: bool;
-}
-unsafe extern "C" {
-    pub static mut FirstSnapshotSet: bool;
-}
-unsafe extern "C" {
-    pub static mut HbaFileName: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut IdleInTransactionSessionTimeout: i32;
-}
-unsafe extern "C" {
-    pub static mut IdleSessionTimeout: i32;
-}
-unsafe extern "C" {
-    pub static mut IdleSessionTimeoutPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut InterruptHoldoffCount: u32;
-}
-unsafe extern "C" {
-    pub static mut InterruptPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut IsUnderPostmaster: bool;
-}
-unsafe extern "C" {
-    pub static mut LocalBufferBlockPointers: *mut Block;
-}
-unsafe extern "C" {
-    pub static mut MainLWLockArray: *mut LWLockPadded;
-}
-unsafe extern "C" {
-    pub static mut MaxBackends: i32;
-}
-unsafe extern "C" {
-    pub static mut MaxConnections: i32;
-}
-unsafe extern "C" {
-    pub static mut MyBEEntry: *mut PgBackendStatus;
-}
-unsafe extern "C" {
-    pub static mut MyBackendType: BackendType::Type;
-}
-unsafe extern "C" {
-    pub static mut MyCancelKey: [u8; 0];
-}
-unsafe extern "C" {
-    pub static mut MyClientConnectionInfo: ClientConnectionInfo;
-}
-unsafe extern "C" {
-    pub static mut MyDatabaseHasLoginEventTriggers: bool;
-}
-unsafe extern "C" {
-    pub static mut MyDatabaseId: Oid;
-}
-unsafe extern "C" {
-    pub static mut MyDatabaseTableSpace: Oid;
-}
-unsafe extern "C" {
-    pub static mut MyLatch: *mut Latch;
-}
-unsafe extern "C" {
-    pub static mut MyProc: *mut PGPROC;
-}
-unsafe extern "C" {
-    pub static mut MyProcPid: i32;
-}
-unsafe extern "C" {
-    pub static mut MyProcPort: *mut Port;
-}
-unsafe extern "C" {
-    pub static mut MyReplicationSlot: *mut ReplicationSlot;
-}
-unsafe extern "C" {
-    pub static mut MyWalSnd: *mut WalSnd;
-}
-unsafe extern "C" {
-    pub static mut NBuffers: i32;
-}
-unsafe extern "C" {
-    pub static mut NLocBuffer: i32;
-}
-unsafe extern "C" {
-    pub static mut None_Receiver: *mut DestReceiver;
-}
-unsafe extern "C" {
-    pub static mut PG_exception_stack: *mut sigjmp_buf;
-}
-unsafe extern "C" {
-    pub static mut ParallelWorkerNumber: i32;
-}
-unsafe extern "C" {
-    pub static mut PgReloadTime: TimestampTz;
-}
-unsafe extern "C" {
-    pub static mut PgStartTime: TimestampTz;
-}
-unsafe extern "C" {
-    pub static mut PostPortNumber: i32;
-}
-unsafe extern "C" {
-    pub static mut PostmasterContext: MemoryContext;
-}
-unsafe extern "C" {
-    pub static mut PostmasterPid: pid_t;
-}
-unsafe extern "C" {
-    pub static mut ProcDiePending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut ProcGlobal: *mut PROC_HDR;
-}
-unsafe extern "C" {
-    pub static mut ProcessUtility_hook: ProcessUtility_hook_type;
-}
-unsafe extern "C" {
-    pub static mut QueryCancelHoldoffCount: u32;
-}
-unsafe extern "C" {
-    pub static mut QueryCancelPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut ReplicationSlotCtl: *mut ReplicationSlotCtlData;
-}
-unsafe extern "C" {
-    pub static mut ReservedConnections: i32;
-}
-unsafe extern "C" {
-    pub static mut RmgrTable: [RmgrData; 0];
-}
-unsafe extern "C" {
-    pub static mut SPI_tuptable: *mut SPITupleTable;
-}
-unsafe extern "C" {
-    pub static mut ShutdownRequestPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut SuperuserReservedConnections: i32;
-}
-unsafe extern "C" {
-    pub static mut SyncRepStandbyNames: *mut c_char;
-}
-unsafe extern "C" {
-    pub static mut TopMemoryContext: MemoryContext;
-}
-unsafe extern "C" {
-    pub static mut TransactionTimeoutPending: sig_atomic_t;
-}
-unsafe extern "C" {
-    pub static mut TransamVariables: *mut TransamVariablesData;
-}
-unsafe extern "C" {
-    pub static mut WalReceiverFunctions: *mut WalReceiverFunctionsType;
-}
-unsafe extern "C" {
-    pub static mut WalSndCtl: *mut WalSndCtlData;
-}
-unsafe extern "C" {
-    pub static mut XactIsoLevel: i32;
-}
-unsafe extern "C" {
-    pub static mut XactLastCommitEnd: XLogRecPtr;
-}
-unsafe extern "C" {
-    pub static mut XactLastRecEnd: XLogRecPtr;
-}
-unsafe extern "C" {
-    pub static mut am_db_walsender: bool;
-}
-unsafe extern "C" {
-    pub static mut am_walsender: bool;
-}
-unsafe extern "C" {
-    pub static mut client_min_messages: i32;
-}
-unsafe extern "C" {
-    pub static mut cpu_operator_cost: f64;
-}
-unsafe extern "C" {
-    pub static mut cpu_tuple_cost: f64;
-}
-unsafe extern "C" {
-    pub static mut create_upper_paths_hook: create_upper_paths_hook_type;
-}
-unsafe extern "C" {
-    pub static mut debug_query_string: *const c_char;
-}
-unsafe extern "C" {
-    pub static mut effective_io_concurrency: i32;
-}
-unsafe extern "C" {
-    pub static mut emit_log_hook: emit_log_hook_type;
-}
-unsafe extern "C" {
-    pub static mut enable_parallel_append: bool;
-}
-unsafe extern "C" {
-    pub static mut enable_seqscan: bool;
-}
-unsafe extern "C" {
-    pub static mut error_context_stack: *mut ErrorContextCallback;
-}
-unsafe extern "C" {
-    pub static mut event_triggers: bool;
-}
-unsafe extern "C" {
-    pub static mut io_combine_limit: i32;
-}
-unsafe extern "C" {
-    pub static mut io_combine_limit_guc: i32;
-}
-unsafe extern "C" {
-    pub static mut io_max_combine_limit: i32;
-}
-unsafe extern "C" {
-    pub static mut jit_above_cost: f64;
-}
-unsafe extern "C" {
-    pub static mut jit_inline_above_cost: f64;
-}
-unsafe extern "C" {
-    pub static mut jit_optimize_above_cost: f64;
-}
-unsafe extern "C" {
-    pub static mut log_connections: u32;
-}
-unsafe extern "C" {
-    pub static mut max_replication_slots: i32;
-}
-unsafe extern "C" {
-    pub static mut max_standby_archive_delay: i32;
-}
-unsafe extern "C" {
-    pub static mut max_standby_streaming_delay: i32;
-}
-unsafe extern "C" {
-    pub static mut max_wal_senders: i32;
-}
-unsafe extern "C" {
-    pub static mut max_worker_processes: i32;
-}
-unsafe extern "C" {
-    pub static mut my_exec_path: [c_char; 0];
-}
-unsafe extern "C" {
-    pub static mut my_wait_event_info: *mut u32;
-}
-unsafe extern "C" {
-    pub static mut needs_fmgr_hook: needs_fmgr_hook_type;
-}
-unsafe extern "C" {
-    pub static mut num_temp_buffers: i32;
-}
-unsafe extern "C" {
-    pub static mut object_access_hook: object_access_hook_type;
-}
-unsafe extern "C" {
-    pub static mut pgBufferUsage: BufferUsage;
-}
-unsafe extern "C" {
-    pub static mut pgWalUsage: WalUsage;
-}
-unsafe extern "C" {
-    pub static mut pg_global_prng_state: pg_prng_state;
-}
-unsafe extern "C" {
-    pub static mut planner_hook: planner_hook_type;
-}
-unsafe extern "C" {
-    pub static mut proc_exit_inprogress: bool;
-}
-unsafe extern "C" {
-    pub static mut process_shared_preload_libraries_in_progress: bool;
-}
-unsafe extern "C" {
-    pub static mut recoveryTargetTLI: TimeLineID;
-}
-unsafe extern "C" {
-    pub static mut replorigin_session_origin: RepOriginId;
-}
-unsafe extern "C" {
-    pub static mut session_timezone: *mut pg_tz;
-}
-unsafe extern "C" {
-    pub static mut set_rel_pathlist_hook: set_rel_pathlist_hook_type;
-}
-unsafe extern "C" {
-    pub static mut shmem_request_hook: shmem_request_hook_type;
-}
-unsafe extern "C" {
-    pub static mut shmem_startup_hook: shmem_startup_hook_type;
-}
-unsafe extern "C" {
-    pub static mut standard_conforming_strings: bool;
-}
-unsafe extern "C" {
-    pub static mut synchronous_commit: i32;
-}
-unsafe extern "C" {
-    pub static mut tcp_keepalives_count: i32;
-}
-unsafe extern "C" {
-    pub static mut tcp_keepalives_idle: i32;
-}
-unsafe extern "C" {
-    pub static mut tcp_keepalives_interval: i32;
-}
-unsafe extern "C" {
-    pub static mut tcp_user_timeout: i32;
-}
-unsafe extern "C" {
-    pub static mut wal_compression: i32;
-}
-unsafe extern "C" {
-    pub static mut wal_keep_size_mb: i32;
-}
-unsafe extern "C" {
-    pub static mut wal_segment_size: i32;
-}
-unsafe extern "C" {
-    pub static mut whereToSendOutput: CommandDest::Type;
-}
-unsafe extern "C-unwind" {
-    pub fn errdetail(fmt: *const c_char, ...) -> i32;
-}
-unsafe extern "C-unwind" {
-    pub fn errhint(fmt: *const c_char, ...) -> i32;
-}
-unsafe extern "C-unwind" {
-    pub fn errmsg(fmt: *const c_char, ...) -> i32;
-}
+unsafe extern "C" { pub static TTSOpsBufferHeapTuple: TupleTableSlotOps; }
+unsafe extern "C" { pub static TTSOpsMinimalTuple: TupleTableSlotOps; }
+unsafe extern "C" { pub static mut BufferBlocks: *mut c_char; }
+unsafe extern "C" { pub static mut BufferDescriptors: *mut BufferDescPadded; }
+unsafe extern "C" { pub static mut ClientAuthInProgress: bool; }
+unsafe extern "C" { pub static mut ClientConnectionLost: sig_atomic_t; }
+unsafe extern "C" { pub static mut ConfigFileName: *mut c_char; }
+unsafe extern "C" { pub static mut ConfigReloadPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut CritSectionCount: u32; }
+unsafe extern "C" { pub static mut CurrentMemoryContext: MemoryContext; }
+unsafe extern "C" { pub static mut DataDir: *mut c_char; }
+unsafe extern "C" { pub static mut Dynamic_library_path: *mut c_char; }
+unsafe extern "C" { pub static mut ErrorContext: MemoryContext; }
+unsafe extern "C" { pub static mut ExecutorEnd_hook: ExecutorEnd_hook_type; }
+unsafe extern "C" { pub static mut ExecutorRun_hook: ExecutorRun_hook_type; }
+unsafe extern "C" { pub static mut ExecutorStart_hook: ExecutorStart_hook_type; }
+unsafe extern "C" { pub static mut ExitOnAnyError: bool; }
+unsafe extern "C" { pub static mut FirstSnapshotSet: bool; }
+unsafe extern "C" { pub static mut HbaFileName: *mut c_char; }
+unsafe extern "C" { pub static mut IdleInTransactionSessionTimeout: i32; }
+unsafe extern "C" { pub static mut IdleSessionTimeout: i32; }
+unsafe extern "C" { pub static mut IdleSessionTimeoutPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut InterruptHoldoffCount: u32; }
+unsafe extern "C" { pub static mut InterruptPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut IsUnderPostmaster: bool; }
+unsafe extern "C" { pub static mut LocalBufferBlockPointers: *mut Block; }
+unsafe extern "C" { pub static mut MainLWLockArray: *mut LWLockPadded; }
+unsafe extern "C" { pub static mut MaxBackends: i32; }
+unsafe extern "C" { pub static mut MaxConnections: i32; }
+unsafe extern "C" { pub static mut MyBEEntry: *mut PgBackendStatus; }
+unsafe extern "C" { pub static mut MyBackendType: BackendType::Type; }
+unsafe extern "C" { pub static mut MyCancelKey: [u8; 0]; }
+unsafe extern "C" { pub static mut MyClientConnectionInfo: ClientConnectionInfo; }
+unsafe extern "C" { pub static mut MyDatabaseHasLoginEventTriggers: bool; }
+unsafe extern "C" { pub static mut MyDatabaseId: Oid; }
+unsafe extern "C" { pub static mut MyDatabaseTableSpace: Oid; }
+unsafe extern "C" { pub static mut MyLatch: *mut Latch; }
+unsafe extern "C" { pub static mut MyProc: *mut PGPROC; }
+unsafe extern "C" { pub static mut MyProcPid: i32; }
+unsafe extern "C" { pub static mut MyProcPort: *mut Port; }
+unsafe extern "C" { pub static mut MyReplicationSlot: *mut ReplicationSlot; }
+unsafe extern "C" { pub static mut MyWalSnd: *mut WalSnd; }
+unsafe extern "C" { pub static mut NBuffers: i32; }
+unsafe extern "C" { pub static mut NLocBuffer: i32; }
+unsafe extern "C" { pub static mut None_Receiver: *mut DestReceiver; }
+unsafe extern "C" { pub static mut PG_exception_stack: *mut sigjmp_buf; }
+unsafe extern "C" { pub static mut ParallelWorkerNumber: i32; }
+unsafe extern "C" { pub static mut PgReloadTime: TimestampTz; }
+unsafe extern "C" { pub static mut PgStartTime: TimestampTz; }
+unsafe extern "C" { pub static mut PostPortNumber: i32; }
+unsafe extern "C" { pub static mut PostmasterContext: MemoryContext; }
+unsafe extern "C" { pub static mut PostmasterPid: pid_t; }
+unsafe extern "C" { pub static mut ProcDiePending: sig_atomic_t; }
+unsafe extern "C" { pub static mut ProcGlobal: *mut PROC_HDR; }
+unsafe extern "C" { pub static mut ProcessUtility_hook: ProcessUtility_hook_type; }
+unsafe extern "C" { pub static mut QueryCancelHoldoffCount: u32; }
+unsafe extern "C" { pub static mut QueryCancelPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut ReplicationSlotCtl: *mut ReplicationSlotCtlData; }
+unsafe extern "C" { pub static mut ReservedConnections: i32; }
+unsafe extern "C" { pub static mut RmgrTable: [RmgrData; 0]; }
+unsafe extern "C" { pub static mut SPI_tuptable: *mut SPITupleTable; }
+unsafe extern "C" { pub static mut ShutdownRequestPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut SuperuserReservedConnections: i32; }
+unsafe extern "C" { pub static mut SyncRepStandbyNames: *mut c_char; }
+unsafe extern "C" { pub static mut TopMemoryContext: MemoryContext; }
+unsafe extern "C" { pub static mut TransactionTimeoutPending: sig_atomic_t; }
+unsafe extern "C" { pub static mut TransamVariables: *mut TransamVariablesData; }
+unsafe extern "C" { pub static mut WalReceiverFunctions: *mut WalReceiverFunctionsType; }
+unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
+unsafe extern "C" { pub static mut XactIsoLevel: i32; }
+unsafe extern "C" { pub static mut XactLastCommitEnd: XLogRecPtr; }
+unsafe extern "C" { pub static mut XactLastRecEnd: XLogRecPtr; }
+unsafe extern "C" { pub static mut am_db_walsender: bool; }
+unsafe extern "C" { pub static mut am_walsender: bool; }
+unsafe extern "C" { pub static mut client_min_messages: i32; }
+unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
+unsafe extern "C" { pub static mut cpu_tuple_cost: f64; }
+unsafe extern "C" { pub static mut create_upper_paths_hook: create_upper_paths_hook_type; }
+unsafe extern "C" { pub static mut debug_query_string: *const c_char; }
+unsafe extern "C" { pub static mut effective_io_concurrency: i32; }
+unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
+unsafe extern "C" { pub static mut enable_parallel_append: bool; }
+unsafe extern "C" { pub static mut enable_seqscan: bool; }
+unsafe extern "C" { pub static mut error_context_stack: *mut ErrorContextCallback; }
+unsafe extern "C" { pub static mut event_triggers: bool; }
+unsafe extern "C" { pub static mut io_combine_limit: i32; }
+unsafe extern "C" { pub static mut io_combine_limit_guc: i32; }
+unsafe extern "C" { pub static mut io_max_combine_limit: i32; }
+unsafe extern "C" { pub static mut jit_above_cost: f64; }
+unsafe extern "C" { pub static mut jit_inline_above_cost: f64; }
+unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
+unsafe extern "C" { pub static mut log_connections: u32; }
+unsafe extern "C" { pub static mut max_replication_slots: i32; }
+unsafe extern "C" { pub static mut max_standby_archive_delay: i32; }
+unsafe extern "C" { pub static mut max_standby_streaming_delay: i32; }
+unsafe extern "C" { pub static mut max_wal_senders: i32; }
+unsafe extern "C" { pub static mut max_worker_processes: i32; }
+unsafe extern "C" { pub static mut my_exec_path: [c_char; 0]; }
+unsafe extern "C" { pub static mut my_wait_event_info: *mut u32; }
+unsafe extern "C" { pub static mut needs_fmgr_hook: needs_fmgr_hook_type; }
+unsafe extern "C" { pub static mut num_temp_buffers: i32; }
+unsafe extern "C" { pub static mut object_access_hook: object_access_hook_type; }
+unsafe extern "C" { pub static mut pgBufferUsage: BufferUsage; }
+unsafe extern "C" { pub static mut pgWalUsage: WalUsage; }
+unsafe extern "C" { pub static mut pg_global_prng_state: pg_prng_state; }
+unsafe extern "C" { pub static mut planner_hook: planner_hook_type; }
+unsafe extern "C" { pub static mut proc_exit_inprogress: bool; }
+unsafe extern "C" { pub static mut process_shared_preload_libraries_in_progress: bool; }
+unsafe extern "C" { pub static mut recoveryTargetTLI: TimeLineID; }
+unsafe extern "C" { pub static mut replorigin_session_origin: RepOriginId; }
+unsafe extern "C" { pub static mut session_timezone: *mut pg_tz; }
+unsafe extern "C" { pub static mut set_rel_pathlist_hook: set_rel_pathlist_hook_type; }
+unsafe extern "C" { pub static mut shmem_request_hook: shmem_request_hook_type; }
+unsafe extern "C" { pub static mut shmem_startup_hook: shmem_startup_hook_type; }
+unsafe extern "C" { pub static mut standard_conforming_strings: bool; }
+unsafe extern "C" { pub static mut synchronous_commit: i32; }
+unsafe extern "C" { pub static mut tcp_keepalives_count: i32; }
+unsafe extern "C" { pub static mut tcp_keepalives_idle: i32; }
+unsafe extern "C" { pub static mut tcp_keepalives_interval: i32; }
+unsafe extern "C" { pub static mut tcp_user_timeout: i32; }
+unsafe extern "C" { pub static mut wal_compression: i32; }
+unsafe extern "C" { pub static mut wal_keep_size_mb: i32; }
+unsafe extern "C" { pub static mut wal_segment_size: i32; }
+unsafe extern "C" { pub static mut whereToSendOutput: CommandDest::Type; }
+unsafe extern "C-unwind" { pub fn errdetail(fmt: *const c_char, ...) -> i32; }
+unsafe extern "C-unwind" { pub fn errhint(fmt: *const c_char, ...) -> i32; }
+unsafe extern "C-unwind" { pub fn errmsg(fmt: *const c_char, ...) -> i32; }
 
 record! { struct AccessPriv, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -2151,8 +1897,7 @@ values! { mod GucStackState: u32;
     GUC_SET_LOCAL = 3,
 }
 pub type GucStringAssignHook = Option<unsafe extern "C-unwind" fn(*const c_char, *mut c_void)>;
-pub type GucStringCheckHook =
-    Option<unsafe extern "C-unwind" fn(*mut *mut c_char, *mut *mut c_void, GucSource::Type) -> bool>;
+pub type GucStringCheckHook = Option<unsafe extern "C-unwind" fn(*mut *mut c_char, *mut *mut c_void, GucSource::Type) -> bool>;
 values! { mod HASHACTION: u32;
     HASH_FIND = 0,
     HASH_REMOVE = 2,
@@ -2379,10 +2124,8 @@ record! { struct LogicalDecodingContext, align 8, size 304;
     pub end_xact: bool = 300,
     pub _gap301: Gap<3> = 301,
 }
-pub type LogicalOutputPluginWriterUpdateProgress =
-    Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
-pub type LogicalOutputPluginWriterWrite =
-    Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
+pub type LogicalOutputPluginWriterUpdateProgress = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
+pub type LogicalOutputPluginWriterWrite = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
 record! { struct Memoize, align 8, size 152;
     pub plan: Plan = 0,
     pub _gap104: Gap<24> = 104,
@@ -3041,18 +2784,7 @@ values! { mod ProcessUtilityContext: u32;
     PROCESS_UTILITY_TOPLEVEL = 0,
     PROCESS_UTILITY_QUERY = 1,
 }
-pub type ProcessUtility_hook_type = Option<
-    unsafe extern "C-unwind" fn(
-        *mut PlannedStmt,
-        *const c_char,
-        bool,
-        ProcessUtilityContext::Type,
-        ParamListInfo,
-        *mut QueryEnvironment,
-        *mut DestReceiver,
-        *mut QueryCompletion,
-    ),
->;
+pub type ProcessUtility_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannedStmt, *const c_char, bool, ProcessUtilityContext::Type, ParamListInfo, *mut QueryEnvironment, *mut DestReceiver, *mut QueryCompletion)>;
 record! { struct ProjectionInfo, align 8, size 136;
     pub type_: NodeTag = 0,
     pub pi_state: ExprState = 8,
@@ -3274,21 +3006,9 @@ record! { struct ReorderBuffer, align 8, size 376;
     pub _gap304: Gap<72> = 304,
 }
 pub type ReorderBufferBeginCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN)>;
-pub type ReorderBufferCommitCB =
-    Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
-pub type ReorderBufferMessageCB = Option<
-    unsafe extern "C-unwind" fn(
-        *mut ReorderBuffer,
-        *mut ReorderBufferTXN,
-        XLogRecPtr,
-        bool,
-        *const c_char,
-        usize,
-        *const c_char,
-    ),
->;
-pub type ReorderBufferPrepareCB =
-    Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+pub type ReorderBufferCommitCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
+pub type ReorderBufferMessageCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr, bool, *const c_char, usize, *const c_char)>;
+pub type ReorderBufferPrepareCB = Option<unsafe extern "C-unwind" fn(*mut ReorderBuffer, *mut ReorderBufferTXN, XLogRecPtr)>;
 record! { struct ReorderBufferTXN, align 8, size 336;
     pub _gap0: Gap<4> = 0,
     pub xid: TransactionId = 4,
@@ -3937,15 +3657,7 @@ values! { mod config_type: u32;
     PGC_STRING = 3,
 }
 pub type copy_data_source_cb = Option<unsafe extern "C-unwind" fn(*mut c_void, i32, i32) -> i32>;
-pub type create_upper_paths_hook_type = Option<
-    unsafe extern "C-unwind" fn(
-        *mut PlannerInfo,
-        UpperRelationKind::Type,
-        *mut RelOptInfo,
-        *mut RelOptInfo,
-        *mut c_void,
-    ),
->;
+pub type create_upper_paths_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, UpperRelationKind::Type, *mut RelOptInfo, *mut RelOptInfo, *mut c_void)>;
 record! { struct dlist_head, align 8, size 16;
     pub head: dlist_node = 0,
 }
@@ -3981,8 +3693,7 @@ record! { struct nameData, align 1, size 64;
     pub data: [c_char; 64] = 0,
 }
 pub type needs_fmgr_hook_type = Option<unsafe extern "C-unwind" fn(Oid) -> bool>;
-pub type object_access_hook_type =
-    Option<unsafe extern "C-unwind" fn(ObjectAccessType::Type, Oid, Oid, i32, *mut c_void)>;
+pub type object_access_hook_type = Option<unsafe extern "C-unwind" fn(ObjectAccessType::Type, Oid, Oid, i32, *mut c_void)>;
 record! { struct pg_atomic_uint32, align 4, size 4;
     pub value: u32 = 0,
 }
@@ -4003,8 +3714,7 @@ record! { struct pg_tz, align 1, size 0;
 }
 pub type pgsocket = i32;
 pub type pid_t = __pid_t;
-pub type planner_hook_type =
-    Option<unsafe extern "C-unwind" fn(*mut Query, *const c_char, i32, ParamListInfo) -> *mut PlannedStmt>;
+pub type planner_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query, *const c_char, i32, ParamListInfo) -> *mut PlannedStmt>;
 pub type planstate_tree_walker_callback = Option<unsafe extern "C-unwind" fn(*mut PlanState, *mut c_void) -> bool>;
 pub type pqsigfunc = Option<unsafe extern "C-unwind" fn(i32)>;
 record! { struct proclist_head, align 4, size 8;
@@ -4017,8 +3727,7 @@ record! { struct proclist_node, align 4, size 8;
 }
 pub type regproc = Oid;
 pub type sa_family_t = u16;
-pub type set_rel_pathlist_hook_type =
-    Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, *mut RelOptInfo, Index, *mut RangeTblEntry)>;
+pub type set_rel_pathlist_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannerInfo, *mut RelOptInfo, Index, *mut RangeTblEntry)>;
 record! { struct shm_toc, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
@@ -4048,8 +3757,7 @@ pub type tree_walker_callback = Option<unsafe extern "C-unwind" fn(*mut Node, *m
 record! { struct varlena, align 1, size 4;
     pub _gap0: Gap<4> = 0,
 }
-pub type walrcv_receive_fn =
-    Option<unsafe extern "C-unwind" fn(*mut WalReceiverConn, *mut *mut c_char, *mut pgsocket) -> i32>;
+pub type walrcv_receive_fn = Option<unsafe extern "C-unwind" fn(*mut WalReceiverConn, *mut *mut c_char, *mut pgsocket) -> i32>;
 record! { struct x509_st, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
