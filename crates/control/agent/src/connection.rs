@@ -11,12 +11,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{Agent, peers, routing};
+use crate::{Agent, ORDER_BYTES_MAX, ORDERS_MAX, peers, routing};
 
-/// Orders carried out at once.
-pub const ORDERS_MAX: usize = 16;
-/// The longest order that is read.
-pub const ORDER_BYTES_MAX: u64 = 20 << 20;
 /// How long a command may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
 

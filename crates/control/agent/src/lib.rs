@@ -75,7 +75,6 @@ use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
-pub use connection::{ORDER_BYTES_MAX, ORDERS_MAX};
 use control_api::clusters::Event;
 use control_api::scaling::{Acu, AutoscalingStatus};
 use control_api::{fail, require};
@@ -89,6 +88,10 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How often the roles are compared with the name in the metadata store.
 const ROLES_PAUSE: Duration = Duration::from_secs(1);
+/// Orders carried out at once.
+pub const ORDERS_MAX: usize = 16;
+/// The longest order that is read.
+pub const ORDER_BYTES_MAX: u64 = 20 << 20;
 
 /// The agent's state of one cluster.
 pub(crate) struct Agent {
