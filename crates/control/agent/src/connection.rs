@@ -1,52 +1,25 @@
-//! One connection to the agent's socket, which carries one request and its reply.
+//! A connection to the agent's socket carries one request and its reply, each as a line of JSON.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
-use control_api::error;
+use cluster_config::agent_protocol::Reply;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use crate::{Agent, ORDER_BYTES_MAX, ORDERS_MAX, peers, routing};
+/// The longest request that is read.
+pub const ORDER_BYTES_MAX: u64 = 20 << 20;
+/// How long a command may take to send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a command may take to say what is wanted.
-const ORDER_LIMIT: Duration = Duration::from_secs(5);
+pub(crate) async fn read_request(reader: &mut OwnedReadHalf) -> Result<String> {
+    let (mut reader, mut line) = (BufReader::new(reader.take(ORDER_BYTES_MAX)), String::new());
+    tokio::time::timeout(REQUEST_TIMEOUT, reader.read_line(&mut line)).await??;
+    Ok(line)
+}
 
-/// Without a `place`, the agent is at its limit of requests.
-pub(crate) async fn answer(
-    stream: UnixStream,
-    agent: &Rc<RefCell<Agent>>,
-    place: Option<OwnedSemaphorePermit>,
-) -> Result<()> {
-    let (reader, mut writer) = stream.into_split();
-    let mut line = String::new();
-    let mut reader = BufReader::new(reader.take(ORDER_BYTES_MAX));
-    tokio::time::timeout(ORDER_LIMIT, reader.read_line(&mut line)).await??;
-    let answer = match serde_json::from_str::<Envelope>(&line) {
-        // The other hosts' agents stay connected, and must be answered however busy this one is.
-        Ok(Envelope {
-            request: AgentRequest::Reports,
-            ..
-        }) => {
-            drop(place);
-            return peers::serve(agent, reader.into_inner().into_inner(), writer).await;
-        }
-        _ if place.is_none() => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
-            "wait until one is done, and try again")),
-        Ok(envelope) => {
-            let outcome = routing::carry_out(agent, envelope).await;
-            outcome.map_or_else(|error| Reply::Error(error.into()), Reply::Done)
-        }
-        // The parser's message may quote a secret.
-        Err(_) => Reply::Error(error!(Unsupported, "the agent does not understand the request";
-            "it may belong to another release: run `borealis down`, then `borealis up`")),
-    };
-    let mut text = serde_json::to_vec(&answer)?;
-    text.push(b'\n');
-    writer.write_all(&text).await?;
-    Ok(())
+pub(crate) async fn write_reply(mut writer: OwnedWriteHalf, reply: &Reply) -> Result<()> {
+    let mut line = serde_json::to_vec(reply)?;
+    line.push(b'\n');
+    Ok(writer.write_all(&line).await?)
 }

@@ -60,11 +60,12 @@ use planner::{Change, Generation, Observed, ProcessState};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use supervision::Process;
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use auto_pause::Rounds;
+use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
 use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::capacity::HostCapacity;
 use cluster_config::daemon::Kind;
@@ -75,9 +76,10 @@ use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
+pub use connection::ORDER_BYTES_MAX;
 use control_api::clusters::Event;
 use control_api::scaling::{Acu, AutoscalingStatus};
-use control_api::{fail, require};
+use control_api::{error, fail, require};
 use daemons::metrics_address;
 pub use keys::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};
 use peers::Peers;
@@ -90,8 +92,6 @@ const IDLE_LOOK_PAUSE: Duration = Duration::from_secs(1);
 const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
 pub const ORDERS_MAX: usize = 16;
-/// The longest order that is read.
-pub const ORDER_BYTES_MAX: u64 = 20 << 20;
 
 /// The agent's state of one cluster.
 pub(crate) struct Agent {
@@ -409,7 +409,7 @@ async fn serve(layout: &Layout) -> Result<()> {
                 Ok((stream, _)) => {
                     let (agent, place) = (agent.clone(), places.clone().try_acquire_owned().ok());
                     tokio::task::spawn_local(async move {
-                        if let Err(error) = connection::answer(stream, &agent, place).await {
+                        if let Err(error) = converse(stream, &agent, place).await {
                             tracing::debug!(%error, "agent.disconnect");
                         }
                     });
@@ -468,4 +468,29 @@ async fn finish_failovers(first: Rc<RefCell<Agent>>) {
         }
         tokio::time::sleep(ROLES_PAUSE).await;
     }
+}
+
+async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<OwnedSemaphorePermit>) -> Result<()> {
+    let (mut reader, writer) = stream.into_split();
+    let line = connection::read_request(&mut reader).await?;
+    let answer = match serde_json::from_str::<Envelope>(&line) {
+        // The other hosts' agents stay connected, and must be answered however busy this one is.
+        Ok(Envelope {
+            request: AgentRequest::Reports,
+            ..
+        }) => {
+            drop(place);
+            return peers::serve(agent, reader, writer).await;
+        }
+        _ if place.is_none() => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
+            "wait until one is done, and try again")),
+        Ok(envelope) => {
+            let outcome = routing::carry_out(agent, envelope).await;
+            outcome.map_or_else(|error| Reply::Error(error.into()), Reply::Done)
+        }
+        // The parser's message may quote a secret.
+        Err(_) => Reply::Error(error!(Unsupported, "the agent does not understand the request";
+            "it may belong to another release: run `borealis down`, then `borealis up`")),
+    };
+    connection::write_reply(writer, &answer).await
 }
