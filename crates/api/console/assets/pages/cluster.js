@@ -54,7 +54,10 @@ export async function clusterPage(name, tab) {
     h("a", { href: clusterLink(name, own), "aria-current": own === tab && "page" }, label(own)),
   );
   return () => [
-    heading([name, badge(state), muted(`${ENGINES[cluster.engine]} ${cluster.engine_version} · port ${cluster.port}`)], controls(cluster)),
+    heading(
+      [name, badge(state), muted(`${ENGINES[cluster.engine]} ${cluster.engine_version} · port ${cluster.port}`)],
+      controls(cluster),
+    ),
     h("nav.tabs", { "aria-label": "Cluster" }, links),
     cluster.state !== "stopped" &&
       reasons.length > 0 &&

@@ -29,11 +29,10 @@ pub struct HashKey {
 
 /// Sets `ExecutorRun_hook` in this process, unless that has been done.
 pub fn observe_runs(observer: Observer) {
-    // SAFETY: a plain variable of this process.
     RUN_HOOKS.get_or_init(|| {
-        (observer, unsafe {
-            (&raw mut pg_sys::ExecutorRun_hook).replace(Some(run))
-        })
+        // SAFETY: a plain variable of this process.
+        let previous = unsafe { (&raw mut pg_sys::ExecutorRun_hook).replace(Some(run)) };
+        (observer, previous)
     });
 }
 
