@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Sections that crash stock PostgreSQL 16.14 and 17.10: the test, the section's first words, and those that follow it, if any.
+/// Sections that crash stock PostgreSQL releases that are older than the suite, such as 17.10: the test, the section's first words, and those that follow it, if any.
 const CRASHING: [(&str, &str, Option<&str>); 7] = [
     (
         "aggregates",

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use stock_postgresql::Major;
 
 use crate::older_server;
@@ -131,8 +131,8 @@ fn from_debian(folder: &Path) -> Result<PathBuf> {
 fn download(folder: &Path) -> Result<()> {
     let (release, package) = match stock_postgresql::major() {
         Major::V15 => ("bookworm", "postgresql-15"),
-        // No release has 16. A statement that needs 17 fails in the same way on both sides.
-        Major::V16 | Major::V17 => ("trixie", "postgresql-17"),
+        Major::V16 => bail!("no release of Debian has PostgreSQL 16"),
+        Major::V17 => ("trixie", "postgresql-17"),
         Major::V18 => ("forky", "postgresql-18"),
     };
     println!("the suites are those of Debian's {package}");
