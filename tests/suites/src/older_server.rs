@@ -1,4 +1,4 @@
-//! Lets the regression suite run on a server that is older than the suite.
+//! Lets the suites run on a server that is older than they are.
 //!
 //! Debian has the sources of only the latest minor release, whose suite provokes the crashes that this release has fixed.
 
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Sections that crash stock PostgreSQL releases that are older than the suite, such as 17.10: the test, the section's first words, and those that follow it, if any.
+/// Sections that crash stock PostgreSQL 17.10: the test, the section's first words, and those that follow it, if any.
 const CRASHING: [(&str, &str, Option<&str>); 7] = [
     (
         "aggregates",
@@ -25,23 +25,41 @@ const CRASHING: [(&str, &str, Option<&str>); 7] = [
     ("sqljson", "CREATE FUNCTION sqljson_mystr_in", Some("SELECT '' IS JSON")),
 ];
 
+/// Isolation tests of races that such a server loses. It then prints OIDs, or keeps catalog rows that `pg_dump` rejects.
+const RACING: [&str; 5] = [
+    "ddl-dependency-locking",
+    "drop-owned-grant",
+    "pub-concurrent-drop",
+    "tablespace-dependency-locking",
+    "type-ddl-locking",
+];
+
 /// What the suite's library uses of recent minor releases, with substitutes.
 const RECENT_MACROS: [(&str, &str); 2] = [
     ("HeapTupleHeaderIsVersionedDatum", "false"),
     ("HeapTupleHeaderClearDatum", ""),
 ];
 
-/// Removes those sections from the copy of the suite in `regress`, if the server is older than the source `tree`.
-pub fn remove_crashing_sections(tree: &Path, regress: &Path) -> Result<()> {
+/// Removes those sections and tests from the copies of the suites, if the server is older than the source `tree`.
+pub fn adapt(tree: &Path, regress: &Path, isolation: &Path) -> Result<()> {
     let server = version_in(&header("pg_config.h")?, "#define PACKAGE_VERSION \"")?;
     let suite = version_in(
         &std::fs::read_to_string(tree.join("configure.ac"))?,
         "AC_INIT([PostgreSQL], [",
     )?;
+    if suite <= server {
+        return Ok(());
+    }
+    let schedule = isolation.join("isolation_schedule");
+    let mut lines = std::fs::read_to_string(&schedule)?;
+    for test in RACING {
+        lines = lines.replace(&format!("test: {test}\n"), "");
+        println!("{test} is left out, because the server is older than the suite");
+    }
+    std::fs::write(schedule, lines)?;
     for (test, first, following) in CRASHING {
         let file = regress.join(format!("sql/{test}.sql"));
-        if server < suite
-            && file.exists()
+        if file.exists()
             && let Some((before, rest)) = std::fs::read_to_string(&file)?.split_once(first)
         {
             let end = following.map_or(Some(rest.len()), |words| rest.find(words));

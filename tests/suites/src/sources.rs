@@ -46,7 +46,7 @@ impl Sources {
                 .arg(tree.join(from))
                 .arg(sources.folder.join(to)))?;
         }
-        older_server::remove_crashing_sections(&tree, &sources.regress())?;
+        older_server::adapt(&tree, &sources.regress(), &sources.isolation())?;
         sources.compile()?;
         run(Command::new("chmod").args(["-R", "a+rX"]).arg(&sources.folder))?;
         Ok(sources)
