@@ -20,8 +20,7 @@ use crate::system::{Kind, System, output_of};
 pub const DATABASE: &str = "sbtest";
 /// sysbench's rows are divided among these.
 const TABLES_COUNT: u32 = 4;
-const POSTGRESQL_TUNING: [&str; 5] = [
-    "wal_compression=lz4",
+const POSTGRESQL_TUNING: [&str; 4] = [
     "max_wal_size=20GB",
     "min_wal_size=2GB",
     "checkpoint_timeout=30min",
@@ -98,11 +97,11 @@ pub struct Deployment {
 
 /// Starts the systems, and returns them with a description of their settings.
 pub fn start(engine: Engine, topologies: &[Topology], has_disks: bool) -> Result<(Vec<Deployment>, String)> {
-    // Borealis starts in any case, because stock gets the memory that it chooses.
+    // Borealis starts in any case, because stock gets the memory and the compression that it chooses.
     let borealis = Deployment::start(engine, Topology::Borealis, &[], has_disks)?;
     let (memory, tuning) = match engine {
         Engine::Postgresql => (
-            "SELECT name || '=' || current_setting(name) FROM unnest(ARRAY['shared_buffers', 'effective_cache_size']) name",
+            "SELECT name || '=' || current_setting(name) FROM unnest(ARRAY['shared_buffers', 'effective_cache_size', 'wal_compression']) name",
             &POSTGRESQL_TUNING[..],
         ),
         Engine::Mariadb => (
