@@ -9,17 +9,12 @@ use anyhow::{Context, Result};
 use crate::server::make_folder;
 use crate::suite::Outcome;
 
-/// The one statement of the suites that the manual lists as unsupported.
-const REFUSAL: &[u8] = b"ERROR:  borealis: moving a database to another tablespace";
-
 /// How a test compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Both sides give answers that the suite expects, or the very same ones that it does not.
     Same,
-    /// They differ only in that the cluster refuses `ALTER DATABASE … SET TABLESPACE`.
-    Refused,
-    /// They differ otherwise.
+    /// They differ.
     Different,
 }
 
@@ -57,23 +52,17 @@ impl Comparison {
                 "{suite:<28} {:>6} {:>6} {:>10}",
                 verdicts.len(),
                 count(|verdict| *verdict == Verdict::Same),
-                count(|verdict| *verdict != Verdict::Same)
+                count(|verdict| *verdict == Verdict::Different)
             );
         }
         for (suite, verdicts) in &self.suites {
-            for (test, verdict) in verdicts {
-                match verdict {
-                    Verdict::Same => {}
-                    Verdict::Refused => {
-                        println!("different as documented, because a database cannot move: {suite}, {test}")
-                    }
-                    Verdict::Different => println!("different: {suite}, {test}"),
-                }
+            for (test, _) in verdicts.iter().filter(|(_, verdict)| **verdict == Verdict::Different) {
+                println!("different: {suite}, {test}");
             }
         }
     }
 
-    /// How many tests differ in a way that is not documented.
+    /// How many tests differ.
     pub fn different(&self) -> usize {
         let all = self.suites.iter().flat_map(|(_, verdicts)| verdicts.values());
         all.filter(|verdict| **verdict == Verdict::Different).count()
@@ -84,18 +73,8 @@ fn verdict(stock: Option<&Outcome>, cluster: Option<&Outcome>) -> Verdict {
     match (stock, cluster) {
         (Some(stock), Some(cluster)) if stock.is_expected && cluster.is_expected => Verdict::Same,
         (Some(stock), Some(cluster)) if stock.answers == cluster.answers => Verdict::Same,
-        (Some(stock), Some(cluster)) if stock.answers == without_refusal(&cluster.answers) => Verdict::Refused,
         _ => Verdict::Different,
     }
-}
-
-/// Removes the error and its hint.
-fn without_refusal(answers: &[u8]) -> Vec<u8> {
-    let mut lines = Vec::from_iter(answers.split_inclusive(|byte| *byte == b'\n'));
-    if let Some(at) = lines.windows(2).position(|pair| pair[0].starts_with(REFUSAL)) {
-        lines.drain(at..at + 2);
-    }
-    lines.concat()
 }
 
 fn write_difference(folder: &Path, test: &str, stock: Option<&Outcome>, cluster: Option<&Outcome>) -> Result<()> {

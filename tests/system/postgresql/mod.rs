@@ -4,6 +4,7 @@ mod answers_of_stock;
 mod cache;
 mod compare_mode;
 mod custom_manager;
+mod database_moves;
 mod index_kinds;
 mod kept;
 mod leaving;

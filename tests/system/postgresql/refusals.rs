@@ -4,21 +4,6 @@ use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use pg_settings::OWNED;
 
-/// SQLSTATE `feature_not_supported`.
-const FEATURE_NOT_SUPPORTED: &str = "0A000";
-
-/// A statement that must be refused because it does not work yet.
-fn not_supported_yet(cluster: &Cluster, statement: &str) -> Result<()> {
-    let output = cluster.client_output("psql", &["-X", "-v", "VERBOSITY=verbose", "-c", statement])?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success(), "{statement}: not refused");
-    ensure!(
-        said.contains(FEATURE_NOT_SUPPORTED) && said.contains("not supported by this version of Borealis yet"),
-        "{statement}: the message does not say why: {said}"
-    );
-    Ok(())
-}
-
 /// The files of PostgreSQL's data directory hold no tables. A copy of them looks like a backup, and is none.
 #[test]
 fn backups_of_files_are_refused() -> Result<()> {
@@ -79,18 +64,5 @@ fn what_borealis_owns_cannot_be_set() -> Result<()> {
     }
     cluster.sql("ALTER SYSTEM SET borealis.readahead_blocks = 16; ")?;
     cluster.sql("ALTER SYSTEM RESET fsync")?;
-    Ok(())
-}
-
-/// It copies files that are not there.
-#[test]
-fn moving_a_database_is_refused() -> Result<()> {
-    let cluster = Cluster::up("outside", &[])?;
-    cluster
-        .script("SET allow_in_place_tablespaces = on; CREATE TABLESPACE inside LOCATION ''; CREATE DATABASE stays;")?;
-    not_supported_yet(&cluster, "ALTER DATABASE stays SET TABLESPACE inside")?;
-    let left = cluster
-        .sql("SELECT spcname FROM pg_database d, pg_tablespace t WHERE datname = 'stays' AND t.oid = dattablespace")?;
-    ensure!(left == "pg_default", "something refused stands in the catalog: {left}");
     Ok(())
 }

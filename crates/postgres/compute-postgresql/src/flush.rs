@@ -180,7 +180,7 @@ impl FlushBuilder {
             .iter()
             .find(|change| matches!(change, StateChange::DatabaseCopied { .. }))
         {
-            // The library makes every strategy wal_log and refuses to move databases: what came around it must not be lost.
+            // The library copies and moves databases through the WAL: what came around it must not be lost.
             let what = format!("database {database} is a copy of files, and the volume has no files");
             return Err(unsupported(record, what));
         }

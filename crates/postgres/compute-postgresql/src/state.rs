@@ -1,12 +1,12 @@
 //! PostgreSQL's state as of one position of the volume: control file, databases, transaction status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compute::catalog::Catalog;
 use compute::state::{StateReader, Unreachable};
 use pg_datadir::blob::Blob;
 use pg_datadir::status_files::{self, StatusRange};
-use pg_datadir::tablespaces::is_in_users_tablespace;
+use pg_datadir::tablespaces::needs_file;
 use pg_datadir::{BootstrapInputs, ControlFile, blob};
 use pg_wal::Marks;
 use units::{Page, PageKey, RelationKey, fork};
@@ -46,12 +46,7 @@ pub(crate) async fn bootstrap_inputs(
         relation_maps: Vec::new(),
         prepared: Vec::new(),
         tablespaces: tablespaces(catalog).map(|(tablespace, _)| tablespace).collect(),
-        with_files: catalog
-            .forks()
-            .keys()
-            .map(|fork| fork.relation)
-            .filter(|relation| is_in_users_tablespace(*relation))
-            .collect(),
+        with_files: BTreeSet::new(),
         origins: BTreeMap::new(),
         status_pages: BTreeMap::new(),
         init_forks: Vec::new(),
@@ -77,6 +72,11 @@ pub(crate) async fn bootstrap_inputs(
             Some(Blob::ControlFile | Blob::ImportedLogEnd | Blob::Tablespace { .. }) | None => {}
         }
     }
+    let defaults = BTreeSet::from_iter(inputs.databases.iter().copied());
+    let relations = catalog.forks().keys().map(|fork| fork.relation);
+    inputs
+        .with_files
+        .extend(relations.filter(|relation| needs_file(*relation, &defaults)));
     for range in status_files::needed(&inputs.marks) {
         status(reader, &range, &mut inputs.status_pages).await?;
     }

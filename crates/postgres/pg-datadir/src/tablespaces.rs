@@ -4,6 +4,8 @@
 //! to last is in the volume, and the files can be thrown away like all others. Two writers, one of them fenced, never meet
 //! in one directory.
 
+use std::collections::BTreeSet;
+
 use pg_wal::Major;
 use units::{PageKey, RelationKey, fork};
 
@@ -48,7 +50,12 @@ pub fn file_of(major: Major, page: PageKey) -> String {
     }
 }
 
-/// Whether the relation is in a tablespace that a user made.
-pub fn is_in_users_tablespace(relation: RelationKey) -> bool {
-    !relation.is_status_array() && !matches!(relation.tablespace, DEFAULT_TABLESPACE | GLOBAL_TABLESPACE)
+/// Whether the relation gets an empty file, by which PostgreSQL sees that its database uses the tablespace. `defaults` has the default
+/// tablespace and the OID of each database.
+pub fn needs_file(relation: RelationKey, defaults: &BTreeSet<(u32, u32)>) -> bool {
+    match relation.tablespace {
+        GLOBAL_TABLESPACE => false,
+        DEFAULT_TABLESPACE => !defaults.contains(&(relation.tablespace, relation.database)),
+        _ => !relation.is_status_array(),
+    }
 }

@@ -29,6 +29,7 @@ function! { fn ConditionalLockRelationOid(relid: Oid, lockmode: LOCKMODE) -> boo
 function! { fn CopyErrorData() -> *mut ErrorData }
 function! { fn CopyGetAttnums(tupDesc: TupleDesc, rel: Relation, attnamelist: *mut List) -> *mut List }
 function! { fn CountDBConnections(databaseid: Oid) -> i32 }
+function! { fn CountOtherDBBackends(databaseId: Oid, nbackends: *mut i32, nprepared: *mut i32) -> bool }
 function! { fn CountUserBackends(roleid: Oid) -> i32 }
 function! { fn CreateCachedPlan(raw_parse_tree: *mut RawStmt, query_string: *const c_char, commandTag: CommandTag::Type) -> *mut CachedPlanSource }
 function! { fn CreateCommandTag(parsetree: *mut Node) -> CommandTag::Type }
@@ -45,6 +46,7 @@ function! { fn DropCachedPlan(plansource: *mut CachedPlanSource) }
 function! { fn DropDatabaseBuffers(dbid: Oid) }
 function! { fn DropPreparedStatement(stmt_name: *const c_char, showError: bool) }
 function! { fn DropRelFileNodeBuffers(smgr_reln: *mut SMgrRelationData, forkNum: *mut ForkNumber::Type, nforks: i32, firstDelBlock: *mut BlockNumber) }
+function! { fn EmitProcSignalBarrier(type_: ProcSignalBarrierType::Type) -> u64 }
 function! { fn EndCommand(qc: *const QueryCompletion, dest: CommandDest::Type, force_undecorated_output: bool) }
 function! { fn EndCopyFrom(cstate: CopyFromState) }
 function! { fn ExecCheckRTPerms(rangeTable: *mut List, ereport_on_violation: bool) -> bool }
@@ -65,9 +67,11 @@ function! { fn ExplainOpenGroup(objtype: *const c_char, labelname: *const c_char
 function! { fn ExplainPropertyText(qlabel: *const c_char, value: *const c_char, es: *mut ExplainState) }
 function! { fn ExplainPropertyUInteger(qlabel: *const c_char, unit: *const c_char, value: u64, es: *mut ExplainState) }
 function! { fn FetchPreparedStatement(stmt_name: *const c_char, throwError: bool) -> *mut PreparedStatement }
+function! { fn FlushDatabaseBuffers(dbid: Oid) }
 function! { fn FlushErrorState() }
 function! { fn FlushOneBuffer(buffer: Buffer) }
 function! { fn FlushRelationBuffers(rel: Relation) }
+function! { fn ForceSyncCommit() }
 function! { fn FreeErrorData(edata: *mut ErrorData) }
 function! { fn FreeExprContext(econtext: *mut ExprContext, isCommit: bool) }
 function! { fn FreeFakeRelcacheEntry(fakerel: Relation) }
@@ -83,9 +87,11 @@ function! { fn GetCurrentRoleId() -> Oid }
 function! { fn GetCurrentTimestamp() -> TimestampTz }
 function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
+function! { fn GetDatabasePath(dbNode: Oid, spcNode: Oid) -> *mut c_char }
 function! { fn GetFlushRecPtr(insertTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetHeapamTableAmRoutine() -> *const TableAmRoutine }
 function! { fn GetLastImportantRecPtr() -> XLogRecPtr }
+function! { fn GetLatestSnapshot() -> Snapshot }
 function! { fn GetNamedLWLockTranche(tranche_name: *const c_char) -> *mut LWLockPadded }
 function! { fn GetOldestActiveTransactionId() -> TransactionId }
 function! { fn GetOuterUserId() -> Oid }
@@ -100,6 +106,7 @@ function! { fn GetUserIdAndSecContext(userid: *mut Oid, sec_context: *mut i32) }
 function! { fn GetUserNameFromId(roleid: Oid, noerr: bool) -> *mut c_char }
 function! { fn GetXLogInsertRecPtr() -> XLogRecPtr }
 function! { fn HeapTupleHeaderGetDatum(tuple: HeapTupleHeader) -> Datum }
+function! { fn HeapTupleSatisfiesVisibility(stup: HeapTuple, snapshot: Snapshot, buffer: Buffer) -> bool }
 function! { fn InvalidateCatalogSnapshot() }
 function! { fn IsLogicalWorker() -> bool }
 function! { fn IsSubTransaction() -> bool }
@@ -112,6 +119,7 @@ function! { fn LockAcquire(locktag: *const LOCKTAG, lockmode: LOCKMODE, sessionL
 function! { fn LockBufHdr(desc: *mut BufferDesc) -> u32 }
 function! { fn LockBuffer(buffer: Buffer, mode: i32) }
 function! { fn LockSharedObject(classid: Oid, objid: Oid, objsubid: u16, lockmode: LOCKMODE) }
+function! { fn LockTuple(relation: Relation, tid: ItemPointer, lockmode: LOCKMODE) }
 function! { fn MarkBufferDirty(buffer: Buffer) }
 function! { fn MarkGUCPrefixReserved(className: *const c_char) }
 function! { fn MemoryContextAllocZero(context: MemoryContext, size: usize) -> *mut c_void }
@@ -130,6 +138,7 @@ function! { fn PrefetchSharedBuffer(smgr_reln: *mut SMgrRelationData, forkNum: F
 function! { fn PreventCommandDuringRecovery(cmdname: *const c_char) }
 function! { fn PreventCommandIfParallelMode(cmdname: *const c_char) }
 function! { fn PreventCommandIfReadOnly(cmdname: *const c_char) }
+function! { fn PreventInTransactionBlock(isTopLevel: bool, stmtType: *const c_char) }
 function! { fn ProcessClientReadInterrupt(blocked: bool) }
 function! { fn ProcessClientWriteInterrupt(blocked: bool) }
 function! { fn ProcessConfigFile(context: GucContext::Type) }
@@ -148,8 +157,12 @@ function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, ha
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
+function! { fn RelationCopyStorage(src: SMgrRelation, dst: SMgrRelation, forkNum: ForkNumber::Type, relpersistence: c_char) }
+function! { fn RelationCreateStorage(rnode: RelFileNode, relpersistence: c_char, register_delete: bool) -> SMgrRelation }
 function! { fn RelationGetIndexList(relation: Relation) -> *mut List }
 function! { fn RelationGetNumberOfBlocksInFork(relation: Relation, forkNum: ForkNumber::Type) -> BlockNumber }
+function! { fn RelationMapCopy(dbid: Oid, tsid: Oid, srcdbpath: *mut c_char, dstdbpath: *mut c_char) }
+function! { fn RelationMapOidToFilenodeForDatabase(dbpath: *mut c_char, relationId: Oid) -> Oid }
 function! { fn ReleaseBuffer(buffer: Buffer) }
 function! { fn ReleaseCatCacheList(list: *mut CatCList) }
 function! { fn ReleaseExternalFD() }
@@ -160,6 +173,7 @@ function! { fn ReplicationSlotsComputeRequiredLSN() }
 function! { fn ReplicationSlotsComputeRequiredXmin(already_locked: bool) }
 function! { fn ReportChangedGUCOptions() }
 function! { fn RequestAddinShmemSpace(size: usize) }
+function! { fn RequestCheckpoint(flags: i32) }
 function! { fn RequestNamedLWLockTranche(tranche_name: *const c_char, num_lwlocks: i32) }
 function! { fn ResetAllOptions() }
 function! { fn ResetLatch(latch: *mut Latch) }
@@ -193,10 +207,13 @@ function! { fn TupleDescInitEntry(desc: TupleDesc, attributeNumber: AttrNumber, 
 function! { fn TupleDescInitEntryCollation(desc: TupleDesc, attributeNumber: AttrNumber, collationid: Oid) }
 function! { fn UnlockRelationOid(relid: Oid, lockmode: LOCKMODE) }
 function! { fn UnlockReleaseBuffer(buffer: Buffer) }
+function! { fn UnlockSharedObject(classid: Oid, objid: Oid, objsubid: u16, lockmode: LOCKMODE) }
+function! { fn UnlockTuple(relation: Relation, tid: ItemPointer, lockmode: LOCKMODE) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
 function! { fn UserAbortTransactionBlock(chain: bool) }
 function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_events: *mut WaitEvent, nevents: i32, wait_event_info: u32) -> i32 }
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
+function! { fn WaitForProcSignalBarrier(generation: u64) }
 function! { fn WaitLatch(latch: *mut Latch, wakeEvents: i32, timeout: i64, wait_event_info: u32) -> i32 }
 function! { fn WaitLatchOrSocket(latch: *mut Latch, wakeEvents: i32, sock: pgsocket, timeout: i64, wait_event_info: u32) -> i32 }
 function! { fn XLOGShmemSize() -> usize }
@@ -208,6 +225,7 @@ function! { fn XLogInsertAllowed() -> bool }
 function! { fn XLogRegisterData(data: *mut c_char, len: i32) }
 function! { fn XLogSetRecordFlags(flags: u8) }
 function! { fn XidInMVCCSnapshot(xid: TransactionId, snapshot: Snapshot) -> bool }
+function! { fn aclcheck_error(aclerr: AclResult::Type, objtype: ObjectType::Type, objectname: *const c_char) }
 function! { fn addNSItemToQuery(pstate: *mut ParseState, nsitem: *mut ParseNamespaceItem, addToJoinList: bool, addToRelNameSpace: bool, addToVarNameSpace: bool) }
 function! { fn addRangeTableEntryForRelation(pstate: *mut ParseState, rel: Relation, lockmode: i32, alias: *mut Alias, inh: bool, inFromCl: bool) -> *mut ParseNamespaceItem }
 function! { fn add_column_to_pathtarget(target: *mut PathTarget, expr: *mut Expr, sortgroupref: Index) }
@@ -300,6 +318,7 @@ function! { fn have_free_buffer() -> bool }
 function! { fn hba_authname(auth_method: UserAuth::Type) -> *const c_char }
 function! { fn hba_getauthmethod(port: *mut hbaPort) }
 function! { fn heap_beginscan(relation: Relation, snapshot: Snapshot, nkeys: i32, key: ScanKey, parallel_scan: ParallelTableScanDesc, flags: u32) -> TableScanDesc }
+function! { fn heap_copytuple(tuple: HeapTuple) -> HeapTuple }
 function! { fn heap_endscan(scan: TableScanDesc) }
 function! { fn heap_form_tuple(tupleDescriptor: TupleDesc, values: *mut Datum, isnull: *mut bool) -> HeapTuple }
 function! { fn heap_free_minimal_tuple(mtup: MinimalTuple) }
@@ -320,6 +339,7 @@ function! { fn load_external_function(filename: *const c_char, funcname: *const 
 function! { fn load_file(filename: *const c_char, restricted: bool) }
 function! { fn log_newpage(rnode: *mut RelFileNode, forkNum: ForkNumber::Type, blk: BlockNumber, page: *mut c_char, page_std: bool) -> XLogRecPtr }
 function! { fn log_newpage_buffer(buffer: Buffer, page_std: bool) -> XLogRecPtr }
+function! { fn log_smgrcreate(rnode: *const RelFileNode, forkNum: ForkNumber::Type) }
 function! { fn lookup_rowtype_tupdesc_copy(type_id: Oid, typmod: i32) -> TupleDesc }
 function! { fn makeConst(consttype: Oid, consttypmod: i32, constcollid: Oid, constlen: i32, constvalue: Datum, constisnull: bool, constbyval: bool) -> *mut Const }
 function! { fn makeDefElem(name: *mut c_char, arg: *mut Node, location: i32) -> *mut DefElem }
@@ -350,12 +370,14 @@ function! { fn pg_any_to_server(s: *const c_char, len: i32, encoding: i32) -> *m
 function! { fn pg_class_aclcheck_ext(table_oid: Oid, roleid: Oid, mode: AclMode, is_missing: *mut bool) -> AclResult::Type }
 function! { fn pg_database_aclcheck(db_oid: Oid, roleid: Oid, mode: AclMode) -> AclResult::Type }
 function! { fn pg_database_encoding_max_length() -> i32 }
+function! { fn pg_database_ownercheck(db_oid: Oid, roleid: Oid) -> bool }
 function! { fn pg_detoast_datum(datum: *mut varlena) -> *mut varlena }
 function! { fn pg_detoast_datum_packed(datum: *mut varlena) -> *mut varlena }
 function! { fn pg_listening_channels(fcinfo: FunctionCallInfo) -> Datum }
 function! { fn pg_next_dst_boundary(timep: *const pg_time_t, before_gmtoff: *mut i64, before_isdst: *mut i32, boundary: *mut pg_time_t, after_gmtoff: *mut i64, after_isdst: *mut i32, tz: *const pg_tz) -> i32 }
 function! { fn pg_parse_query(query_string: *const c_char) -> *mut List }
 function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
+function! { fn pg_tablespace_aclcheck(spc_oid: Oid, roleid: Oid, mode: AclMode) -> AclResult::Type }
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dbid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_local_beentry(beid: i32) -> *mut LocalPgBackendStatus }
@@ -380,6 +402,7 @@ function! { fn shm_toc_insert(toc: *mut shm_toc, key: u64, address: *mut c_void)
 function! { fn shm_toc_lookup(toc: *mut shm_toc, key: u64, noError: bool) -> *mut c_void }
 function! { fn slot_getsomeattrs_int(slot: *mut TupleTableSlot, attnum: i32) }
 function! { fn smgrGetPendingDeletes(forCommit: bool, ptr: *mut *mut RelFileNode) -> i32 }
+function! { fn smgrclose(reln: SMgrRelation) }
 function! { fn smgrcreate(reln: SMgrRelation, forknum: ForkNumber::Type, isRedo: bool) }
 function! { fn smgrexists(reln: SMgrRelation, forknum: ForkNumber::Type) -> bool }
 function! { fn smgrnblocks(reln: SMgrRelation, forknum: ForkNumber::Type) -> BlockNumber }
@@ -404,6 +427,7 @@ function! { fn visibilitymap_clear(rel: Relation, heapBlk: BlockNumber, vmbuf: B
 function! { fn visibilitymap_pin(rel: Relation, heapBlk: BlockNumber, vmbuf: *mut Buffer) }
 function! { fn xactGetCommittedInvalidationMessages(msgs: *mut *mut SharedInvalidationMessage, RelcacheInitFileInval: *mut bool) -> i32 }
 pub const ACL_CONNECT: u32 = 2048;
+pub const ACL_CREATE: u32 = 512;
 pub const ACL_INSERT: u32 = 1;
 pub const ACL_SELECT: u32 = 2;
 pub const ACL_USAGE: u32 = 256;
@@ -439,6 +463,9 @@ pub const BUF_REFCOUNT_ONE: u32 = 1;
 pub const BUF_USAGECOUNT_MASK: u32 = 3932160;
 pub const BUF_USAGECOUNT_SHIFT: u32 = 18;
 pub const CATALOG_VERSION_NO: u32 = 202209061;
+pub const CHECKPOINT_FORCE: u32 = 8;
+pub const CHECKPOINT_IMMEDIATE: u32 = 4;
+pub const CHECKPOINT_WAIT: u32 = 32;
 pub const COLLPROVIDER_LIBC: u8 = 99u8;
 pub const CURSOR_OPT_FAST_PLAN: u32 = 256;
 pub const CURSOR_OPT_HOLD: u32 = 32;
@@ -850,15 +877,20 @@ pub const PROVOLATILE_IMMUTABLE: u8 = 105u8;
 pub const PROVOLATILE_VOLATILE: u8 = 118u8;
 pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
+pub const RELKIND_INDEX: u8 = 105u8;
 pub const RELKIND_MATVIEW: u8 = 109u8;
 pub const RELKIND_RELATION: u8 = 114u8;
+pub const RELKIND_SEQUENCE: u8 = 83u8;
+pub const RELKIND_TOASTVALUE: u8 = 116u8;
 pub const RELPERSISTENCE_PERMANENT: u8 = 112u8;
+pub const RELPERSISTENCE_TEMP: u8 = 116u8;
 pub const RELPERSISTENCE_UNLOGGED: u8 = 117u8;
 pub const ROLE_PG_EXECUTE_SERVER_PROGRAM: u32 = 4571;
 pub const ROLE_PG_READ_ALL_DATA: u32 = 6181;
 pub const ROLE_PG_READ_SERVER_FILES: u32 = 4569;
 pub const ROLE_PG_SIGNAL_BACKEND: u32 = 4200;
 pub const ROLE_PG_WRITE_SERVER_FILES: u32 = 4570;
+pub const RelationRelationId: Oid = Oid::from_u32(1259);
 pub const RowExclusiveLock: u32 = 3;
 pub const SECURITY_LOCAL_USERID_CHANGE: u32 = 1;
 pub const STATUS_EOF: i32 = -2;
@@ -893,8 +925,11 @@ pub const WL_TIMEOUT: u32 = 8;
 pub const XACT_REPEATABLE_READ: u32 = 2;
 pub const XACT_SERIALIZABLE: u32 = 3;
 pub const XLOG_BLCKSZ: u32 = 8192;
+pub const XLOG_DBASE_CREATE_WAL_LOG: u32 = 16;
+pub const XLOG_DBASE_DROP: u32 = 32;
 pub const XLOG_MARK_UNIMPORTANT: u32 = 2;
 pub const XLR_CHECK_CONSISTENCY: u32 = 2;
+pub const XLR_SPECIAL_REL_UPDATE: u32 = 1;
 unsafe extern "C" { pub static TTSOpsBufferHeapTuple: TupleTableSlotOps; }
 unsafe extern "C" { pub static TTSOpsMinimalTuple: TupleTableSlotOps; }
 unsafe extern "C" { pub static mut BufferBlocks: *mut c_char; }
@@ -964,6 +999,7 @@ unsafe extern "C" { pub static mut WalSndCtl: *mut WalSndCtlData; }
 unsafe extern "C" { pub static mut XactIsoLevel: i32; }
 unsafe extern "C" { pub static mut XactLastCommitEnd: XLogRecPtr; }
 unsafe extern "C" { pub static mut XactLastRecEnd: XLogRecPtr; }
+unsafe extern "C" { pub static mut XactReadOnly: bool; }
 unsafe extern "C" { pub static mut am_db_walsender: bool; }
 unsafe extern "C" { pub static mut am_walsender: bool; }
 unsafe extern "C" { pub static mut client_min_messages: i32; }
@@ -1024,6 +1060,8 @@ record! { struct AccessPriv, align 8, size 24;
 pub type AclMode = u32;
 values! { mod AclResult: u32;
     ACLCHECK_OK = 0,
+    ACLCHECK_NO_PRIV = 1,
+    ACLCHECK_NOT_OWNER = 2,
 }
 record! { struct Agg, align 8, size 184;
     pub plan: Plan = 0,
@@ -1696,10 +1734,13 @@ record! { struct FormData_pg_authid, align 4, size 80;
 }
 record! { struct FormData_pg_class, align 4, size 140;
     pub oid: Oid = 0,
-    pub _gap4: Gap<104> = 4,
+    pub _gap4: Gap<84> = 4,
+    pub relfilenode: Oid = 88,
+    pub reltablespace: Oid = 92,
+    pub _gap96: Gap<12> = 96,
     pub reltoastrelid: Oid = 108,
     pub relhasindex: bool = 112,
-    pub _gap113: Gap<1> = 113,
+    pub relisshared: bool = 113,
     pub relpersistence: c_char = 114,
     pub relkind: c_char = 115,
     pub _gap116: Gap<16> = 116,
@@ -1715,7 +1756,8 @@ record! { struct FormData_pg_database, align 4, size 96;
     pub datistemplate: bool = 77,
     pub datallowconn: bool = 78,
     pub datconnlimit: i32 = 80,
-    pub _gap84: Gap<12> = 84,
+    pub _gap84: Gap<8> = 84,
+    pub dattablespace: Oid = 92,
 }
 record! { struct FormData_pg_proc, align 4, size 136;
     pub oid: Oid = 0,
@@ -1732,6 +1774,10 @@ record! { struct FormData_pg_publication, align 4, size 80;
     pub _gap68: Gap<4> = 68,
     pub puballtables: bool = 72,
     pub _gap73: Gap<7> = 73,
+}
+record! { struct FormData_pg_tablespace, align 4, size 72;
+    pub oid: Oid = 0,
+    pub _gap4: Gap<68> = 4,
 }
 pub type Form_pg_class = *mut FormData_pg_class;
 record! { struct FullTransactionId, align 8, size 8;
@@ -2257,6 +2303,7 @@ values! { mod ObjectAccessType: u32;
 values! { mod ObjectType: u32;
     OBJECT_DATABASE = 9,
     OBJECT_ROLE = 33,
+    OBJECT_TABLESPACE = 42,
 }
 record! { struct ObjectWithArgs, align 8, size 40;
     pub type_: NodeTag = 0,
@@ -2669,6 +2716,9 @@ record! { struct PreparedStatement, align 8, size 88;
     pub from_sql: bool = 72,
     pub _gap73: Gap<15> = 73,
 }
+values! { mod ProcSignalBarrierType: u32;
+    PROCSIGNAL_BARRIER_SMGRRELEASE = 0,
+}
 values! { mod ProcessUtilityContext: u32;
     PROCESS_UTILITY_TOPLEVEL = 0,
     PROCESS_UTILITY_QUERY = 1,
@@ -2803,7 +2853,7 @@ record! { struct RelOptInfo, align 8, size 416;
     pub _gap80: Gap<24> = 80,
     pub lateral_relids: Relids = 104,
     pub relid: Index = 112,
-    pub _gap116: Gap<4> = 116,
+    pub reltablespace: Oid = 116,
     pub rtekind: RTEKind::Type = 120,
     pub _gap124: Gap<2> = 124,
     pub max_attr: AttrNumber = 126,

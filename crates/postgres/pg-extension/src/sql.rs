@@ -5,6 +5,7 @@ pub mod functions;
 pub mod iam_role;
 pub mod initial_privileges;
 pub mod master_extensions;
+pub mod move_database;
 pub mod physical_backups;
 pub mod protected_roles;
 pub mod relation_bytes;

@@ -3,6 +3,8 @@
 pub mod broker_client;
 pub mod cache;
 pub mod compare;
+pub mod copied_sequences;
+pub mod database_directory;
 pub mod databases;
 pub mod file_numbers;
 pub mod final_pages;
@@ -20,6 +22,8 @@ pub mod page_list;
 pub mod persistence;
 pub mod range_maps;
 pub mod readahead;
+pub mod relation_list;
+pub mod relocation;
 pub mod size_entry;
 pub mod sizes;
 pub mod spill_file;

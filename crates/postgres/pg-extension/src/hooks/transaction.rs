@@ -9,7 +9,7 @@ use crate::binding::pg_sys::{self, XactEvent};
 use crate::load::accounting;
 use crate::session::{audit, commit_guard, login_triggers, pooling};
 use crate::sql::subscriptions;
-use crate::storage::{databases, file_numbers, free_space, init_forks, logged_later};
+use crate::storage::{databases, file_numbers, free_space, init_forks, logged_later, relocation};
 
 /// Registers the callback. Runs in the postmaster, so that every process inherits it.
 pub fn install() {
@@ -30,6 +30,7 @@ fn handle(event: XactEvent::Type) {
     free_space::on_transaction_event(event);
     init_forks::on_transaction_event(event);
     databases::on_transaction_event(event);
+    relocation::on_transaction_event(event);
     commit_guard::on_transaction_event(event);
     file_numbers::on_transaction_event(event);
     accounting::on_transaction_event(event);

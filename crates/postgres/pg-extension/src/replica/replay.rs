@@ -19,15 +19,15 @@ use crate::binding::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMod
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
 use crate::server::log_position;
-use crate::storage::{cache, databases, last_written, overlay, storage_manager, tablespaces};
+use crate::storage::database_directory::DatabaseDirectory;
+use crate::storage::{cache, last_written, overlay, storage_manager, tablespaces};
 use crate::version::current::MAJOR;
 use crate::version::{relations, replay};
 
 type Redo = unsafe extern "C-unwind" fn(*mut XLogReaderState);
 
 const MANAGERS_COUNT: usize = resource_manager::LOGICAL_MESSAGE as usize + 1;
-/// `XLOG_DBASE_DROP`.
-const DATABASE_DROP: u8 = 0x20;
+const DATABASE_DROP: u8 = pg_sys::XLOG_DBASE_DROP as u8;
 /// `XLOG_TBLSPC_CREATE`.
 const TABLESPACE_CREATE: u8 = 0x00;
 
@@ -114,6 +114,11 @@ fn before(mut record: Record<'_>) -> Option<Redo> {
     if let Some((tablespace, location)) = record.about(resource_manager::TABLESPACE, TABLESPACE_CREATE) {
         tablespaces::replay_in_place(tablespace, location);
     }
+    if let Some((database, _)) = record.about(resource_manager::DATABASE, DATABASE_DROP) {
+        // Redo discards all buffers of the database, even if it has only left one tablespace. A write notes how new each page is.
+        // SAFETY: in the startup process, which holds no lock.
+        unsafe { pg_sys::FlushDatabaseBuffers(database.into()) };
+    }
     let stock = STOCK
         .get()
         .and_then(|stock| stock[usize::from(record.resource_manager)]);
@@ -121,8 +126,11 @@ fn before(mut record: Record<'_>) -> Option<Redo> {
 }
 
 fn after(mut record: Record<'_>) {
-    if let Some((database, _)) = record.about(resource_manager::DATABASE, DATABASE_DROP) {
-        databases::forget(database);
+    if let Some((database, rest)) = record.about(resource_manager::DATABASE, DATABASE_DROP) {
+        // The tablespaces follow their count.
+        for tablespace in rest.as_chunks().0.iter().skip(1).copied().map(u32::from_le_bytes) {
+            DatabaseDirectory { tablespace, database }.forget();
+        }
     }
     count(&shared_memory::counters().records_redone);
     log_position::note_replayed(record.end);

@@ -1,4 +1,4 @@
-//! Rows of shared catalogs, for a process that has no database.
+//! Rows of shared catalogs, also for a process that has no database.
 
 use crate::binding::pg_sys::{self, Oid};
 
@@ -38,10 +38,15 @@ pub fn roles(see: impl FnMut(&pg_sys::FormData_pg_authid)) {
     scan(pg_sys::AuthIdRelationId.to_u32(), see);
 }
 
+/// Shows every tablespace. Only this one needs a connection to a database.
+pub fn tablespaces(see: impl FnMut(&pg_sys::FormData_pg_tablespace)) {
+    scan(pg_sys::TableSpaceRelationId.to_u32(), see);
+}
+
 /// Shows every row of a shared catalog.
 fn scan<Row>(catalog: u32, mut see: impl FnMut(&Row)) {
-    // SAFETY: in a transaction, of a process that has no database: it may read those shared catalogs only that PostgreSQL knows by heart
-    // (relcache.c). All callers name one, with the type of the columns that its rows begin with. A row stays where it is until the
+    // SAFETY: in a transaction. A process that has no database may read those shared catalogs only that PostgreSQL knows by heart
+    // (relcache.c). All callers give the type of the columns that its rows begin with. A row stays where it is until the
     // next one is asked for.
     unsafe {
         let relation = pg_sys::table_open(Oid::from_u32(catalog), pg_sys::AccessShareLock as pg_sys::LOCKMODE);

@@ -149,8 +149,8 @@ pub fn hold() {
     raise_level();
 }
 
-/// Waits as PostgreSQL would have, after a commit that began as an asynchronous one.
-fn await_quorum(end: Lsn) {
+/// Waits until the WAL is durable up to `end`, as a commit does. Only for handlers of the commit event, while signals are held back.
+pub fn await_quorum(end: Lsn) {
     raise_level();
     log_position::flush(end);
     // SAFETY: `CommitTransaction` still holds interrupts off, as this function requires.

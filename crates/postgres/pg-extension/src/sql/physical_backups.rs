@@ -2,11 +2,10 @@
 //!
 //! `pg_backup_start` and `pg_backup_stop` are replaced by errors. `replication/consumer.rs` refuses `BASE_BACKUP`.
 
-use crate::binding::pg_guard;
 use crate::binding::pg_sys::{Datum, FunctionCallInfo};
+use crate::binding::{PgSqlErrorCode, pg_guard};
 use crate::replication::consumer::BACKUP_HINT;
-use crate::server::builtin_functions;
-use crate::sql::utility_statements::refuse;
+use crate::server::{builtin_functions, errors};
 
 /// Refuses from now on; in the postmaster.
 pub fn install() {
@@ -15,5 +14,9 @@ pub fn install() {
 
 #[pg_guard]
 unsafe extern "C-unwind" fn backup(_call: FunctionCallInfo) -> Datum {
-    refuse("a backup of PostgreSQL's files", BACKUP_HINT)
+    errors::raise(
+        PgSqlErrorCode::ERRCODE_FEATURE_NOT_SUPPORTED,
+        "a backup of PostgreSQL's files: not supported by this version of Borealis yet".to_owned(),
+        BACKUP_HINT,
+    )
 }

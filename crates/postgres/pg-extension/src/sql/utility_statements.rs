@@ -1,7 +1,4 @@
 //! Utility statements that Borealis refuses or changes, or that need more than the storage manager sees.
-//!
-//! Refused until it works: moving a database to another tablespace. Refused permanently: setting what Borealis owns
-//! (`protected_settings`).
 
 use crate::binding::PgSqlErrorCode;
 use crate::binding::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
@@ -11,17 +8,8 @@ use crate::server::c_string::text;
 use crate::server::{errors, lists};
 use crate::session::pooling::connected::{self, ExclusiveUse};
 use crate::session::{commit_guard, drain, read_lease};
-use crate::sql::{master_extensions, protected_roles};
+use crate::sql::{master_extensions, move_database, protected_roles};
 use crate::storage::{databases, range_maps, tablespaces};
-
-/// Raises the error that says what does not work yet, and what does.
-pub fn refuse(what: &str, hint: &str) -> ! {
-    errors::raise(
-        PgSqlErrorCode::ERRCODE_FEATURE_NOT_SUPPORTED,
-        format!("{what}: not supported by this version of Borealis yet"),
-        hint,
-    )
-}
 
 /// The options of a statement.
 fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
@@ -91,6 +79,7 @@ pub unsafe fn prepare(
     read_lease::wait();
     let (mut planned, mut read_only) = (planned, read_only);
     let (mut afterwards, mut needs_quorum) = (Afterwards::Nothing, false);
+    let is_top_level = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
     // SAFETY: see above; each cast below follows the node's tag.
     unsafe {
         connected::expect(exclusive_use((*planned).utilityStmt));
@@ -113,17 +102,7 @@ pub unsafe fn prepare(
                 }
             }
             NodeTag::T_AlterDatabaseStmt => {
-                let statement = (*planned).utilityStmt.cast::<pg_sys::AlterDatabaseStmt>();
-                if options((*statement).options)
-                    .iter()
-                    .any(|option| text((**option).defname) == "tablespace")
-                {
-                    refuse(
-                        "moving a database to another tablespace",
-                        "CREATE DATABASE ... TEMPLATE ... TABLESPACE makes a copy of it there; ALTER TABLE ... SET \
-                         TABLESPACE moves single tables.",
-                    );
-                }
+                planned = move_database::execute(planned, is_top_level).unwrap_or(planned);
             }
             NodeTag::T_CreatedbStmt => {
                 if read_only {
@@ -148,9 +127,7 @@ pub unsafe fn prepare(
                     TransactionStmtKind::TRANS_STMT_ROLLBACK_PREPARED,
                 ];
                 // Anywhere else PostgreSQL refuses it, and nothing would tell the guard when to end.
-                let at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL
-                    && !pg_sys::IsTransactionBlock()
-                    && !pg_sys::IsSubTransaction();
+                let at_top = is_top_level && !pg_sys::IsTransactionBlock() && !pg_sys::IsSubTransaction();
                 needs_quorum = at_top && kinds.contains(&(*statement).kind);
             }
             NodeTag::T_VariableSetStmt => protected_settings::check((*planned).utilityStmt.cast()),

@@ -36,9 +36,9 @@ pub fn extended(fork: ForkKey) {
 
 /// Forgets what is kept of a database that is gone. Raises nothing.
 pub fn forget(database: u32) {
-    overlay::remove_database(database);
+    overlay::remove_relations(|relation| relation.database == database);
     cache::remove_database(database);
-    sizes::forget_database(database);
+    sizes::forget_relations(|relation| relation.database == database);
 }
 
 /// Forgets a new database if the transaction that created it aborts.

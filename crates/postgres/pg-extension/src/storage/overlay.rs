@@ -133,17 +133,10 @@ pub fn remove_blocks_if(fork: ForkKey, first: u32, end: u32, wanted: impl Fn(&Ke
     }
 }
 
-/// Forgets all pages of a relation.
-pub fn remove_relation(relation: RelationKey) {
+/// Forgets all pages of the relations that are `gone`.
+pub fn remove_relations(gone: impl Fn(RelationKey) -> bool) {
     shared_memory::for_all_overlay(|partition| {
-        partition.remove_all(&|key, _| key.fork.relation == relation);
-    });
-}
-
-/// Forgets all pages of a database.
-pub fn remove_database(database: u32) {
-    shared_memory::for_all_overlay(|partition| {
-        partition.remove_all(&|key, _| key.fork.relation.database == database);
+        partition.remove_all(&|key, _| gone(key.fork.relation));
     });
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Invariant: total. Any 8192 bytes give an answer.
 
+use std::ops::Range;
+
 use units::{Lsn, PAGE_BYTES};
 
 /// The bytes of a page.
@@ -65,16 +67,22 @@ fn special_bytes(page: &PageBytes) -> usize {
 /// Whether it is a page of a sequence that is behind its log: a record holds the sequence as it will be after 32 further
 /// values (`SEQ_LOG_VALS`), of which `log_cnt` are left. Redo would skip those.
 pub fn has_logged_values_left(page: &PageBytes) -> bool {
-    if !is_sequence(page) {
-        return false;
+    // What is no tuple counts as behind.
+    is_sequence(page) && logged_values_field(page).is_none_or(|field| page[field].iter().any(|byte| *byte != 0))
+}
+
+/// Sets `log_cnt` on the page of a sequence to zero.
+pub fn clear_logged_values(page: &mut PageBytes) {
+    if let Some(field) = logged_values_field(page) {
+        page[field].fill(0);
     }
+}
+
+/// Where a sequence has `log_cnt`, which follows `last_value`.
+fn logged_values_field(page: &PageBytes) -> Option<Range<usize>> {
     let tuple = (u32_at(page, PAGE_HEADER_BYTES) & 0x7FFF) as usize;
-    let data = page
-        .get(tuple + 22)
-        .map(|header_bytes| tuple + usize::from(*header_bytes));
-    // `last_value` stands before it; what is no tuple counts as behind.
-    let left = data.and_then(|data| page.get(data + 8..data + 16));
-    left.is_none_or(|left| left.iter().any(|byte| *byte != 0))
+    let data = tuple + usize::from(*page.get(tuple + 22)?);
+    (data + 16 <= PAGE_BYTES).then_some(data + 8..data + 16)
 }
 
 /// Whether it is the one page of a sequence (`SEQ_MAGIC`).
@@ -172,6 +180,19 @@ pub fn has_cycle_id(page: &PageBytes) -> bool {
     is_btree(page) && u16_at(page, PAGE_BYTES - 2) != 0
 }
 
+/// The offset number and the place of each tuple on a heap page. Its header is within the page.
+pub fn tuples(page: &PageBytes) -> impl Iterator<Item = (u16, Range<usize>)> {
+    let lower = usize::from(u16_at(page, 12)).min(PAGE_BYTES);
+    let pointers = (PAGE_HEADER_BYTES..lower.saturating_sub(3))
+        .step_by(4)
+        .map(|at| u32_at(page, at));
+    pointers.zip(1..).filter_map(|(pointer, number)| {
+        let (start, state, bytes) = ((pointer & 0x7FFF) as usize, pointer >> 15 & 3, (pointer >> 17) as usize);
+        let is_tuple = state == LINE_POINTER_NORMAL && start + TUPLE_HEADER_BYTES <= PAGE_BYTES;
+        is_tuple.then_some((number, start..start + bytes))
+    })
+}
+
 /// The latest transaction that may still run and whose command ids redo would lose: the log has neither command ids nor
 /// speculative tokens. A transaction's first command has number zero, which is what redo writes.
 ///
@@ -180,16 +201,8 @@ pub fn latest_command_xid(page: &PageBytes, next_xid: impl Fn() -> u32) -> Optio
     if !is_heap(page) {
         return None;
     }
-    let lower = usize::from(u16_at(page, 12)).min(PAGE_BYTES);
-    let pointers = (PAGE_HEADER_BYTES..lower.saturating_sub(3))
-        .step_by(4)
-        .map(|at| u32_at(page, at));
     let mut latest: Option<u32> = None;
-    for pointer in pointers {
-        let (tuple, state) = ((pointer & 0x7FFF) as usize, pointer >> 15 & 3);
-        if state != LINE_POINTER_NORMAL || tuple + TUPLE_HEADER_BYTES > PAGE_BYTES {
-            continue;
-        }
+    for (_, Range { start: tuple, .. }) in tuples(page) {
         let flags = u16_at(page, tuple + 20);
         let speculative = u16_at(page, tuple + 16) == SPECULATIVE_OFFSET;
         if u32_at(page, tuple + 8) == 0 && flags & COMBO_COMMAND == 0 && !speculative {

@@ -15,7 +15,7 @@ use crate::binding::pg_sys::{self, ReadBufferMode};
 use crate::memory::buffers;
 use crate::server::errors;
 use crate::storage::page::{self, PageBytes};
-use crate::storage::sizes;
+use crate::storage::{copied_sequences, sizes};
 
 /// `BRIN_METAPAGE_BLKNO`.
 const META_BLOCK: u32 = 0;
@@ -72,8 +72,8 @@ pub fn forget() {
     });
 }
 
-/// Logs the range maps of all BRIN indexes that were copied. Called behind the copy, in its transaction: until that ends,
-/// nobody can connect to either database.
+/// Logs the range maps of all BRIN indexes that were copied, and resets the sequences. Called behind the copy, in its transaction: until
+/// that ends, nobody can connect to either database.
 pub fn log() {
     let relations = COPIES.with_borrow_mut(|copies| std::mem::take(&mut copies.relations));
     for (source, copy) in relations {
@@ -81,7 +81,12 @@ pub fn log() {
         if sizes::get(main).is_some_and(|entry| entry.local) || sizes::is_known_unlogged(main) {
             continue;
         }
-        let last = page::last_range_map(&read(source, META_BLOCK));
+        let first = read(source, META_BLOCK);
+        if page::is_sequence(&first) {
+            // SAFETY: it is permanent, and the new database is not visible yet.
+            unsafe { copied_sequences::reset(copy) };
+        }
+        let last = page::last_range_map(&first);
         for block in 1..=last.unwrap_or(META_BLOCK) {
             let map = read(source, block);
             if page::is_range_map(&map) {

@@ -15,7 +15,7 @@ use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 use page_cache::Hashed;
-use units::{ForkKey, Lsn, fork};
+use units::{ForkKey, Lsn, RelationKey, fork};
 
 use crate::binding::PgSqlErrorCode;
 use crate::memory::counters::count;
@@ -138,10 +138,10 @@ pub fn forget(fork: ForkKey) {
     shared_memory::with_sizes(fork.hashed(), |table| remove(table, fork));
 }
 
-/// Forgets all forks of a database.
-pub fn forget_database(database: u32) {
+/// Forgets all forks of the relations that are `gone`.
+pub fn forget_relations(gone: impl Fn(RelationKey) -> bool) {
     shared_memory::for_all_sizes(|table| {
-        while let Some(fork) = table.sweep(|fork, _| fork.relation.database == database) {
+        while let Some(fork) = table.sweep(|fork, _| gone(fork.relation)) {
             remove(table, fork);
         }
     });

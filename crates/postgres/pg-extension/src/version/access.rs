@@ -1,4 +1,4 @@
-//! Who may connect, and for whom connections are reserved.
+//! Privileges on databases and tablespaces, and for whom connections are reserved.
 
 use crate::binding::pg_sys::{self, Oid};
 
@@ -14,6 +14,37 @@ pub unsafe fn may_connect(database: Oid, role: Oid) -> bool {
         let verdict = pg_sys::pg_database_aclcheck(database, role, mode);
         #[cfg(since_16)]
         let verdict = pg_sys::object_aclcheck(pg_sys::DatabaseRelationId, database, role, mode);
+        verdict == pg_sys::AclResult::ACLCHECK_OK
+    }
+}
+
+/// Whether the role has the privileges of the database's owner.
+///
+/// # Safety
+/// A transaction must have begun.
+pub unsafe fn owns_database(database: Oid, role: Oid) -> bool {
+    // SAFETY: see above.
+    unsafe {
+        #[cfg(not(since_16))]
+        let is_owner = pg_sys::pg_database_ownercheck(database, role);
+        #[cfg(since_16)]
+        let is_owner = pg_sys::object_ownercheck(pg_sys::DatabaseRelationId, database, role);
+        is_owner
+    }
+}
+
+/// Whether the role has the `CREATE` privilege on the tablespace.
+///
+/// # Safety
+/// A transaction must have begun.
+pub unsafe fn may_create_in(tablespace: Oid, role: Oid) -> bool {
+    let mode = pg_sys::ACL_CREATE as pg_sys::AclMode;
+    // SAFETY: see above.
+    unsafe {
+        #[cfg(not(since_16))]
+        let verdict = pg_sys::pg_tablespace_aclcheck(tablespace, role, mode);
+        #[cfg(since_16)]
+        let verdict = pg_sys::object_aclcheck(pg_sys::TableSpaceRelationId, tablespace, role, mode);
         verdict == pg_sys::AclResult::ACLCHECK_OK
     }
 }

@@ -196,6 +196,16 @@ pub unsafe fn oid(relation: RelationKey) -> Oid {
     unsafe { look_up(tablespace, file) }
 }
 
+/// The file number that the relation map in a database's `directory` has for a catalog, or zero.
+pub fn mapped_file(directory: &CStr, catalog: Oid) -> u32 {
+    #[cfg(not(since_16))]
+    let look_up = pg_sys::RelationMapOidToFilenodeForDatabase;
+    #[cfg(since_16)]
+    let look_up = pg_sys::RelationMapOidToFilenumberForDatabase;
+    // SAFETY: it only reads the path, and raises an error if there is no map.
+    unsafe { look_up(directory.as_ptr().cast_mut(), catalog) }.to_u32()
+}
+
 /// Discards the shared buffers of all forks.
 ///
 /// # Safety

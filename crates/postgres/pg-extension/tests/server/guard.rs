@@ -194,11 +194,7 @@ fn what_does_not_work_is_refused() {
         &["borealis.broker_socket={dir}/broker", "borealis.compare=on"],
     );
     cluster.sql("create table t (a int, b int[], c point, r int4range)");
-    for statement in [
-        "alter database template1 set tablespace pg_default",
-        "select pg_backup_start('mine')",
-        "select pg_backup_stop()",
-    ] {
+    for statement in ["select pg_backup_start('mine')", "select pg_backup_stop()"] {
         let error = cluster.sql_error(statement);
         assert!(
             error.contains("not supported by this version of Borealis yet"),

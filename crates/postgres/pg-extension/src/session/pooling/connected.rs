@@ -3,7 +3,7 @@
 //! A database is checked in the object access hook. There PostgreSQL has checked the user's rights, and holds the lock that keeps new
 //! sessions out. Attached sessions count as well, because they may be detached while PostgreSQL waits for their backends.
 //!
-//! Source: dbcommands.c (`createdb`, `dropdb`, `RenameDatabase`), procarray.c (`CountOtherDBBackends`, `TerminateOtherDBBackends`) of
+//! Source: dbcommands.c (`createdb`, `dropdb`, `RenameDatabase`, `movedb`), procarray.c (`CountOtherDBBackends`, `TerminateOtherDBBackends`) of
 //! PostgreSQL 15.
 
 use std::cell::Cell;
@@ -73,6 +73,16 @@ pub fn check_access(access: ObjectAccessType::Type, database: Oid) {
     }
 }
 
+/// Raises an error if a session, a backend or a prepared transaction uses the database, which this transaction has locked.
+pub fn require_exclusive_use(database: Oid) {
+    require_unused(database, "database");
+    let (mut backends, mut prepared) = (0, 0);
+    // SAFETY: it takes any OID, and writes the two counts.
+    if unsafe { pg_sys::CountOtherDBBackends(database, &raw mut backends, &raw mut prepared) } {
+        report_in_use(database, "database", backends.cast_unsigned(), prepared.cast_unsigned());
+    }
+}
+
 /// After `DROP DATABASE`. With `FORCE`, PostgreSQL has terminated only the attached sessions.
 pub fn note_dropped(database: u32) {
     if matches!(USE.take(), Some(ExclusiveUse::ForcedDrop))
@@ -133,14 +143,24 @@ fn is_droppable(database: Oid) -> bool {
 fn require_unused(database: Oid, kind: &str) {
     let is_own = database == process::database() && attachment::IS_WATCHED.load(Ordering::Relaxed);
     let began = Instant::now();
-    let detail = loop {
+    loop {
         match count(&groups(PgLogLevel::ERROR), |group| group.database == database).saturating_sub(is_own.into()) {
             0 => return,
             _ if began.elapsed() < LEAVE_TIMEOUT => std::thread::sleep(LEAVE_PAUSE),
-            1 => break "There is 1 other session using the database.".to_owned(),
-            count => break format!("There are {count} other sessions using the database."),
+            sessions => return report_in_use(database, kind, sessions, 0),
         }
         pg_sys::check_for_interrupts();
+    }
+}
+
+/// Raises the error for a database with so many other sessions and prepared transactions (`errdetail_busy_db`).
+fn report_in_use(database: Oid, kind: &str, sessions: u32, prepared: u32) {
+    let users = match (sessions, prepared) {
+        (1, 0) => "is 1 other session".to_owned(),
+        (_, 0) => format!("are {sessions} other sessions"),
+        (0, 1) => "is 1 prepared transaction".to_owned(),
+        (0, _) => format!("are {prepared} prepared transactions"),
+        _ => format!("are {sessions} other session(s) and {prepared} prepared transaction(s)"),
     };
     // SAFETY: in the statement's transaction, which does not see its own change of the name yet.
     let name = text(unsafe { pg_sys::get_database_name(database) });
@@ -148,7 +168,7 @@ fn require_unused(database: Oid, kind: &str) {
         ERRCODE_OBJECT_IN_USE,
         format!("{kind} \"{name}\" is being accessed by other users"),
     )
-    .set_detail(detail)
+    .set_detail(format!("There {users} using the database."))
     .set_hint("\"borealis clients\" lists the sessions, and \"borealis clients terminate\" ends them.")
     .report(PgLogLevel::ERROR);
 }

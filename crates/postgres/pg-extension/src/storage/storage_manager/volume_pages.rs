@@ -162,6 +162,6 @@ pub(crate) fn remove_unknown(relation: RelationKey) {
         .into_iter()
         .any(is_unknown);
     if any_unknown && shared_memory::counters().sizes_left_out.load(Ordering::Acquire) != 0 {
-        overlay::remove_relation(relation);
+        overlay::remove_relations(|other| other == relation);
     }
 }
