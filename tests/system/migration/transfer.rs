@@ -4,6 +4,7 @@ mod fixture;
 mod refusals;
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::hosts::{self, DISK};
@@ -218,7 +219,28 @@ fn a_relation_of_several_files_moves_in_and_out_through_a_failover() -> Result<(
     source.query("CREATE EXTENSION amcheck; CREATE TABLE big WITH (fillfactor = 10) AS SELECT repeat(md5(n::text), 16) FROM generate_series(1, 132000) AS n");
     let expected = source.query(SUM);
     source.stop();
-    cluster.start_with(&["--import", &source.data().to_string_lossy(), "--group-size", "256MiB"])?;
+    let (journal, is_over) = (
+        cluster.directory().join("storage/storage-1/journal"),
+        AtomicBool::new(false),
+    );
+    let journal_files_max = std::thread::scope(|scope| {
+        let watcher = scope.spawn(|| {
+            let mut most = 0;
+            while !is_over.load(Ordering::Relaxed) {
+                most = most.max(std::fs::read_dir(&journal).map_or(0, Iterator::count));
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            most
+        });
+        let started = cluster.start_with(&["--import", &source.data().to_string_lossy(), "--group-size", "256MiB"]);
+        is_over.store(true, Ordering::Relaxed);
+        started.map(|()| watcher.join().expect("it only counts"))
+    })?;
+    // The whole table would fill 65 files.
+    ensure!(
+        (1..32).contains(&journal_files_max),
+        "the journal had {journal_files_max} files"
+    );
     let data = scratch.path("export");
     let mut export = cluster
         .borealis_command(&["export", "--to", &data.to_string_lossy()])

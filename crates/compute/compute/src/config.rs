@@ -24,7 +24,7 @@ pub const READERS_MAX: usize = 15;
 /// How long the writer works on an upgrade to another major version before it continues with the old one.
 pub const UPGRADE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The flushes of 128 pages that a load keeps in memory until the storage nodes have them.
-pub const LOAD_FLUSHES_MAX: u64 = 32;
+pub const LOAD_FLUSHES_MAX: usize = 32;
 
 /// The default rate of seeding and catch-ups in a global database, which is about half of a gigabit link.
 pub const TRANSFER_BYTES_PER_SECOND_DEFAULT: u64 = 64 << 20;

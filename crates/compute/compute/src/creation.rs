@@ -258,7 +258,7 @@ async fn create_segments(descriptor: &VolumeDescriptor, copies: &Copies) -> Resu
     Ok(())
 }
 
-/// Sends the contents at the lowest LSNs, far below where the engine's log begins.
+/// Sends the contents at the lowest LSNs, below where the engine's log begins.
 async fn ship(
     descriptor: &VolumeDescriptor,
     copies: Copies,

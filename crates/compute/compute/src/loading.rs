@@ -2,7 +2,7 @@
 //!
 //! Invariant: at most [`LOAD_FLUSHES_MAX`] flushes are in memory, whatever the size of the contents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
 
@@ -33,8 +33,11 @@ pub struct FirstContents {
     pub catalog: Vec<CatalogEntry>,
     /// The engine's marks, as of `end`.
     pub marks: Bytes,
-    /// Where the engine's log continues. Each flush takes one LSN below it.
+    /// Where the engine's log continues. Each flush takes at least one LSN below it.
     pub end: Lsn,
+    /// The LSNs that a flush takes for each page that it has room for. A segment keeps the end of its log in the journal, and measures
+    /// that in LSNs. So with zero, the journals hold the whole load until its last flush.
+    pub lsns_per_page: u64,
 }
 
 impl FirstContents {
@@ -42,12 +45,13 @@ impl FirstContents {
     pub fn into_flushes(self, mut after: Lsn, stripes: Stripes) -> impl Iterator<Item = io::Result<FlushParts>> {
         let mut entries = BTreeMap::new();
         entries.extend(self.catalog.into_iter().map(|entry| (entry.key, entry.value)));
-        let (mut pages, mut is_done) = (self.pages.fuse(), false);
+        let (mut pages, mut is_done) = (self.pages.fuse().peekable(), false);
         let mut next = move || {
             if std::mem::replace(&mut is_done, true) {
                 return Ok(None);
             }
-            let mut end = after.advanced_by(1);
+            let lsns = pages.peek().map_or(0, |_| PAGES_PER_FLUSH as u64 * self.lsns_per_page);
+            let mut end = after.advanced_by(lsns.max(1));
             if self.end < end {
                 return Err(io::Error::other(format!(
                     "the pages do not fit below the LSN {}",
@@ -104,22 +108,21 @@ pub(crate) async fn ship(
 ) -> Result<(), Ended> {
     let (mut flushes, mut ticks) = (flushes.peekable(), tokio::time::interval(TICK));
     let (mut pages_count, mut moved_at) = (0, Instant::now());
+    let mut in_flight = VecDeque::new();
     loop {
-        let in_flight = shipping
-            .shipper
-            .sent_end()
-            .raw()
-            .saturating_sub(reached(&shipping.shipper).raw());
-        if let Some(flush) = flushes.next_if(|_| in_flight < LOAD_FLUSHES_MAX && shipping.shipper.can_submit()) {
+        let reached = reached(&shipping.shipper);
+        in_flight.retain(|end| reached < *end);
+        if let Some(flush) = flushes.next_if(|_| in_flight.len() < LOAD_FLUSHES_MAX && shipping.shipper.can_submit()) {
             let flush = flush.map_err(|error| Ended::Refused(error.to_string()))?;
             let shares = flush.others.iter().map(|(_, share)| share).chain([&flush.lead]);
             pages_count += shares.map(|share| share.items.len() as u64).sum::<u64>();
+            in_flight.push_back(flush.end);
             shipping.submit(flush)?;
             progress(pages_count);
             // The connections send it before the next one is read.
             tokio::task::yield_now().await;
             moved_at = Instant::now();
-        } else if in_flight == 0 && flushes.peek().is_none() {
+        } else if in_flight.is_empty() && flushes.peek().is_none() {
             return Ok(());
         } else if STALL_LIMIT < moved_at.elapsed() {
             return Err(Ended::Broken(
@@ -139,7 +142,7 @@ mod tests {
     use super::*;
     use crate::catalog::Catalog;
 
-    fn flushes(end: u64) -> (io::Result<Vec<FlushParts>>, Catalog) {
+    fn flushes(end: u64, lsns_per_page: u64) -> (io::Result<Vec<FlushParts>>, Catalog) {
         let geometry = Geometry {
             group_blocks: 100,
             stripe_blocks: 10,
@@ -165,6 +168,7 @@ mod tests {
             catalog: entries,
             marks: Bytes::new(),
             end: Lsn::from_raw(end),
+            lsns_per_page,
         };
         (
             contents
@@ -176,9 +180,10 @@ mod tests {
 
     #[test]
     fn pages_go_to_their_groups_and_a_large_catalog_is_divided() {
-        let (flushes, catalog) = flushes(1000);
+        let (flushes, catalog) = flushes(1000, 2);
         let flushes = flushes.expect("they fit");
-        assert_eq!(flushes.last().map(|flush| flush.end.raw()), Some(1000));
+        let ends = Vec::from_iter(flushes.iter().map(|flush| flush.end.raw()));
+        assert_eq!((&ends[..4], ends.last()), (&[266, 522, 778, 779][..], Some(&1000)));
         assert!(1 < flushes.iter().filter(|flush| !flush.catalog.is_empty()).count());
         let (mut pages, mut received) = ([0; 3], Catalog::default());
         for flush in flushes {
@@ -196,6 +201,7 @@ mod tests {
 
     #[test]
     fn no_flush_passes_the_beginning_of_the_log() {
-        assert!((0..=14).all(|end| flushes(end).0.is_err()));
+        assert!((0..=14).all(|end| flushes(end, 0).0.is_err()));
+        assert!(flushes(778, 2).0.is_err());
     }
 }

@@ -128,6 +128,7 @@ fn read(data: &Path) -> io::Result<FirstContents> {
         catalog: entries,
         marks: encode_marks(innodb_lsn),
         end,
+        lsns_per_page: 0,
     })
 }
 
