@@ -90,7 +90,7 @@ fn a_database_moves_there_and_back_with_all_its_data() -> Result<()> {
 
 /// Interrupts a move that has copied everything, and waits for the database's row.
 fn interrupt_move(cluster: &Cluster, interrupt: impl FnOnce(&str) -> Result<()>) -> Result<()> {
-    const WAITING: &str = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'transactionid'";
+    const WAITING: &str = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'transactionid' AND query ^@ 'ALTER'";
     let holder = Session::open(cluster.url())?;
     holder.sql("BEGIN; SELECT FROM pg_database WHERE datname = 'home' FOR UPDATE")?;
     let mut psql = cluster.client_command("psql");
@@ -153,7 +153,11 @@ fn a_refused_or_interrupted_move_changes_nothing() -> Result<()> {
         cluster.sql(&format!("SELECT pg_cancel_backend({pid})")).map(drop)
     })?;
     assert_eq!(cluster.sql(LOCATIONS)?, "pg_default|{pg_default,third}");
-    interrupt_move(&cluster, |_| cluster.kill_writer())?;
+    interrupt_move(&cluster, |pid| {
+        // A backend that noticed the death of the postmaster would still remove its copy.
+        harness::signal("-STOP", pid)?;
+        cluster.kill_writer()
+    })?;
     assert_eq!(cluster.sql(LOCATIONS)?, "pg_default|{other,pg_default,third}");
 
     // The unused copy is removed, but not while a table is beside it.

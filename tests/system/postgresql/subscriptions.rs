@@ -112,13 +112,23 @@ impl Publisher {
     /// Whether a copy has no slot to go on from. PostgreSQL 15 drops it on the publisher before the transaction that says so is
     /// committed (`tablesync.c`, `process_syncing_tables_for_sync`): a server that dies in between, a stock one like ours, asks for
     /// it for ever, and the subscription has to be made anew.
+    ///
+    /// A healthy copy also lacks its slot until that commit. So a worker must have reported it missing.
     fn has_stranded_copies(&self, cluster: &Cluster) -> Result<bool> {
         let copied =
             "SELECT format('pg_%s_sync_%s_', srsubid, srrelid) FROM pg_subscription_rel WHERE srsubstate = 'f'";
         let copied = cluster.sql(copied)?;
         let slots = self.server.query("SELECT slot_name FROM pg_replication_slots");
         let has_slot = |name: &str| slots.lines().any(|slot| slot.starts_with(name));
-        Ok(copied.lines().any(|name| !has_slot(name)))
+        let missing = Vec::from_iter(copied.lines().filter(|name| !has_slot(name)));
+        if missing.is_empty() {
+            return Ok(false);
+        }
+        let log = cluster.log(cluster.writer()?["name"].as_str().context("its name")?)?;
+        let mut errors = log
+            .lines()
+            .filter(|line| line.contains("could not start WAL streaming"));
+        Ok(errors.any(|line| line.contains("does not exist") && missing.iter().any(|name| line.contains(name))))
     }
 
     /// Waits until the cluster has all that was prepared while tables were copied. The publisher sends such a transaction only with
