@@ -11,7 +11,7 @@ const CRASHING: [(&str, &str, Option<&str>); 7] = [
     (
         "aggregates",
         "-- single input sorted on two keys",
-        Some("-- test a more complex permutation"),
+        Some("-- check node I/O via view creation"),
     ),
     (
         "create_index",
@@ -40,21 +40,28 @@ const RECENT_MACROS: [(&str, &str); 2] = [
     ("HeapTupleHeaderClearDatum", ""),
 ];
 
-/// Removes those sections and tests from the copies of the suites, if the server is older than the source `tree`.
+/// Removes those sections and tests from the copies of the suites, if the server may be older than the source `tree`.
 pub fn adapt(tree: &Path, regress: &Path, isolation: &Path) -> Result<()> {
     let server = version_in(&header("pg_config.h")?, "#define PACKAGE_VERSION \"")?;
     let suite = version_in(
         &std::fs::read_to_string(tree.join("configure.ac"))?,
         "AC_INIT([PostgreSQL], [",
     )?;
-    if suite <= server {
+    // The minor versions of two major versions cannot be compared.
+    if suite.first() == server.first() && suite <= server {
         return Ok(());
     }
+    // From 16 on, `pg_regress` rejects this directive.
+    let schedule = regress.join("parallel_schedule");
+    std::fs::write(
+        &schedule,
+        std::fs::read_to_string(&schedule)?.replace("ignore: random\n", ""),
+    )?;
     let schedule = isolation.join("isolation_schedule");
     let mut lines = std::fs::read_to_string(&schedule)?;
     for test in RACING {
         lines = lines.replace(&format!("test: {test}\n"), "");
-        println!("{test} is left out, because the server is older than the suite");
+        println!("{test} is left out, because the server may be older than the suite");
     }
     std::fs::write(schedule, lines)?;
     for (test, first, following) in CRASHING {
@@ -65,7 +72,7 @@ pub fn adapt(tree: &Path, regress: &Path, isolation: &Path) -> Result<()> {
             let end = following.map_or(Some(rest.len()), |words| rest.find(words));
             let end = end.with_context(|| format!("{test} has changed: update {}", file!()))?;
             std::fs::write(&file, [before, &rest[end..]].concat())?;
-            println!("a section of {test} is left out, because the server is older than the suite");
+            println!("a section of {test} is left out, because the server may be older than the suite");
         }
     }
     Ok(())

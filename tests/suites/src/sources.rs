@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use stock_postgresql::Major;
 
 use crate::older_server;
@@ -58,6 +58,8 @@ impl Sources {
         std::fs::create_dir_all(&libraries).with_context(|| format!("make {}", libraries.display()))?;
         let mut compiler =
             stock_postgresql::library_compiler(&self.regress().join("regress.c"), &libraries.join("regress.so"));
+        // The library of 15 relies on an include that the headers of 16 have dropped.
+        compiler.args(["-include", "postgres.h", "-include", "utils/array.h"]);
         run(compiler.arg("-O1").args(older_server::missing_macros()?))?;
         run(Command::new("cc")
             .args(["-fPIC", "-shared", "-o"])
@@ -130,8 +132,8 @@ fn from_debian(folder: &Path) -> Result<PathBuf> {
 /// Uses package lists of its own, because each release of Debian has one major version.
 fn download(folder: &Path) -> Result<()> {
     let (release, package) = match stock_postgresql::major() {
-        Major::V15 => ("bookworm", "postgresql-15"),
-        Major::V16 => bail!("no release of Debian has PostgreSQL 16"),
+        // No release of Debian has 16. Stock 16 gives the answers to compare with.
+        Major::V15 | Major::V16 => ("bookworm", "postgresql-15"),
         Major::V17 => ("trixie", "postgresql-17"),
         Major::V18 => ("forky", "postgresql-18"),
     };

@@ -189,7 +189,7 @@ impl Suite {
         work.join(server).join(self.name.replace(' ', "-"))
     }
 
-    /// It fails if any of its tests does, which says nothing yet.
+    /// Exit code 1 means only that some answers are not the expected ones, which the comparison decides on.
     fn wait_for(&self, command: &mut Command, log: &Path) -> Result<()> {
         let started = Instant::now();
         let file = std::fs::File::create(log)?;
@@ -200,7 +200,14 @@ impl Suite {
             .stdout(file)
             .spawn()
             .with_context(|| format!("start {command:?}"))?;
-        end_of(&mut child, &self.name, LIMIT)?;
+        let status = end_of(&mut child, &self.name, LIMIT)?;
+        if !matches!(status.code(), Some(0 | 1)) {
+            bail!(
+                "{}: the suite did not run to its end ({status}); see {}",
+                self.name,
+                log.display()
+            );
+        }
         println!("  {:<28} {:>4.0} s", self.name, started.elapsed().as_secs_f64());
         Ok(())
     }

@@ -184,7 +184,7 @@ fn every_kind_of_index_moves_with_little_memory() -> Result<()> {
         cluster.sql(&move_to("other"))?;
         no_difference_in(&cluster, "home", "after the move")?;
         cluster.kill_writer()?;
-        on_writer(&cluster, "SELECT more(1, 30000)")?;
+        cluster.script("\\connect home\nSELECT more(1, 30000)")?;
         cluster.sql(&move_to("pg_default"))?;
         no_difference_in(&cluster, "home", "after a crash and the move back")?;
     }

@@ -122,10 +122,6 @@ fn run_for_each(versions: &[Major], folders: &Folders, runner: &Runner, jobs: &[
 
 /// PostgreSQL's own regression and isolation suites.
 fn run_suites(major: Major, folders: &Folders) -> Result<()> {
-    if major == Major::V16 {
-        println!("the suites of PostgreSQL 16 are left out, because no release of Debian has its sources");
-        return Ok(());
-    }
     let environment = majors::environment(major, folders)?;
     let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
     steps::run(&environment, &steps::program("regression"), &["regress", "isolation"])
