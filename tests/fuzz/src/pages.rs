@@ -66,11 +66,12 @@ fn applied(mut record: Vec<u8>, page: &Page) {
     for key in keys {
         for mut page in [page.clone(), Page::zeroed()] {
             let mut again = page.clone();
+            let excerpt = PostgreSql(Major::V15).excerpt(&record, key);
             let applied = PostgreSql(Major::V15).apply(&record, end, key, &mut page);
             assert_eq!(
-                PostgreSql(Major::V15).apply(&record, end, key, &mut again),
+                PostgreSql(Major::V15).apply(excerpt.as_deref().unwrap_or(&record), end, key, &mut again),
                 applied,
-                "redo is a function"
+                "redo is a function, and an excerpt does the same"
             );
             if applied.is_ok() {
                 assert!(page.bytes() == again.bytes(), "redo is a function");

@@ -160,7 +160,12 @@ impl Replay {
         let after = after.map(|block| pg_redo::after_image(decoded, record.end, &block));
         let after = after.transpose()?.flatten();
         let page = self.state.pages.entry(key).or_insert_with(Page::zeroed);
-        let applied = PostgreSql(decoded.header.major).apply(&record.bytes, record.end, key, page);
+        let engine = PostgreSql(decoded.header.major);
+        // As in a storage node, only the first page gets the whole record.
+        let excerpt = block
+            .filter(|block| block.id != 0)
+            .and_then(|_| engine.excerpt(&record.bytes, key));
+        let applied = engine.apply(excerpt.as_deref().unwrap_or(&record.bytes), record.end, key, page);
         if is_copy {
             tally.copied += 1;
         } else {

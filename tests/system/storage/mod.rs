@@ -2,6 +2,7 @@
 
 mod acknowledgements;
 mod bounded;
+mod bulk_writes;
 mod fleet;
 mod groups;
 mod losses;

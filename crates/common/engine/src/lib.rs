@@ -85,4 +85,9 @@ pub trait Engine: Send + Sync {
     /// Applies the record to one page that it touches. `page` is the version just before the record (zeros if there is
     /// none); on an error its content is undefined.
     fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError>;
+
+    /// A shorter record that does the same to this page, if most of `record` is about other pages.
+    fn excerpt(&self, _record: &[u8], _key: PageKey) -> Option<Vec<u8>> {
+        None
+    }
 }

@@ -87,6 +87,10 @@ impl Engine for PostgreSql {
             },
         })
     }
+
+    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Vec<u8>> {
+        pg_wal::extract_page_image(record, key)
+    }
 }
 
 /// The page as a record leaves it, by the image that the record carries of it: also if the image is there for consistency

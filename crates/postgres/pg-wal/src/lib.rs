@@ -38,7 +38,7 @@ pub use kind::{Kind, RecordError, kinds};
 pub use layout::{LayoutError, PageWriter, encode_record, link_record};
 pub use marks::{DecodeMarksError, Marks};
 pub use multixact::{MultixactCreation, MultixactMember};
-pub use page_image::encode_page_image;
+pub use page_image::{encode_page_image, extract_page_image};
 pub use pg_version::Major;
 pub use position::{
     LONG_HEADER_BYTES, PageHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, is_wal_file_size, page_flag, record_end,

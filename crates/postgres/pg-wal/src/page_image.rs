@@ -3,28 +3,68 @@
 use units::{Lsn, PAGE_BYTES, PageKey};
 
 use crate::layout::write_header;
-use crate::record::{BLOCK_HAS_IMAGE, IMAGE_APPLY, IMAGE_HAS_HOLE, RECORD_HEADER_BYTES};
-use crate::resource_manager;
+use crate::record::{
+    BLOCK_HAS_IMAGE, IMAGE_APPLY, IMAGE_HAS_HOLE, IMAGE_LZ4, IMAGE_PGLZ, IMAGE_ZSTD, RECORD_HEADER_BYTES,
+};
+use crate::{BlockImage, Compression, DecodedRecord, RecordHeader, resource_manager, set_major};
 
 /// `XLOG_FPI`.
 const FULL_PAGE_IMAGE: u8 = 0xB0;
+/// The most that stands between the fixed header and a single image.
+const BLOCK_HEADERS_BYTES_MAX: usize = 27;
 
 /// The record, without the longest run of zeros of the page. `previous` is where the record before it begins.
 pub fn encode_page_image(previous: Lsn, key: PageKey, page: &[u8; PAGE_BYTES]) -> Vec<u8> {
     let hole = longest_zeros(page);
-    let image_bytes = (PAGE_BYTES - hole.len()) as u16;
-    let mut record = vec![0; RECORD_HEADER_BYTES];
-    // XLogRecordBlockHeader, XLogRecordBlockImageHeader, the relation, the block.
+    let image = BlockImage {
+        bytes: &[&page[..hole.start], &page[hole.end..]].concat(),
+        compression: Compression::None,
+        hole_offset: hole.start as u16,
+        hole_bytes: hole.len() as u16,
+        apply: true,
+    };
+    encode(previous, key, &image)
+}
+
+/// The record with only this page's image, if `record` consists of images. Index builds log 32 pages at once (`log_newpages`), and from
+/// PostgreSQL 17 on so does every rewrite of a table.
+pub fn extract_page_image(record: &[u8], key: PageKey) -> Option<Vec<u8>> {
+    let header = RecordHeader::decode(record)?;
+    if (header.resource_manager, header.operation()) != (resource_manager::XLOG, FULL_PAGE_IMAGE) {
+        return None;
+    }
+    let block = DecodedRecord::decode(record)
+        .ok()?
+        .blocks()
+        .find(|block| block.key == key)?;
+    let mut single = encode(header.previous, key, &block.image.filter(|image| image.apply)?);
+    set_major(&mut single, header.major);
+    Some(single)
+}
+
+fn encode(previous: Lsn, key: PageKey, image: &BlockImage<'_>) -> Vec<u8> {
+    let hole = if image.hole_bytes == 0 { 0 } else { IMAGE_HAS_HOLE };
+    let compression = match image.compression {
+        Compression::None => 0,
+        Compression::Pglz => IMAGE_PGLZ,
+        Compression::Lz4 => IMAGE_LZ4,
+        Compression::Zstd => IMAGE_ZSTD,
+    };
+    let mut record = Vec::with_capacity(RECORD_HEADER_BYTES + BLOCK_HEADERS_BYTES_MAX + image.bytes.len());
+    record.resize(RECORD_HEADER_BYTES, 0);
+    // XLogRecordBlockHeader, XLogRecordBlockImageHeader, XLogRecordBlockCompressHeader, the relation, the block.
     record.extend([0, key.fork.fork | BLOCK_HAS_IMAGE, 0, 0]);
-    record.extend(image_bytes.to_le_bytes());
-    record.extend((hole.start as u16).to_le_bytes());
-    record.push(IMAGE_APPLY | if hole.is_empty() { 0 } else { IMAGE_HAS_HOLE });
+    record.extend((image.bytes.len() as u16).to_le_bytes());
+    record.extend(image.hole_offset.to_le_bytes());
+    record.push(IMAGE_APPLY | hole | compression);
+    if hole != 0 && compression != 0 {
+        record.extend(image.hole_bytes.to_le_bytes());
+    }
     let relation = key.fork.relation;
     for number in [relation.tablespace, relation.database, relation.relation, key.block] {
         record.extend(number.to_le_bytes());
     }
-    record.extend_from_slice(&page[..hole.start]);
-    record.extend_from_slice(&page[hole.end..]);
+    record.extend_from_slice(image.bytes);
     write_header(&mut record, resource_manager::XLOG, FULL_PAGE_IMAGE, 0, previous);
     record
 }
@@ -50,7 +90,34 @@ mod tests {
     use units::{RelationKey, fork};
 
     use super::*;
-    use crate::DecodedRecord;
+
+    #[test]
+    fn an_extracted_image_keeps_its_compression_its_hole_and_its_version() {
+        let key = RelationKey {
+            tablespace: 1663,
+            database: 5,
+            relation: 16384,
+        }
+        .fork(fork::INIT)
+        .page(3);
+        for compression in [Compression::Pglz, Compression::Lz4, Compression::Zstd] {
+            for (hole_offset, hole_bytes) in [(0, 0), (40, 900)] {
+                let image = BlockImage {
+                    bytes: b"compressed",
+                    compression,
+                    hole_offset,
+                    hole_bytes,
+                    apply: true,
+                };
+                let mut record = encode(Lsn::ZERO, key, &image);
+                set_major(&mut record, crate::Major::V17);
+                let block = DecodedRecord::decode(&record).expect("a record").block(0);
+                assert_eq!(block.and_then(|block| block.image), Some(image));
+                assert_eq!(extract_page_image(&record, key.fork.page(4)), None);
+                assert_eq!(extract_page_image(&record, key), Some(record));
+            }
+        }
+    }
 
     #[test]
     fn a_page_comes_back_whatever_is_zero_in_it() {

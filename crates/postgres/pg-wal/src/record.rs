@@ -27,9 +27,9 @@ const BLOCK_WILL_INIT: u8 = 0x40;
 const BLOCK_SAME_RELATION: u8 = 0x80;
 pub(crate) const IMAGE_HAS_HOLE: u8 = 0x01;
 pub(crate) const IMAGE_APPLY: u8 = 0x02;
-const IMAGE_PGLZ: u8 = 0x04;
-const IMAGE_LZ4: u8 = 0x08;
-const IMAGE_ZSTD: u8 = 0x10;
+pub(crate) const IMAGE_PGLZ: u8 = 0x04;
+pub(crate) const IMAGE_LZ4: u8 = 0x08;
+pub(crate) const IMAGE_ZSTD: u8 = 0x10;
 const IMAGE_COMPRESSED: u8 = IMAGE_PGLZ | IMAGE_LZ4 | IMAGE_ZSTD;
 
 /// The fixed header: `XLogRecord`.

@@ -269,8 +269,10 @@ fn record(
         let (key, value) = match touch {
             Touch::Page { .. } if elsewhere.binary_search(&at).is_ok() => continue,
             Touch::Page { key, from_nothing } => {
+                // The log needs the whole record only with its first page.
+                let excerpt = place.and_then(|_| engine.excerpt(bytes, key));
                 place.get_or_insert(key);
-                let record = bytes.clone();
+                let record = excerpt.map_or_else(|| bytes.clone(), Bytes::from);
                 (Key::Page(key), Value::Delta { record, from_nothing })
             }
             Touch::Truncate { fork, from_block } => (Key::Truncation(fork), Value::Truncation { from_block }),

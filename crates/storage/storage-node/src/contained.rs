@@ -31,6 +31,13 @@ impl Engine for Contained {
     fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         contain(end, || self.0.apply(record, end, key, page))
     }
+
+    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Vec<u8>> {
+        telemetry::contain(|| self.0.excerpt(record, key)).unwrap_or_else(|panic| {
+            tracing::error!(page = %key, %panic, "store.index: the engine panicked, so the page keeps the whole record");
+            None
+        })
+    }
 }
 
 #[cfg(test)]
