@@ -34,6 +34,16 @@ const RACING: [&str; 5] = [
     "type-ddl-locking",
 ];
 
+/// What the suite of 15 loses on 16: a directive that `pg_regress` rejects, and a query that prints an OID and a transaction ID, because a
+/// table can no longer become a view.
+const ONLY_FOR_15: [(&str, &str); 2] = [
+    ("parallel_schedule", "ignore: random\n"),
+    (
+        "sql/rules.sql",
+        "select reltoastrelid, relkind, relfrozenxid\n  from pg_class where oid = 'rules_fooview'::regclass;",
+    ),
+];
+
 /// What the suite's library uses of recent minor releases, with substitutes.
 const RECENT_MACROS: [(&str, &str); 2] = [
     ("HeapTupleHeaderIsVersionedDatum", "false"),
@@ -48,15 +58,14 @@ pub fn adapt(tree: &Path, regress: &Path, isolation: &Path) -> Result<()> {
         "AC_INIT([PostgreSQL], [",
     )?;
     // The minor versions of two major versions cannot be compared.
-    if suite.first() == server.first() && suite <= server {
+    if suite.first() != server.first() {
+        for (file, text) in ONLY_FOR_15 {
+            let file = regress.join(file);
+            std::fs::write(&file, std::fs::read_to_string(&file)?.replace(text, ""))?;
+        }
+    } else if suite <= server {
         return Ok(());
     }
-    // From 16 on, `pg_regress` rejects this directive.
-    let schedule = regress.join("parallel_schedule");
-    std::fs::write(
-        &schedule,
-        std::fs::read_to_string(&schedule)?.replace("ignore: random\n", ""),
-    )?;
     let schedule = isolation.join("isolation_schedule");
     let mut lines = std::fs::read_to_string(&schedule)?;
     for test in RACING {
