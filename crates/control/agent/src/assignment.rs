@@ -34,6 +34,11 @@ impl Agent {
         for instance in before.instances.iter().filter(|one| !self.keeps(one)) {
             // A later instance may have its name.
             if let Some(process) = self.component(&instance.name).and_then(Component::process) {
+                tracing::info!(
+                    name = instance.name,
+                    pid = process.pid(),
+                    "process.kill: it was replaced"
+                );
                 process.signal_tree(Signal::KILL)?;
             }
         }
@@ -122,6 +127,7 @@ impl Agent {
     fn collect_exiting(&mut self) -> Result<()> {
         for (component, since) in &self.exiting {
             if let Some(process) = component.process().filter(|_| EXIT_TIMEOUT < since.elapsed()) {
+                tracing::warn!(pid = process.pid(), "process.kill: it did not end in time");
                 process.signal_tree(Signal::KILL)?;
             }
         }

@@ -265,6 +265,6 @@ impl Component {
 /// Collects and logs the exit status of a daemon's process, once all its threads have exited.
 fn reap(name: &str, child: &mut Child) -> Option<ExitStatus> {
     let status = child.try_wait().ok()??;
-    tracing::warn!(%name, %status, "process.end");
+    tracing::warn!(%name, pid = child.id(), %status, "process.end");
     Some(status)
 }

@@ -239,6 +239,7 @@ impl Agent {
     fn kill_replaced(&self, name: &str) -> Result<()> {
         let replaced = self.component(name).filter(|component| !component.paused);
         if let Some(process) = replaced.and_then(Component::process) {
+            tracing::info!(name, pid = process.pid(), "process.kill: it was replaced");
             process.signal(Signal::KILL)?;
         }
         Ok(())

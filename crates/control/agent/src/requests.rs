@@ -194,6 +194,7 @@ async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
         let no_server = || error!(InvalidState, "its {title} is not running"; "`borealis status` shows its state");
         let pid = status.postmaster_pid.with_context(no_server)?;
         let server = Process::of(pid).with_context(no_server)?;
+        tracing::info!(name = resolved, pid, "process.kill: on request");
         server.signal(Signal::KILL)?;
         return Ok(Killed {
             name: resolved,
@@ -201,6 +202,7 @@ async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
             server: Some(process.to_string()),
         });
     }
+    tracing::info!(name = resolved, pid = running.pid(), "process.kill: on request");
     if running.is_stopped() {
         // What is frozen below it would not notice its death.
         running.signal_tree(Signal::KILL)?;
@@ -322,6 +324,7 @@ fn zone(agent: &Shared, zone: &str, fail: bool) -> Result<Vec<String>> {
     for name in Vec::from_iter(names.iter().filter(|name| agent.component(name).is_some())) {
         set_stopped(&mut agent, name, fail);
         if fail && let Some(running) = process(&agent, name) {
+            tracing::info!(name, pid = running.pid(), "process.kill: on request");
             running.signal(Signal::KILL)?;
         }
     }

@@ -5,7 +5,7 @@ use rustix::process::{Signal, getpid, kill_process};
 /// Names the point at which the process kills itself.
 const POINT_VARIABLE: &str = "BOREALIS_TEST_CRASH_AT";
 /// Names a file in which a test writes `POINT [PID]`. The first process to reach that point removes the file, and kills the process
-/// with that pid, or else itself. With `none` as the pid it kills no process.
+/// with that pid, or else itself. With `none` as the pid it kills no process, and with `panic` it panics.
 const FILE_VARIABLE: &str = "BOREALIS_TEST_CRASH_FILE";
 
 /// The points of the migration to the present directory format, in their order.
@@ -37,6 +37,7 @@ fn victim_in_file(name: &str) -> Option<rustix::process::Pid> {
     let mut words = text.split_whitespace();
     (words.next()? == name).then(|| std::fs::remove_file(&file).ok())??;
     match words.next() {
+        Some("panic") => panic!("a test has asked for a panic at {name}"),
         Some(pid) => rustix::process::Pid::from_raw(pid.parse().ok()?),
         None => Some(getpid()),
     }

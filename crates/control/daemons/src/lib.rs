@@ -63,7 +63,7 @@ pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanner
     match serve(layout, kind, name, serve_api, scanners) {
         Ok(code) => code,
         Err(error) => {
-            tracing::error!("{error:#}");
+            tracing::error!("process.fail: {error:#}");
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }
@@ -150,6 +150,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
             Kind::Storage => {
                 // A stopped copy is repaired, a wrong one spreads.
                 telemetry::end_on_panic();
+                cluster_config::crash_points::crash_point("storage-start");
                 let config = configuration::of_storage(layout, &cluster, name)?;
                 tokio::task::spawn_local(heartbeat::run(layout.clone(), config.clone()));
                 let archives = NodeArchives::new(layout.home(), config.directory.clone());

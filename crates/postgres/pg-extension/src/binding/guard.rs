@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::Cell;
+use std::io::Write;
 use std::mem::{ManuallyDrop, MaybeUninit};
 use std::panic::{self, AssertUnwindSafe, Location, catch_unwind};
 
@@ -72,6 +73,8 @@ pub(super) fn note_panics() {
         if rustix::thread::gettid() != rustix::process::getpid() {
             return print(panic);
         }
+        // An exception handler in SQL can discard the error, and the defect would leave no trace. A closed log cannot be reported.
+        let _ = std::io::stderr().write_all(format!("WARNING:  the Borealis library {panic}\n").as_bytes());
         let report = report_of_panic(panic.location().unwrap_or(Location::caller()), panic.payload());
         let backtrace = Backtrace::capture();
         LAST_PANIC.set(Some(match backtrace.status() {
