@@ -27,7 +27,7 @@ use wire_format::handover::{Handover, Server};
 use crate::access::Access;
 use crate::backend::{Backend, First};
 use crate::boxed::boxed;
-use crate::doorway::{Doorway, Place, STILL_LIMIT};
+use crate::doorway::{Doorway, Place};
 use crate::handover::{Handovers, Introduced, Login, Wanted};
 use crate::hosts::mirror::Portable;
 use crate::hosts::peers::Peers;
@@ -403,20 +403,13 @@ impl Endpoint {
     }
 
     /// A client with TLS before 1.3 is introduced only if it sends a cancel request.
-    async fn slot_when_introduced(
-        &self,
+    async fn slot_when_introduced<'a>(
+        &'a self,
         instance: &Instance,
-        place: Place<'_>,
-        mut introduction: oneshot::Receiver<Introduced>,
+        mut place: Place<'a>,
+        introduction: oneshot::Receiver<Introduced>,
     ) -> io::Result<Option<(Startup, PoolSlot)>> {
-        let introduced = match tokio::time::timeout(STILL_LIMIT, &mut introduction).await {
-            Ok(introduced) => introduced,
-            Err(_) => {
-                drop(place);
-                introduction.await
-            }
-        };
-        match introduced {
+        match self.doorway.wait_for_handshake(&mut place, introduction).await {
             Ok(request) if request.startup.is_cancel() => {
                 if !self.cancel_pooled(&request.startup).await {
                     self.broadcast_cancel(&request.startup).await;
