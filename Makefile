@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down demo-hosts examples package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
+.PHONY: linker build up down demo-hosts examples dist package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -13,10 +13,11 @@ up: linker ; @cargo xtask up $(ARGUMENTS)
 down: ; @cargo xtask down $(ARGUMENTS)
 demo-hosts: linker ; @cargo xtask demo-hosts $(ARGUMENTS)
 examples: linker ; @cargo xtask examples $(ARGUMENTS)
-package: linker ; @cargo xtask package
+dist package: linker ; @cargo xtask $@
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check
-test test-long: dependencies ; @cargo xtask $@ $(if $(AREA),--area $(AREA)) $(if $(TEST),--test $(TEST))
+test test-long: dependencies ; @cargo xtask $@ $(if $(AREA),--area $(AREA)) $(if $(TEST),--test $(TEST)) \
+	$(if $(SCALE),--scale $(SCALE)) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(filter-out 0,$(RESTART)),--restart)
 sim: ; @cargo xtask sim $(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGUMENTS)
 injected-bugs mistakes: ; @cargo xtask sim injected-bugs $(ARGUMENTS)
 oracle: dependencies ; @cargo xtask oracle $(ARGUMENTS)

@@ -68,7 +68,7 @@ def free_port() -> int:
 
 
 @contextlib.contextmanager
-def temporary_cluster() -> Iterator[None]:
+def temporary_cluster(logs: Path | None) -> Iterator[None]:
     directory = os.environ["BOREALIS_DIR"] = tempfile.mkdtemp(prefix="borealis-examples-")
     print(f"starting a cluster in {directory}", flush=True)
     try:
@@ -79,6 +79,8 @@ def temporary_cluster() -> Iterator[None]:
     finally:
         if Path(directory, "cluster.json").exists():
             borealis("down")
+            if logs:
+                shutil.copytree(Path(directory, "log"), logs, dirs_exist_ok=True)
         shutil.rmtree(directory)
         print("\nthe cluster is stopped and deleted")
 
@@ -126,6 +128,7 @@ def main() -> None:
     parser.add_argument("--only", choices=CHECKS, help="run one example")
     parser.add_argument("--crash", action="store_true", help="kill the writer instead of a planned failover")
     parser.add_argument("--bin", type=Path, help="the directory of the borealis program, if it is not on PATH")
+    parser.add_argument("--logs", type=Path, help="copy the cluster's logs into this directory at the end")
     options = parser.parse_args()
     if options.bin:
         os.environ["PATH"] = f"{options.bin.resolve()}:{os.environ['PATH']}"
@@ -138,7 +141,7 @@ def main() -> None:
     for number in STOP_SIGNALS:
         signal.signal(number, lambda received, _: received_signals.append(received))
 
-    with temporary_redis() if needs_redis else contextlib.nullcontext(), temporary_cluster():
+    with temporary_redis() if needs_redis else contextlib.nullcontext(), temporary_cluster(options.logs):
         for name in names:
             run_example(name, ["kill", "writer"] if options.crash else ["failover"])
 

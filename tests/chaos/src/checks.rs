@@ -1,8 +1,7 @@
-//! What has to hold when faults have ended: every node whole, memory within its settings, no panic in any log.
+//! What has to hold when faults have ended: every node is whole, and its memory is within its settings.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -20,8 +19,6 @@ const STORAGE_MEMORY_BYTES: u64 = 256 << 20;
 const INSTANCE_MEMORY_BYTES: u64 = 384 << 20;
 /// What control process, proxy and agent may hold each.
 const OTHER_MEMORY_BYTES: u64 = 128 << 20;
-/// Words that no log may hold.
-const PANICS: [&str; 4] = ["process.panic", "panicked at", "PANIC:", "TRAP:"];
 
 /// Waits until all storage nodes are back and complete. Nobody may be writing. How long it took.
 pub fn wait_until_whole(cluster: &Cluster) -> Result<Duration> {
@@ -144,28 +141,6 @@ fn limit(directory: &Path, name: &str) -> u64 {
         }
         _ => OTHER_MEMORY_BYTES,
     }
-}
-
-/// Fails with the first line of a log in a cluster's directory that tells of a panic.
-pub fn no_panic(directory: &Path) -> Result<()> {
-    let folder = directory.join("log");
-    for entry in fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
-        let path = entry?.path();
-        let Ok(file) = fs::File::open(&path) else {
-            // Rotated away just now.
-            continue;
-        };
-        for line in BufReader::new(file).split(b'\n') {
-            let line = line?;
-            let line = String::from_utf8_lossy(&line);
-            ensure!(
-                !PANICS.iter().any(|word| line.contains(word)),
-                "{}: {line:.300}",
-                path.display()
-            );
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

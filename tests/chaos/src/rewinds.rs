@@ -18,7 +18,6 @@ use tokio::runtime::Runtime;
 use crate::account::{Account, Entry, Outcome};
 use crate::audit::audit_moment;
 use crate::book::Book;
-use crate::checks::no_panic;
 use crate::fault::seconds;
 use crate::random::Random;
 use crate::strike::Hand;
@@ -145,7 +144,7 @@ impl Rewinds {
         };
         self.compare(scene, order, told("endpoint")?, moment)?;
         give(&["cluster", "stop", NAME])?;
-        no_panic(Path::new(told("directory")?))?;
+        crash_check::check(Path::new(told("directory")?))?;
         give(&["cluster", "remove", NAME]).map(drop)
     }
 

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::audit::audit;
 use crate::book::{Book, Pause};
-use crate::checks::{Memory, no_panic, wait_until_whole};
+use crate::checks::{Memory, wait_until_whole};
 use crate::fault::{Fault, Node, seconds};
 use crate::machine::Machine;
 use crate::plan::{Plan, Round, WRITES_GO_ON_WITHOUT};
@@ -390,7 +390,7 @@ impl Course<'_> {
                 .block_on(audit(&url, &accounts))
                 .with_context(|| format!("audit of {reader}"))?;
         }
-        no_panic(self.cluster.directory())?;
+        crash_check::check(self.cluster.directory())?;
         self.memory.look(self.cluster)?;
         println!(
             "{:>8}  at rest after {}, whole after {} more; {transactions} transactions, all as the ledger says",
@@ -442,7 +442,7 @@ fn end(cluster: &Cluster) -> Result<Duration> {
     ensure!(took < DOWN_LIMIT, "`down` took {took:?}");
     let left = cluster.processes();
     ensure!(left.is_empty(), "`down` left processes behind: {left:?}");
-    no_panic(cluster.directory())?;
+    crash_check::check(cluster.directory())?;
     Ok(took)
 }
 
@@ -453,7 +453,7 @@ fn again(cluster: &Cluster, book: &Book) -> Result<()> {
     runtime
         .block_on(audit(cluster.url(), &book.accounts()))
         .context("audit after `down` and `up`")?;
-    no_panic(cluster.directory())
+    Ok(crash_check::check(cluster.directory())?)
 }
 
 /// The strikes that a pause may come from.

@@ -166,6 +166,13 @@ impl<'a> Hand<'a> {
     fn strike(&mut self, planned: &Planned) -> Result<Done> {
         let number = planned.number;
         match &planned.fault {
+            Fault::DiskFull(node) | Fault::DiskReadOnly(node) | Fault::SyncsFail(node) | Fault::BitFlipped(node, _) => {
+                harness::expect_restart(&node.to_string());
+            }
+            Fault::Zombie | Fault::QuorumLost(_) => harness::expect_restart(harness::INSTANCES),
+            _ => {}
+        }
+        match &planned.fault {
             Fault::NodeKilled(node) => Ok(self.try_order(&["kill", &node.to_string()])),
             Fault::NodeStopped(node) => self.stop(number, &[*node]),
             Fault::QuorumLost(nodes) => self.stop(number, nodes),

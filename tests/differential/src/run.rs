@@ -104,7 +104,7 @@ pub fn run(options: Options) -> Result<Summary> {
             );
         }
     }
-    chaos::checks::no_panic(sides.cluster.directory()).inspect_err(|_| sides.cluster.keep())?;
+    crash_check::check(sides.cluster.directory()).inspect_err(|_| sides.cluster.keep())?;
     Ok(summary)
 }
 

@@ -29,9 +29,9 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server with the bucket `backups` in `folder/data`: `s3s-fs`, or MinIO in long runs if it is installed.
+    /// A server with the bucket `backups` in `folder/data`: MinIO if it is installed, or else `s3s-fs`.
     pub fn start(folder: &Path) -> Result<Server> {
-        if test_support::is_long() && Command::new(program("minio")).arg("--version").output().is_ok() {
+        if Command::new(program("minio")).arg("--version").output().is_ok() {
             return Server::start_minio(folder);
         }
         let (ports, mut command) = (Ports::take(), Command::new(program("s3s-fs")));
@@ -113,7 +113,7 @@ impl Server {
 /// The program that `cargo xtask` has installed, or else the one on `PATH`.
 pub(crate) fn program(name: &str) -> PathBuf {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../target/s3-server/bin")
+        .join("../../target/test-tools/bin")
         .join(name);
     if installed.exists() { installed } else { name.into() }
 }

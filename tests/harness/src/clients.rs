@@ -61,6 +61,14 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
+    /// Runs one of several scenarios that use this cluster in turn, and drops what it has created in the schema `public`.
+    pub fn share_with(&self, scenario: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
+        let name = std::any::type_name_of_val(&scenario);
+        scenario(self).context(name)?;
+        self.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC")
+            .map(drop)
+    }
+
     /// Puts a copy in the place of the stopped cluster's directory. Gives the original's new path.
     pub fn replace_by_copy(&self) -> Result<PathBuf> {
         let original = self.directory().with_extension("original");

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::{Cluster, SOON};
 
@@ -22,6 +22,9 @@ impl Cluster {
         let socket = PathBuf::from(self.sql(
             "SELECT btrim(current_setting('unix_socket_directories'), '\"') || '/.s.PGSQL.' || current_setting('port')",
         )?);
+        let writer = self.writer()?["name"].as_str().context("the writer's name")?.to_owned();
+        let ends_count = || anyhow::Ok(self.log(&writer)?.matches("replication.end").count());
+        let ends_before = ends_count()?;
         let original = socket.with_extension("held");
         fs::rename(&socket, &original)?;
         let silent = UnixListener::bind(&socket)?;
@@ -31,6 +34,8 @@ impl Cluster {
             SOON.as_millis()
         ))?;
         ensure!(terminated == "t", "the walsender was not terminated");
+        // The instance process keeps reading the WAL files until it notices.
+        self.wait_for("the end of the stream", SOON, |_| Ok(ends_before < ends_count()?))?;
         Ok(HeldWal {
             socket,
             original,

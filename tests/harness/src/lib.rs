@@ -1,7 +1,8 @@
 //! Whole-system tests: real processes, real PostgreSQL, real kill -9.
 //!
 //! A [`Cluster`] is what a user gets from `borealis up`, in a directory of its own on a free port; it goes down with its
-//! last process when it is dropped. A [`Ledger`] is a client that writes down what was acknowledged to it.
+//! last process when it is dropped, and then fails the test if its logs show an undeclared crash or restart.
+//! A [`Ledger`] is a client that writes down what was acknowledged to it.
 
 pub mod audit;
 pub mod bucket;
@@ -38,13 +39,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+pub use crash_check::{INSTANCES, expect_crash, expect_restart};
 pub use footprint::{Footprint, private_bytes, resident, resident_with_children};
 pub use held_wal::HeldWal;
 pub use ledger::{Ledger, Troubles};
 pub use load::Load;
 pub use model_server::{ModelFault, ModelRequest, ModelServer};
 pub use ports::Ports;
-pub use programs::{Lines, end_of, endpoint, run_tool, signal};
+pub use programs::{Lines, end_of, endpoint, expect_end_of, run_tool, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 pub use status::storage_node;
@@ -98,6 +100,14 @@ pub fn version_argument(arguments: &[&str]) -> Option<String> {
         .any(|word| DECIDING.contains(&word));
     let is_selected = std::env::var_os(stock_postgresql::MAJOR_VARIABLE).is_some();
     (creates && is_selected && !is_decided).then(|| format!("--engine-version={}", postgresql_major()))
+}
+
+/// Whether these versions of PostgreSQL are installed. If not, the test is reported as skipped.
+pub fn has_versions(majors: &[Major]) -> bool {
+    let missing = majors.iter().find(|major| pg_programs::find(**major).is_none());
+    missing
+        .inspect(|major| test_support::skip(format_args!("PostgreSQL {major} is not installed")))
+        .is_none()
 }
 
 /// Rests between two questions to a cluster, the longer the longer the wait has lasted. Each question starts a process, which
@@ -287,6 +297,7 @@ impl Cluster {
 
     /// `borealis ARGUMENTS --dir …`, not started yet. `up` chooses among the cluster's ports.
     pub fn borealis_command(&self, arguments: &[&str]) -> Command {
+        logs::keep_if_removed(&self.directory, arguments);
         let mut command = Command::new(program());
         command.args(arguments);
         if arguments.first() != Some(&"up") || !self.directory.join("cluster.json").exists() {
@@ -407,6 +418,14 @@ impl Cluster {
 
     /// `kill -9` of every process of the cluster, PostgreSQL's included. They are gone when it returns.
     pub fn kill_everything(&self) -> Result<()> {
+        // The agent is among the first to die, but it may still see the end of another process.
+        self.processes()
+            .into_iter()
+            .for_each(|pid| expect_end_of(&pid.to_string()));
+        self.kill_processes()
+    }
+
+    fn kill_processes(&self) -> Result<()> {
         let started = Instant::now();
         loop {
             let processes = self.processes();
@@ -442,12 +461,13 @@ impl Drop for Cluster {
         {
             eprintln!("borealis down: {error:#}");
         }
-        match self.kill_everything() {
+        match self.kill_processes() {
             // A second panic would end the program without a word of the first.
             Err(error) if std::thread::panicking() => eprintln!("{error:#}"),
             killed => killed.expect("nothing of a cluster outlives it"),
         }
-        test_support::save_logs(&self.directory);
+        // Beside the directory are its copies, and the logs of the clusters that were removed from it.
+        crash_check::tear_down(&self.directory.with_file_name(""));
         if !std::thread::panicking()
             && !self.kept.load(Ordering::Relaxed)
             && let Some(parent) = self.directory.parent()

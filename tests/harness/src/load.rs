@@ -7,9 +7,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{Cluster, SOON, checked, signal};
 
-/// Transactions a second in `make test`, which leaves the CPU to the scenario. `make test-long` has no limit.
+/// Transactions a second at the small scale, which leaves the CPU to the scenario. The full scale has no limit.
 const RATE: &str = "--rate=50";
-/// How long a load runs at least in `make test-long`.
+/// How long a load runs at least at the full scale.
 const LONG_DURATION_MIN: Duration = Duration::from_secs(30);
 
 /// A running `pgbench`. It is killed when it is dropped.
@@ -39,9 +39,8 @@ impl Load {
 
     /// Stops it, and checks that no client was aborted and no transaction failed.
     pub fn finish(mut self) -> Result<()> {
-        if test_support::is_long() {
-            std::thread::sleep(LONG_DURATION_MIN.saturating_sub(self.started.elapsed()));
-        }
+        let duration_min = test_support::scaled(Duration::ZERO, LONG_DURATION_MIN);
+        std::thread::sleep(duration_min.saturating_sub(self.started.elapsed()));
         let pgbench = self.pgbench.take().context("a load is finished once")?;
         // This is the signal by which pgbench learns that the time of `-T` is over.
         signal("-ALRM", &pgbench.id().to_string())?;

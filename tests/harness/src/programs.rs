@@ -82,8 +82,22 @@ pub fn endpoint(said: &str) -> Result<&str> {
     url.with_context(|| format!("no endpoint in: {said}"))
 }
 
-/// Sends a process a signal, named as for `kill`.
+/// Declares the restart of the daemon or the database server that has this process.
+pub fn expect_end_of(pid: &str) {
+    let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    match Vec::from_iter(read("cmdline").split('\0'))[..] {
+        [_, "role", "agent" | "model-gateway", ..] => {}
+        [_, "role", _, name, ..] => crash_check::expect_restart(name),
+        _ if matches!(read("comm").trim(), "postgres" | "mariadbd") => {
+            crash_check::expect_restart(crash_check::INSTANCES)
+        }
+        _ => {}
+    }
+}
+
+/// Sends a process a signal, named as for `kill`, and declares the restart that may follow.
 pub fn signal(name: &str, pid: &str) -> Result<()> {
+    expect_end_of(pid);
     let status = Command::new("kill").args([name, pid]).status()?;
     ensure!(status.success(), "kill {name} {pid}: {status}");
     Ok(())

@@ -17,6 +17,9 @@ const CREATION_OPTIONS: [&str; 4] = ["--engine", "--group-size", "--stripe-size"
 /// Options of `up` that have the same effect on a copy as on a new cluster.
 const START_OPTIONS: [&str; 5] = ["--readers", "--retention", "--heat", "--cache-disk", "--replace-after"];
 
+/// Copies the template `$0` to `$1`. The program is most of its size, and is never changed in place, so it is linked.
+const COPY: &str = r#"cp -a "$0" "$1"; ln "$0.program" "$1/bin/borealis""#;
+
 /// Copies share their identity and password, so only the first cluster of a test is one. Each test has its own process.
 static HAS_COPIED: AtomicBool = AtomicBool::new(false);
 
@@ -38,7 +41,10 @@ impl Cluster {
             return Ok(false);
         }
         let template = provide(Path::new(&templates), &creation.concat())?;
-        let copied = Command::new("cp").arg("-a").arg(template).arg(&self.directory).output();
+        let copied = Command::new("sh")
+            .args(["-ec", COPY])
+            .args([&template, &self.directory])
+            .output();
         checked("copy the template", copied?)?;
         self.assign_ports()?;
         Ok(true)
@@ -69,8 +75,13 @@ fn provide(templates: &Path, options: &[&str]) -> Result<PathBuf> {
         let mut cluster = Cluster::prepare("template", &[])?.without_reader();
         cluster.run_up(options)?;
         cluster.borealis(&["down"])?;
+        crash_check::check(&cluster.directory)?;
         // Tests that search the logs expect only their own lines.
         fs::remove_dir_all(cluster.directory.join("log"))?;
+        fs::rename(
+            cluster.directory.join("bin/borealis"),
+            template.with_extension("program"),
+        )?;
         fs::rename(&cluster.directory, &template)?;
     }
     Ok(template)

@@ -1,17 +1,19 @@
 //! The seed, scale and skip reporting that all tests share.
 //!
-//! `make test` runs every scenario once with a fixed seed. `make test-long` sets [`LONG_VARIABLE`] and a fresh seed.
+//! `make test` runs every scenario once with a fixed seed. `make test-long` sets [`LONG_VARIABLE`], [`SCALE_VARIABLE`] and a fresh seed.
 
 use std::fmt::Display;
-use std::fs;
 use std::io::{self, Write};
-use std::path::Path;
 use std::time::Duration;
 
 /// The number that seeds every generator of the tests.
 pub const SEED_VARIABLE: &str = "BOREALIS_TEST_SEED";
-/// If set, tests run all their repetitions and check their time limits.
+/// If set, tests take their slow steps and check their time limits.
 pub const LONG_VARIABLE: &str = "BOREALIS_TEST_LONG";
+/// With the value `small`, long tests have the fewest repetitions and the least data that still reach their subject.
+pub const SCALE_VARIABLE: &str = "BOREALIS_TEST_SCALE";
+/// If set, other tests run on this machine at the same time.
+pub const CONCURRENT_VARIABLE: &str = "BOREALIS_TEST_CONCURRENT";
 /// The directory in which tests leave their logs. The test runner deletes it if the test passes.
 pub const LOGS_VARIABLE: &str = "BOREALIS_TEST_LOGS";
 /// The directory of the cluster templates that the tests of one run share.
@@ -20,6 +22,10 @@ pub const TEMPLATES_VARIABLE: &str = "BOREALIS_TEST_TEMPLATES";
 pub const PYTHON_ENVIRONMENT: &str = "target/python";
 /// Precedes the reason in the output of a test that could not run.
 pub const SKIP_MARKER: &str = "test skipped: ";
+/// Precedes each crash or restart that a test has not declared. The test runner then fails the test.
+pub const CRASH_MARKER: &str = "undeclared crash or restart: ";
+/// Marks a failure that other tests on the machine may have caused. The test runner repeats such a test alone.
+pub const TIMING_MARKER: &str = "this test depends on timing";
 
 const SEED_DEFAULT: u64 = 1;
 
@@ -37,48 +43,29 @@ pub fn is_long() -> bool {
     std::env::var_os(LONG_VARIABLE).is_some()
 }
 
-/// A number of repetitions or a size: `short` in `make test`, `long` in `make test-long`.
-pub fn scaled<T>(short: T, long: T) -> T {
-    if is_long() { long } else { short }
+/// A number of repetitions or a size: `full` in `make test-long`, and `small` in `make test` and with `SCALE=small`.
+pub fn scaled<T>(small: T, full: T) -> T {
+    let is_small = std::env::var_os(SCALE_VARIABLE).is_some_and(|scale| scale == "small");
+    if is_long() && !is_small { full } else { small }
 }
 
-/// Asserts a time limit in `make test-long`, which runs one test at a time. `make test` shares the machine, and checks none.
+/// Asserts a time limit in `make test-long`. `make test` checks none.
 #[track_caller]
 pub fn assert_within(what: &str, elapsed: Duration, limit: Duration) {
     assert!(
         !is_long() || elapsed < limit,
-        "{what} took {elapsed:?}; the limit is {limit:?}"
+        "{what} took {elapsed:?}; the limit is {limit:?} ({TIMING_MARKER})"
     );
+}
+
+/// Begins a long test that measures time or CPU use. If other tests are running, the test runner starts it again after them.
+#[track_caller]
+pub fn require_idle_machine() {
+    assert!(std::env::var_os(CONCURRENT_VARIABLE).is_none(), "{TIMING_MARKER}");
 }
 
 /// Reports that the calling test cannot run on this machine. The test then returns, and is counted as skipped.
 pub fn skip(reason: impl Display) {
     // The test framework hides what a passing test writes with `eprintln!`.
     writeln!(io::stderr(), "{SKIP_MARKER}{reason}").expect("standard error is open");
-}
-
-/// Copies every `log` directory below `directory` to [`LOGS_VARIABLE`], under its whole path.
-///
-/// A destructor cannot know whether its test returns an error, so it always saves the logs.
-pub fn save_logs(directory: &Path) {
-    if let Err(error) = copy_logs(directory) {
-        eprintln!("save the logs of {}: {error}", directory.display());
-    }
-}
-
-fn copy_logs(directory: &Path) -> io::Result<()> {
-    let Some(saved) = std::env::var_os(LOGS_VARIABLE).filter(|_| directory.is_dir()) else {
-        return Ok(());
-    };
-    let copy = Path::new(&saved).join(directory.strip_prefix("/").unwrap_or(directory));
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            copy_logs(&entry.path())?;
-        } else if directory.ends_with("log") && entry.file_type()?.is_file() {
-            fs::create_dir_all(&copy)?;
-            fs::copy(entry.path(), copy.join(entry.file_name()))?;
-        }
-    }
-    Ok(())
 }

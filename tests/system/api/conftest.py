@@ -12,6 +12,21 @@ def borealis():
         yield installation
 
 
+@pytest.fixture(autouse=True)
+def no_crash(request):
+    """Attributes a crash in the shared directory to the test during which it happened."""
+    shared = request.getfixturevalue("borealis") if "borealis" in request.fixturenames else None
+    yield
+    if shared:
+        shared.check_logs()
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Reports skips in the words that the test runner counts."""
+    for report in terminalreporter.stats.get("skipped", []):
+        terminalreporter.write_line(f"test skipped: {report.nodeid}: {report.longrepr[2]}")
+
+
 @pytest.fixture(scope="session")
 def rds(borealis):
     return borealis.client("rds")

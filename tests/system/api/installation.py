@@ -20,6 +20,10 @@ import botocore.exceptions
 import pytest
 
 PROGRAM = os.environ["BOREALIS_PROGRAM"]
+CRASH_CHECK = Path(PROGRAM).with_name("crash-check")
+# Where `cargo xtask` installs the programs that Debian does not have.
+TOOLS = Path(__file__).parents[3] / "target/test-tools"
+TOOLS_PATH = f"{TOOLS}/bin:{os.environ['PATH']}"
 # How long a test waits for what happens at once on an idle machine.
 SOON_SECONDS = 180
 CLONE_NEWNET = 0x40000000
@@ -79,6 +83,9 @@ class Installation:
     def __init__(self, directory):
         self.directory = directory
         self.environment = {}
+        self.expected_restarts = []
+        self.findings = set()
+        self.reported = set()
 
     @classmethod
     @contextlib.contextmanager
@@ -94,7 +101,24 @@ class Installation:
             if logs := os.environ.get("BOREALIS_TEST_LOGS"):
                 for folder in installation.directory.glob("**/log"):
                     shutil.copytree(folder, logs / folder.relative_to(installation.directory.parent))
-            shutil.rmtree(installation.directory)
+            try:
+                installation.check_logs()
+            finally:
+                shutil.rmtree(installation.directory)
+
+    def expect_restart(self, daemon):
+        """Declares that the daemons whose names begin like this may be killed or exit with an error."""
+        self.expected_restarts.append(daemon)
+
+    def read_logs(self, **_):
+        """Collects the crashes and the undeclared restarts. A cluster's logs are read before they are deleted."""
+        self.findings |= set(checked([CRASH_CHECK, self.directory, *self.expected_restarts]).splitlines())
+
+    def check_logs(self):
+        """Fails once for each crash or undeclared restart."""
+        self.read_logs()
+        new, self.reported = self.findings - self.reported, set(self.findings)
+        assert not new, "undeclared crash or restart: " + "\n".join(sorted(new))
 
     def read_environment(self):
         """The clients get no other credentials, configuration or address, so they cannot reach AWS."""
@@ -110,6 +134,8 @@ class Installation:
 
     def run(self, *arguments):
         """Runs a `borealis` command that must succeed, and returns its output."""
+        if arguments[:2] == ("cluster", "remove"):
+            self.read_logs()
         return checked(self.command(*arguments), stdin=subprocess.DEVNULL)
 
     def json(self, *arguments):
@@ -133,7 +159,7 @@ class Installation:
 
     def client(self, service, key_id=None, secret=None):
         """A boto3 client that does not retry."""
-        return boto3.client(
+        client = boto3.client(
             service,
             endpoint_url=self.url,
             verify=self.ca_bundle,
@@ -142,6 +168,8 @@ class Installation:
             aws_secret_access_key=secret or self.environment["AWS_SECRET_ACCESS_KEY"],
             config=botocore.config.Config(retries={"total_max_attempts": 1}, read_timeout=SOON_SECONDS),
         )
+        client.meta.events.register("before-call.rds.DeleteDBCluster", self.read_logs)
+        return client
 
     @contextlib.contextmanager
     def key(self, name, *options):

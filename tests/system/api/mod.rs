@@ -10,18 +10,37 @@ use anyhow::{Context, Result, ensure};
 /// Gives the command a network with loopback alone, so that no client can reach AWS and no port is in use.
 const WITH_LOOPBACK_ONLY: [&str; 5] = ["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"];
 
+/// The files of a group run in one job, where they share a directory and its clusters.
+const GROUPS: [&str; 6] = [CLUSTERS, BACKUPS, MONITORING, REMOTE, TERRAFORM, MOTO];
+const CLUSTERS: &str = "clusters maintenance parameters scaling";
+const BACKUPS: &str = "backups encryption";
+const MONITORING: &str = "console console_sessions events insights monitoring";
+const REMOTE: &str = "global remote_clients";
+const TERRAFORM: &str = "terraform";
+const MOTO: &str = "kms moto";
+
 fn python() -> PathBuf {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     checkout.join(test_support::PYTHON_ENVIRONMENT).join("bin/python")
 }
 
-fn pytest(markers: &str) -> Result<()> {
+/// Runs the tests with these markers in the files of one of the [`GROUPS`], or without a group in all other files.
+fn pytest(markers: &str, group: Option<&str>) -> Result<()> {
     let mut command = Command::new(python());
     if rustix::process::geteuid().is_root() {
         command = Command::new("unshare");
         command.args(WITH_LOOPBACK_ONLY).arg(python());
     }
     command.args(["-m", "pytest", "--quiet", "--tb=short", "--durations=10", "-m", markers]);
+    match group {
+        Some(files) => command.args(files.split(' ').map(|file| format!("test_{file}.py"))),
+        None => command.args(
+            GROUPS
+                .join(" ")
+                .split(' ')
+                .map(|file| format!("--ignore=test_{file}.py")),
+        ),
+    };
     command.env("BOREALIS_PROGRAM", harness::program());
     let status = command
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/api"))
@@ -32,17 +51,63 @@ fn pytest(markers: &str) -> Result<()> {
 }
 
 #[test]
-fn the_clients_pass_the_short_tests() -> Result<()> {
-    pytest("not long")
+fn clients_manage_clusters_and_backups() -> Result<()> {
+    pytest("not long", Some(&[CLUSTERS, BACKUPS].join(" ")))
+}
+
+#[test]
+fn clients_monitor_clusters() -> Result<()> {
+    pytest("not long", Some(MONITORING))
+}
+
+#[test]
+fn clients_pass_the_other_tests() -> Result<()> {
+    pytest("not long", None)
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn the_clients_pass_the_long_tests() -> Result<()> {
+fn clients_pass_the_long_tests_of_clusters() -> Result<()> {
+    pytest("long", Some(CLUSTERS))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn clients_pass_the_long_tests_of_backups() -> Result<()> {
+    pytest("long", Some(BACKUPS))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn clients_pass_the_long_tests_of_monitoring() -> Result<()> {
+    pytest("long", Some(MONITORING))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn clients_pass_the_other_long_tests() -> Result<()> {
+    pytest("long", None)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn clients_manage_regions_and_remote_access() -> Result<()> {
+    pytest("", Some(REMOTE))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn terraform_manages_the_example() -> Result<()> {
+    pytest("", Some(TERRAFORM))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn the_tests_with_moto_pass() -> Result<()> {
     // This needs the network, which the tests do not have.
     let installed = Command::new(python())
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/api/test_moto.py"))
         .status()?;
     ensure!(installed.success(), "moto's tests could not be installed");
-    pytest("long")
+    pytest("", Some(MOTO))
 }

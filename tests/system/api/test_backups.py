@@ -9,11 +9,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from installation import Installation, checked, free_port, refused, until
+from installation import TOOLS_PATH, Installation, checked, free_port, refused, until
 
 ENGINE = "aurora-postgresql"
 PASSWORD = "the-master-password"
-S3_SERVERS = Path(__file__).parents[3] / "target/s3-server/bin"
 
 
 class Clusters:
@@ -308,6 +307,7 @@ def started(directory):
         yield borealis, Clusters(borealis)
     finally:
         borealis.run("down")
+        borealis.check_logs()
 
 
 @pytest.mark.long
@@ -351,8 +351,12 @@ def s3_server(folder):
         (folder / bucket).mkdir()
     (folder / "key").write_text("aws_access_key_id = tests\naws_secret_access_key = the-secret-key\n")
     port = free_port()
-    command = f"s3s-fs --host 127.0.0.1 --port {port} --access-key tests --secret-key the-secret-key".split()
-    with subprocess.Popen([*command, folder], env={"PATH": f"{S3_SERVERS}:{os.environ['PATH']}"}) as server:
+    environment = {"PATH": TOOLS_PATH, "HOME": folder, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+    environment |= {"MINIO_ROOT_USER": "tests", "MINIO_ROOT_PASSWORD": "the-secret-key"}
+    command = f"s3s-fs --host 127.0.0.1 --port {port} --access-key tests --secret-key the-secret-key"
+    if shutil.which("minio", path=TOOLS_PATH):
+        command = f"minio server --quiet --address 127.0.0.1:{port}"
+    with subprocess.Popen([*command.split(), folder], env=environment) as server:
         try:
             yield ["--endpoint", f"http://127.0.0.1:{port}", "--credentials", folder / "key", "--proxy", "none"]
         finally:

@@ -89,7 +89,9 @@ def test_the_api_and_the_command_line_share_the_range(borealis, rds):
     [version] = rds.describe_db_engine_versions(Engine="aurora-postgresql", DefaultOnly=True)["DBEngineVersions"]
     assert version["ServerlessV2FeaturesSupport"] == {"MinCapacity": 0, "MaxCapacity": 128}
     options = rds.describe_orderable_db_instance_options(Engine="aurora-postgresql", DBInstanceClass="db.serverless")
-    assert len(options["OrderableDBInstanceOptions"]) == 1
+    versions = rds.describe_db_engine_versions(Engine="aurora-postgresql")["DBEngineVersions"]
+    offered = [option["EngineVersion"] for option in options["OrderableDBInstanceOptions"]]
+    assert offered == [one["EngineVersion"] for one in versions]
     borealis.run("capacity", "0-2", "--pause-after", "1h")
     try:
         assert range_of(rds, "main") == {"MinCapacity": 0, "MaxCapacity": 2, "SecondsUntilAutoPause": 3600}

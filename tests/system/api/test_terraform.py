@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from installation import checked, refused, until
+from installation import TOOLS, TOOLS_PATH, checked, refused, until
 
 EXAMPLE = Path(__file__).parents[3] / "examples/aws/terraform"
 NAME = "terraform"
@@ -15,9 +15,9 @@ NAME = "terraform"
 @pytest.fixture
 def terraform(borealis, tmp_path):
     """Runs Terraform in a copy of the example. It has no registry, and no address other than that of the API."""
-    program = shutil.which("terraform") or shutil.which("tofu")
-    mirror = os.environ.get("BOREALIS_TERRAFORM_MIRROR")
-    if not (program and mirror):
+    program = shutil.which("terraform", path=TOOLS_PATH) or shutil.which("tofu")
+    mirror = os.environ.get("BOREALIS_TERRAFORM_MIRROR", TOOLS / "terraform/plugins")
+    if not (program and os.path.isdir(mirror)):
         pytest.skip(f"{EXAMPLE}/README.md says what this test needs")
     for file in EXAMPLE.glob("*.tf"):
         shutil.copy(file, tmp_path)

@@ -52,6 +52,9 @@ fn interrupt(cluster: &mut Cluster, arguments: &[&str], (point, victim): (&str, 
     } else {
         pid_of(cluster, victim)?
     };
+    if victim != "command" {
+        harness::expect_restart(victim);
+    }
     std::fs::write(&file, format!("{point} {pid}"))?;
     let mut command = cluster.borealis_command(arguments).spawn()?;
     cluster.wait_for(point, SOON, |_| Ok(!file.exists()))?;

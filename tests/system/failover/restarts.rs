@@ -71,7 +71,8 @@ fn a_killed_postmaster_or_instance_process_is_back_in_time() -> Result<()> {
         }
         ensure!(
             !test_support::is_long() || gaps.iter().any(|(gap, limit)| gap < limit),
-            "kill {victim}: never in time (took, limit): {gaps:?}"
+            "kill {victim}: never in time (took, limit): {gaps:?} ({})",
+            test_support::TIMING_MARKER
         );
     }
     no_recovery(&cluster)?;
@@ -96,6 +97,7 @@ fn everything_killed_at_once_is_up_again_with_every_acknowledged_row() -> Result
 
 #[test]
 fn a_writer_that_slept_through_a_failover_acknowledges_nothing_and_ends() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = Cluster::up_without_reader("zombie", &[])?;
     cluster.sql("CREATE TABLE t (n int)")?;
     let old = cluster.writer()?;

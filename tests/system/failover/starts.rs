@@ -37,6 +37,7 @@ fn journals(cluster: &Cluster) -> Result<Vec<u64>> {
 #[test]
 #[ignore = "depends on timing"]
 fn what_a_load_leaves_is_out_of_the_way_of_the_next_start_in_time() -> Result<()> {
+    test_support::require_idle_machine();
     let mut cluster = Cluster::up_without_reader("starts", &[])?;
     cluster.sql(LOAD)?;
     let rows = cluster.sql(ROWS)?;

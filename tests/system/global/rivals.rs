@@ -100,7 +100,6 @@ fn two_failovers_at_once_leave_one_primary() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn partitioned_failovers_take_distinct_epochs_and_the_loser_keeps_its_surplus() -> Result<()> {
     hosts::isolated(|network| {
         let (regions, [us, eu, ap]) = Regions::start(network, &["--readers", "0"], &[])?;

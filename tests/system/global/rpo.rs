@@ -62,7 +62,6 @@ fn hold_and_release(network: &Network, up: &[&str]) -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn postgresql_commits_wait_for_the_rpo_also_after_a_restart() -> Result<()> {
     hosts::isolated(|network| hold_and_release(network, &["--readers", "0"]))
 }

@@ -81,7 +81,7 @@ fn a_switchover_and_its_reverse_keep_commits_sessions_and_readers() -> Result<()
 #[test]
 #[ignore = "takes minutes"]
 fn twenty_switchovers_under_32_clients_lose_nothing() -> Result<()> {
-    hosts::isolated(|network| switch_under_load(network, 20, 32))
+    hosts::isolated(|network| switch_under_load(network, test_support::scaled(4, 20), 32))
 }
 
 #[test]
@@ -179,7 +179,6 @@ fn a_switchover_to_a_region_that_is_cut_off_cancels_itself() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn mariadb_switches_over_and_fails_over() -> Result<()> {
     hosts::isolated(|network| {
         let (_regions, [us, eu]) = Regions::start(network, &["--engine", "mariadb"], &[])?;

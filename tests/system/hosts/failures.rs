@@ -37,7 +37,8 @@ fn endure_and_heal(network: &Network, ledger: &Ledger) -> Result<()> {
 }
 
 #[test]
-fn one_host_grows_to_three_and_survives_the_loss_of_the_writers_host() -> Result<()> {
+fn one_host_grows_to_three_and_survives_partitions_without_stale_reads_and_the_loss_of_the_writers_host() -> Result<()>
+{
     hosts::isolated(|network| {
         let [a, b, c] = network.add_three_hosts()?;
         a.up(&[])?;
@@ -46,6 +47,8 @@ fn one_host_grows_to_three_and_survives_the_loss_of_the_writers_host() -> Result
             ledger.wait_for_more(COMMITS_COUNT)?;
             host.join(&a, &[])?;
         }
+        network.wait_until_redundant()?;
+        super::lease::cut_off_writers(network, "postgresql")?;
         network.wait_until_redundant()?;
         ledger.wait_for_more(COMMITS_COUNT)?;
         network.writer_host()?.destroy()?;

@@ -29,8 +29,8 @@ fn commit(network: &Network, value: u32) -> Result<()> {
         .map(drop)
 }
 
-fn cut_off_writers(network: &Network, engine: &str) -> Result<()> {
-    network.three_hosts(&["--engine", engine])?;
+/// Isolates two writers in turn from the other hosts, while a client still reaches them.
+pub(super) fn cut_off_writers(network: &Network, engine: &str) -> Result<()> {
     network.sql("CREATE SCHEMA lease; CREATE TABLE lease.t AS SELECT 0 n")?;
     // While the instance process is frozen, only the server's own library can notice that the lease has ended.
     for (value, is_frozen) in [(1, false), (2, true)] {
@@ -67,14 +67,11 @@ fn cut_off_writers(network: &Network, engine: &str) -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn a_replaced_postgresql_writer_answers_no_read() -> Result<()> {
-    hosts::isolated(|network| cut_off_writers(network, "postgresql"))
-}
-
-#[test]
-#[ignore = "takes minutes"]
 fn a_replaced_mariadb_writer_answers_no_read() -> Result<()> {
-    hosts::isolated(|network| cut_off_writers(network, "mariadb"))
+    hosts::isolated(|network| {
+        network.three_hosts(&["--engine", "mariadb"])?;
+        cut_off_writers(network, "mariadb")
+    })
 }
 
 #[test]

@@ -176,7 +176,6 @@ fn sessions_survive_failovers_and_restarts_of_the_proxies() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn sessions_survive_the_silent_death_of_the_writers_host() -> Result<()> {
     hosts::isolated(|network| {
         let [a, survivors @ ..] = network.three_hosts(&[])?;

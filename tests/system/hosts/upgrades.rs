@@ -15,6 +15,9 @@ const BROKEN_LIBRARIES: Option<&str> = Some(r"s|(?<!^)\x7fELF\x02\x01\x01|\x7fEL
 
 /// Installs another build where every host sees it. A defect is a substitution in the program's bytes.
 pub(crate) fn build(network: &Network, name: &str, defect: Option<&str>) -> Result<PathBuf> {
+    if defect == BROKEN_LIBRARIES {
+        harness::expect_restart(harness::INSTANCES);
+    }
     let path = network.shared_folder().join(name);
     let copied = Command::new("strip")
         .arg("-o")
@@ -133,7 +136,6 @@ fn a_service_with_mariadb_and_a_stopped_clone_stays_in_the_foreground() -> Resul
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn three_hosts_upgrade_borealis_and_postgresql_without_dropping_a_client() -> Result<()> {
     hosts::isolated(|network| {
         let hosts = network.add_three_hosts()?;
@@ -145,7 +147,7 @@ fn three_hosts_upgrade_borealis_and_postgresql_without_dropping_a_client() -> Re
             ))?;
         }
         network.form_cluster(&hosts, &[])?;
-        let (ledger, [a, b, c]) = (Ledger::start(network, 6)?, &hosts);
+        let (ledger, [a, b, c]) = (Ledger::start(network, test_support::scaled(3, 6))?, &hosts);
         let idle = hosts.iter().map(idle_session).collect::<Result<Vec<_>>>()?;
         let new = build(network, "new", None)?;
 

@@ -313,6 +313,7 @@ fn clients_with_tls_take_turns_and_wait_within_the_limits() -> Result<()> {
 
 #[test]
 fn old_protocols_expired_certificates_and_bad_key_files_are_refused_with_their_reason() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::up("keys", &["shared_buffers=16MB", "ssl=on"])?;
     let older = |version: &str| {
         let mut psql = trusting(&cluster, &[ENCRYPTED]);

@@ -303,7 +303,7 @@ const NOBODY: u32 = 65_534;
 impl Drop for Home {
     fn drop(&mut self) {
         let _ = self.borealis(&["down"]).output();
-        test_support::save_logs(&self.directory);
+        crash_check::tear_down(&self.directory);
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

@@ -47,7 +47,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        test_support::save_logs(&self.path);
+        crash_check::tear_down(&self.path);
         if !std::thread::panicking() {
             // What cannot be removed from a temporary directory is a nuisance, not a failed test.
             let _ = fs::remove_dir_all(&self.path);

@@ -53,6 +53,7 @@ fn is_whole(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_first_up_that_is_killed_half_way_is_finished_by_the_next_one() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::prepare("import-undisturbed", &[])?.without_reader();
     let began = Instant::now();
     cluster.start()?;
@@ -99,6 +100,7 @@ fn a_first_up_that_is_killed_half_way_is_finished_by_the_next_one() -> Result<()
 /// The metadata store is lost: what the storage nodes hold may be somebody's only copy.
 #[test]
 fn no_new_volume_is_made_where_there_is_one() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::up("metadata-lost", &[])?;
     cluster.sql("CREATE TABLE t (n int); INSERT INTO t VALUES (7)")?;
     cluster.borealis(&["down"])?;

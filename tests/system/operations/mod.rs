@@ -3,6 +3,7 @@
 mod alter_system;
 mod commands;
 mod config;
+mod crash_check;
 mod directories;
 mod first_light;
 mod half_way_import;

@@ -10,8 +10,13 @@ use harness::Cluster;
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_login_that_is_not_utf8_and_a_long_statement_do_not_end_the_log() -> Result<()> {
+fn the_log_takes_any_text_and_hides_passwords() -> Result<()> {
     let cluster = Cluster::up("any-log", &[])?;
+    cluster.share_with(a_login_that_is_not_utf8_and_a_long_statement_do_not_end_the_log)?;
+    cluster.share_with(a_failed_statement_stands_in_the_log_without_its_password)
+}
+
+fn a_login_that_is_not_utf8_and_a_long_statement_do_not_end_the_log(cluster: &Cluster) -> Result<()> {
     let heard =
         |said: &'static str| cluster.wait_for(said, SOON, |cluster| Ok(cluster.log("instance-1")?.contains(said)));
     let mut stranger = cluster.client_command("psql");
@@ -28,9 +33,7 @@ fn a_login_that_is_not_utf8_and_a_long_statement_do_not_end_the_log() -> Result<
     Ok(())
 }
 
-#[test]
-fn a_failed_statement_stands_in_the_log_without_its_password() -> Result<()> {
-    let cluster = Cluster::up("password-log", &[])?;
+fn a_failed_statement_stands_in_the_log_without_its_password(cluster: &Cluster) -> Result<()> {
     for statement in [
         "ALTER ROLE nobody PASSWORD 'open sesame'",
         "ALTER ROLE postgres PASSWRD 'open sesame'",

@@ -63,6 +63,7 @@ fn libraries_to_preload_are_named_in_the_file_or_with_alter_system() -> Result<(
 
 #[test]
 fn settings_that_keep_postgresql_from_starting_are_named_and_can_be_taken_back() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::up("bad-settings", &["work_mem=6MB"])?;
     ensure!(cluster.sql("SHOW work_mem")? == "6MB", "from the environment");
     std::fs::write(

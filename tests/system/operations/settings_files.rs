@@ -173,6 +173,7 @@ fn failure(cluster: &Cluster) -> Result<String> {
 
 #[test]
 fn a_wrong_value_in_the_environment_is_named_at_once_and_put_right_by_the_next_up() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::prepare("wrong-environment", &["max_connections=plenty"])?;
     let port = cluster.port().to_string();
     let up = ["up", "--port", &port];

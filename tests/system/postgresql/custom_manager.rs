@@ -30,6 +30,7 @@ fn compile(folder: &Path) -> Result<()> {
 
 #[test]
 fn an_extension_with_records_of_its_own_is_refused_at_start() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let mut cluster = Cluster::up("custom-manager", &[])?;
     cluster.sql("CREATE TABLE t AS SELECT 7 AS id")?;
     let folder = cluster.directory().with_file_name("module");

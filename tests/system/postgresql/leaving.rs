@@ -100,9 +100,7 @@ fn first_difference(whose: &str, before: &str, after: &str) -> String {
 }
 
 /// The function takes every buffer from everybody.
-#[test]
-fn only_a_superuser_may_drop_all_buffers() -> Result<()> {
-    let cluster = Cluster::up("evicting", &[])?;
+pub(crate) fn only_a_superuser_may_drop_all_buffers(cluster: &Cluster) -> Result<()> {
     cluster.sql("CREATE ROLE somebody; CREATE TABLE t AS SELECT 1 AS n")?;
     let refused = cluster.client_output(
         "psql",

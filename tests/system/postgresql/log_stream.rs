@@ -23,6 +23,7 @@ fn a_wal_file_is_not_given_up_before_its_padding_is_sent() -> Result<()> {
 
 #[test]
 fn a_writer_that_has_lost_a_wal_file_is_followed_by_another() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = Cluster::up("lost-wal", &["shared_buffers=16MB"])?;
     cluster.sql("CREATE TABLE t (n int); INSERT INTO t VALUES (1)")?;
     let (epoch, mut wire) = (cluster.epoch()?, Wire::open(cluster.url())?);

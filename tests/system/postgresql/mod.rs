@@ -16,6 +16,7 @@ mod ordinary_sql;
 mod overlay_limits;
 mod refusals;
 mod replayed;
+mod shared_cluster;
 mod storage_manager;
 mod subscriptions;
 mod tablespaces;

@@ -216,9 +216,7 @@ fn many_tables_in_one_transaction_and_large_copies() -> Result<()> {
 }
 
 /// What a client learns of an error beside its text: drivers look at the constraint's name, editors at the position.
-#[test]
-fn errors_of_utility_statements_are_postgresqls_own() -> Result<()> {
-    let cluster = Cluster::up("errors", &[])?;
+pub(crate) fn errors_of_utility_statements_are_postgresqls_own(cluster: &Cluster) -> Result<()> {
     cluster.sql("CREATE TABLE words (id int CONSTRAINT words_key PRIMARY KEY, n int)")?;
     cluster.sql("INSERT INTO words VALUES (1, 1)")?;
     for (statements, wanted) in [

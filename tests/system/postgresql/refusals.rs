@@ -5,9 +5,7 @@ use harness::Cluster;
 use pg_settings::OWNED;
 
 /// The files of PostgreSQL's data directory hold no tables. A copy of them looks like a backup, and is none.
-#[test]
-fn backups_of_files_are_refused() -> Result<()> {
-    let cluster = Cluster::up("backups", &[])?;
+pub(crate) fn backups_of_files_are_refused(cluster: &Cluster) -> Result<()> {
     let copy = cluster.directory().with_file_name("copy");
     std::fs::create_dir(&copy)?;
     let copy = copy.to_str().context("the temporary directory has a plain name")?;
@@ -40,9 +38,7 @@ fn backups_of_files_are_refused() -> Result<()> {
 }
 
 /// Nothing a user sets wins over what Borealis sets, so whoever tries is told, with the reason.
-#[test]
-fn what_borealis_owns_cannot_be_set() -> Result<()> {
-    let cluster = Cluster::up("owned", &[])?;
+pub(crate) fn what_borealis_owns_cannot_be_set(cluster: &Cluster) -> Result<()> {
     for setting in OWNED {
         let name = setting.name;
         for statement in [

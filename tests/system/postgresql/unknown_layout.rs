@@ -22,6 +22,7 @@ Datum write_record(PG_FUNCTION_ARGS) {
 
 #[test]
 fn a_record_with_an_unknown_layout_is_refused_and_shown() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = Cluster::up("unknown-layout", &[])?;
     let [source, library] =
         ["later_release.c", "later_release.so"].map(|name| cluster.directory().with_file_name(name));

@@ -17,6 +17,7 @@ fn until(cluster: &Cluster, session: &Session, question: &str, answer: &str) -> 
 
 #[test]
 fn statements_see_the_cluster_and_wait_for_its_readers() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = with_readers("functions", &["shared_buffers=16MB"], &["2"])?;
     let writer = Session::open(cluster.url())?;
     writer.sql("CREATE TABLE t AS SELECT 0 n; CREATE ROLE somebody")?;

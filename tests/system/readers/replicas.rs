@@ -139,6 +139,7 @@ fn a_reader_opens_amid_subtransactions_locks_and_prepared_transactions() -> Resu
 
 #[test]
 fn a_reader_outlasts_writers_and_storage_and_opens_anew_when_it_must() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     const SUM: &str = "SELECT sum(n) FROM t";
     let cluster = with_readers("outlasts", &["shared_buffers=1MB"], &["1"])?;
     let start_writer_anew = || {

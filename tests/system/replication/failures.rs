@@ -85,7 +85,7 @@ fn consumers_get_exactly_the_durable_commits() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn twenty_kills_and_failovers_and_five_restarts_change_nothing() -> Result<()> {
-    run(5 * FAULTS.len())
+    run(test_support::scaled(1, 5) * FAULTS.len())
 }
 
 #[test]

@@ -254,6 +254,7 @@ fn readers_follow_the_connections_and_sessions_follow_the_readers() -> Result<()
 #[test]
 #[ignore = "keeps the CPUs busy"]
 fn readers_follow_the_cpu_through_a_failover_and_the_death_of_the_agent() -> Result<()> {
+    test_support::require_idle_machine();
     let (cluster, url) = cluster_with_policy("by-cpu")?;
     let operator = Operator(|arguments: &[&str]| cluster.borealis(arguments));
     let mut wires = [Wire::open(&url)?, Wire::open(&url)?];
@@ -292,6 +293,7 @@ fn readers_follow_the_cpu_through_a_failover_and_the_death_of_the_agent() -> Res
 #[test]
 #[ignore = "keeps the CPUs busy"]
 fn multiplexed_sessions_of_a_custom_endpoint_move_too() -> Result<()> {
+    test_support::require_idle_machine();
     let (cluster, _) = cluster_with_policy("autoscaling-pooled")?;
     let operator = Operator(|arguments: &[&str]| cluster.borealis(arguments));
     cluster.configure_proxy(json!({"backends_max": 2}))?;

@@ -164,6 +164,7 @@ impl Drop for Delegated {
 #[test]
 #[ignore = "needs an idle machine"]
 fn the_cpu_limit_rises_with_the_load_and_falls_after_it() -> Result<()> {
+    test_support::require_idle_machine();
     let Ok(cgroup) = Delegated::create().map_err(test_support::skip) else {
         return Ok(());
     };

@@ -347,7 +347,8 @@ fn footprint(cluster: &Cluster) -> Result<BTreeMap<String, (u64, u64)>> {
 #[test]
 #[ignore = "takes a minute, or half an hour with BOREALIS_TEST_PAUSES=1000"]
 fn many_pauses_grow_neither_the_metadata_nor_the_resume_time() -> Result<()> {
-    let count: usize = std::env::var("BOREALIS_TEST_PAUSES").map_or(Ok(30), |text| text.parse())?;
+    let count: usize =
+        std::env::var("BOREALIS_TEST_PAUSES").map_or(Ok(test_support::scaled(15, 30)), |text| text.parse())?;
     let cluster = Cluster::up("pause-many", &[])?;
     cluster.sql(TABLES)?;
     cluster.borealis(PAUSE_SOON)?;

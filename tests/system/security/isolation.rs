@@ -160,6 +160,7 @@ fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result
     assert_eq!(fs::read_to_string(key)?, MASTER_KEY);
 
     // The server may not signal its instance process, but it can ask it to crash.
+    harness::expect_restart(harness::INSTANCES);
     let instance = cluster.writer()?["process_pid"].clone();
     Session::open(cluster.url())?.refusal("SELECT aurora_inject_crash('node')")?;
     cluster.wait_for("another instance process", SOON, |cluster| {

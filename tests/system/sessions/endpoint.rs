@@ -113,6 +113,7 @@ fn large_copies_pass_whole() -> Result<()> {
 /// The old writer cannot end its sessions: it is frozen. This one cannot move either.
 #[test]
 fn a_failover_cuts_the_tied_clients_of_a_frozen_writer() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = Cluster::up("endpoint-cut", &[])?;
     let mut session = Session::begin(&cluster)?;
     ensure!(session.ask("LISTEN news; SELECT 'in'")? == "in", "no session");

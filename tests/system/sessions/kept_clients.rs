@@ -313,6 +313,7 @@ fn a_readers_client_goes_on_with_another_one_that_has_come_as_far() -> Result<()
 #[test]
 #[ignore = "depends on timing"]
 fn under_load_no_client_is_dropped_and_an_orderly_failover_costs_none_an_error_in_time() -> Result<()> {
+    test_support::require_idle_machine();
     let cluster = Cluster::up_without_reader("kept-busy", &["shared_buffers=16MB"])?;
     cluster.borealis(&["reader", "add"])?;
     let ledger = Ledger::start(&cluster, 8)?;

@@ -92,6 +92,7 @@ fn a_client_that_is_killed_while_it_is_held_commits_nothing_and_gives_its_place_
 
 #[test]
 fn not_one_byte_of_a_writer_that_slept_through_a_failover_reaches_a_client() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let (cluster, urls) = with_table("asleep")?;
     let mut wires = urls.iter().map(|url| Wire::open(url)).collect::<Result<Vec<_>>>()?;
     // Its backends would wake up amid their answers.

@@ -223,7 +223,7 @@ fn twenty_jumps_to_and_fro_find_every_stop_with_all_zones_and_twenty_without_one
             cluster.borealis(&["az", "fail", "c"])?;
         }
         let mut stops = vec![work_and_note(&cluster, "VACUUM")?];
-        for jump in 0..20 {
+        for jump in 0..test_support::scaled(4, 20) {
             stops.push(work_and_note(
                 &cluster,
                 &format!("CREATE TABLE t_{is_without_zone}_{jump} AS SELECT 1"),
@@ -246,7 +246,7 @@ fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() 
 #[test]
 #[ignore = "takes minutes"]
 fn ten_backtracks_that_are_killed_have_each_happened_once_or_not_at_all() -> Result<()> {
-    kill_amid_backtracks(10)
+    kill_amid_backtracks(test_support::scaled(4, 10))
 }
 
 fn kill_amid_backtracks(count: usize) -> Result<()> {

@@ -150,18 +150,19 @@ fn each_of_a_hundred_moments_has_the_commits_that_were_acknowledged_by_then() ->
     cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1s"])?;
     cluster.borealis(&["backup", "now"])?;
     let mut moments: Vec<Moment> = Vec::new();
+    let entries_count = test_support::scaled(1, 5);
     for ahead in [0, HOUR, 0, HOUR, 0] {
         shift(ahead)?;
-        let mut own = write_entries(&cluster, 5)?;
+        let mut own = write_entries(&cluster, entries_count)?;
         cluster.kill_writer()?;
-        own.extend(write_entries(&cluster, 5)?);
-        let earlier = moments.get(moments.len() / 2).unwrap_or(&own[2]);
+        own.extend(write_entries(&cluster, entries_count)?);
+        let earlier = moments.get(moments.len() / 2).unwrap_or(&own[entries_count / 2]);
         cluster.borealis(&["backtrack", "--to", &earlier.at])?;
         earlier.check(cluster.url(), "backtrack")?;
-        own.extend(write_entries(&cluster, 5)?);
+        own.extend(write_entries(&cluster, entries_count)?);
         cluster.wait_until_available()?;
         cluster.replace_writer(&["failover"])?;
-        own.extend(write_entries(&cluster, 5)?);
+        own.extend(write_entries(&cluster, entries_count)?);
         match ahead {
             0 => moments.extend(own),
             // They lie in the future afterwards.

@@ -51,6 +51,9 @@ fn a_cluster_shows_its_version_and_keeps_it() -> Result<()> {
 #[test]
 #[ignore = "needs all major versions of PostgreSQL"]
 fn all_versions_run_side_by_side_and_copies_keep_theirs() -> Result<()> {
+    if !harness::has_versions(&Major::ALL) {
+        return Ok(());
+    }
     let directory = Cluster::up_without_reader("majors", &[])?;
     let stores = directory.directory().with_file_name("stores");
     fs::create_dir(&stores)?;

@@ -15,6 +15,9 @@ const QUESTION: &str =
 #[test]
 #[ignore = "needs all major versions of PostgreSQL"]
 fn a_session_is_converted_or_closed_with_the_reason() -> Result<()> {
+    if !harness::has_versions(&harness::Major::ALL) {
+        return Ok(());
+    }
     let mut cluster = Cluster::prepare("crossing", &["ssl=on"])?.without_reader();
     cluster.start_with(&["--engine-version", "15"])?;
     cluster.sql(

@@ -1,10 +1,10 @@
-//! Upgrades to later major versions. Most tests upgrade a version to itself, which takes the same steps.
+//! Upgrades to later major versions. Where there is no later one, a version is upgraded to itself, which takes the same steps.
 
 use std::fs;
 use std::os::unix::net::UnixStream;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, Major, SOON, Session, hosts, postgresql_major};
+use harness::{Cluster, Ledger, Major, SOON, Session, has_versions, hosts, postgresql_major};
 
 use crate::control::{json, list, names, sql};
 
@@ -85,10 +85,14 @@ fn check_copy(cluster: &Cluster, command: &[&str], major: Major, rows: &str) -> 
 
 #[test]
 fn an_upgrade_keeps_rows_and_sessions_and_can_be_rolled_back() -> Result<()> {
-    let major = postgresql_major();
+    let major = if has_versions(&[Major::V18]) {
+        Major::V18
+    } else {
+        postgresql_major()
+    };
     let cluster = start(
         Cluster::prepare("upgrade", &["max_prepared_transactions=1"])?,
-        major,
+        postgresql_major(),
         &[],
     )?;
     cluster.configure_proxy(serde_json::json!({ "hold_ms_max": SOON.as_millis() as u64 }))?;
@@ -102,6 +106,8 @@ fn an_upgrade_keeps_rows_and_sessions_and_can_be_rolled_back() -> Result<()> {
     let ledger = Ledger::start_in_background(&cluster, 1)?;
     upgrade(&cluster, major)?;
     ledger.wait_for_more(10, SOON)?;
+    cluster.kill_writer()?;
+    ledger.wait_for_more(10, SOON)?;
     assert_eq!(ledger.troubles().dropped, 0);
     ledger.settle(&cluster)?;
     assert_eq!((names(&cluster)?.len(), previous_count(&cluster)?), (1, 1));
@@ -111,6 +117,7 @@ fn an_upgrade_keeps_rows_and_sessions_and_can_be_rolled_back() -> Result<()> {
     ensure!(cluster.refusal(&["backtrack", "--undo"])?.contains("--rollback"));
     cluster.borealis(&["upgrade", "--rollback"])?;
     assert_eq!((cluster.sql(ROWS)?, previous_count(&cluster)?), (before, 0));
+    assert_eq!(version_of(&cluster, "main")?, postgresql_major().to_string());
     Ok(())
 }
 
@@ -177,6 +184,9 @@ fn pass_through(majors: &[Major]) -> Result<()> {
 #[test]
 #[ignore = "needs all major versions of PostgreSQL"]
 fn a_cluster_passes_through_all_versions_and_its_backups_restore() -> Result<()> {
+    if !has_versions(&Major::ALL) {
+        return Ok(());
+    }
     match pass_through(&Major::ALL) {
         // `pg_upgrade` needs a release of 16 that is as recent as that of 15, which may come from another distribution.
         Err(error) if format!("{error:#}").contains("attver") => pass_through(&Major::ALL[1..]),
@@ -187,6 +197,9 @@ fn a_cluster_passes_through_all_versions_and_its_backups_restore() -> Result<()>
 #[test]
 #[ignore = "needs all major versions of PostgreSQL"]
 fn what_the_new_version_would_lose_or_reject_is_refused_while_the_writer_runs() -> Result<()> {
+    if !has_versions(&Major::ALL) {
+        return Ok(());
+    }
     let cluster = start(
         Cluster::prepare("obstacles", &["rds.logical_replication=on"])?.without_reader(),
         Major::V16,
@@ -268,6 +281,9 @@ fn check_whole(cluster: &Cluster, rows: &str) -> Result<bool> {
 #[test]
 #[ignore = "takes minutes, and needs all major versions of PostgreSQL"]
 fn a_killed_writer_leaves_the_old_or_the_new_cluster() -> Result<()> {
+    if !has_versions(&Major::ALL) {
+        return Ok(());
+    }
     let cluster = start(Cluster::prepare("writer-kills", &[])?, Major::V16, &[])?;
     let (rows, file) = (cluster.sql(ROWS)?, cluster.directory().join("run/crash"));
     for (point, target, result) in [
@@ -329,6 +345,9 @@ fn the_job_upgrades_once_although_its_owner_is_killed_at_every_step() -> Result<
 #[test]
 #[ignore = "takes minutes, and needs all major versions of PostgreSQL"]
 fn all_hosts_follow_an_upgrade() -> Result<()> {
+    if !has_versions(&Major::ALL) {
+        return Ok(());
+    }
     hosts::isolated(|network| {
         let hosts = network.three_hosts(&["--engine-version", "17"])?;
         network.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS n")?;

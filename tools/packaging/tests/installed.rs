@@ -22,6 +22,7 @@ impl Drop for Installation {
     fn drop(&mut self) {
         // It stops nothing where all went well. A leftover in the temporary folder harms nobody.
         let _ = self.as_nobody(&program(), &["down"]).output();
+        crash_check::tear_down(&self.folder);
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

@@ -11,8 +11,8 @@ use test_support::PYTHON_ENVIRONMENT;
 use crate::steps;
 use packages::*;
 
-/// Where the tests' S3 servers are installed. Debian packages none.
-const S3_SERVER_FOLDER: &str = "target/s3-server";
+/// Where the programs are installed that the tests need and Debian does not have.
+const TOOLS_FOLDER: &str = "target/test-tools";
 /// The newest `s3s-fs` that the workspace's oldest Rust builds.
 const S3_SERVER_VERSION: &str = "0.13.0-alpha.3";
 
@@ -104,17 +104,17 @@ fn install_packages() -> Result<()> {
     install_console_linters()
 }
 
-/// The same, with Redis and the tools for TPC-H and for models, and with MinIO and llama.cpp if they can be installed.
+/// What the long tests need besides: the examples' packages, the tools for TPC-H and for models, and llama.cpp and Terraform if they can be installed.
 pub fn install_for_long_tests() -> Result<()> {
-    install()?;
     install_for_tpch()?;
-    install_all(&[EXAMPLES, CONNECTOR_J])?;
+    install_for_examples()?;
+    install_all(&[CONNECTOR_J])?;
     install_for_models()?;
-    if let Err(error) = install_from_conda("llama-server", "llama.cpp=*=cpu*") {
+    if let Err(error) = install_from_conda("llama-server", &["llama.cpp=*=cpu*"]) {
         println!("{error:#}; the test of text generation is skipped");
     }
-    if let Err(error) = install_minio() {
-        println!("{error:#}; the tests use s3s-fs instead");
+    if let Err(error) = install_from_conda("terraform", &["terraform", "terraform-provider-aws=5.100"]) {
+        println!("{error:#}; the test of Terraform is skipped");
     }
     Ok(())
 }
@@ -151,13 +151,17 @@ fn install_console_linters() -> Result<()> {
     )
 }
 
-/// Builds `s3s-fs`. Only its hash functions are optimised, which keeps the build short.
+/// Installs MinIO, or else builds `s3s-fs`. Only its hash functions are optimized, which keeps the build short.
 fn install_s3_server() -> Result<()> {
-    if version_of(&format!("{S3_SERVER_FOLDER}/bin/s3s-fs")).is_some_and(|text| text.contains(S3_SERVER_VERSION)) {
+    if version_of(&format!("{TOOLS_FOLDER}/bin/s3s-fs")).is_some_and(|text| text.contains(S3_SERVER_VERSION)) {
         return Ok(());
     }
+    match install_minio() {
+        Ok(()) => return Ok(()),
+        Err(error) => println!("{error:#}; the tests use s3s-fs instead"),
+    }
     let mut arguments = vec!["install", "s3s-fs", "--version", S3_SERVER_VERSION, "--locked"];
-    arguments.extend(["--features", "binary", "--debug", "--root", S3_SERVER_FOLDER]);
+    arguments.extend(["--features", "binary", "--debug", "--root", TOOLS_FOLDER]);
     for setting in [
         "profile.dev.debug=false",
         "profile.dev.debug-assertions=false",
@@ -170,18 +174,18 @@ fn install_s3_server() -> Result<()> {
 }
 
 fn install_minio() -> Result<()> {
-    install_from_conda("minio", "minio-server")
+    install_from_conda("minio", &["minio-server"])
 }
 
-/// Installs conda-forge's build of a server beside `s3s-fs`.
-fn install_from_conda(program: &str, package: &str) -> Result<()> {
-    let link = format!("{S3_SERVER_FOLDER}/bin/{program}");
+/// Installs conda-forge's build of a program.
+fn install_from_conda(program: &str, packages: &[&str]) -> Result<()> {
+    let link = format!("{TOOLS_FOLDER}/bin/{program}");
     if version_of(program).or_else(|| version_of(&link)).is_some() {
         return Ok(());
     }
     // micromamba needs a folder of its own.
-    create_conda_environment(&Path::new(S3_SERVER_FOLDER).join(program), &[package])?;
-    std::fs::create_dir_all(format!("{S3_SERVER_FOLDER}/bin"))?;
+    create_conda_environment(&Path::new(TOOLS_FOLDER).join(program), packages)?;
+    std::fs::create_dir_all(format!("{TOOLS_FOLDER}/bin"))?;
     std::os::unix::fs::symlink(format!("../{program}/bin/{program}"), &link).with_context(|| format!("create {link}"))
 }
 

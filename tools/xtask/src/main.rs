@@ -3,6 +3,7 @@
 mod audit_plugin;
 mod bench_redo;
 mod bindings;
+mod build;
 mod circles;
 mod dependencies;
 mod examples;
@@ -18,22 +19,26 @@ mod up;
 
 use anyhow::{Result, bail};
 
+use suite::{Options, Scale, Tier};
+
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
   dependencies   install what the program and the tests need with apt, or say what is missing
-  build          build everything, in the one profile
+  build          build everything, in the profile that is quick to compile
   check          formatting, clippy with warnings denied, the arrows between crates
   tidy           only the arrows, the layout, and the manual's lengths and links
   bindings       write the library's declarations of PostgreSQL's names from the installed server headers (FOLDER …: from these;
                  --check: only compare)
-  test           check, and every scenario once with a fixed seed (--area NAME: one feature's tests; --test TEXT: those whose
-                 names contain it)
-  test-long      the same tests with all repetitions, time limits and a fresh seed, and those that take minutes (same options)
+  test           check, and the main scenarios with a fixed seed (--area NAME: one feature's tests; --test TEXT,…: those whose
+                 names contain one of the texts)
+  test-long      all scenarios with time limits and a fresh seed, continuing an unfinished pass (the same options; --scale small|full;
+                 --minutes N: start no job after this time; --restart: begin a new pass)
   sim            simulated histories of the volume, on all cores, until it is stopped (--seeds COUNT|FROM..TO, --minutes M,
                  --seed N: one; --coverage FILE: which faults hit which states; injected-bugs: every injected bug is found)
   oracle         redo of every kind of record against stock PostgreSQL, page by page; the table of what is covered
                  (SCENARIO…: only these; --help tells more)
-  instructions   build, then count what decoding and redo take, and compare with the committed numbers (--renew: write them)
+  instructions   build, then count what decoding and redo take, and compare with the committed numbers (--renew: write them;
+                 --built: do not build)
   metrics        write docs/reference/metrics.md, the operator's page, from the declarations of the metrics
   limits         write the tables of docs/reference/limits.md and docs/reference/settings.md from the types that hold limits and settings
   cli            write docs/reference/cli.md and docs/reference/errors.md from the help texts and the error codes
@@ -65,7 +70,8 @@ usage: cargo xtask COMMAND
   demo-hosts     build, then run a cluster of three hosts in namespaces, with the options of `borealis up` (as root)
   examples       build the program, then run the example applications on a temporary cluster, each with a failover
                  (--only NAME; --crash: kill the writer instead)
-  package        the Debian package, into target/debian
+  dist           the fully optimized program for all versions of PostgreSQL, into target/dist
+  package        the Debian package of that program, into target/debian
   fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)
 
 oracle, regression, chaos and soak do the like for MariaDB if `--engine mariadb` comes first (--help behind that tells more)";
@@ -75,21 +81,13 @@ fn main() -> Result<()> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
         ["dependencies"] => dependencies::install(),
-        ["build"] => steps::build(),
+        ["build"] => build::workspace(),
         ["check"] => steps::check(),
         ["bindings", "--check", folders @ ..] => bindings::check(folders),
         ["bindings", folders @ ..] => bindings::generate(folders),
         ["tidy"] => tidy::check(),
-        ["test", options @ ..] => test(suite::Tier::Short, options),
-        // Every run of Cargo needs the variable, and only unsafe code could set it in this process.
-        ["test-long", ..] if std::env::var_os(majors::BUILD_ALL.0).is_none() => steps::run(
-            &[majors::BUILD_ALL],
-            &std::env::current_exe()?.to_string_lossy(),
-            &words,
-        ),
-        ["test-long", options @ ..] => {
-            dependencies::install_for_long_tests().and_then(|()| test(suite::Tier::Long, options))
-        }
+        ["test", options @ ..] => suite::run(&Options::parse(Tier::Gate, options)?),
+        ["test-long", options @ ..] => suite::run(&Options::parse(Tier::Long(Scale::Full), options)?),
         [
             trial @ ("oracle" | "regression" | "chaos" | "soak"),
             "--engine",
@@ -97,12 +95,13 @@ fn main() -> Result<()> {
             options @ ..,
         ] => {
             dependencies::install_for_mariadb_tests()?;
-            steps::build().and_then(|()| steps::built("mariadb-trials", &[&[*trial], options].concat()))
+            build::workspace().and_then(|()| steps::built("mariadb-trials", &[&[*trial], options].concat()))
         }
         ["sim", options @ ..] => steps::package("sim", options),
         ["oracle", options @ ..] => steps::package("oracle", options),
-        ["instructions"] => steps::build().and_then(|()| instructions::run(false)),
-        ["instructions", "--renew"] => steps::build().and_then(|()| instructions::run(true)),
+        ["instructions"] => build::workspace().and_then(|()| instructions::run(false)),
+        ["instructions", "--renew"] => build::workspace().and_then(|()| instructions::run(true)),
+        ["instructions", "--built"] => instructions::run(false),
         ["metrics"] => steps::metrics(),
         ["limits"] => steps::limits(),
         ["cli"] => steps::cli(),
@@ -112,44 +111,33 @@ fn main() -> Result<()> {
         ["bench-full"] => bench(&["--full"]),
         ["soak", options @ ..] => {
             let arguments: Vec<&str> = ["soak"].iter().chain(options).copied().collect();
-            steps::build().and_then(|()| steps::built("bench", &arguments))
+            build::workspace().and_then(|()| steps::built("bench", &arguments))
         }
         ["bench-repair", options @ ..] => {
             let arguments: Vec<&str> = ["repair"].iter().chain(options).copied().collect();
-            steps::build().and_then(|()| steps::built("bench", &arguments))
+            build::workspace().and_then(|()| steps::built("bench", &arguments))
         }
-        ["chaos", options @ ..] => steps::build().and_then(|()| steps::built("chaos", options)),
-        ["differential", options @ ..] => steps::build().and_then(|()| steps::built("differential", options)),
+        ["chaos", options @ ..] => build::workspace().and_then(|()| steps::built("chaos", options)),
+        ["differential", options @ ..] => build::workspace().and_then(|()| steps::built("differential", options)),
         ["fuzz", options @ ..] => fuzz::run(options),
-        ["regression", options @ ..] => steps::build().and_then(|()| steps::built("regression", options)),
+        ["regression", options @ ..] => build::workspace().and_then(|()| steps::built("regression", options)),
         ["extensions", options @ ..] => dependencies::install_extensions()
-            .and_then(|()| steps::build())
+            .and_then(|()| build::workspace())
             .and_then(|()| steps::built("extensions", options)),
         ["drivers", options @ ..] => dependencies::install_drivers()
-            .and_then(|()| steps::build())
+            .and_then(|()| build::workspace())
             .and_then(|()| steps::built("drivers", options)),
         ["up", options @ ..] => up::run(options),
         ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
         ["demo-hosts", options @ ..] => dependencies::install_for_hosts()
-            .and_then(|()| steps::build())
+            .and_then(|()| build::workspace())
             .and_then(|()| steps::built("demo-hosts", &[&["start"], options].concat())),
         ["examples", options @ ..] => examples::run(options),
+        ["dist"] => package::build().map(|program| println!("{program}")),
         ["package"] => package::make(),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),
     }
-}
-
-fn test(tier: suite::Tier, options: &[&str]) -> Result<()> {
-    let (mut area, mut filter) = (None, "");
-    for option in options.chunks(2) {
-        match *option {
-            ["--area", name] => area = Some(name),
-            ["--test", text] => filter = text,
-            _ => bail!("{USAGE}"),
-        }
-    }
-    suite::run(tier, area, filter)
 }
 
 fn bench(options: &[&str]) -> Result<()> {
@@ -164,11 +152,11 @@ fn bench(options: &[&str]) -> Result<()> {
     if options.first() == Some(&"mariadb") {
         dependencies::install_for_mariadb_tests()?;
     }
-    steps::build()?;
+    build::workspace()?;
     steps::built("bench", options)
 }
 
 fn bench_api(options: &[&str]) -> Result<()> {
-    steps::build()?;
+    build::workspace()?;
     steps::python(&[&["tools/bench/api.py", &steps::program("borealis")], options].concat())
 }

@@ -1,6 +1,5 @@
-//! All major versions of PostgreSQL, for the long tests and the package.
+//! The major versions of PostgreSQL on which a run of the tests starts clusters.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -8,13 +7,75 @@ use pg_programs::{Folders, Major, VARIABLE};
 
 use crate::{dependencies, steps};
 
-/// The variable and the value with which Cargo builds the library for every version.
-pub const BUILD_ALL: (&str, &str) = ("BOREALIS_POSTGRESQL_MAJORS", "all");
 /// Selects the version under test.
 pub const TEST_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
+/// The version that a new cluster takes wherever it is installed.
+pub const NEWEST: Major = Major::ALL[Major::ALL.len() - 1];
+/// Root's servers run as other users, who may be unable to enter the checkout.
+const ROOTS_FOLDER: &str = "/var/cache/borealis-tests";
 
-/// The version that [`TEST_VARIABLE`] selects, if it is set.
-pub fn selected() -> Result<Option<Major>> {
+/// The versions of one run.
+pub struct Versions {
+    /// Every test runs on this version.
+    pub default: Major,
+    /// Some tests are repeated on these.
+    pub others: Vec<Major>,
+    /// Whether [`TEST_VARIABLE`] has chosen the default. There are no others then.
+    pub is_selected: bool,
+    /// The versions that this machine has.
+    pub folders: Folders,
+}
+
+impl Versions {
+    /// Installs the newest version, or all of them, from conda-forge. It reports those that cannot be installed, and leaves them out.
+    pub fn provide(needs_all: bool) -> Result<Versions> {
+        let (mut folders, selected) = (pg_programs::discover(), selected()?);
+        let default = selected
+            .or(pg_programs::defaults(&folders).first().copied())
+            .context("PostgreSQL is not installed")?;
+        let needed = Major::ALL
+            .into_iter()
+            .filter(|major| needs_all || [default, NEWEST].contains(major));
+        for major in needed.clone() {
+            match folders.remove(&major).map_or_else(|| fetch(major), Ok) {
+                Ok(folder) => folders.extend([(major, folder)]),
+                Err(error) => println!(
+                    "the tests of PostgreSQL {major} are skipped: {error:#}; docs/internals/testing.md says how to get it"
+                ),
+            }
+        }
+        ensure!(folders.contains_key(&default), "PostgreSQL {default} is not installed");
+        Ok(Versions {
+            default,
+            others: needed.filter(|major| selected.is_none() && *major != default).collect(),
+            is_selected: selected.is_some(),
+            folders,
+        })
+    }
+
+    /// The variable with which Cargo builds the library for each of these versions, without rebuilding those that it has.
+    pub fn build_variable(&self) -> (&'static str, String) {
+        (VARIABLE, self.path())
+    }
+
+    /// The environment in which new clusters have this version and the others are found as well, if the version is installed.
+    pub fn environment(&self, major: Major) -> Option<Vec<(&'static str, String)>> {
+        Some(vec![
+            (TEST_VARIABLE, major.to_string()),
+            (VARIABLE, self.folders.get(&major)?.display().to_string()),
+            (
+                "PATH",
+                format!("{}:{}", std::env::var("PATH").unwrap_or_default(), self.path()),
+            ),
+        ])
+    }
+
+    fn path(&self) -> String {
+        Vec::from_iter(self.folders.values().map(|folder| folder.to_string_lossy())).join(":")
+    }
+}
+
+fn selected() -> Result<Option<Major>> {
     let parse = |text: String| {
         text.parse()
             .ok()
@@ -24,45 +85,12 @@ pub fn selected() -> Result<Option<Major>> {
     std::env::var(TEST_VARIABLE).ok().map(parse).transpose()
 }
 
-/// The folders of all versions. Those that are not installed come from conda-forge, with pgvector.
-pub fn provide_all() -> Result<Folders> {
-    let mut folders = pg_programs::discover();
-    for major in Major::ALL {
-        let hint = || {
-            format!(
-                "the long tests need PostgreSQL {major}: install it, and list the folder of its programs in {VARIABLE}"
-            )
-        };
-        let folder = folders.remove(&major).map_or_else(|| fetch(major), Ok);
-        folders.insert(major, folder.with_context(hint)?);
-    }
-    Ok(folders)
-}
-
-/// The environment in which new clusters have this version, and the other `folders` are found as well.
-pub fn environment(major: Major, folders: &Folders) -> Result<[(&'static str, String); 3]> {
-    let own = folders
-        .get(&major)
-        .with_context(|| format!("PostgreSQL {major} is not installed"))?;
-    let others = String::from_iter(folders.values().map(|folder| format!(":{}", folder.display())));
-    Ok([
-        (TEST_VARIABLE, major.to_string()),
-        (VARIABLE, own.display().to_string()),
-        ("PATH", std::env::var("PATH")? + &others),
-    ])
-}
-
 fn fetch(major: Major) -> Result<PathBuf> {
-    let target = std::fs::canonicalize(steps::target_folder())?;
-    let is_open = target
-        .ancestors()
-        .all(|folder| folder.metadata().is_ok_and(|found| found.mode() & 0o001 != 0));
-    ensure!(
-        is_open || !dependencies::is_root()?,
-        "the servers run as other users, who cannot enter {}",
-        target.display()
-    );
-    let prefix = target.join(format!("postgresql/{major}"));
+    let parent = match dependencies::is_root()? {
+        true => ROOTS_FOLDER.into(),
+        false => std::fs::canonicalize(steps::target_folder())?,
+    };
+    let prefix = parent.join(format!("postgresql/{major}"));
     if !pg_programs::has_server(&prefix.join("bin")) {
         dependencies::create_conda_environment(&prefix, &[&format!("postgresql={major}"), "pgvector"])?;
     }

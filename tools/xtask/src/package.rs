@@ -4,23 +4,17 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::{dependencies, majors, steps};
+use crate::{build, dependencies, steps};
 
-/// Builds the program for all versions of PostgreSQL, and packs it into `target/debian`.
-pub fn make() -> Result<()> {
+/// Builds the program of the package and the image, and returns its path.
+pub fn build() -> Result<String> {
     dependencies::install_for_package()?;
-    let build = [
-        "build",
-        "--release",
-        "--locked",
-        "--package",
-        "borealis",
-        "--package",
-        "packaging",
-    ];
-    steps::run(&[majors::BUILD_ALL], "cargo", &build)?;
-    let into = format!("{}/debian", steps::target_folder());
-    steps::built("packaging", &[&steps::program("borealis"), &into])
+    build::distribution()
+}
+
+/// Builds that program, and packs it into `target/debian`.
+pub fn make() -> Result<()> {
+    steps::package("packaging", &[&build()?, &format!("{}/debian", steps::target_folder())])
 }
 
 /// Types README's commands, `cargo install` and the package's on fresh Debian trees, and boots one of them to try the

@@ -1,16 +1,18 @@
-//! The steps of `build` and `check`, each a command that is printed before it runs.
+//! The steps of the commands, each a command that is printed before it runs.
 
 use std::ffi::OsStr;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread::ScopedJoinHandle;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::{bindings, tidy};
 
 /// The crate whose JavaScript is linted and type-checked.
 pub const CONSOLE: &str = "crates/api/console";
+/// Cargo's arguments for the lints.
+pub const CLIPPY: &str = "clippy --release --workspace --all-targets --locked --quiet -- -D warnings";
 
 /// A program without the variables that describe xtask's own package. Build scripts watch those, so a cargo that saw them would
 /// build again what a person's cargo has built.
@@ -45,30 +47,18 @@ pub fn run(environment: &[(&str, &str)], program: &str, arguments: &[&str]) -> R
     Ok(())
 }
 
-/// Builds every crate, in the release profile.
-pub fn build() -> Result<()> {
-    // With `--examples` cargo gives the dependencies the features that the tests ask for. Without, `cargo test` builds all again.
-    let targets = ["--workspace", "--lib", "--bins", "--examples"];
-    run(
-        &[],
-        "cargo",
-        &[&["build", "--release", "--locked"], &targets[..]].concat(),
-    )
-}
-
-/// Builds `borealis` and nothing else.
-pub fn build_program() -> Result<()> {
-    run(
-        &[],
-        "cargo",
-        &["build", "--release", "--locked", "--package", "borealis"],
-    )
+/// The standard output of a command that must succeed.
+pub fn output_of(command: &mut Command) -> Result<String> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| format!("start {command:?}"))?;
+    ensure!(output.status.success(), "{command:?} failed ({})", output.status);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Cheapest first: layout, formatting, lints.
 pub fn check() -> Result<()> {
     check_layout()?;
-    lint("cargo", &[])
+    run(&[], "cargo", &Vec::from_iter(CLIPPY.split(' ')))
 }
 
 /// The part of [`check`] that compiles nothing.
@@ -80,28 +70,6 @@ pub fn check_layout() -> Result<()> {
     python(&["-m", "ruff", "check", "--quiet"])?;
     python(&["-m", "mypy"])?;
     run(&[], "npm", &["run", "--silent", "--prefix", CONSOLE, "check"])
-}
-
-/// The rest of it. `program` with `arguments` is how cargo is started.
-pub fn lint(program: &str, arguments: &[&str]) -> Result<()> {
-    let clippy = [
-        "clippy",
-        "--release",
-        "--workspace",
-        "--all-targets",
-        "--locked",
-        "--quiet",
-        "--",
-        "-D",
-        "warnings",
-    ];
-    run(&[], program, &[arguments, &clippy].concat())
-}
-
-/// Builds the documentation of every crate; a broken link in it is an error.
-pub fn document() -> Result<()> {
-    let arguments = ["doc", "--release", "--workspace", "--no-deps", "--locked", "--quiet"];
-    run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo", &arguments)
 }
 
 /// Writes what is made from the code in the operator's page of metrics anew.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::{dependencies, steps};
+use crate::{build, dependencies, steps};
 
 /// Builds, installs and runs `borealis up`. The last line says what PATH lacks, if `borealis` cannot be typed after that.
 pub fn run(options: &[&str]) -> Result<()> {
@@ -25,7 +25,7 @@ pub fn run(options: &[&str]) -> Result<()> {
         pg_programs::find(major)
             .with_context(|| format!("PostgreSQL {major} is not installed: see docs/operate/postgresql-versions.md"))?;
     }
-    steps::build_program()?;
+    build::program()?;
     // Everything is there by now: `install` would ask the registry all the same, and wait for it without a network.
     let install = [
         "install",

@@ -1,4 +1,6 @@
 //! What can go wrong with one host: its link, its clock, its power and its disk.
+//!
+//! A fault that can cost the writer its lease declares that instances restart.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -14,6 +16,7 @@ use crate::{run_tool, signal};
 impl Host {
     /// Silently drops all packets from and to this host, including those of clients.
     pub fn cut(&self) -> Result<()> {
+        crash_check::expect_restart(crash_check::INSTANCES);
         self.state().is_cut = true;
         run_script(&format!("ip link set port{} nomaster", self.number))
     }
@@ -25,6 +28,7 @@ impl Host {
 
     /// Drops a share of the packets between this host and the other hosts, in both directions.
     pub fn lose_packets(&self, percent: u8) -> Result<()> {
+        crash_check::expect_restart(crash_check::INSTANCES);
         let directions = [(Some(self.number), None), (None, Some(self.number))];
         self.lan
             .change_losses(|losses| losses.extend(directions.map(|(from, to)| Loss { from, to, percent })))

@@ -150,6 +150,7 @@ impl Host {
 
     /// `borealis ARGUMENTS`, not started yet.
     pub fn borealis_command(&self, arguments: &[&str]) -> Command {
+        crate::logs::keep_if_removed(&self.directory(), arguments);
         let mut command = self.command(program());
         command.args(arguments);
         command

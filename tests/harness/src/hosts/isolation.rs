@@ -96,6 +96,11 @@ fn run_inside(root: &Path, scenario: impl FnOnce(&Network) -> Result<()>) -> Res
     {
         eprintln!("save the last status: {error:#}");
     }
+    let checked = crash_check::check(&root.join("disks"));
+    if let Err(report) = &checked {
+        eprintln!("{report}");
+    }
     outcome.unwrap_or_else(|panic| resume_unwind(panic))?;
+    ensure!(checked.is_ok(), "the logs of the hosts did not pass their check");
     Ok(std::fs::write(root.join(PASSED), "")?)
 }

@@ -114,6 +114,7 @@ impl Network {
 
     /// Silently drops the packets from one host to another, but not those in the other direction.
     pub fn block(&self, from: &Host, to: &Host) -> Result<()> {
+        crash_check::expect_restart(crash_check::INSTANCES);
         let (from, to) = (Some(from.number), Some(to.number));
         self.lan
             .change_losses(|losses| losses.push(Loss { from, to, percent: 100 }))

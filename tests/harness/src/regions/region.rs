@@ -194,6 +194,7 @@ impl Region {
 
     /// The first process on each host to reach this crash point kills itself.
     pub fn crash_at(&self, point: &str) -> Result<()> {
+        crash_check::expect_restart(crash_check::INSTANCES);
         for file in self.crash_files() {
             let folder = file.with_file_name("");
             std::fs::create_dir_all(&folder)?;

@@ -108,6 +108,7 @@ fn shutdown_and_down_end_without_a_quorum_and_report_no_commit() -> Result<()> {
 
 #[test]
 fn a_writer_that_sleeps_through_a_failover_acknowledges_nothing_and_its_clients_are_cut() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     let cluster = up("m-zombie", &[SMALLEST_POOL], &[])?;
     let address = Address::of(cluster.url())?;
     let mut old = Session::open(&address)?;

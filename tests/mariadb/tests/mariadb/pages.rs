@@ -191,5 +191,5 @@ fn a_row_that_is_longer_than_any_message_of_the_library_is_kept() -> Result<()> 
 #[test]
 #[ignore = "writes a gigabyte six times"]
 fn a_row_of_a_gigabyte_is_kept() -> Result<()> {
-    check_longest_row(1024)
+    check_longest_row(test_support::scaled(160, 1024))
 }

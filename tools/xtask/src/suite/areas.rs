@@ -51,7 +51,10 @@ const AREAS: &[Area] = &[
         "engine io node-core page-store quorum segment storage-node units volume wire-format",
     ),
     Area::new("time", "timeline"),
-    Area::new("tools", "bench fuzz harness shipped-library stock support xtask"),
+    Area::new(
+        "tools",
+        "bench crash-check fuzz harness shipped-library stock support xtask",
+    ),
     Area::new("upgrade", "upgrade"),
     Area::new("versions", "pg-programs"),
 ];

@@ -2,21 +2,49 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use test_support::{CRASH_MARKER, SKIP_MARKER, TIMING_MARKER};
 
 /// How the last line of a test program begins.
 const RESULT: &str = "test result: ";
 
 /// How one job ended.
+#[derive(Default)]
 pub struct Outcome {
     pub name: String,
     /// The variables with which `make` runs it again.
     pub selection: String,
     pub output: String,
-    /// The exit status or the timeout, unless the job succeeded.
+    /// The exit status or another reason, unless the job succeeded.
     pub failure: Option<String>,
+    pub elapsed: Duration,
     pub logs: PathBuf,
+}
+
+/// The result of a whole job.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Verdict {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+impl Verdict {
+    pub fn name(self) -> &'static str {
+        match self {
+            Verdict::Passed => "ok",
+            Verdict::Failed => "FAILED",
+            Verdict::Skipped => "skipped",
+        }
+    }
+
+    pub fn named(name: &str) -> Result<Verdict> {
+        let mut all = [Verdict::Passed, Verdict::Failed, Verdict::Skipped].into_iter();
+        all.find(|verdict| verdict.name() == name)
+            .with_context(|| format!("{name:?} is not a result"))
+    }
 }
 
 /// Numbers of tests. `skipped` includes those that only `make test-long` runs.
@@ -38,35 +66,44 @@ impl fmt::Display for Counts {
 }
 
 impl Outcome {
-    pub fn verdict(&self) -> &'static str {
+    pub fn verdict(&self) -> Verdict {
         match self.counts() {
-            Counts { failed: 1.., .. } => "FAILED",
-            Counts { passed: 0, .. } => "skipped",
-            _ => "ok",
+            Counts { failed: 1.., .. } => Verdict::Failed,
+            Counts { passed: 0, .. } => Verdict::Skipped,
+            _ => Verdict::Passed,
         }
     }
 
     pub fn counts(&self) -> Counts {
-        let result = self.output.lines().rfind(|line| line.starts_with(RESULT));
-        let count = |word| counted(result.unwrap_or_default(), word);
-        // The test framework counts a test that skips itself as passed, and counts nothing if its process dies.
-        let skips_count = self.skip_reasons().count();
+        let results = || self.output.lines().filter(|line| line.starts_with(RESULT));
+        let count = |word| results().map(|line| counted(line, word)).sum::<usize>();
+        // A check, or a program that has died, counts as one test.
+        let all_count = (count("passed") + count("failed")).max(1);
+        // The test framework counts a test as passed if it skips itself, or if only its logs show the failure.
+        let skipped = self.skip_reasons().count();
+        let failed = self.failure.as_ref().map_or(0, |_| count("failed").max(1));
         Counts {
-            passed: count("passed").saturating_sub(skips_count),
-            failed: count("failed").max(usize::from(self.failure.is_some())),
-            skipped: count("ignored") + skips_count,
+            passed: all_count.saturating_sub(failed + skipped),
+            failed,
+            skipped,
         }
+    }
+
+    /// Whether the job has failed only in a way that other jobs may have caused.
+    pub fn needs_idle_machine(&self) -> bool {
+        let timed_count = self.output.matches(TIMING_MARKER).count();
+        (1..=timed_count).contains(&self.counts().failed) && !self.output.contains(CRASH_MARKER)
     }
 
     fn skip_reasons(&self) -> impl Iterator<Item = &str> {
         self.output
             .lines()
-            .filter_map(|line| Some(line.split_once(test_support::SKIP_MARKER)?.1))
+            .filter_map(|line| Some(line.split_once(SKIP_MARKER)?.1))
     }
 }
 
 /// Prints the failures, each with `command` completed to repeat it, and the totals. Fails if any test did.
-pub fn conclude(outcomes: &[Outcome], command: &str, allows_skips: bool) -> Result<()> {
+pub fn conclude(outcomes: &[Outcome], long_only_count: usize, command: &str, allows_skips: bool) -> Result<()> {
     let (mut total, mut has_skips) = (Counts::default(), false);
     for outcome in outcomes {
         if let Some(failure) = &outcome.failure {
@@ -92,6 +129,10 @@ pub fn conclude(outcomes: &[Outcome], command: &str, allows_skips: bool) -> Resu
     for outcome in outcomes.iter().filter(|outcome| outcome.failure.is_some()) {
         println!("failed: {}: {:.300}", outcome.name, first_error(&outcome.output));
     }
+    if 0 < long_only_count {
+        println!("skipped: {long_only_count} tests that only `make test-long` runs");
+        total.skipped += long_only_count;
+    }
     println!("{total}");
     ensure!(total.failed == 0, "the tests failed");
     ensure!(
@@ -103,8 +144,12 @@ pub fn conclude(outcomes: &[Outcome], command: &str, allows_skips: bool) -> Resu
 
 /// The first error or panic in a test's output, with the line after it.
 fn first_error(output: &str) -> String {
-    let is_error =
-        |line: &str| line.starts_with("Error: ") || line.starts_with("E   ") || line.contains(" panicked at ");
+    let is_error = |line: &str| {
+        ["Error: ", "error", "E   ", CRASH_MARKER]
+            .iter()
+            .any(|start| line.starts_with(start))
+            || line.contains(" panicked at ")
+    };
     Vec::from_iter(output.lines().skip_while(|line| !is_error(line)).take(2)).join(" ")
 }
 

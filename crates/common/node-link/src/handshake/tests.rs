@@ -212,9 +212,8 @@ async fn a_stranger_that_says_too_much_is_cut_off() {
 /// The proofs name the addresses, so both ends have to see the same ones, also where a node's socket is one for both kinds.
 #[tokio::test]
 async fn an_ipv4_caller_meets_a_node_on_an_ipv6_socket() {
-    // A machine without IPv6 has no such sockets.
     let Ok(listener) = TcpListener::bind("[::ffff:127.0.0.1]:0").await else {
-        return;
+        return test_support::skip("it needs IPv6");
     };
     let port = listener.local_addr().unwrap().port();
     let mut near = TcpStream::connect(("127.0.0.1", port)).await.unwrap();

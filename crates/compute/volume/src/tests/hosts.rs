@@ -355,5 +355,9 @@ fn a_plan_for_100_hosts_and_13000_groups_takes_less_than_a_second() {
     times.push(timed("repair a fifth of the nodes", || {
         plan(&deployment.descriptor, &deployment.nodes, &lost)
     }));
-    assert!(times.iter().all(|time| *time < Duration::from_secs(1)));
+    assert!(
+        times.iter().all(|time| *time < Duration::from_secs(1)),
+        "{}",
+        test_support::TIMING_MARKER
+    );
 }

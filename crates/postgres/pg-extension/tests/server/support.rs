@@ -191,6 +191,7 @@ impl Drop for Cluster {
             .args(["-w", "-m", "immediate", "stop"])
             .output();
         let _ = UnixStream::connect(self.dir.join("broker"));
+        crash_check::tear_down(&self.dir);
         if !std::thread::panicking() {
             let _ = fs::remove_dir_all(&self.dir);
         }
