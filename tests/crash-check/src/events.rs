@@ -41,7 +41,7 @@ const PLANNED_REOPENINGS: [&str; 5] = [
     "the writer has not enabled the binlog yet",
     "the writer has raised",
     "the writer has changed",
-]; 2] = ["the cluster was backtracked", "this region does not write"];
+];
 
 /// What a line reports.
 #[derive(PartialEq, Debug)]

@@ -153,11 +153,13 @@ fn three_hosts_upgrade_borealis_and_postgresql_without_dropping_a_client() -> Re
 
         a.shell(&format!("cp {} {DISK}/new", new.display()))?;
         assert_fails(a, &Path::new(DISK).join("new"), "nothing was upgraded: host-2");
-        assert_fails(
-            a,
-            &build(network, "broken", BROKEN_LIBRARIES)?,
-            "was rolled back: reader",
-        );
+        if test_support::is_long() {
+            assert_fails(
+                a,
+                &build(network, "broken", BROKEN_LIBRARIES)?,
+                "was rolled back: reader",
+            );
+        }
         hosts
             .iter()
             .try_for_each(|host| assert_runs(host, &harness::program()))?;

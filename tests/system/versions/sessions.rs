@@ -19,6 +19,7 @@ fn a_session_is_converted_or_closed_with_the_reason() -> Result<()> {
         return Ok(());
     }
     let mut cluster = Cluster::prepare("crossing", &["ssl=on"])?.without_reader();
+    super::upgrades::use_upgradable_release(&mut cluster);
     cluster.start_with(&["--engine-version", "15"])?;
     cluster.sql(
         "CREATE ROLE staff; CREATE TYPE mood AS ENUM ('good');

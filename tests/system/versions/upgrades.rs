@@ -17,9 +17,17 @@ const ROWS: &str = "SET enable_seqscan = off; SET jit = off;
 /// What only a clean shutdown keeps exactly.
 const OF_WRITER: &str = "SELECT count(*), sum(id), (SELECT last_value FROM unlogged_id_seq), (SELECT last_value FROM t_id_seq) FROM unlogged";
 
+/// `pg_upgrade` fails if its source was released later than its target, so the test runner may supply another release of 15.
+pub(super) fn use_upgradable_release(cluster: &mut Cluster) {
+    if let Ok(folder) = std::env::var("BOREALIS_TEST_UPGRADE_SOURCE") {
+        cluster.set_variable("BOREALIS_POSTGRESQL_BIN", &folder);
+    }
+}
+
 /// A cluster of several protection groups.
 fn start(mut cluster: Cluster, major: Major, arguments: &[&str]) -> Result<Cluster> {
     cluster.set_variable(SAME_MAJOR, "1");
+    use_upgradable_release(&mut cluster);
     cluster.set_variable(
         "BOREALIS_TEST_CRASH_FILE",
         &cluster.directory().join("run/crash").to_string_lossy(),
@@ -187,11 +195,8 @@ fn a_cluster_passes_through_all_versions_and_its_backups_restore() -> Result<()>
     if !has_versions(&Major::ALL) {
         return Ok(());
     }
-    match pass_through(&Major::ALL) {
-        // `pg_upgrade` needs a release of 16 that is as recent as that of 15, which may come from another distribution.
-        Err(error) if format!("{error:#}").contains("attver") => pass_through(&Major::ALL[1..]),
-        outcome => outcome.and_then(|()| pass_through(&[Major::V15, Major::V18])),
-    }
+    pass_through(&Major::ALL)?;
+    pass_through(&[Major::V15, Major::V18])
 }
 
 #[test]

@@ -11,6 +11,10 @@ use crate::{dependencies, steps};
 pub const TEST_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
 /// The version that a new cluster takes wherever it is installed.
 pub const NEWEST: Major = Major::ALL[Major::ALL.len() - 1];
+/// Names the folder of the release of 15 from which the tests upgrade.
+const UPGRADE_SOURCE_VARIABLE: &str = "BOREALIS_TEST_UPGRADE_SOURCE";
+/// `pg_upgrade` needs a target that was released no earlier than its source, and Debian's 15 can be ahead of conda-forge's 18.
+const UPGRADE_SOURCE: &str = "15.18";
 /// Root's servers run as other users, who may be unable to enter the checkout.
 const ROOTS_FOLDER: &str = "/var/cache/borealis-tests";
 
@@ -24,6 +28,8 @@ pub struct Versions {
     pub is_selected: bool,
     /// The versions that this machine has.
     pub folders: Folders,
+    /// The folder of [`UPGRADE_SOURCE`], if the later versions are from conda-forge.
+    pub upgrade_source: Option<PathBuf>,
 }
 
 impl Versions {
@@ -36,8 +42,12 @@ impl Versions {
         let needed = Major::ALL
             .into_iter()
             .filter(|major| needs_all || [default, NEWEST].contains(major));
+        let installed_count = folders.len();
         for major in needed.clone() {
-            match folders.remove(&major).map_or_else(|| fetch(major), Ok) {
+            match folders
+                .remove(&major)
+                .map_or_else(|| fetch(&major.to_string(), &["pgvector"]), Ok)
+            {
                 Ok(folder) => folders.extend([(major, folder)]),
                 Err(error) => println!(
                     "the tests of PostgreSQL {major} are skipped: {error:#}; docs/internals/testing.md says how to get it"
@@ -49,6 +59,9 @@ impl Versions {
             default,
             others: needed.filter(|major| selected.is_none() && *major != default).collect(),
             is_selected: selected.is_some(),
+            upgrade_source: (installed_count < folders.len())
+                .then(|| fetch(UPGRADE_SOURCE, &[]))
+                .transpose()?,
             folders,
         })
     }
@@ -60,14 +73,20 @@ impl Versions {
 
     /// The environment in which new clusters have this version and the others are found as well, if the version is installed.
     pub fn environment(&self, major: Major) -> Option<Vec<(&'static str, String)>> {
-        Some(vec![
+        let mut environment = vec![
             (TEST_VARIABLE, major.to_string()),
             (VARIABLE, self.folders.get(&major)?.display().to_string()),
             (
                 "PATH",
                 format!("{}:{}", std::env::var("PATH").unwrap_or_default(), self.path()),
             ),
-        ])
+        ];
+        environment.extend(
+            self.upgrade_source
+                .iter()
+                .map(|folder| (UPGRADE_SOURCE_VARIABLE, folder.display().to_string())),
+        );
+        Some(environment)
     }
 
     fn path(&self) -> String {
@@ -85,14 +104,17 @@ fn selected() -> Result<Option<Major>> {
     std::env::var(TEST_VARIABLE).ok().map(parse).transpose()
 }
 
-fn fetch(major: Major) -> Result<PathBuf> {
+fn fetch(version: &str, extensions: &[&str]) -> Result<PathBuf> {
     let parent = match dependencies::is_root()? {
         true => ROOTS_FOLDER.into(),
         false => std::fs::canonicalize(steps::target_folder())?,
     };
-    let prefix = parent.join(format!("postgresql/{major}"));
+    let prefix = parent.join(format!("postgresql/{version}"));
     if !pg_programs::has_server(&prefix.join("bin")) {
-        dependencies::create_conda_environment(&prefix, &[&format!("postgresql={major}"), "pgvector"])?;
+        dependencies::create_conda_environment(
+            &prefix,
+            &[&[format!("postgresql={version}").as_str()], extensions].concat(),
+        )?;
     }
     Ok(prefix.join("bin"))
 }

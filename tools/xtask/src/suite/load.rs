@@ -19,7 +19,7 @@ pub struct Load {
 impl Load {
     pub fn now() -> Result<Load> {
         let text = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
-        // The columns are user, nice, system, idle, iowait, irq, softirq and steal.
+        // The columns are user, nice, system, idle, iowait, irq, softirq and steal. A machine that waits for its disk has no room.
         let ticks: Vec<u64> = text
             .split_whitespace()
             .skip(1)
@@ -28,7 +28,7 @@ impl Load {
             .collect::<Result<_, _>>()?;
         Ok(Load {
             since: Instant::now(),
-            idle_ticks: ticks[3] + ticks[4],
+            idle_ticks: ticks[3],
             all_ticks: ticks.iter().sum(),
         })
     }

@@ -195,6 +195,7 @@ mod tests {
             default: Major::V15,
             others: Major::ALL[1..].to_vec(),
             is_selected: false,
+            upgrade_source: None,
             folders: [(Major::V15, "/15".into()), (Major::V18, "/18".into())].into(),
         };
         let plan = make(&Options::parse(tier, arguments)?, &[program], &versions)?;
