@@ -53,7 +53,10 @@ impl Transfer {
         limits: &Limits,
     ) -> Result<Option<Transfer>, ArchiveError> {
         // A base has one cut, its end. The first flushes of a volume, its import, are no database.
+        // The base of another writer's volume ends where that volume takes over, so that the next increment has the times since.
+        let ends_at_us = parallel_since_us.filter(|_| after == Position::ZERO);
         let lowest = match after == Position::ZERO {
+            true if ends_at_us.is_some() => look.floor.max(beyond.advanced_by(1)),
             true => look.floor.max(source.log_needed_from(look.durable)),
             false => look.floor,
         };
@@ -79,6 +82,13 @@ impl Transfer {
                     }
                     cuts.push((flush.end, taken_over_us.unwrap_or(flush.written_at_us)));
                 }
+            }
+        }
+        if ends_at_us.is_some() {
+            cuts.truncate(1);
+            if cuts.first().map(|(_, at_us)| *at_us) != ends_at_us {
+                // The volume has no state of that time, so the archive gets a gap.
+                return Transfer::begin(source, (look, seen_us), after, beyond, None, limits);
             }
         }
         let Some(&(end, at_us)) = cuts.last().filter(|(end, _)| beyond < *end) else {
@@ -153,9 +163,9 @@ impl Transfer {
         bytes_of(&self.data)
     }
 
-    /// Whether it ends early, since it has no room for more cuts.
+    /// Whether it ends early, since it has no room for more cuts or is the base of a volume that takes over.
     pub(crate) fn has_more(&self, limits: &Limits) -> bool {
-        limits.cuts_max <= self.cuts.len()
+        limits.cuts_max <= self.cuts.len() || (self.after == Position::ZERO && self.parallel_since_us.is_some())
     }
 
     /// Whether all versions are in the store.
