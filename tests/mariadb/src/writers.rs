@@ -1,8 +1,7 @@
 //! The writers of a cluster that has several.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::Cluster;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::session::Address;
@@ -20,7 +19,7 @@ pub struct Writer {
 impl Writer {
     /// Kills the server, and returns when it is gone.
     pub fn kill(&self, cluster: &Cluster) -> Result<()> {
-        kill_process(Pid::from_raw(self.pid).context("a process ID")?, Signal::KILL)?;
+        harness::signal("-KILL", &self.pid.to_string())?;
         let is_replaced = |status: &Value| {
             status["instances"]
                 .as_array()?

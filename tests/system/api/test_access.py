@@ -138,6 +138,7 @@ def test_what_borealis_lacks_is_refused(borealis, rds):
 @pytest.mark.long
 def test_the_api_keeps_its_address_and_follows_its_settings():
     with Installation.running("--readers", 0) as own, socket.create_server(("127.0.0.1", 0)) as taken:
+        own.expect_restart("api")
         before = own.json("status")["api"]
         own.run("kill", "api")
         until("the API is back", lambda: (api := own.json("status")["api"])["url"] and api["pid"] != before["pid"])

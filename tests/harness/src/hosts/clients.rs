@@ -32,6 +32,8 @@ pub enum Connection {
         client: Child,
         lines: Lines,
         timeout: Duration,
+        /// The lines of input so far.
+        lines_count: usize,
     },
 }
 
@@ -80,7 +82,12 @@ impl Account {
             .spawn()
             .context("start mariadb")?;
         let lines = Lines::of(reader);
-        Ok(Connection::Mariadb { client, lines, timeout })
+        Ok(Connection::Mariadb {
+            client,
+            lines,
+            timeout,
+            lines_count: 0,
+        })
     }
 }
 
@@ -89,17 +96,25 @@ impl Connection {
     pub fn sql(&mut self, statements: &str) -> Result<String> {
         match self {
             Connection::Postgresql(session) => session.sql(statements),
-            Connection::Mariadb { client, lines, timeout } => {
+            Connection::Mariadb {
+                client,
+                lines,
+                timeout,
+                lines_count,
+            } => {
                 let input = client.stdin.as_mut().context("the client's input")?;
+                let text = format!("{};\nSELECT '{DONE}';", statements.trim_end().trim_end_matches(';'));
+                *lines_count += text.lines().count();
                 // If the client has ended, its output has the better explanation.
-                let sent = writeln!(
-                    input,
-                    "{};\nSELECT '{DONE}';",
-                    statements.trim_end().trim_end_matches(';')
-                );
+                let sent = writeln!(input, "{text}");
                 let mut rows = Vec::new();
                 loop {
                     let line = lines.wait_for("an answer", *timeout, |_| true)?;
+                    // With several writers, the marker can time out after the statements have committed.
+                    ensure!(
+                        !line.contains(&format!(") at line {lines_count}: ")),
+                        "after the statements: {line}"
+                    );
                     ensure!(!line.starts_with("ERROR "), "{line}");
                     if line == DONE {
                         return Ok(sent.map(|()| rows.join("\n"))?);

@@ -135,6 +135,7 @@ impl Record {
         };
         match Verdict::of(&error) {
             Verdict::Failed => {
+                eprintln!("row {id} has failed: {error:#}");
                 self.failed.insert(id);
                 self.troubles.lost += 1;
             }

@@ -152,7 +152,7 @@ fn copies_have_the_commits_of_the_second_writer(cluster: &Cluster, second: &Addr
 #[test]
 #[ignore = "takes minutes"]
 fn any_of_two_writers_are_killed_or_frozen() -> Result<()> {
-    strike_during_commits_and_ddl(2, 8)
+    strike_during_commits_and_ddl(2, test_support::scaled(4, 8))
 }
 
 #[test]
@@ -198,6 +198,15 @@ fn strike(cluster: &Cluster, ledger: &Ledger, count: usize, round: usize) -> Res
         0 => victim.kill(cluster)?,
         1 => {
             cluster.borealis(&["pause", &victim.name])?;
+            // A commit that was in flight does not show that the others have excluded the victim.
+            let other = writers
+                .iter()
+                .find(|one| one.name != victim.name)
+                .context("another writer")?;
+            cluster.wait_for("the victim's exclusion", SOON, |_| {
+                Ok(other.address.sql("SHOW STATUS LIKE 'wsrep_cluster_size'")?
+                    == format!("wsrep_cluster_size\t{}", count - 1))
+            })?;
             ledger.next_commit()?;
             cluster.borealis(&["start", &victim.name])?;
             let is_replaced =
@@ -226,6 +235,12 @@ fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> 
         times.push(insert(&Address::of(cluster.url())?, n)?);
         cluster.borealis(&["snapshot", "create", &format!("after-{n}")])?;
     }
+    let backup: serde_json::Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
+    assert_eq!(
+        backup["spans"].as_array().map(Vec::len),
+        Some(1),
+        "the backup has a gap: {backup}"
+    );
     for ((time, name), rows) in times.iter().zip(["a", "b", "c"]).zip(["1,2", "1,2,3", "1,2,3,4"]) {
         assert_eq!(rows_of(&cluster, &["restore", name, "--at", time])?, rows);
         cluster.borealis(&["cluster", "remove", name])?;
