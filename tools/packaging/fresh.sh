@@ -27,6 +27,7 @@ inside readme root <<EOF
     borealis psql -- -c 'CREATE TABLE t (n int)' -c 'INSERT INTO t SELECT generate_series(1, 1000)'
     borealis status
     make down
+    time make test
     make package
     cp target/debian/*.deb /mnt/packages/
 EOF

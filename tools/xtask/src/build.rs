@@ -29,7 +29,7 @@ pub fn program() -> Result<()> {
 
 /// Builds `borealis` with full optimization and for every version of PostgreSQL. Returns its path.
 pub fn distribution() -> Result<String> {
-    println!("==> The first fully optimized build takes about 45 minutes on two cores.");
+    println!("==> A fully optimized build takes several times as long as that of `make up`.");
     cargo(
         &[("BOREALIS_POSTGRESQL_MAJORS", "all")],
         "--profile dist --package borealis",

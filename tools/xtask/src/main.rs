@@ -72,7 +72,7 @@ usage: cargo xtask COMMAND
                  (--only NAME; --crash: kill the writer instead)
   dist           the fully optimized program for all versions of PostgreSQL, into target/dist
   package        the Debian package of that program, into target/debian
-  fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)
+  fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; it takes hours)
 
 oracle, regression, chaos and soak do the like for MariaDB if `--engine mariadb` comes first (--help behind that tells more)";
 

@@ -18,7 +18,7 @@ pub fn make() -> Result<()> {
 }
 
 /// Types README's commands, `cargo install` and the package's on fresh Debian trees, and boots one of them to try the
-/// service, which takes forty minutes in all.
+/// service, which takes hours.
 pub fn fresh() -> Result<()> {
     dependencies::install_for_fresh()?;
     let folder = Path::new(&steps::target_folder()).join("fresh");
