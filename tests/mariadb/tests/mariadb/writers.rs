@@ -197,16 +197,16 @@ fn strike(cluster: &Cluster, ledger: &Ledger, count: usize, round: usize) -> Res
     match round % 4 {
         0 => victim.kill(cluster)?,
         1 => {
+            let fences_count = || -> Result<usize> {
+                writers
+                    .iter()
+                    .map(|one| Ok(cluster.log(&one.name)?.matches("writers.fence").count()))
+                    .sum()
+            };
+            let before = fences_count()?;
             cluster.borealis(&["pause", &victim.name])?;
-            // A commit that was in flight does not show that the others have excluded the victim.
-            let other = writers
-                .iter()
-                .find(|one| one.name != victim.name)
-                .context("another writer")?;
-            cluster.wait_for("the victim's exclusion", SOON, |_| {
-                Ok(other.address.sql("SHOW STATUS LIKE 'wsrep_cluster_size'")?
-                    == format!("wsrep_cluster_size\t{}", count - 1))
-            })?;
+            // Until its volume is fenced, a server that resumes can catch up with a majority.
+            cluster.wait_for("the fencing of the victim", SOON, |_| Ok(before < fences_count()?))?;
             ledger.next_commit()?;
             cluster.borealis(&["start", &victim.name])?;
             let is_replaced =
@@ -237,7 +237,7 @@ fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> 
     }
     let backup: serde_json::Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
     assert_eq!(
-        backup["spans"].as_array().map(Vec::len),
+        backup["archive"]["spans"].as_array().map(Vec::len),
         Some(1),
         "the backup has a gap: {backup}"
     );
