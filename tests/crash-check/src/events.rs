@@ -26,11 +26,11 @@ const CRASH_SIGNALS: [&str; 7] = ["4", "5", "6", "7", "8", "11", "31"];
 /// A daemon that is stopped before it has installed its handler ends with this signal.
 const SIGTERM: &str = "15";
 
-/// These report that a database server was restarted or replaced.
-const SERVER_RESTARTS: [&str; 5] = [
+/// These report that a database server was restarted or replaced. `instance.replaced` is not among them, because the writer of
+/// a planned failover can be fenced before its agent ends it, and any other failover logs its cause.
+const SERVER_RESTARTS: [&str; 4] = [
     "writer_epoch.end",
     "reader.reopen",
-    "instance.replaced",
     "writer.silent: it was replaced",
     "terminating any other active server processes",
 ];
