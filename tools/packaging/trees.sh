@@ -26,9 +26,11 @@ fresh() {
 
 # Runs the script on standard input in the tree $1, as a login of the user $2. Its processes end with it.
 inside() {
-    # Whom this machine finds and trusts, such as a mirror inside a company, the tree does, too.
+    # The tree resolves the names and trusts the certificates that this machine does, such as those of a company's mirror.
     cp /etc/resolv.conf /etc/hosts "$folder/$1/etc/"
     cp /etc/ssl/certs/ca-certificates.crt "$folder/$1/etc/ssl/certs/"
+    cp -r /usr/local/share/ca-certificates "$folder/$1/usr/local/share/"
+    printf 'export %s=/etc/ssl/certs/ca-certificates.crt\n' PIP_CERT NODE_EXTRA_CA_CERTS >"$folder/$1/etc/profile.d/certificates.sh"
     cat >"$folder/$1/tmp/script"
     chmod 644 "$folder/$1/tmp/script"
     unshare --mount --pid --fork --kill-child sh -euc '
