@@ -106,24 +106,26 @@ fn word_after<'a>(line: &'a str, prefix: &str) -> Option<&'a str> {
 pub struct Declarations {
     /// The beginnings of subjects.
     pub restarts: Vec<String>,
-    /// Parts of lines.
-    pub crashes: Vec<String>,
+    /// The IDs of processes that the test kills.
+    pub kills: Vec<String>,
 }
 
 impl Declarations {
     pub const NONE: Declarations = Declarations {
         restarts: Vec::new(),
-        crashes: Vec::new(),
+        kills: Vec::new(),
     };
 
     /// The lines of the crashes and restarts that neither a declaration nor a command explains.
     pub fn unexplained(&self, events: &[(Event, String)]) -> Vec<String> {
         let has = |wanted: Event| events.iter().any(|(event, _)| *event == wanted);
-        let is_explained = |(event, line): &(Event, String)| match event {
-            Event::Crash => self.crashes.iter().any(|text| line.contains(text)),
+        let is_explained = |(event, _): &(Event, String)| match event {
+            Event::Crash => false,
             Event::Restart { subject, pid } => {
                 self.restarts.iter().any(|declared| subject.starts_with(declared))
-                    || pid.clone().is_some_and(|pid| has(Event::Kill { pid }))
+                    || pid
+                        .clone()
+                        .is_some_and(|pid| self.kills.contains(&pid) || has(Event::Kill { pid }))
                     || subject == INSTANCES && has(Event::InstanceEnded)
             }
             Event::Kill { .. } | Event::InstanceEnded => true,
@@ -143,7 +145,7 @@ mod tests {
     fn findings_count(restarts: &[&str], daemon: &str, lines: &[&str]) -> usize {
         let declarations = Declarations {
             restarts: restarts.iter().map(ToString::to_string).collect(),
-            crashes: Vec::new(),
+            kills: Vec::new(),
         };
         let events = lines
             .iter()

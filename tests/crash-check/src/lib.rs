@@ -32,9 +32,9 @@ pub fn expect_restart(daemon: &str) {
     declarations().restarts.push(events::subject(daemon).to_owned());
 }
 
-/// Declares that the test causes a crash whose lines in the logs contain `text`.
-pub fn expect_crash(text: &str) {
-    declarations().crashes.push(text.to_owned());
+/// Declares that the test kills this process. It does not excuse another end of the same daemon.
+pub fn expect_kill(pid: u32) {
+    declarations().kills.push(pid.to_string());
 }
 
 /// The undeclared crashes and restarts in all logs below `directory`, each as its file and its line.

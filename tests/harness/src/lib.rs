@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-pub use crash_check::{INSTANCES, expect_crash, expect_restart};
+pub use crash_check::{INSTANCES, expect_restart};
 pub use footprint::{Footprint, private_bytes, resident, resident_with_children};
 pub use held_wal::HeldWal;
 pub use ledger::{Ledger, Troubles};
@@ -419,9 +419,8 @@ impl Cluster {
     /// `kill -9` of every process of the cluster, PostgreSQL's included. They are gone when it returns.
     pub fn kill_everything(&self) -> Result<()> {
         // The agent is among the first to die, but it may still see the end of another process.
-        self.processes()
-            .into_iter()
-            .for_each(|pid| expect_end_of(&pid.to_string()));
+        self.processes().into_iter().for_each(crash_check::expect_kill);
+        expect_restart(INSTANCES);
         self.kill_processes()
     }
 

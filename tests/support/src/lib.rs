@@ -18,6 +18,8 @@ pub const CONCURRENT_VARIABLE: &str = "BOREALIS_TEST_CONCURRENT";
 pub const LOGS_VARIABLE: &str = "BOREALIS_TEST_LOGS";
 /// The directory of the cluster templates that the tests of one run share.
 pub const TEMPLATES_VARIABLE: &str = "BOREALIS_TEST_TEMPLATES";
+/// Names the folder of the release of PostgreSQL 15 from which the tests upgrade.
+pub const UPGRADE_SOURCE_VARIABLE: &str = "BOREALIS_TEST_UPGRADE_SOURCE";
 /// The virtual environment with the AWS clients and the linters for Python, relative to the top of the checkout.
 pub const PYTHON_ENVIRONMENT: &str = "target/python";
 /// Precedes the reason in the output of a test that could not run.

@@ -19,7 +19,7 @@ const OF_WRITER: &str = "SELECT count(*), sum(id), (SELECT last_value FROM unlog
 
 /// `pg_upgrade` fails if its source was released later than its target, so the test runner may supply another release of 15.
 pub(super) fn use_upgradable_release(cluster: &mut Cluster) {
-    if let Ok(folder) = std::env::var("BOREALIS_TEST_UPGRADE_SOURCE") {
+    if let Ok(folder) = std::env::var(test_support::UPGRADE_SOURCE_VARIABLE) {
         cluster.set_variable("BOREALIS_POSTGRESQL_BIN", &folder);
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use pg_programs::{Folders, Major, VARIABLE};
+use test_support::UPGRADE_SOURCE_VARIABLE;
 
 use crate::{dependencies, steps};
 
@@ -11,8 +12,6 @@ use crate::{dependencies, steps};
 pub const TEST_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
 /// The version that a new cluster takes wherever it is installed.
 pub const NEWEST: Major = Major::ALL[Major::ALL.len() - 1];
-/// Names the folder of the release of 15 from which the tests upgrade.
-const UPGRADE_SOURCE_VARIABLE: &str = "BOREALIS_TEST_UPGRADE_SOURCE";
 /// `pg_upgrade` needs a target that was released no earlier than its source, and Debian's 15 can be ahead of conda-forge's 18.
 const UPGRADE_SOURCE: &str = "15.18";
 /// Root's servers run as other users, who may be unable to enter the checkout.
