@@ -33,6 +33,8 @@ pub enum ModelFault {
     Hang,
     /// It answers with this status, `Retry-After: 0`, a `Location`, and a message that repeats the request's credentials.
     Status(u16),
+    /// It answers with this status and this body.
+    Response(u16, &'static str),
     /// It omits the last row of a batch.
     TooFewRows,
     /// It sends 7 MiB.
@@ -182,6 +184,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Result<()> {
                     json!({"message": message}).to_string(),
                 )
             }
+            Some(ModelFault::Response(status, body)) => (status, String::new(), body.to_owned()),
             Some(ModelFault::TooManyBytes) => (200, String::new(), "1".repeat(7 << 20)),
             _ if request.body.contains(ModelServer::REJECTED) => {
                 (400, String::new(), "the row is malformed".to_owned())

@@ -30,6 +30,42 @@ fn wait_for_reason(cluster: &Cluster, reason: &str) -> Result<()> {
     Ok(())
 }
 
+/// The agent asks for the credentials, although only the command has the token in its environment.
+fn a_container_role_reaches_kms_with_its_token(cluster: &Cluster) -> Result<()> {
+    let (roles, kms, file) = (
+        Vault::start(),
+        Vault::start(),
+        cluster.directory().with_file_name("role"),
+    );
+    let role = r#"{"AccessKeyId": "ROLE", "SecretAccessKey": "s", "Token": "t", "Expiration": "2200-01-01T00:00:00Z"}"#;
+    roles.set(Mode::Fixed(200, role.to_owned()));
+    kms.set(Mode::Fixed(400, r#"{"__type": "DisabledException"}"#.to_owned()));
+    std::fs::write(&file, "credential_source = container")?;
+    let output = cluster
+        .borealis_command(&[
+            "encryption",
+            "rotate",
+            "--key",
+            "alias/shop",
+            "--key-endpoint",
+            kms.url(),
+        ])
+        .arg("--key-credentials")
+        .arg(file)
+        .env("AWS_REGION", "eu-west-1")
+        .env_remove("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
+        .env("AWS_CONTAINER_CREDENTIALS_FULL_URI", roles.url())
+        .env("AWS_CONTAINER_AUTHORIZATION_TOKEN", "of-the-task")
+        .output()?;
+    ensure!(
+        String::from_utf8_lossy(&output.stderr).contains("DisabledException"),
+        "{output:?}"
+    );
+    ensure!(roles.requests()[0].contains("authorization: of-the-task"));
+    ensure!(kms.requests()[0].contains("Credential=ROLE/"));
+    Ok(())
+}
+
 #[test]
 fn without_vault_a_running_cluster_continues_and_a_starting_one_waits() -> Result<()> {
     let (vault, mut cluster) = (Vault::start(), Cluster::prepare("vault", &[])?.without_reader());
@@ -46,6 +82,8 @@ fn without_vault_a_running_cluster_continues_and_a_starting_one_waits() -> Resul
             "process {pid} has the token"
         );
     }
+
+    a_container_role_reaches_kms_with_its_token(&cluster)?;
 
     let data_key = cluster.encryption("main")?["data_key"].clone();
     for mode in [Mode::OtherKey, Mode::Down] {

@@ -57,8 +57,10 @@ fn the_gateway_reaches_only_registered_services_and_reveals_no_credential() -> R
     };
     setup.registrations_are_checked()?;
     setup.faults_are_errors_with_bounded_retries()?;
+    setup.transient_faults_are_retried_until_the_timeout()?;
     setup.results_belong_to_their_rows()?;
     setup.titan_bodies_are_translated()?;
+    setup.the_dialects_of_servers_are_understood()?;
     setup.functions_are_called_once()?;
     setup.calls_end_with_their_connection_or_their_gateway()?;
 
@@ -114,12 +116,21 @@ impl Setup {
 
     fn add(&self, line: &str) -> Result<String> {
         let key = self.cluster.directory().with_file_name("key");
-        std::fs::write(&key, format!("\u{feff}{API_KEY}\r\n"))?;
+        std::fs::write(&key, format!("\u{feff}OPENAI_API_KEY={API_KEY}\r\n"))?;
         self.run(&format!(
             "{line} --url {} --api-key-file {}",
             self.server.url(),
             key.display()
         ))
+    }
+
+    fn invoke(&self, model: &str, body: Value) -> Result<Value> {
+        let row = BedrockInput {
+            content_type: JSON.into(),
+            accept: JSON.into(),
+            body: body.to_string(),
+        };
+        Ok(self.connect()?.invoke_model(model, vec![row])?.remove(0)?.parse()?)
     }
 
     fn connect(&self) -> Result<Connection<Wait>, Failure> {
@@ -165,9 +176,13 @@ impl Setup {
 
     fn faults_are_errors_with_bounded_retries(&self) -> Result<()> {
         for (fault, expected, requests_count) in [
-            (ModelFault::Disconnect, Class::Unavailable, 4),
-            (ModelFault::Status(503), Class::Unavailable, 4),
-            (ModelFault::Status(429), Class::Throttled, 8),
+            // The server has not responded yet.
+            (ModelFault::Disconnect, Class::Unavailable, 6),
+            (
+                ModelFault::Response(429, r#"{"error": {"code": "insufficient_quota"}}"#),
+                Class::Throttled,
+                1,
+            ),
             (ModelFault::Status(403), Class::Denied, 1),
             (ModelFault::Status(307), Class::InvalidResponse, 1),
             (ModelFault::TooFewRows, Class::InvalidResponse, 1),
@@ -193,6 +208,53 @@ impl Setup {
         assert_eq!(request.path(), "/invocations");
         assert_eq!(request.header("authorization"), Some(&*format!("Bearer {API_KEY}")));
         self.cluster.log_with("instance-1", "is throttling requests").map(drop)
+    }
+
+    fn transient_faults_are_retried_until_the_timeout(&self) -> Result<()> {
+        self.add("model add brief --protocol sagemaker --timeout 2s")?;
+        for (fault, expected) in [
+            (ModelFault::Status(503), Class::Unavailable),
+            (ModelFault::Status(429), Class::Throttled),
+            (ModelFault::Disconnect, Class::Unavailable),
+        ] {
+            self.server.set_fault(Some(fault));
+            let began = std::time::Instant::now();
+            assert_eq!(class(predict(self.connect()?, "brief")), Some(expected));
+            assert!(Duration::from_millis(1900) < began.elapsed());
+        }
+        self.server
+            .fail_next(8, ModelFault::Response(400, r#"{"__type": "ThrottlingException"}"#));
+        assert_eq!(predict(self.connect()?, "fraud")?, ["1", "2"]);
+        Ok(())
+    }
+
+    fn the_dialects_of_servers_are_understood(&self) -> Result<()> {
+        let first_answer = |status, body| self.server.fail_next(1, ModelFault::Response(status, body));
+        let bodies = || Vec::from_iter(self.server.take_requests().into_iter().map(|request| request.body));
+        let limited = json!({"inputText": "hi", "textGenerationConfig": {"maxTokenCount": 9}});
+        first_answer(400, r#"{"error": {"message": "Use 'max_completion_tokens' instead."}}"#);
+        self.invoke("chat", limited.clone())?;
+        self.invoke("chat", limited)?;
+        let has_new_name = |body: &String| body.contains(r#""max_completion_tokens":9"#);
+        assert_eq!(Vec::from_iter(bodies().iter().map(has_new_name)), [false, true, true]);
+
+        first_answer(200, r#"{"data": [{"embedding": [3, 4]}]}"#);
+        let answer = self.invoke("amazon.titan-embed-text-v1", json!({"inputText": "hi"}))?;
+        assert_eq!((&answer["embedding"], bodies().len()), (&json!([3.0, 4.0]), 1));
+
+        first_answer(
+            200,
+            r#"{"ResultList": [{"Index": 0, "Sentiment": "MIXED", "SentimentScore": {"Mixed": 1}}],
+                "ErrorList": [{"Index": 1, "ErrorCode": "INTERNAL_SERVER_ERROR"}]}"#,
+        );
+        let rows = ["bad", "good"].map(|text| SentimentInput {
+            text: text.into(),
+            language: "en".into(),
+        });
+        let results = Result::<Vec<_>, _>::from_iter(self.connect()?.detect_sentiment(rows.into())?)?;
+        assert_eq!([&results[0].sentiment, &results[1].sentiment], ["MIXED", "POSITIVE"]);
+        assert!(bodies()[1].contains(r#"["good"]"#));
+        Ok(())
     }
 
     fn results_belong_to_their_rows(&self) -> Result<()> {
@@ -235,14 +297,7 @@ impl Setup {
 
     fn titan_bodies_are_translated(&self) -> Result<()> {
         self.add("model add chat --protocol openai --remote-name small")?;
-        let invoke = |model: &str, body: Value| -> Result<Value> {
-            let row = BedrockInput {
-                content_type: JSON.into(),
-                accept: JSON.into(),
-                body: body.to_string(),
-            };
-            Ok(self.connect()?.invoke_model(model, vec![row])?.remove(0)?.parse()?)
-        };
+        let invoke = |model, body| self.invoke(model, body);
         let messages = json!([{"role": "user", "content": "hi"}]);
         assert!(invoke("chat", json!({"messages": messages, "model": "large"})).is_err());
         assert!(invoke("chat", json!({"inputText": "hi", "unknown": 1})).is_err());
@@ -292,6 +347,10 @@ impl Setup {
             assert!(invoke("notify").is_err());
             assert_eq!(self.server.take_requests().len(), 1);
         }
+        self.server.fail_next(
+            2,
+            ModelFault::Response(429, r#"{"__type": "TooManyRequestsException"}"#),
+        );
         assert_eq!(invoke("notify")?.payload.as_deref(), Some("[1]"));
         Ok(())
     }

@@ -48,7 +48,14 @@ export type Host = { name: string; zone: string; reachable: boolean; draining: b
 export type StorageNode = { name: string; host?: string; zone: string; state: string; stopped_because: string | null };
 export type Series = { unit: string; times: number[]; values: number[] };
 export type ConfigEntry = { key: string; value: any; takes_effect: string };
-export type MasterKey = { key: string; endpoint: string | null; ca_file: string | null; credentials_file: string | null };
+export type MasterKey = {
+  key: string;
+  endpoint: string | null;
+  ca_file: string | null;
+  credentials_file: string | null;
+  profile?: string | null;
+  proxy?: string | null;
+};
 export type Cost = { instances: number; serverless: number; storage: number; io: number; total: number; monthly: number };
 export type BacktrackWindow = { range: { since: string } | null; abandoned: { abandoned_at: string; kept_until: string }[] };
 

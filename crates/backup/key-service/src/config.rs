@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// How long a key service may take for one request, from the connection to the end of its response.
+/// How long a key service may take for one request, including its retries.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest response of a key service.
 pub const RESPONSE_BYTES_MAX: u64 = 64 << 10;

@@ -130,8 +130,17 @@ impl KeyEnvelope {
         let secret = match (master_key, &self.master_key) {
             (MasterKey::File(path), MasterKey::File(_)) => key_file::unwrap(path, id, wrapped)?,
             (MasterKey::AwsKms(key), MasterKey::AwsKms(named)) => {
-                let used = self.kms_key.as_ref().filter(|_| key == named);
-                kms::unwrap(used.unwrap_or(key), access, id, wrapped)?
+                let used = self.kms_key.as_ref().filter(|_| key == named).unwrap_or(key);
+                let unwrap = |key: &KmsKey| kms::unwrap(key, access, id, wrapped);
+                // The key's first region may be lost, and the region of these settings need not have a replica.
+                match &key
+                    .region()
+                    .or(access.region.as_deref())
+                    .and_then(|region| used.replica_in(region))
+                {
+                    Some(replica) => unwrap(replica).or_else(|error| unwrap(used).or(Err(error)))?,
+                    None => unwrap(used)?,
+                }
             }
             (MasterKey::Vault(key), MasterKey::Vault(_)) => vault::unwrap(key, access, id, wrapped)?,
             (_, named) => return Err(KeyError::wrong_key(format!("the data key was wrapped by {named}"))),

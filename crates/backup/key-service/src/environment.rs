@@ -18,6 +18,27 @@ const CREDENTIALS: [(&str, &[&str]); 2] = [
     (VAULT_TOKEN_VARIABLE, &[VAULT_TOKEN_VARIABLE]),
     (AWS_KEY_VARIABLES[1], &AWS_KEY_VARIABLES),
 ];
+/// The same for the secrets that are needed in addition to a credentials file.
+const ROUTE_SECRETS: [(&str, &[&str]); 5] = [
+    (CONTAINER_VARIABLES[0], &CONTAINER_VARIABLES),
+    (PROXY_VARIABLES[0], &PROXY_VARIABLES),
+    (PROXY_VARIABLES[1], &PROXY_VARIABLES),
+    (PROXY_VARIABLES[2], &PROXY_VARIABLES),
+    (PROXY_VARIABLES[3], &PROXY_VARIABLES),
+];
+const CONTAINER_VARIABLES: [&str; 3] = [
+    object_store::CONTAINER_TOKEN_VARIABLE,
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+];
+const PROXY_VARIABLES: [&str; 6] = [
+    "https_proxy",
+    "HTTPS_PROXY",
+    "all_proxy",
+    "ALL_PROXY",
+    "no_proxy",
+    "NO_PROXY",
+];
 /// The beginning of the access key IDs of the Borealis API.
 pub const API_KEY_PREFIX: &str = "BKIA";
 /// The settings that `borealis api environment` exports together with such a key.
@@ -32,7 +53,16 @@ pub struct Environment(BTreeMap<String, Option<String>>);
 impl Environment {
     /// The credentials that this process would use.
     pub fn of_process() -> Environment {
-        let present = CREDENTIALS.iter().filter(|(secret, _)| variable(secret).is_some());
+        Environment::of(&[&CREDENTIALS[..], &ROUTE_SECRETS].concat())
+    }
+
+    /// Only those that it would use together with a credentials file: a container's token and a proxy's password.
+    pub fn without_keys() -> Environment {
+        Environment::of(&ROUTE_SECRETS)
+    }
+
+    fn of(secrets: &[(&str, &[&str])]) -> Environment {
+        let present = secrets.iter().filter(|(secret, _)| variable(secret).is_some());
         let names = present.flat_map(|(_, names)| *names);
         Environment(names.map(|&name| (name.to_owned(), variable(name))).collect())
     }

@@ -14,7 +14,7 @@ use crate::environment::{AWS_KEY_VARIABLES, variable};
 use crate::error::KeyError;
 use crate::error::KeyErrorKind::{Denied, Invalid, Unavailable};
 use crate::files;
-use crate::master_key::{KmsKey, is_region};
+use crate::master_key::{KmsKey, MasterKey};
 
 /// Returns the wrapped key, and the ARN of the key that KMS used.
 pub(crate) fn wrap(master_key: &KmsKey, access: &KeyAccess, key: &DataKey) -> Result<(String, KmsKey), KeyError> {
@@ -31,16 +31,13 @@ pub(crate) fn unwrap(master_key: &KmsKey, access: &KeyAccess, id: KeyId, wrapped
 fn call(key: &KmsKey, access: &KeyAccess, action: &str, id: KeyId, mut body: Value) -> Result<Response, KeyError> {
     body["KeyId"] = key.as_str().into();
     body["EncryptionContext"] = json!({ "borealis:data-key": id });
-    let signer = signer(key, access)?;
     let request = Request {
-        endpoint: &access.endpoint.clone().unwrap_or_else(|| signer.amazon_endpoint("kms")),
-        authorities: access.authorities.as_deref(),
-        path: "",
+        access: signer(key, access)?,
+        path: "/",
         headers: &[
             ("content-type", "application/x-amz-json-1.1"),
             ("x-amz-target", &format!("TrentService.{action}")),
         ],
-        signer: Some(("kms", &signer)),
         body,
     };
     let response = request.send()?;
@@ -50,22 +47,11 @@ fn call(key: &KmsKey, access: &KeyAccess, action: &str, id: KeyId, mut body: Val
     }
 }
 
-/// The region and the credentials of a request.
+/// The server and the credentials of a request.
 fn signer(key: &KmsKey, access: &KeyAccess) -> Result<Access, KeyError> {
-    let region = key
-        .region()
-        .or(access.region.as_deref())
-        .filter(|region| is_region(region));
-    let region =
-        region.ok_or_else(|| Invalid.error("it has no valid region", "name the key by its ARN, or set AWS_REGION"))?;
-    let mut signer = Access {
-        endpoint: access.endpoint.clone(),
-        region: Some(region.to_owned()),
-        authorities: access.authorities.clone(),
-        ..Access::default()
-    };
+    let mut signer = access.server(&MasterKey::AwsKms(key.clone()))?;
     match (&access.credentials, AWS_KEY_VARIABLES.map(variable)) {
-        (Some(path), _) => read_credentials(path, &mut signer)?,
+        (Some(path), _) => read_credentials(path, access, &mut signer)?,
         (None, [Some(key), Some(secret), token]) => signer.credentials = Some(Credentials { key, secret, token }),
         (None, _) => {
             return Err(Denied.error(
@@ -77,14 +63,21 @@ fn signer(key: &KmsKey, access: &KeyAccess) -> Result<Access, KeyError> {
     Ok(signer)
 }
 
-fn read_credentials(path: &Path, signer: &mut Access) -> Result<(), KeyError> {
+fn read_credentials(path: &Path, access: &KeyAccess, signer: &mut Access) -> Result<(), KeyError> {
     let invalid = |why: String| {
-        let hint = "the file's default profile must have an access key, or a credential_source";
+        let hint = "the file's profile must have an access key, or a credential_source";
         Invalid.error(format!("{}: {why}", path.display()), hint)
     };
     let file = ProfileFile::parse(&files::read(path)?);
-    let profile = file.profile(ProfileFile::DEFAULT).map_err(invalid)?;
-    match role(profile, signer).map_err(invalid)? {
+    let profile = file
+        .profile(access.profile.as_deref().unwrap_or(ProfileFile::DEFAULT))
+        .map_err(invalid)?;
+    // Only an endpoint that the operator has named keeps a web identity token from going to Amazon.
+    let named = Access {
+        endpoint: access.endpoint.clone(),
+        ..signer.clone()
+    };
+    match role(profile, &named).map_err(invalid)? {
         Some(role) => signer.credential_source = Some(role),
         None => signer.credentials = Some(profile.credentials().map_err(invalid)?),
     }
@@ -109,10 +102,7 @@ fn role(profile: &Profile, signer: &Access) -> Result<Option<CredentialSource>, 
 
 /// Only known error codes are quoted. The message of a signature error repeats the session token.
 fn explain(response: &Response) -> KeyError {
-    let code = response.body["__type"]
-        .as_str()
-        .and_then(|name| name.rsplit('#').next())
-        .unwrap_or_default();
+    let code = response.code();
     let why = format!("KMS answers {code}");
     match code {
         "IncorrectKeyException" | "InvalidCiphertextException" => KeyError::wrong_key(why),

@@ -17,7 +17,7 @@ mod kms;
 mod master_key;
 mod vault;
 
-pub use access::KeyAccess;
+pub use access::{ENVIRONMENT_PROXY, KeyAccess};
 pub use envelope::KeyEnvelope;
 pub use environment::{API_KEY_PREFIX, Environment, VAULT_TOKEN_VARIABLE};
 pub use error::{KeyError, KeyErrorKind};

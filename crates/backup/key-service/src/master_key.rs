@@ -93,6 +93,17 @@ impl KmsKey {
         &self.0
     }
 
+    /// The ARN that a replica of this multi-Region key has in another region.
+    pub(crate) fn replica_in(&self, region: &str) -> Option<KmsKey> {
+        let own = self
+            .region()
+            .filter(|own| *own != region && self.0.contains(":key/mrk-"))?;
+        self.0
+            .replacen(&format!(":kms:{own}:"), &format!(":kms:{region}:"), 1)
+            .try_into()
+            .ok()
+    }
+
     /// The region of an ARN.
     pub(crate) fn region(&self) -> Option<&str> {
         self.0.split(':').nth(3)

@@ -197,9 +197,10 @@ fn the_failures_of_vault_are_told_apart_without_quoting_it() {
         (Mode::OtherKey, WrongKey, "returned another key"),
     ] {
         let requests_count = vault.requests().len();
+        let is_transient = matches!(mode, Mode::Down | Mode::Fixed(503, _));
         vault.set(mode);
         assert_fails(envelope.open(&access), kind, words);
-        assert_eq!(vault.requests().len(), requests_count + 1);
+        assert_eq!(requests_count + 1 < vault.requests().len(), is_transient);
     }
     assert_fails(wrap(), WrongKey, "returned another key");
 }
@@ -215,7 +216,13 @@ fn a_response_that_never_ends_times_out() {
 /// Creating a client sends nothing.
 #[test]
 fn plain_http_is_accepted_only_on_loopback() {
-    let is_accepted = |url| object_store::WebService::new(url, None, config::REQUEST_TIMEOUT, 0).is_ok();
+    let is_accepted = |url| {
+        client::connect(&object_store::Access {
+            endpoint: Some(String::from(url)),
+            ..Default::default()
+        })
+        .is_ok()
+    };
     assert!(
         ["http://127.0.0.1:8200", "http://[::1]", "http://localhost/vault/"]
             .into_iter()
@@ -263,4 +270,76 @@ fn kms_gets_a_signature_a_context_and_the_key_behind_an_alias() {
         server.set(Mode::Fixed(400, json!({"__type": code, "message": "hush"}).to_string()));
         assert_fails(envelope.open(&access), kind, code);
     }
+}
+
+#[test]
+fn a_throttled_request_is_repeated() {
+    let (folder, vault) = (Folder::new(), Vault::start());
+    vault.set(Mode::Fixed(429, String::new()));
+    let access = folder.access(&vault, TOKEN);
+    let wrapping = std::thread::spawn(move || KeyEnvelope::wrap(&named("vault:transit/shop"), &access, &key_set()));
+    while vault.requests().len() < 2 && !wrapping.is_finished() {
+        std::thread::sleep(std::time::Duration::from_millis(5));
+    }
+    vault.set(Mode::Normal);
+    wrapping.join().unwrap().unwrap();
+}
+
+#[test]
+fn an_alias_in_another_region_uses_the_replica_of_a_multi_region_key() {
+    let (folder, server, keys) = (Folder::new(), Vault::start(), key_set());
+    let in_region = |region: &str| KeyAccess {
+        region: Some(region.to_owned()),
+        profile: Some("kms".to_owned()),
+        ..folder.access(&server, "[kms]\naws_access_key_id = AKID\naws_secret_access_key = hush")
+    };
+    for (arn, region) in [
+        (ARN.replace("key/", "key/mrk-"), "us-west-2"),
+        (ARN.to_owned(), "eu-central-1"),
+    ] {
+        let answer =
+            json!({"KeyId": arn, "CiphertextBlob": "AQID", "Plaintext": STANDARD.encode(keys.active.secret())});
+        server.set(Mode::Fixed(200, answer.to_string()));
+        let envelope = KeyEnvelope::wrap(&named("alias/shop"), &in_region("eu-central-1"), &keys).unwrap();
+        assert_eq!(envelope.open(&in_region("us-west-2")).as_ref(), Ok(&keys));
+        let request = server.requests().pop().unwrap();
+        assert!(request.contains(&arn.replace("eu-central-1", region)) && request.contains(&format!("/{region}/kms/")));
+    }
+}
+
+#[test]
+fn the_proxy_of_the_environment_is_stored_unless_it_has_a_password() {
+    let stored = |endpoint: &str, proxy: &str| {
+        let access = KeyAccess {
+            endpoint: Some(endpoint.to_owned()),
+            proxy: Some(ENVIRONMENT_PROXY.to_owned()),
+            ..KeyAccess::default()
+        };
+        let variable = |name: &str| match name {
+            "HTTPS_PROXY" => Some(proxy.to_owned()),
+            "no_proxy" => Some(".internal.invalid".to_owned()),
+            _ => None,
+        };
+        access.resolved_proxy(&named(ARN), &variable).unwrap()
+    };
+    assert_eq!(stored("https://kms.invalid", "proxy:3128").unwrap(), "proxy:3128");
+    assert_eq!(
+        stored("https://kms.invalid", "http://a:hush@proxy").unwrap(),
+        ENVIRONMENT_PROXY
+    );
+    assert_eq!(stored("https://kms.internal.invalid", "proxy:3128"), None);
+    assert_eq!(stored("https://127.0.0.1", "proxy:3128"), None);
+}
+
+#[test]
+fn a_proxy_sees_only_a_tunnel() {
+    let (folder, vault, proxy) = (Folder::new(), Vault::start(), Vault::start());
+    proxy.set(Mode::Fixed(502, String::new()));
+    let mut access = folder.access(&vault, TOKEN);
+    access.proxy = Some(proxy.url().to_owned());
+    let wrap = |access: &KeyAccess| KeyEnvelope::wrap(&named("vault:transit/shop"), access, &key_set());
+    assert_fails(wrap(&access), Invalid, "must use https://");
+    access.endpoint = Some(vault.url().replace("http:", "https:"));
+    assert_fails(wrap(&access), Unavailable, "the configured proxy");
+    assert!(proxy.requests()[0].starts_with("CONNECT ") && vault.requests().is_empty());
 }

@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use encryption::{DataKey, KeyId};
-use object_store::ProfileFile;
 use serde_json::{Value, json};
 
 use crate::access::KeyAccess;
@@ -12,7 +11,7 @@ use crate::environment::{VAULT_TOKEN_VARIABLE, variable};
 use crate::error::KeyError;
 use crate::error::KeyErrorKind::{Denied, Invalid, Unavailable};
 use crate::files;
-use crate::master_key::VaultKey;
+use crate::master_key::{MasterKey, VaultKey};
 
 pub(crate) fn wrap(master_key: &VaultKey, access: &KeyAccess, key: &DataKey) -> Result<String, KeyError> {
     let body = json!({ "plaintext": STANDARD.encode(key.secret()) });
@@ -26,8 +25,6 @@ pub(crate) fn unwrap(master_key: &VaultKey, access: &KeyAccess, id: KeyId, wrapp
 }
 
 fn call(key: &VaultKey, access: &KeyAccess, action: &str, id: KeyId, mut body: Value) -> Result<Response, KeyError> {
-    let endpoint = access.endpoint.as_deref();
-    let endpoint = endpoint.ok_or_else(|| Invalid.error("Vault's address is not known", "set VAULT_ADDR"))?;
     // A key with `derived=true` requires a context, and other keys ignore it.
     body["context"] = STANDARD.encode(id.bytes()).into();
     // A Vault proxy adds its own token, so a request without one can succeed.
@@ -36,11 +33,9 @@ fn call(key: &VaultKey, access: &KeyAccess, action: &str, id: KeyId, mut body: V
     headers.extend(token.as_deref().map(|token| ("x-vault-token", token)));
     headers.extend(access.namespace.as_deref().map(|name| ("x-vault-namespace", name)));
     let request = Request {
-        endpoint,
-        authorities: access.authorities.as_deref(),
-        path: &format!("v1/{}/{action}/{}", key.mount, key.name),
+        access: access.server(&MasterKey::Vault(key.clone()))?,
+        path: &format!("/v1/{}/{action}/{}", key.mount, key.name),
         headers: &headers,
-        signer: None,
         body,
     };
     let response = request.send()?;
@@ -55,20 +50,11 @@ fn token(access: &KeyAccess) -> Result<Option<String>, KeyError> {
     let Some(path) = &access.credentials else {
         return Ok(variable(VAULT_TOKEN_VARIABLE));
     };
-    let content = files::read(path)?;
-    let file = ProfileFile::parse(&content);
-    let token = match file
-        .profile(ProfileFile::DEFAULT)
-        .and_then(|profile| profile.get(VAULT_TOKEN_VARIABLE))
-    {
-        Ok(Some(token)) => token,
-        _ => object_store::decode_text(&content).trim().to_owned(),
-    };
-    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+    let token = object_store::decode_token(&files::read(path)?, &[VAULT_TOKEN_VARIABLE]);
+    token.map(Some).ok_or_else(|| {
         let why = format!("{} does not contain one Vault token", path.display());
-        return Err(Invalid.error(why, "the file must have the token alone, or a line VAULT_TOKEN=TOKEN"));
-    }
-    Ok(Some(token))
+        Invalid.error(why, "the file must have the token alone, or a line VAULT_TOKEN=TOKEN")
+    })
 }
 
 /// Vault has no error codes. Its messages are recognized but not quoted, because a server may repeat the request in them.

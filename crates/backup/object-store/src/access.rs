@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::proxy::Proxy;
+
 /// How a bucket is reached. A folder needs nothing of it.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -96,18 +98,6 @@ pub enum CredentialSource {
     },
 }
 
-/// HTTP proxies. Their URLs may contain passwords.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Proxy {
-    /// The proxy for `http://` servers.
-    pub http: Option<String>,
-    /// The proxy for `https://` servers.
-    pub https: Option<String>,
-    /// Hosts that are reached directly, in the syntax of `NO_PROXY`.
-    pub exclusions: Option<String>,
-}
-
 /// The server-side encryption that uploads request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
@@ -168,11 +158,5 @@ impl fmt::Debug for Credentials {
 impl fmt::Debug for CredentialSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("CredentialSource")
-    }
-}
-
-impl fmt::Debug for Proxy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Proxy")
     }
 }

@@ -1,12 +1,15 @@
 //! The credentials that sign a bucket's requests, and their renewal.
 //!
-//! Invariant: a credential service is contacted only if the [`Access`] names it, and only at the address given there.
+//! Invariants:
+//! - A credential service is contacted only if the [`Access`] names it, and only at the address given there.
+//! - Credentials that are still valid outlast a failed renewal.
 
 use std::fmt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use http::header::AUTHORIZATION;
 use reqwest::Url;
@@ -15,7 +18,7 @@ use s3_client::aws::{AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvi
 use s3_client::client::{HttpError, HttpRequest, HttpResponse, HttpService};
 
 use crate::access::{Access, Account, CredentialSource, Credentials, Route};
-use crate::failure::Failure;
+use crate::failure::{Failure, element};
 use crate::profile::ProfileFile;
 use crate::store::{StoreError, Trouble};
 use crate::transport::{self, Client};
@@ -24,12 +27,28 @@ use crate::transport::{self, Client};
 /// process's rights, and panics if it ends with a newline.
 const EMPTY_FILE: &str = "/dev/null";
 const TOKEN_PARAMETER: &str = "WebIdentityToken";
+/// How long a request waits for a credential service while it has valid credentials.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long such requests then leave a failing credential service alone.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
+/// How long the last credentials of a file stay in use once it is unreadable. A file does not say when they expire.
+const FILE_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// The S3 library's only source of credentials. Without one, it would fall back to the instance metadata service.
 pub(crate) struct Keyring {
     source: Source,
-    current: Mutex<Option<Arc<AwsCredential>>>,
+    current: Mutex<Option<Current>>,
 }
+
+#[derive(Clone)]
+struct Current {
+    credentials: Arc<AwsCredential>,
+    valid_until: SystemTime,
+    next_renewal: Instant,
+}
+
+/// When the credentials in the last response of a credential service expire. The library does not reveal it.
+type Expiration = Arc<Mutex<SystemTime>>;
 
 enum Source {
     Fixed(Credentials),
@@ -42,6 +61,7 @@ enum Source {
     Role {
         provider: AwsCredentialProvider,
         server: String,
+        expiration: Expiration,
     },
 }
 
@@ -64,19 +84,45 @@ impl Keyring {
 
     /// Brings the credentials up to date. It precedes every request.
     pub(crate) fn renew(&self) -> Result<(), StoreError> {
-        let credentials = self.source.fetch()?;
+        let valid = || {
+            lock(&self.current)
+                .clone()
+                .filter(|current| SystemTime::now() < current.valid_until)
+        };
+        let timeout = match valid() {
+            Some(current) if Instant::now() < current.next_renewal => return Ok(()),
+            Some(_) => RENEWAL_TIMEOUT,
+            None => Duration::MAX,
+        };
+        let credentials = match self.source.fetch(timeout) {
+            Err(_) if valid().is_some() => {
+                if let (Source::Role { .. }, Some(current)) = (&self.source, &mut *lock(&self.current)) {
+                    current.next_renewal = Instant::now() + RENEWAL_PAUSE;
+                }
+                return Ok(());
+            }
+            fetched => fetched?,
+        };
         let is_printable = |text: &String| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         if !credentials.token.iter().chain([&credentials.key_id]).all(is_printable) {
             return Err(StoreError::invalid(
                 "the access key ID or the session token contains a line break or another invalid character",
             ));
         }
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(credentials);
+        let valid_until = match &self.source {
+            Source::Role { expiration, .. } => *lock(expiration),
+            Source::Fixed(_) | Source::File { .. } => SystemTime::now() + FILE_GRACE_PERIOD,
+        };
+        *lock(&self.current) = Some(Current {
+            credentials,
+            valid_until,
+            next_renewal: Instant::now(),
+        });
         Ok(())
     }
 
     pub(crate) fn current(&self) -> Option<Arc<AwsCredential>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        Some(lock(&self.current).as_ref()?.credentials.clone())
     }
 }
 
@@ -134,12 +180,14 @@ impl Source {
         } else {
             url.as_str()
         };
+        let expiration = Arc::new(Mutex::new(SystemTime::UNIX_EPOCH));
         // The library hands out its providers only as part of a bucket's client.
         let builder = transport::library(RoleService {
             client,
             server: server.clone(),
             token,
             read_as,
+            expiration: expiration.clone(),
         })
         .with_bucket_name("unused")
         .with_config(endpoint_key, endpoint);
@@ -152,10 +200,11 @@ impl Source {
         Ok(Source::Role {
             provider: library.credentials().clone(),
             server,
+            expiration,
         })
     }
 
-    fn fetch(&self) -> Result<Arc<AwsCredential>, StoreError> {
+    fn fetch(&self, timeout: Duration) -> Result<Arc<AwsCredential>, StoreError> {
         let Credentials { key, secret, token } = match self {
             Source::Fixed(credentials) => credentials.clone(),
             Source::File { path, profile, read_as } => {
@@ -163,9 +212,14 @@ impl Source {
                 let credentials = file.profile(profile).and_then(|profile| profile.credentials());
                 credentials.map_err(|why| unreadable(path, &why))?
             }
-            Source::Role { provider, server } => {
+            Source::Role { provider, server, .. } => {
                 let provider = provider.clone();
-                return transport::block_on(async move { provider.get_credential().await }).map_err(|failure| {
+                let fetch = async move {
+                    transport::within(timeout, provider.get_credential())
+                        .await?
+                        .map_err(Failure::from)
+                };
+                return transport::block_on(fetch).map_err(|failure| {
                     let error = failure.error.during(&format!("obtain credentials from {server}"));
                     error.with_hint("check that the role is assigned, and that the cluster's user can reach that service and read its token")
                 });
@@ -210,6 +264,7 @@ struct RoleService {
     server: String,
     token: Token,
     read_as: Option<Account>,
+    expiration: Expiration,
 }
 
 /// How a request proves its identity to that service.
@@ -267,8 +322,23 @@ impl HttpService for RoleService {
         if is_word_expected && !response.body().iter().all(is_plain) {
             return Err(Failure::from(StoreError::invalid("the response is not that of a metadata service")).into());
         }
+        if let Some(expiration) = expiration_in(&String::from_utf8_lossy(response.body())) {
+            *lock(&self.expiration) = expiration;
+        }
         Ok(response.map(Into::into))
     }
+}
+
+/// The token service answers in XML, and the others in JSON.
+fn expiration_in(body: &str) -> Option<SystemTime> {
+    let json: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    let text = json["Expiration"].as_str().or(element(body, "Expiration"))?;
+    let seconds = text.parse::<jiff::Timestamp>().ok()?.as_second();
+    Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.try_into().ok()?))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for Keyring {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::Response;
 use s3_client::client::{HttpError, HttpErrorKind};
 
+use crate::retry;
 use crate::store::{StoreError, Trouble};
 
 /// A request that did not succeed. It passes through the S3 library as the source of the library's error, because the library
@@ -37,9 +38,7 @@ impl Failure {
         let trouble = match (status, code.as_str()) {
             (507, _) | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => Trouble::Full,
             (501, _) => Trouble::Access,
-            (408 | 409 | 429 | 500.., _) | (_, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "Throttling") => {
-                Trouble::Busy
-            }
+            _ if status == 409 || retry::is_transient(status, &code) => Trouble::Busy,
             (401 | 403 | 407, _) | (_, "ExpiredToken" | "InvalidToken") => Trouble::Denied,
             (404, _) => Trouble::NoPlace,
             _ => Trouble::Access,

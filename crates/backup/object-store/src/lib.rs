@@ -15,7 +15,9 @@ mod links;
 mod location;
 mod patient;
 mod profile;
+mod proxy;
 mod response;
+pub mod retry;
 mod roles;
 mod s3;
 mod service_client;
@@ -24,22 +26,21 @@ mod tls;
 mod transfer;
 mod transport;
 mod upload;
-mod web_service;
 
-pub use access::{Access, Account, CredentialSource, Credentials, Encryption, Proxy, Route};
+pub use access::{Access, Account, CredentialSource, Credentials, Encryption, Route};
 pub use download::Download;
 pub use folder::Folder;
 pub use links::Links;
 pub use location::Location;
 pub use patient::{Patience, Patient};
-pub use profile::{Profile, ProfileFile, decode_text};
+pub use profile::{Profile, ProfileFile, decode_text, decode_token};
+pub use proxy::Proxy;
 pub use roles::{CONTAINER_TOKEN_VARIABLE, RoleVariables};
 pub use s3::{Bucket, LINK_SECONDS_MAX};
 pub use service_client::{ServiceClient, ServiceError, ServiceRequest, ServiceResponse};
 pub use store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
 pub use transfer::{Key, Transfer};
 pub use upload::Upload;
-pub use web_service::WebService;
 
 impl Location {
     /// Opens the store for a daemon. No request is sent yet.

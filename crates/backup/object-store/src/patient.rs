@@ -1,22 +1,17 @@
-//! Retries with exponential backoff.
+//! A store whose requests are retried.
 //!
-//! They happen here instead of in the S3 library, so that each attempt is signed with current credentials, and so that they also
+//! The retries happen here instead of in the S3 library, so that each attempt is signed with current credentials, and so that they also
 //! cover conditional writes, truncated listings and share links.
 
 use std::cell::Cell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::retry::{FIRST_ATTEMPTS, Retries};
 use crate::store::{Creation, Store, StoreError, Trouble};
-
-/// Every request gets this many attempts, unless they take longer than [`FIRST_ATTEMPTS_TIMEOUT`] together.
-const FIRST_ATTEMPTS: u32 = 6;
-const FIRST_ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(45);
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// How long transient failures are retried.
 #[derive(Clone, Copy)]
@@ -33,13 +28,6 @@ impl Patience {
         timeout: Duration::from_secs(10),
         on_outage: |_| {},
     };
-
-    /// The pause after so many failed attempts; `None`: the request fails.
-    fn pause(&self, attempts: u32, elapsed: Duration, has_responded: bool) -> Option<Duration> {
-        let is_early = attempts < FIRST_ATTEMPTS && elapsed < FIRST_ATTEMPTS_TIMEOUT;
-        let pause = PAUSE_MAX.min(PAUSE_MIN * 2_u32.saturating_pow(attempts - 1));
-        (is_early || has_responded && elapsed < self.timeout).then_some(pause)
-    }
 }
 
 /// Retries transient failures. Every request of a [`Store`] may be repeated.
@@ -62,7 +50,8 @@ impl<S: Store> Patient<S> {
     }
 
     pub(crate) fn retry<T>(&self, mut request: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let (began, mut attempts) = (Instant::now(), 0);
+        // The timeout begins with the first failure, because an upload can take longer than it.
+        let mut retries = None;
         loop {
             let result = request();
             if !result.as_ref().is_err_and(|error| error.trouble == Trouble::Away) {
@@ -72,17 +61,15 @@ impl<S: Store> Patient<S> {
                 self.is_outage_reported.store(false, Ordering::Relaxed);
                 return result;
             };
-            attempts += 1;
+            let retries = retries.get_or_insert_with(|| Retries::within(self.patience.timeout));
             let has_responded = self.has_responded.load(Ordering::Relaxed);
-            let Some(pause) = self.patience.pause(attempts, began.elapsed(), has_responded) else {
+            let Some(pause) = retries.next_pause(has_responded, None) else {
                 return result;
             };
-            if FIRST_ATTEMPTS <= attempts && !self.is_outage_reported.swap(true, Ordering::Relaxed) {
+            if FIRST_ATTEMPTS <= retries.failures_count() && !self.is_outage_reported.swap(true, Ordering::Relaxed) {
                 (self.patience.on_outage)(error);
             }
-            // Jitter keeps parallel requests from returning to a throttled store all at once.
-            let percent = 75 + getrandom::u32().unwrap_or_default() % 50;
-            std::thread::sleep(pause * percent / 100);
+            std::thread::sleep(pause);
         }
     }
 }
@@ -119,26 +106,5 @@ impl<S: Store> Store for Patient<S> {
 
     fn is_remote(&self) -> bool {
         self.store.is_remote()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_store_that_has_responded_is_retried_until_the_timeout() {
-        let patience = Patience {
-            timeout: Duration::from_secs(300),
-            ..Patience::DAEMON
-        };
-        let pause =
-            |attempts, seconds, has_responded| patience.pause(attempts, Duration::from_secs(seconds), has_responded);
-        assert_eq!(pause(1, 0, false), Some(PAUSE_MIN));
-        assert_eq!(pause(5, 1, false), Some(16 * PAUSE_MIN));
-        assert_eq!(pause(6, 2, false), None);
-        assert_eq!(pause(2, 60, false), None);
-        assert_eq!(pause(80, 299, true), Some(PAUSE_MAX));
-        assert_eq!(pause(80, 300, true), None);
     }
 }

@@ -138,6 +138,25 @@ impl Profile {
     }
 }
 
+/// The one token in a file. It stands alone, or is the value of a setting whose name ends with one of `names`.
+pub fn decode_token(content: &[u8], names: &[&str]) -> Option<String> {
+    let (text, file) = (decode_text(content), ProfileFile::parse(content));
+    let settings = file.profiles.values().flat_map(|profile| &profile.0);
+    let named = settings.filter(|(own, _)| names.iter().any(|name| own.ends_with(&canonical(name))));
+    let values = Vec::from_iter(named.flat_map(|(_, values)| values));
+    // A token can contain an equals sign too, but not after the name of a variable.
+    let is_variable = |name: &str| name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
+    let is_setting = text
+        .trim_start()
+        .split_once('=')
+        .is_some_and(|(name, _)| is_variable(name));
+    let token = match values.first() {
+        Some(first) => values.iter().all(|value| value == first).then_some(first.as_str())?,
+        None => (!is_setting).then_some(text.trim())?,
+    };
+    (!token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic())).then(|| token.to_owned())
+}
+
 /// Decodes UTF-8, or the UTF-16 that PowerShell writes, and drops the invisible characters that editors add.
 pub fn decode_text(content: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {

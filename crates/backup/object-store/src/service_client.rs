@@ -1,5 +1,7 @@
-//! Frequent, cancellable requests to a service other than S3, with the connections, credentials and signatures of buckets.
+//! Cancellable requests to a service other than S3, with the connections, credentials and signatures of buckets.
 
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,9 +15,8 @@ use s3_client::client::{HttpRequest, HttpService};
 use crate::access::Access;
 use crate::credentials::Keyring;
 use crate::failure::Failure;
-use crate::store::StoreError;
+use crate::store::{StoreError, Trouble};
 use crate::transport::{self, Client};
-use crate::web_service::is_loopback;
 
 /// How often a request asks whether it was cancelled.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,6 +29,7 @@ pub struct ServiceClient {
     keyring: Option<Keyring>,
     api_key: Option<String>,
     response_bytes_max: usize,
+    has_responded: AtomicBool,
 }
 
 /// A POST request.
@@ -63,7 +65,9 @@ pub enum ServiceError {
     Timeout,
     /// The response exceeds the limit.
     TooLarge,
-    /// There are no credentials, or the connection failed.
+    /// There are no valid credentials, so the request was not sent.
+    Unsent(StoreError),
+    /// The connection failed.
     Unreachable(StoreError),
 }
 
@@ -79,6 +83,7 @@ impl ServiceClient {
             keyring: is_signing.then(|| Keyring::new(access)).transpose()?,
             api_key: api_key.map(str::to_owned),
             response_bytes_max,
+            has_responded: AtomicBool::new(false),
         })
     }
 
@@ -94,7 +99,18 @@ impl ServiceClient {
 
     /// Whether the server is on this host.
     pub fn is_loopback(&self) -> bool {
-        is_loopback(&self.url)
+        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
+
+    /// The server's host and port.
+    pub fn address(&self) -> &str {
+        self.url.authority()
+    }
+
+    /// Whether the server, or the service that issues the credentials, has ever responded.
+    pub fn has_responded(&self) -> bool {
+        self.has_responded.load(Relaxed)
     }
 
     /// Whether connections use TLS.
@@ -109,7 +125,10 @@ impl ServiceClient {
         timeout: Duration,
         is_cancelled: impl Fn() -> bool + Send + 'static,
     ) -> Result<ServiceResponse, ServiceError> {
-        let (request, secrets) = self.authorize(request).map_err(ServiceError::Unreachable)?;
+        let (request, secrets) = self.authorize(request).map_err(|error| {
+            self.has_responded.fetch_or(error.trouble == Trouble::Busy, Relaxed);
+            ServiceError::Unsent(error)
+        })?;
         let exchange = exchange(self.client.clone(), request, secrets, self.response_bytes_max);
         let cancellation = async move {
             while !is_cancelled() {
@@ -123,7 +142,8 @@ impl ServiceClient {
                 response = tokio::time::timeout(timeout, exchange) => response.unwrap_or(Err(ServiceError::Timeout)),
             })
         });
-        outcome.map_err(|failure| ServiceError::Unreachable(failure.error))?
+        let response = outcome.map_err(|failure| ServiceError::Unreachable(failure.error))?;
+        response.inspect(|_| self.has_responded.store(true, Relaxed))
     }
 
     fn authorize(&self, request: &ServiceRequest<'_>) -> Result<(HttpRequest, Vec<String>), StoreError> {
@@ -152,6 +172,16 @@ impl ServiceResponse {
     /// A header that is plain text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
+    }
+
+    /// The pause that the service asks for, in seconds or as a date.
+    pub fn retry_after(&self) -> Option<Duration> {
+        let text = self.header("retry-after")?;
+        let until_date = || {
+            let date = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
+            date.duration_since(jiff::Timestamp::now()).try_into().ok()
+        };
+        text.parse().ok().map(Duration::from_secs).or_else(until_date)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::BodyExt;
-use reqwest::{NoProxy, Url};
+use reqwest::Url;
 use s3_client::aws::AmazonS3Builder;
 use s3_client::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
@@ -15,7 +15,7 @@ use s3_client::client::{
 use s3_client::{ClientOptions, RetryConfig};
 use tokio::runtime::Runtime;
 
-use crate::access::{Proxy, Route};
+use crate::access::Route;
 use crate::failure::Failure;
 use crate::store::{OBJECT_BYTES_MAX, StoreError, Trouble};
 use crate::tls;
@@ -44,7 +44,11 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(server: &Url, route: Route<'_>) -> Result<Client, StoreError> {
         let invalid = |error: reqwest::Error| StoreError::invalid(format!("set up HTTP: {}", error.without_url()));
-        let proxy = route.proxy.and_then(|proxy| proxy_url(proxy, server)).transpose()?;
+        let proxy = route
+            .proxy
+            .and_then(|proxy| proxy.for_server(server.as_str()))
+            .map(proxy_url)
+            .transpose()?;
         let uses_tls = proxy.iter().chain([server]).any(|url| url.scheme() == "https");
         let authorities = route.authorities.unwrap_or(Path::new(tls::SYSTEM_AUTHORITIES));
         let mut builder = reqwest::Client::builder()
@@ -57,10 +61,7 @@ impl Client {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
         if let Some(url) = &proxy {
-            let exclusions = route
-                .proxy
-                .and_then(|proxy| NoProxy::from_string(proxy.exclusions.as_ref()?));
-            builder = builder.proxy(reqwest::Proxy::all(url.clone()).map_err(invalid)?.no_proxy(exclusions));
+            builder = builder.proxy(reqwest::Proxy::all(url.clone()).map_err(invalid)?);
         }
         Ok(Client {
             connections: builder.build().map_err(invalid)?,
@@ -70,16 +71,11 @@ impl Client {
 
     /// Sends a request once, and returns the complete response if its status is 2xx.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, Failure> {
-        let response = self.exchange(request, OBJECT_BYTES_MAX).await?;
+        let response = self.collect(self.begin(request).await?, OBJECT_BYTES_MAX).await?;
         match response.status().is_success() {
             true => Ok(response),
             false => Err(Failure::of_response(&response)),
         }
-    }
-
-    /// Sends a request once, and returns the complete response, whatever its status.
-    pub(crate) async fn exchange(&self, request: HttpRequest, bytes_max: u64) -> Result<Response<Bytes>, Failure> {
-        self.collect(self.begin(request).await?, bytes_max).await
     }
 
     /// Sends a request once, and returns the response before its body has arrived, if its status is 2xx.
@@ -129,20 +125,10 @@ pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) 
     result.map_err(|_| StoreError::new(Trouble::Away, format!("no response within {} s", timeout.as_secs())))
 }
 
-fn proxy_url(proxy: &Proxy, server: &Url) -> Option<Result<Url, StoreError>> {
-    // reqwest applies this wildcard to host names only, not to IP addresses.
-    if proxy.exclusions.as_deref() == Some("*") {
-        return None;
-    }
-    let text = if server.scheme() == "https" {
-        &proxy.https
-    } else {
-        &proxy.http
-    }
-    .as_ref()?;
+fn proxy_url(text: &str) -> Result<Url, StoreError> {
     let scheme = if text.contains("://") { "" } else { "http://" };
     let url = parse_url("the proxy", &format!("{scheme}{text}"));
-    Some(url.map_err(|error| error.with_hint("name an HTTP proxy with --proxy URL, or use --proxy none")))
+    url.map_err(|error| error.with_hint("name an HTTP proxy with --proxy URL, or use --proxy none"))
 }
 
 /// Parses an HTTP URL. The error names it by `what`, since it may contain a secret.

@@ -34,6 +34,12 @@ pub struct MasterKeyOptions {
     pub namespace: Option<String>,
     /// The region of a KMS key that is not named by an ARN.
     pub region: Option<String>,
+    /// The profile of a file with AWS credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
+    /// The URL of an HTTP proxy, `environment` or `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// Describes a cluster's encryption and its progress.

@@ -104,7 +104,17 @@ fn open_with_any(home: &Layout, envelope: &KeyEnvelope, sources: Vec<KeySource>)
     let mut failures: Vec<Error> = Vec::new();
     for source in sources {
         let completed = match source.access == KeyAccess::default() {
-            true => KeySource::parse(home, &source.options()),
+            true => {
+                let proxy =
+                    (!matches!(source.master, MasterKey::File(_))).then(|| key_service::ENVIRONMENT_PROXY.to_owned());
+                KeySource::parse(
+                    home,
+                    &MasterKeyOptions {
+                        proxy,
+                        ..source.options()
+                    },
+                )
+            }
             false => Ok(source),
         };
         match completed.and_then(|source| Ok((open(home, envelope, &source)?, source))) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use object_store::retry::{self, Retries};
 use object_store::{ServiceRequest, ServiceResponse};
 use serde_json::{Value, json};
 use service_messages::{Class, Failure, Rows, Sentiment, SentimentInput};
@@ -28,23 +29,45 @@ pub(crate) fn detect(call: &Call, endpoint: &Endpoint, rows: Vec<SentimentInput>
         ),
         false => Ok(row),
     });
-    batching.run(checked, |rows| {
-        let texts = Vec::from_iter(rows.iter().map(|row| &row.text));
-        let request = ServiceRequest {
-            signing_name: "comprehend",
-            path: "/",
-            headers: &[
-                ("content-type", "application/x-amz-json-1.1"),
-                ("x-amz-target", "Comprehend_20171127.BatchDetectSentiment"),
-            ],
-            body: json!({"TextList": texts, "LanguageCode": rows[0].language})
-                .to_string()
-                .into(),
+    batching.run(checked, |rows| send_with_retries(call, endpoint, rows))
+}
+
+/// A successful response can report a transient error for single texts. Only those are sent again.
+fn send_with_retries(call: &Call, endpoint: &Endpoint, rows: &[&SentimentInput]) -> Result<Rows<Sentiment>, Failure> {
+    let (mut retries, mut results) = (Retries::within(endpoint.timeout()), send(call, endpoint, rows)?);
+    loop {
+        let is_transient = |index: &usize| {
+            results[*index]
+                .as_ref()
+                .is_err_and(|failure| failure.class == Class::Unavailable)
         };
-        let results = decode(endpoint, &endpoint.post(call, &request)?, rows.len());
-        let results = results.ok_or_else(|| endpoint.invalid("a response that is not that of BatchDetectSentiment"))?;
-        endpoint.check_count(results.len(), rows.len()).map(|()| results)
-    })
+        let failed = Vec::from_iter((0..rows.len()).filter(is_transient));
+        if failed.is_empty() || !endpoint.wait_for_retry(call, &mut retries, None)? {
+            return Ok(results);
+        }
+        let repeated = send(call, endpoint, &Vec::from_iter(failed.iter().map(|index| rows[*index])))?;
+        for (index, result) in failed.into_iter().zip(repeated) {
+            results[index] = result;
+        }
+    }
+}
+
+fn send(call: &Call, endpoint: &Endpoint, rows: &[&SentimentInput]) -> Result<Rows<Sentiment>, Failure> {
+    let texts = Vec::from_iter(rows.iter().map(|row| &row.text));
+    let request = ServiceRequest {
+        signing_name: "comprehend",
+        path: "/",
+        headers: &[
+            ("content-type", "application/x-amz-json-1.1"),
+            ("x-amz-target", "Comprehend_20171127.BatchDetectSentiment"),
+        ],
+        body: json!({"TextList": texts, "LanguageCode": rows[0].language})
+            .to_string()
+            .into(),
+    };
+    let results = decode(endpoint, &endpoint.post(call, &request)?, rows.len());
+    let results = results.ok_or_else(|| endpoint.invalid("a response that is not that of BatchDetectSentiment"))?;
+    endpoint.check_count(results.len(), rows.len()).map(|()| results)
 }
 
 /// The results in the order of their indexes, which are distinct and below `rows_count`.
@@ -66,10 +89,15 @@ fn decode(endpoint: &Endpoint, response: &ServiceResponse, rows_count: usize) ->
     for item in body["ErrorList"].as_array().into_iter().flatten() {
         let quoted = ["ErrorCode", "ErrorMessage"].map(|field| refusal::quote(item[field].as_str()?, response));
         let detail = String::from_iter(quoted.into_iter().flatten().map(|text| format!(": {text}")));
+        let is_transient = retry::is_transient(response.status, item["ErrorCode"].as_str().unwrap_or_default());
         insert(
             item,
             Err(Failure::new(
-                Class::Failed,
+                if is_transient {
+                    Class::Unavailable
+                } else {
+                    Class::Failed
+                },
                 format!("{} failed on a text{detail}", endpoint.subject),
             )),
         )?;

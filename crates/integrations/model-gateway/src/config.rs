@@ -21,12 +21,8 @@ pub const CONCURRENCY_DEFAULT: usize = 8;
 /// The highest concurrency of a registration.
 pub const CONCURRENCY_MAX: usize = 64;
 
-/// The attempts of a request to a model that is unreachable or fails.
-pub const ATTEMPTS_MAX: u32 = 4;
-/// The attempts of a request to a model that throttles.
-pub const THROTTLED_ATTEMPTS_MAX: u32 = 8;
-/// The longest pause before the first retry. It doubles with each further one.
-pub const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The attempts of a request that a model answers with a plain HTTP 500, which many servers send for a bad row.
+pub const SERVER_ERROR_ATTEMPTS_MAX: u32 = 4;
 /// The rejected rows of a batch after which the later rows are not sent.
 pub const REJECTED_ROWS_MAX: usize = 8;
 

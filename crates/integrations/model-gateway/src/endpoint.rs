@@ -1,21 +1,20 @@
 //! HTTP requests to one registered model or function, within its limits.
 
 use std::fmt::Display;
-use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use object_store::retry::Retries;
 use object_store::{ServiceClient, ServiceError, ServiceRequest, ServiceResponse, StoreError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use service_messages::{Class, Failure};
 
 use crate::call::Call;
-use crate::config::BODY_BYTES_MAX;
+use crate::config::{BODY_BYTES_MAX, SERVER_ERROR_ATTEMPTS_MAX};
 use crate::peer::cancelled;
-use crate::refusal;
+use crate::refusal::{self, FailedAttempt};
 use crate::registry::Service;
-use crate::retry::FailedAttempt;
 use crate::slots::{Slot, Slots};
 
 /// The connections to a registered service, which all calls share.
@@ -26,6 +25,8 @@ pub(crate) struct Endpoint {
     pub(crate) name: String,
     pub(crate) service: Service,
     pub(crate) client: ServiceClient,
+    /// The model has refused OpenAI's `max_tokens`, and named its successor.
+    pub(crate) refuses_max_tokens: AtomicBool,
     slots: Slots,
 }
 
@@ -38,6 +39,7 @@ impl Endpoint {
             subject,
             name: name.to_owned(),
             service: service.clone(),
+            refuses_max_tokens: AtomicBool::new(false),
             slots: Slots::new(service.concurrency),
         })
     }
@@ -50,31 +52,59 @@ impl Endpoint {
     /// Sends a request that has no side effects, with retries. The response's status is 2xx.
     pub(crate) fn post(&self, call: &Call, request: &ServiceRequest<'_>) -> Result<ServiceResponse, Failure> {
         let _slot = self.admit(call, request)?;
-        let (began, mut attempts_count) = (Instant::now(), 0);
-        let time_left = || self.timeout().saturating_sub(began.elapsed());
+        let (mut retries, mut previous) = (Retries::within(self.timeout()), None);
         loop {
-            attempts_count += 1;
-            let mut failed = match self.attempt(call, request, time_left()) {
+            let failed = match self.attempt(call, request, retries.time_left()) {
                 Ok(response) => return Ok(response),
+                // The last retry has had little time, so the failure before it is the cause.
+                Err(failed) if retries.time_left().is_zero() => return Err(previous.unwrap_or(failed.failure)),
                 Err(failed) => failed,
             };
-            let is_error = failed.failure.class == Class::Failed;
-            failed.is_transient &= !(is_error && call.has_lasting_error.load(Relaxed));
-            let Some(pause) = failed.pause(attempts_count, time_left(), RandomState::new().hash_one(()) as u8) else {
-                call.has_lasting_error
-                    .fetch_or(is_error && failed.is_transient, Relaxed);
+            let is_last =
+                SERVER_ERROR_ATTEMPTS_MAX <= retries.failures_count() + 1 || call.has_lasting_error.load(Relaxed);
+            if failed.failure.class == Class::Failed && failed.is_transient && is_last {
+                call.has_lasting_error.store(true, Relaxed);
                 return Err(failed.failure);
-            };
-            call.pause(pause)?;
-            call.retries_count.fetch_add(1, Relaxed);
+            }
+            if !failed.is_transient || !self.wait_for_retry(call, &mut retries, failed.retry_after)? {
+                return Err(failed.failure);
+            }
+            previous = Some(failed.failure);
         }
     }
 
-    /// Sends a request at most once. The response's status is 2xx.
+    /// Sends a request that must take effect at most once. The response's status is 2xx.
     pub(crate) fn post_once(&self, call: &Call, request: &ServiceRequest<'_>) -> Result<ServiceResponse, Failure> {
         let _slot = self.admit(call, request)?;
-        self.attempt(call, request, self.timeout())
-            .map_err(|failed| failed.failure)
+        let mut retries = Retries::within(self.timeout());
+        loop {
+            // Each attempt has the whole timeout, because the outcome of one that times out is unknown.
+            let failed = match self.attempt(call, request, self.timeout()) {
+                Ok(response) => return Ok(response),
+                Err(failed) => failed,
+            };
+            if failed.may_have_run
+                || !failed.is_transient
+                || !self.wait_for_retry(call, &mut retries, failed.retry_after)?
+            {
+                return Err(failed.failure);
+            }
+        }
+    }
+
+    /// Waits after a transient failure. Returns false if there is to be no further attempt.
+    pub(crate) fn wait_for_retry(
+        &self,
+        call: &Call,
+        retries: &mut Retries,
+        retry_after: Option<Duration>,
+    ) -> Result<bool, Failure> {
+        let Some(pause) = retries.next_pause(self.client.has_responded(), retry_after) else {
+            return Ok(false);
+        };
+        call.pause(pause)?;
+        call.retries_count.fetch_add(1, Relaxed);
+        Ok(true)
     }
 
     /// The error for a response that breaks the protocol. `what` follows "returned".
@@ -98,7 +128,7 @@ impl Endpoint {
         text.ok_or_else(|| self.invalid("a response that is not UTF-8 text"))
     }
 
-    fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         Duration::from_secs(self.service.timeout_seconds)
     }
 
@@ -143,11 +173,12 @@ impl Endpoint {
                 format!("{subject} returned more than {BODY_BYTES_MAX} bytes"),
             )
             .hint("Ask for a smaller result."),
-            ServiceError::Unreachable(error) => unreachable(subject, error),
+            ServiceError::Unsent(error) | ServiceError::Unreachable(error) => unreachable(subject, error),
         };
         Err(FailedAttempt {
             failure,
-            is_transient: matches!(error, ServiceError::Unreachable(error) if error.is_transient()),
+            may_have_run: !matches!(error, ServiceError::Unsent(_)),
+            is_transient: matches!(error, ServiceError::Unsent(error) | ServiceError::Unreachable(error) if error.is_transient()),
             retry_after: None,
         })
     }

@@ -23,7 +23,6 @@ mod peer;
 mod refusal;
 pub mod registry;
 mod report;
-mod retry;
 mod s3;
 mod sagemaker;
 mod server;

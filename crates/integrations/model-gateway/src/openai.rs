@@ -3,6 +3,7 @@
 //! Titan's bodies are translated in both directions. OpenAI's own pass through, but SQL cannot choose another model with them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use object_store::ServiceRequest;
@@ -18,6 +19,8 @@ use crate::vectors;
 
 const CHAT: &str = "/chat/completions";
 const EMBEDDINGS: &str = "/embeddings";
+/// Newer models refuse the first name, and some other servers silently ignore the second.
+const MAX_TOKENS: [&str; 2] = ["max_tokens", "max_completion_tokens"];
 
 pub(crate) fn embed(call: &Call, endpoint: &Endpoint, rows: &[EmbeddingInput]) -> Rows<Vec<u8>> {
     let batching = Batching {
@@ -59,7 +62,13 @@ fn embed_together(
     let response: Value = serde_json::from_slice(&post(call, endpoint, EMBEDDINGS, fields)?).map_err(|_| invalid())?;
     let items = response["data"].as_array().ok_or_else(invalid)?;
     endpoint.check_count(items.len(), rows.len())?;
-    let decode = |item: &Value| Some((item["index"].as_u64()?, vectors::decode(&item["embedding"])?));
+    // Gemini omits an index of zero.
+    let decode = |item: &Value| {
+        Some((
+            item.get("index").map_or(Some(0), Value::as_u64)?,
+            vectors::decode(&item["embedding"])?,
+        ))
+    };
     let vectors = BTreeMap::from_iter(items.iter().filter_map(decode));
     if !vectors.keys().copied().eq(0..rows.len() as u64) {
         return Err(invalid());
@@ -73,15 +82,34 @@ fn embed_together(
 
 fn generate(call: &Call, endpoint: &Endpoint, request: TextRequest) -> Result<String, Failure> {
     let config = request.text_generation_config;
-    let fields = without_nulls([
-        ("messages", json!([{"role": "user", "content": request.input_text}])),
-        ("max_tokens", json!(config.max_token_count)),
-        ("temperature", json!(config.temperature)),
-        ("top_p", json!(config.top_p)),
-        ("stop", json!(config.stop_sequences.filter(|stops| !stops.is_empty()))),
-    ]);
+    let send = |max_tokens| {
+        post(
+            call,
+            endpoint,
+            CHAT,
+            without_nulls([
+                ("messages", json!([{"role": "user", "content": request.input_text}])),
+                (max_tokens, json!(config.max_token_count)),
+                ("temperature", json!(config.temperature)),
+                ("top_p", json!(config.top_p)),
+                (
+                    "stop",
+                    json!(config.stop_sequences.as_ref().filter(|stops| !stops.is_empty())),
+                ),
+            ]),
+        )
+    };
+    let is_refused = endpoint.refuses_max_tokens.load(Relaxed);
+    let body = match send(MAX_TOKENS[usize::from(is_refused)]) {
+        Err(failure)
+            if !is_refused && failure.class == Class::InvalidInput && failure.message.contains(MAX_TOKENS[1]) =>
+        {
+            send(MAX_TOKENS[1]).inspect(|_| endpoint.refuses_max_tokens.store(true, Relaxed))?
+        }
+        response => response?,
+    };
     let invalid = || endpoint.invalid("a response that is not a chat completion");
-    let response: Value = serde_json::from_slice(&post(call, endpoint, CHAT, fields)?).map_err(|_| invalid())?;
+    let response: Value = serde_json::from_slice(&body).map_err(|_| invalid())?;
     let (choice, usage) = (&response["choices"][0], &response["usage"]);
     let reason = match choice["finish_reason"].as_str() {
         Some("length") => "LENGTH",

@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
-use object_store::ServiceResponse;
+use object_store::{ServiceResponse, retry};
 use serde_json::Value;
 use service_messages::{Class, Failure};
 
 use crate::config::QUOTED_CHARACTERS_MAX;
-use crate::retry::FailedAttempt;
 
 /// A text that has this many consecutive bytes of a credential is withheld.
 const SECRET_PART_BYTES: usize = 12;
@@ -31,7 +30,21 @@ const DENIED_CODES: [&str; 6] = [
     "Authentication",
     "TokenId",
 ];
-const THROTTLED_CODES: [&str; 3] = ["Throttl", "TooManyRequests", "ServiceQuotaExceeded"];
+/// OpenAI sends this code with the status 429 when an account has no credit.
+const NO_CREDIT_CODE: &str = "insufficient_quota";
+/// Lambda sends this code in place of running a function.
+const NOT_INVOKED_CODE: &str = "TooManyRequestsException";
+
+/// An attempt that did not succeed.
+pub(crate) struct FailedAttempt {
+    pub(crate) failure: Failure,
+    /// Whether the same request may succeed later.
+    pub(crate) is_transient: bool,
+    /// False only if the service has certainly not acted on the request.
+    pub(crate) may_have_run: bool,
+    /// The pause that the service has asked for.
+    pub(crate) retry_after: Option<Duration>,
+}
 
 /// Classifies a response whose status is not 2xx. `subject` is, for example, `model "fraud"`.
 pub(crate) fn explain(subject: &str, response: &ServiceResponse) -> FailedAttempt {
@@ -48,10 +61,10 @@ pub(crate) fn explain(subject: &str, response: &ServiceResponse) -> FailedAttemp
             "refused the credentials",
             "Check the registered credentials, their permissions and this host's clock.",
         ),
-        _ if status == 429 || is_one_of(&THROTTLED_CODES) => (
+        _ if retry::is_throttling(status, &code) => (
             Class::Throttled,
             "is throttling requests",
-            "Try again later, or register it with a lower --concurrency.",
+            "Check its quota, or register it with a lower --concurrency or a longer --timeout.",
         ),
         404 | 405 => (
             Class::NotFound,
@@ -64,8 +77,10 @@ pub(crate) fn explain(subject: &str, response: &ServiceResponse) -> FailedAttemp
             "rejected the request as too large",
             "Send smaller inputs.",
         ),
-        424 | 500 => (Class::Failed, "failed", "Check the input, and the log of the service."),
-        400..500 => (
+        424 | 500 if !retry::is_outage(&code) => {
+            (Class::Failed, "failed", "Check the input, and the log of the service.")
+        }
+        400..500 if !retry::is_outage(&code) => (
             Class::InvalidInput,
             "rejected the input",
             "Check the arguments of the call.",
@@ -85,11 +100,11 @@ pub(crate) fn explain(subject: &str, response: &ServiceResponse) -> FailedAttemp
         "{subject} {what} ({}){detail}",
         format!("HTTP {status} {code}").trim_end()
     );
-    let retry_after = response.header("retry-after").and_then(|seconds| seconds.parse().ok());
     FailedAttempt {
         failure: Failure::new(class, message).hint(hint),
-        is_transient: class == Class::Throttled || matches!(status, 500 | 502..=504),
-        retry_after: retry_after.map(Duration::from_secs),
+        is_transient: class != Class::Denied && code != NO_CREDIT_CODE && retry::is_transient(status, &code),
+        may_have_run: (status, code.as_str()) != (429, NOT_INVOKED_CODE),
+        retry_after: response.retry_after(),
     }
 }
 
@@ -120,9 +135,12 @@ pub(crate) fn quote(text: &str, response: &ServiceResponse) -> Option<String> {
 
 fn error_code(response: &ServiceResponse) -> Option<String> {
     let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let name = response.header("x-amzn-errortype").or(json["__type"].as_str())?;
+    let name = response
+        .header("x-amzn-errortype")
+        .or(json["__type"].as_str())
+        .or(json["error"]["code"].as_str())?;
     let code = name.split(':').next()?.rsplit('#').next()?;
-    quote(code, response).filter(|code| code.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+    quote(code, response).filter(|code| code.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'))
 }
 
 #[cfg(test)]

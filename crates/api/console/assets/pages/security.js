@@ -110,6 +110,8 @@ function enableEncryption(cluster, key) {
     key: key.key,
     "key-endpoint": key.endpoint,
     "key-ca-file": key.ca_file,
+    "key-profile": key.profile,
+    "key-proxy": key.proxy,
     "key-credentials": key.credentials_file,
   };
   const given = Object.entries(options).flatMap(([option, value]) => (value ? [`--${option}`, value] : []));

@@ -125,3 +125,44 @@ fn a_failing_metadata_service_is_named_and_never_proxied() {
         assert!(!error.what.contains("panicked") && server.requests().is_empty());
     }
 }
+
+#[test]
+fn credentials_outlast_a_failed_renewal_until_they_expire() {
+    // A renewal is due five minutes before that.
+    let soon = (jiff::Timestamp::now() + std::time::Duration::from_secs(240)).to_string();
+    for (expiration, is_valid, renewals_count) in [(soon.as_str(), true, 2), (KEYS[0].1, false, 3)] {
+        let service = Server::start(&[as_json(("first", expiration)), refusal(500, "InternalError", "")]);
+        let source = CredentialSource::Container {
+            endpoint: service.url.clone(),
+            token_file: None,
+            token: None,
+        };
+        let store = bucket(&with_source(&Server::start(&[ok("x")]), source));
+        store.get("data/1").unwrap();
+        // The library renews at most every 100 ms.
+        std::thread::sleep(std::time::Duration::from_millis(150));
+        assert_eq!([(); 2].map(|()| store.get("data/1").is_ok()), [is_valid; 2]);
+        assert_eq!(service.requests().len(), renewals_count);
+    }
+}
+
+#[test]
+fn a_token_stands_alone_or_in_one_setting() {
+    for (content, token) in [
+        ("sk-1\r\n", Some("sk-1")),
+        ("c2s6MQ==", Some("c2s6MQ==")),
+        ("id:secret", Some("id:secret")),
+        ("OPENAI_API_KEY=sk-1", Some("sk-1")),
+        ("# Keys\nPORT=1\nexport GEMINI_API_KEY='sk-1'\n", Some("sk-1")),
+        (r#"{"apiKey": "sk-1"}"#, Some("sk-1")),
+        ("A_API_KEY=sk-1\nB_API_KEY=sk-2", None),
+        ("OPENAI_API_KEY=", None),
+        ("PASSWORD=sk-1", None),
+    ] {
+        assert_eq!(
+            object_store::decode_token(content.as_bytes(), &["API_KEY"]).as_deref(),
+            token,
+            "{content}"
+        );
+    }
+}

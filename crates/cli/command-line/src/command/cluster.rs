@@ -94,7 +94,7 @@ pub struct NewClusterArguments {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     #[command(flatten)]
-    master: KeyArguments,
+    master: Box<KeyArguments>,
 }
 
 /// The same for a clone or a restore.

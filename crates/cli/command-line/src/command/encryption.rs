@@ -56,7 +56,7 @@ enum EncryptionCommand {
         #[command(flatten)]
         master: KeyArguments,
         /// Remove the default.
-        #[arg(long, conflicts_with_all = ["key", "key_endpoint", "key_ca_file", "key_credentials"])]
+        #[arg(long, conflicts_with_all = ["key", "key_endpoint", "key_ca_file", "key_credentials", "key_profile", "key_proxy"])]
         unset: bool,
     },
 }
@@ -85,6 +85,19 @@ pub struct KeyArguments {
     /// A file with the Vault token or the AWS credentials, which the daemons read when needed.
     #[arg(long, value_name = "FILE", requires = "key")]
     key_credentials: Option<PathBuf>,
+    /// The profile of those AWS credentials.
+    #[arg(long, value_name = "NAME", requires = "key_credentials")]
+    key_profile: Option<String>,
+    /// The HTTP proxy for KMS or Vault: a URL, environment or none [default: environment]
+    #[arg(long, value_name = "URL", requires = "key")]
+    key_proxy: Option<String>,
+}
+
+/// The value of a proxy option, or its default for this master key.
+pub(super) fn proxy_for(key: &str, given: Option<&String>) -> Option<String> {
+    given
+        .cloned()
+        .or_else(|| (!key.starts_with("file:")).then(|| "environment".to_owned()))
 }
 
 impl KeyArguments {
@@ -94,6 +107,8 @@ impl KeyArguments {
             endpoint: self.key_endpoint.clone(),
             ca_file: self.key_ca_file.clone(),
             credentials_file: self.key_credentials.clone(),
+            profile: self.key_profile.clone(),
+            proxy: proxy_for(self.key.as_ref()?, self.key_proxy.as_ref()),
             ..MasterKeyOptions::default()
         })
     }

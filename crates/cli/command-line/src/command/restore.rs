@@ -74,6 +74,12 @@ pub struct BackupKeyArguments {
     /// Like --key-credentials, for the backup's master key.
     #[arg(long, value_name = "FILE", requires = "backup_key")]
     backup_key_credentials: Option<PathBuf>,
+    /// Like --key-profile, for the backup's master key.
+    #[arg(long, value_name = "NAME", requires = "backup_key_credentials")]
+    backup_key_profile: Option<String>,
+    /// Like --key-proxy, for the backup's master key.
+    #[arg(long, value_name = "URL", requires = "backup_key")]
+    backup_key_proxy: Option<String>,
 }
 
 impl BackupKeyArguments {
@@ -83,6 +89,8 @@ impl BackupKeyArguments {
             endpoint: self.backup_key_endpoint.clone(),
             ca_file: self.backup_key_ca_file.clone(),
             credentials_file: self.backup_key_credentials.clone(),
+            profile: self.backup_key_profile.clone(),
+            proxy: super::encryption::proxy_for(self.backup_key.as_ref()?, self.backup_key_proxy.as_ref()),
             ..MasterKeyOptions::default()
         })
     }

@@ -63,9 +63,9 @@ pub enum SnapshotCommand {
         #[arg(long, value_name = "URL", value_parser = stores::url)]
         to: String,
         #[command(flatten)]
-        key: KeyArguments,
+        key: Box<KeyArguments>,
         #[command(flatten)]
-        backup_key: BackupKeyArguments,
+        backup_key: Box<BackupKeyArguments>,
         #[command(flatten)]
         access: AccessArguments,
     },

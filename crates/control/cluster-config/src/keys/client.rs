@@ -79,7 +79,11 @@ pub fn open(layout: &Layout, envelope: &KeyEnvelope, access: &KeyAccess) -> Resu
 /// Gives the agent the credentials for key services that this process has in its environment. The agent's own environment has none,
 /// because the daemons inherit it.
 pub fn pass_credentials(layout: &Layout) -> Result<()> {
-    match Environment::of_process() {
+    pass(layout, Environment::of_process())
+}
+
+fn pass(layout: &Layout, environment: Environment) -> Result<()> {
+    match environment {
         environment if environment.is_empty() => Ok(()),
         environment => ask(layout, &KeyRequest::Credentials { environment }, VIEW_TIMEOUT),
     }
@@ -88,7 +92,8 @@ pub fn pass_credentials(layout: &Layout) -> Result<()> {
 /// The same if this master key can need them.
 pub(super) fn pass_credentials_for(layout: &Layout, master: &MasterKey, access: &KeyAccess) -> Result<()> {
     match (master, &access.credentials) {
-        (MasterKey::File(_), _) | (_, Some(_)) => Ok(()),
+        (MasterKey::File(_), _) => Ok(()),
+        (_, Some(_)) => pass(layout, Environment::without_keys()),
         _ => pass_credentials(layout),
     }
 }

@@ -38,6 +38,8 @@ impl KeySource {
             credentials: options.credentials_file.clone(),
             namespace: options.namespace.clone(),
             region: options.region.clone(),
+            profile: options.profile.clone(),
+            proxy: options.proxy.clone(),
         };
         let access = given.resolved(&master, layout.home().directory()).map_err(explain)?;
         Ok(KeySource { master, access })
@@ -53,6 +55,8 @@ impl KeySource {
             credentials_file: access.credentials,
             namespace: access.namespace,
             region: access.region,
+            profile: access.profile,
+            proxy: access.proxy,
         }
     }
 

@@ -98,8 +98,8 @@ fn check_values(service: &Service) -> Result<()> {
 }
 
 fn decode_api_key(content: &[u8]) -> Result<String> {
-    let key = object_store::decode_text(content).trim().to_owned();
-    require!(content.len() <= API_KEY_BYTES_MAX && !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic()),
-        InvalidArgument, "--api-key-file does not contain a key"; "the file has only the key, of at most {API_KEY_BYTES_MAX} bytes");
-    Ok(key)
+    let key = object_store::decode_token(content, &["API_KEY", "HF_TOKEN", "AWS_BEARER_TOKEN_BEDROCK"]);
+    key.filter(|_| content.len() <= API_KEY_BYTES_MAX)
+        .context(error!(InvalidArgument, "--api-key-file does not contain a key";
+        "the file has the key alone, or one line such as OPENAI_API_KEY=KEY, in at most {API_KEY_BYTES_MAX} bytes"))
 }

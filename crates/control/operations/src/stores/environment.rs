@@ -76,13 +76,7 @@ impl Environment<'_> {
     }
 
     pub(super) fn proxy(&self) -> Option<Proxy> {
-        let get = |name: &str| self.first(&[name, &name.to_uppercase()]);
-        let [http, https] = ["http_proxy", "https_proxy"].map(|name| get(name).or_else(|| get("all_proxy")));
-        (http.is_some() || https.is_some()).then(|| Proxy {
-            http,
-            https,
-            exclusions: get("no_proxy"),
-        })
+        Proxy::of_variables(&|name| self.get(name))
     }
 
     pub(super) fn instance_role(&self) -> Result<CredentialSource> {

@@ -253,13 +253,7 @@ impl Resolver<'_> {
                 fail!(InvalidArgument, "other users can read a password in --proxy";
                     "set HTTPS_PROXY or HTTP_PROXY, and use --proxy environment")
             }
-            Some(url) => {
-                self.access.proxy = Some(Proxy {
-                    http: Some(url.to_owned()),
-                    https: Some(url.to_owned()),
-                    exclusions: None,
-                })
-            }
+            Some(url) => self.access.proxy = Some(Proxy::all(url)),
         }
         Ok(())
     }

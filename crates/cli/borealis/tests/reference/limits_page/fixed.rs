@@ -318,7 +318,7 @@ fn credentials() -> Vec<Row> {
 fn keys_and_audit() -> Vec<Row> {
     vec![
         (
-            "A request to AWS KMS or Vault",
+            "A request to AWS KMS or Vault, with its retries",
             time(key_service::config::REQUEST_TIMEOUT),
             "The master key counts as unavailable.",
         ),

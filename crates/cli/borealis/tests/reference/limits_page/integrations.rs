@@ -87,14 +87,14 @@ fn calls() -> Vec<Row> {
             "The later rows fail without being sent.",
         ),
         (
-            "Attempts while a model is unavailable",
-            gateway::ATTEMPTS_MAX.to_string(),
+            "Attempts while a model has never responded",
+            object_store::retry::FIRST_ATTEMPTS.to_string(),
             FAILS,
         ),
         (
-            "Attempts while a model is throttling",
-            gateway::THROTTLED_ATTEMPTS_MAX.to_string(),
-            FAILS,
+            "Attempts while a model answers with a plain HTTP 500",
+            gateway::SERVER_ERROR_ATTEMPTS_MAX.to_string(),
+            "A batch is halved, and a single row fails.",
         ),
         (
             "Idle time of a model gateway",
