@@ -40,7 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "node-core",
         &["units", "engine", "timeline", "segment", "page-store", "wire-format"],
     ),
-    ("host-link", &["wire-format", "io", "file-passing"]),
+    ("host-link", &["local-requests", "wire-format", "io", "file-passing"]),
     ("node-link", &["units", "wire-format", "host-link"]),
     ("object-store", &[]),
     (
@@ -55,10 +55,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("audit-log", &["audit-report", "load-sample"]),
     ("supervision", &[]),
     ("server-user", &[]),
-    ("telemetry", &[]),
+    ("telemetry", &["local-requests"]),
     (
         "storage-node",
         &[
+            "local-requests",
             "units",
             "encryption",
             "engine",
@@ -74,7 +75,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("metadata-store", &["units", "encryption", "io", "telemetry"]),
+    (
+        "metadata-store",
+        &["local-requests", "units", "encryption", "io", "telemetry"],
+    ),
     ("pg-programs", &["pg-version"]),
     ("pg-settings", &["pg-version"]),
     ("pg-version", &["units"]),
@@ -82,7 +86,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("async-commit", &["units", "lease-deadline"]),
     ("lease-deadline", &[]),
     ("load-sample", &[]),
-    ("login-messages", &[]),
+    ("local-requests", &[]),
+    ("login-messages", &["local-requests"]),
     ("service-messages", &[]),
     ("sigv4", &[]),
     ("page-cache", &["units", "encryption"]),
@@ -90,6 +95,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute",
         &[
+            "local-requests",
             "host-link",
             "global-state",
             "server-user",
@@ -109,6 +115,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute-postgresql",
         &[
+            "local-requests",
             "server-user",
             "pg-session",
             "async-commit",
@@ -136,6 +143,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute-mariadb",
         &[
+            "local-requests",
             "server-user",
             "encryption",
             "compute",
@@ -158,6 +166,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "proxy",
         &[
+            "local-requests",
             "global-state",
             "server-user",
             "audit-log",
@@ -202,6 +211,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "mariadb-library",
         &[
+            "local-requests",
             "server-user",
             "audit-report",
             "load-sample",

@@ -10,8 +10,6 @@ pub const CONNECTIONS_MAX: usize = 256;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a connection may wait for the headers of its next request, and then for the body.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause after `accept` has failed, usually for a lack of file descriptors.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The request line and the headers.
 pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;

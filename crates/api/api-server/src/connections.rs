@@ -17,7 +17,7 @@ use tokio::task::spawn_local;
 use tokio_rustls::TlsAcceptor;
 use tower_service::Service;
 
-use crate::config::{ACCEPT_PAUSE, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, REQUEST_TIMEOUT};
+use crate::config::{CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, REQUEST_TIMEOUT};
 use crate::sockets::Sockets;
 use crate::{audit, certificate, metrics};
 
@@ -46,8 +46,8 @@ pub(crate) fn start(home: &Layout, sockets: Sockets, router: Router) -> Result<(
 impl Server {
     async fn accept(self: Rc<Server>, listener: TcpListener) {
         while let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await {
-            match listener.accept().await {
-                Ok((stream, peer)) if self.admits(peer.ip().to_canonical()) => {
+            match local_requests::accept(|| listener.accept()).await {
+                (stream, peer) if self.admits(peer.ip().to_canonical()) => {
                     let server = Rc::clone(&self);
                     spawn_local(async move {
                         let _held = (slot, metrics::CONNECTIONS.hold());
@@ -56,13 +56,9 @@ impl Server {
                         }
                     });
                 }
-                Ok((_, peer)) => {
+                (_, peer) => {
                     metrics::DENIED.increment();
                     audit::record_refusal(peer.ip().to_canonical(), None, "the address is not allowed");
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "connection.accept");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }

@@ -26,7 +26,7 @@ mod tls;
 pub use certificates::{Authority, Certificates, Keys, PublicKeys, is_renewal_due};
 pub use identity::{Identity, Role};
 pub use link::{HANDSHAKE_TIMEOUT, HostLink, REGION_HANDSHAKE_TIMEOUT};
-pub use listener::{Listener, bind_replacing};
+pub use listener::Listener;
 pub use pending::Pending;
 pub use refusal::{Refusal, log_failure};
 pub use region::{Members, PeerRegion, foreign_host, split_host};

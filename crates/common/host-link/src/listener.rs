@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::mpsc;
@@ -15,8 +14,6 @@ use crate::route::{Route, Service};
 use crate::stream::Stream;
 
 const HANDSHAKES_MAX: usize = 1024;
-/// The pause after a failure such as a lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The authorized connections to one service. Dropping it closes its socket.
 pub struct Listener {
@@ -28,7 +25,7 @@ impl HostLink {
     /// Listens on the Unix socket to which the gateway passes the connections for `service`.
     pub fn listen(&self, path: &Path, service: Service) -> io::Result<Listener> {
         let (sender, accepted) = mpsc::channel(HANDSHAKES_MAX);
-        let task = tokio::spawn(serve(self.clone(), bind_replacing(path)?, service, sender));
+        let task = tokio::spawn(serve(self.clone(), local_requests::listen(path)?, service, sender));
         Ok(Listener { accepted, task })
     }
 }
@@ -50,25 +47,10 @@ impl Drop for Listener {
     }
 }
 
-/// Listens on a Unix socket, in place of one that an earlier process has left behind.
-pub fn bind_replacing(path: &Path) -> io::Result<UnixListener> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => UnixListener::bind(path),
-    }
-}
-
 async fn serve(link: HostLink, listener: UnixListener, service: Service, accepted: mpsc::Sender<Stream>) {
     let mut pending = Pending::new(HANDSHAKES_MAX);
     loop {
-        let (route, socket) = match receive(&listener, &service).await {
-            Ok(received) => received,
-            Err(error) => {
-                tracing::warn!(%error, "host.accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        let (route, socket) = local_requests::accept(|| receive(&listener, &service)).await;
         // A socket that its client has reset has no address any more.
         let Ok(source) = socket.peer_addr() else { continue };
         let (link, accepted) = (link.clone(), accepted.clone());

@@ -4,11 +4,11 @@
 //!
 //! Invariant: no reply contains an access key or the reason for a refusal, because the database server is not trusted with either.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixStream;
+use std::io::{self};
 use std::path::Path;
 use std::time::Duration;
 
+use local_requests::Limits;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +16,8 @@ use serde::{Deserialize, Serialize};
 pub const SOCKET: &str = "logins";
 /// The length of an IAM authentication token.
 pub const TOKEN_BYTES_MAX: usize = 4096;
-/// The length of a request or a reply. JSON may take six bytes for each byte of a text.
-const MESSAGE_BYTES_MAX: u64 = 64 << 10;
-/// How long either side waits for the other.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The limits of a request and of a reply. JSON may take six bytes for each byte of a text.
+pub const LIMITS: Limits = Limits::new(64 << 10, Duration::from_secs(10));
 
 /// A request of a library. It is not `Debug`, because it may hold a token.
 #[derive(Serialize, Deserialize)]
@@ -56,21 +54,5 @@ impl TokenLogin {
 
 /// Sends a request, and waits for its reply.
 pub fn ask<Reply: DeserializeOwned>(socket: &Path, request: &Request) -> io::Result<Reply> {
-    let stream = UnixStream::connect(socket)?;
-    send(&stream, request)?;
-    receive(&stream)
-}
-
-/// Writes one message.
-pub fn send(mut stream: &UnixStream, message: &impl Serialize) -> io::Result<()> {
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    stream.write_all((serde_json::to_string(message)? + "\n").as_bytes())
-}
-
-/// Reads one message. The error does not quote it.
-pub fn receive<Message: DeserializeOwned>(stream: &UnixStream) -> io::Result<Message> {
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    let mut line = Vec::new();
-    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
-    serde_json::from_slice(&line).map_err(|_| io::Error::other("the message is incomplete or malformed"))
+    local_requests::blocking::ask(socket, request, LIMITS)
 }

@@ -19,8 +19,6 @@ use tokio::sync::Semaphore;
 
 /// The size limit of the request line and the header fields together. A larger request gets status 431.
 pub const HEADER_BYTES_MAX: usize = 8 << 10;
-/// The pause after `accept` has failed, for example because no file descriptor is free.
-const ACCEPT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The resources that clients may use.
 #[derive(Clone, Copy, Debug)]
@@ -41,14 +39,7 @@ where
 {
     let permits = Arc::new(Semaphore::new(limits.connections_max));
     loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "http.accept");
-                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
-                continue;
-            }
-        };
+        let (stream, _) = local_requests::accept(|| listener.accept()).await;
         let Ok(permit) = permits.clone().try_acquire_owned() else {
             continue;
         };

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use local_requests::{accept, listen};
 use node_link::Outbox;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -29,7 +30,7 @@ use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, REA
 use crate::pages::{PageSource, ReadPagesError};
 use crate::read_ahead::ReadAhead;
 use crate::scans::Relay;
-use crate::socket::{QuietStream, accept, listen};
+use crate::socket::QuietStream;
 use crate::topology::Topology;
 
 /// Room for what a backend sends before it waits: its question, and what it announces.
@@ -102,7 +103,7 @@ impl Broker {
     pub async fn serve(self: Rc<Broker>, socket: &Path) -> io::Result<()> {
         let listener = server_user::impersonate(|| listen(socket))?;
         loop {
-            let stream = accept(&listener).await;
+            let stream = accept(|| listener.accept()).await.0;
             if self.backends_max + self.relay.scans_count() <= self.backends.get() {
                 BACKENDS_REFUSED.increment();
                 tracing::warn!(

@@ -13,6 +13,7 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use local_requests::{listen, serve};
 use tokio::sync::{Notify, oneshot, watch};
 use units::Lsn;
 use volume::holds::Holds;
@@ -25,7 +26,6 @@ use crate::config::{Instance, READERS_MAX};
 use crate::database::ReplayProgress;
 use crate::groups::Groups;
 use crate::log::Records;
-use crate::socket::{listen, serve};
 use crate::system::now_us;
 use crate::task::Task;
 use crate::topology::Topology;

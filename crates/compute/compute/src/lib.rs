@@ -66,7 +66,6 @@ mod idle;
 mod keeping;
 mod latency;
 pub mod lease;
-mod lines;
 mod loading;
 pub mod log;
 mod log_links;

@@ -2,60 +2,17 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::BytesMut;
 use node_link::handshake::read_more;
 use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::UnixStream;
 use tokio::net::unix::pipe::{Receiver, Sender};
-use tokio::net::{UnixListener, UnixStream};
-use tokio::task::JoinSet;
 use wire_format::Element;
 use wire_format::frame::{decode_fed, take_frame};
-
-/// Pause after a connection could not be accepted, such as for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Listens in the place of whatever an earlier process left.
-pub fn listen(socket: &Path) -> io::Result<UnixListener> {
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => UnixListener::bind(socket),
-    }
-}
-
-/// The next connection, however many attempts that takes. Cancel-safe.
-pub async fn accept(listener: &UnixListener) -> UnixStream {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => return stream,
-            Err(error) => tracing::warn!(socket = ?listener.local_addr().ok(), %error, "socket.accept"),
-        }
-        tokio::time::sleep(ACCEPT_PAUSE).await;
-    }
-}
-
-/// Answers each connection in a task of its own, until it is dropped. Beyond `connections_max`, further ones wait.
-pub async fn serve<F: Future<Output = io::Result<()>> + 'static>(
-    listener: UnixListener,
-    connections_max: usize,
-    answer: impl Fn(UnixStream) -> F,
-    log_failure: impl Fn(io::Error),
-) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            stream = accept(&listener), if connections.len() < connections_max => {
-                connections.spawn_local(answer(stream));
-            }
-            Some(ended) = connections.join_next() => ended.map_err(io::Error::other).flatten().unwrap_or_else(&log_failure),
-        }
-    }
-}
 
 /// The next message of a feed. `buffer` keeps what came behind it. Cancel-safe.
 pub(crate) async fn hear<T: Element>(

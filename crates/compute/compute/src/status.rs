@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use local_requests::{accept, listen};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use units::{GroupId, Lsn};
@@ -14,7 +15,6 @@ use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
 
 use crate::slots::SlotStatus;
-use crate::socket::{accept, listen};
 
 /// What an instance does for its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -315,7 +315,7 @@ pub type SharedStatus = Rc<RefCell<InstanceStatus>>;
 pub async fn serve(socket: &Path, status: SharedStatus) -> io::Result<()> {
     let listener = listen(socket)?;
     loop {
-        let mut stream = accept(&listener).await;
+        let mut stream = accept(|| listener.accept()).await.0;
         status.borrow_mut().forget_ended_server();
         let mut line = serde_json::to_vec(&*status.borrow())?;
         line.push(b'\n');

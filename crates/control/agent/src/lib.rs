@@ -14,7 +14,6 @@ mod certificates;
 mod clusters;
 mod collection;
 mod component;
-mod connection;
 mod desired;
 mod engine_version;
 mod etcd;
@@ -49,6 +48,7 @@ mod writers;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -56,10 +56,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use local_requests::Limits;
 use planner::{Change, Generation, Observed, ProcessState};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use supervision::Process;
+use tokio::io::BufReader;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -76,7 +78,6 @@ use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use cluster_config::setup::ports::replace_taken;
 use component::{Component, Launcher};
-pub use connection::ORDER_BYTES_MAX;
 use control_api::clusters::Event;
 use control_api::scaling::{Acu, AutoscalingStatus};
 use control_api::{error, fail, require};
@@ -92,6 +93,12 @@ const IDLE_LOOK_PAUSE: Duration = Duration::from_secs(1);
 const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
 pub const ORDERS_MAX: usize = 16;
+/// The longest request that is read.
+pub const ORDER_BYTES_MAX: u64 = 20 << 20;
+/// How long a command may take to send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it may take to read the reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The agent's state of one cluster.
 pub(crate) struct Agent {
@@ -352,11 +359,7 @@ async fn serve(layout: &Layout) -> Result<()> {
         tracing::error!("directory.mark: {error:#}");
     }
     let socket = layout.agent_socket();
-    match std::fs::remove_file(&socket) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
-        _ => {}
-    }
-    let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
+    let listener = local_requests::listen(&socket)?;
     audit::start(layout.clone())?;
     tracing::info!("agent.start");
     // A terminal that closes is no reason to end.
@@ -405,21 +408,14 @@ async fn serve(layout: &Layout) -> Result<()> {
             _ = hangup.recv() => {}
             // The daemons go on without their agent.
             _ = terminate.recv() => return Ok(()),
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => {
-                    let (agent, place) = (agent.clone(), places.clone().try_acquire_owned().ok());
-                    tokio::task::spawn_local(async move {
-                        if let Err(error) = converse(stream, &agent, place).await {
-                            tracing::debug!(%error, "agent.disconnect");
-                        }
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "agent.accept");
-                    // The cause, such as a lack of file descriptors, usually lasts.
-                    tokio::time::sleep(LOOK_PAUSE).await;
-                }
-            },
+            (stream, _) = local_requests::accept(|| listener.accept()) => {
+                let (agent, place) = (agent.clone(), places.clone().try_acquire_owned().ok());
+                tokio::task::spawn_local(async move {
+                    if let Err(error) = converse(stream, &agent, place).await {
+                        tracing::debug!(%error, "agent.disconnect");
+                    }
+                });
+            }
         }
         if places.available_permits() < ORDERS_MAX {
             all(&agent).iter().for_each(|one| one.borrow_mut().is_settled = false);
@@ -471,9 +467,13 @@ async fn finish_failovers(first: Rc<RefCell<Agent>>) {
 }
 
 async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<OwnedSemaphorePermit>) -> Result<()> {
-    let (mut reader, writer) = stream.into_split();
-    let line = connection::read_request(&mut reader).await?;
-    let answer = match serde_json::from_str::<Envelope>(&line) {
+    let (mut reader, mut writer) = stream.into_split();
+    let request = local_requests::receive(
+        &mut BufReader::new(&mut reader),
+        Limits::new(ORDER_BYTES_MAX, REQUEST_TIMEOUT),
+    )
+    .await;
+    let answer = match request {
         // The other hosts' agents stay connected, and must be answered however busy this one is.
         Ok(Envelope {
             request: AgentRequest::Reports,
@@ -488,9 +488,10 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<
             let outcome = routing::carry_out(agent, envelope).await;
             outcome.map_or_else(|error| Reply::Error(error.into()), Reply::Done)
         }
-        // The parser's message may quote a secret.
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Reply::Error(error!(InvalidArgument, "{error}")),
+        Err(error) if error.kind() == ErrorKind::TimedOut => return Err(error.into()),
         Err(_) => Reply::Error(error!(Unsupported, "the agent does not understand the request";
             "it may belong to another release: run `borealis down`, then `borealis up`")),
     };
-    connection::write_reply(writer, &answer).await
+    Ok(local_requests::send(&mut writer, &answer, REPLY_TIMEOUT).await?)
 }

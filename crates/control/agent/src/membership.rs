@@ -2,26 +2,22 @@
 //!
 //! Invariant: the work runs on threads of its own, so neither supervision nor the agent's exit waits for the metadata store.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
-use std::sync::Arc;
+use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 use cluster_config::regions::Regions;
-use cluster_config::{files, links, region_files};
+use cluster_config::{links, region_files};
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 use operations::membership::{answer_join, upkeep};
 use operations::regions::{self, AccessRules, Announcer};
-use tokio::sync::Semaphore;
 
 /// The requests that each of the two sockets answers at once.
 const JOINS_MAX: usize = 32;
-const REQUEST_BYTES_MAX: u64 = 1 << 20;
-/// The gateway limits the time of the whole exchange.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+const LIMITS: Limits = Limits::new(1 << 20, Duration::from_secs(10));
 const HOSTS_INTERVAL: Duration = Duration::from_millis(500);
 /// Limits the work during a burst of commits.
 const RENDER_PAUSE: Duration = Duration::from_millis(50);
@@ -38,8 +34,8 @@ pub(super) async fn run(home: Layout) {
 
 async fn start(home: Layout) -> Result<()> {
     let (joins, peers) = (
-        listen(&links::join_socket(&home))?,
-        listen(&links::region_socket(&home))?,
+        blocking::listen(&links::join_socket(&home))?,
+        blocking::listen(&links::region_socket(&home))?,
     );
     // A single host can have a global database without secondaries.
     while !home.hosts_file().exists() && !cluster_config::regions::file(&home).exists() {
@@ -71,11 +67,6 @@ async fn start(home: Layout) -> Result<()> {
     })?;
     spawn("region", move || serve(&layout, &peers, answer_region))?;
     spawn("join", move || serve(&home, &joins, answer_joining))
-}
-
-fn listen(socket: &Path) -> Result<UnixListener> {
-    files::remove_file(socket)?;
-    UnixListener::bind(socket).with_context(|| format!("listen on {}", socket.display()))
 }
 
 /// Keeps the servers' certificate and access rules valid for the clients of all hosts and regions.
@@ -134,51 +125,29 @@ fn repeat_always(
     })
 }
 
-fn serve(home: &Layout, listener: &UnixListener, answer: fn(&Layout, &UnixStream) -> Result<()>) {
-    let places = Arc::new(Semaphore::new(JOINS_MAX));
-    let accept = || {
-        let (stream, home) = (listener.accept()?.0, home.clone());
-        let place = places
-            .clone()
-            .try_acquire_owned()
-            .context("too many requests are in progress")?;
-        spawn("join", move || {
-            if let Err(error) = answer(&home, &stream) {
-                tracing::debug!("join.disconnect: {error:#}");
-            }
-            drop(place);
-        })
+fn serve(home: &Layout, listener: &UnixListener, answer: fn(&Layout, &mut Connection) -> Result<Vec<u8>>) {
+    let converse = |stream| {
+        let mut connection = Connection::new(stream, LIMITS);
+        let reply = answer(home, &mut connection).map_err(std::io::Error::other)?;
+        connection.send_bytes(&reply)
     };
-    loop {
-        if let Err(error) = accept() {
-            tracing::warn!("join.accept: {error:#}");
-            std::thread::sleep(HOSTS_INTERVAL);
-        }
-    }
+    blocking::serve_concurrently(
+        listener,
+        JOINS_MAX,
+        converse,
+        |error| tracing::warn!(%error, "join.accept"),
+    );
 }
 
-fn answer_joining(home: &Layout, mut stream: &UnixStream) -> Result<()> {
-    if let Some(request) = lines(stream)?.next().transpose()? {
-        let reply = regions::answer_join(home, &request).unwrap_or_else(|| answer_join(home, &request));
-        stream.write_all(&reply?)?;
-    }
-    Ok(())
+fn answer_joining(home: &Layout, connection: &mut Connection) -> Result<Vec<u8>> {
+    let request = connection.receive_line()?;
+    regions::answer_join(home, &request).unwrap_or_else(|| answer_join(home, &request))
 }
 
 /// The gateway sends the name of the region that it has authenticated, and then that region's request.
-fn answer_region(home: &Layout, mut stream: &UnixStream) -> Result<()> {
-    let mut lines = lines(stream)?;
-    if let (Some(region), Some(request)) = (lines.next().transpose()?, lines.next().transpose()?) {
-        let region: String = serde_json::from_slice(&region)?;
-        stream.write_all(&regions::answer_peer(home, &region, &request)?)?;
-    }
-    Ok(())
-}
-
-fn lines(stream: &UnixStream) -> Result<impl Iterator<Item = std::io::Result<Vec<u8>>>> {
-    stream.set_read_timeout(Some(SILENCE_TIMEOUT))?;
-    stream.set_write_timeout(Some(SILENCE_TIMEOUT))?;
-    Ok(BufReader::new(stream.take(REQUEST_BYTES_MAX)).split(b'\n'))
+fn answer_region(home: &Layout, connection: &mut Connection) -> Result<Vec<u8>> {
+    let region: String = connection.receive()?;
+    regions::answer_peer(home, &region, &connection.receive_line()?)
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<()> {

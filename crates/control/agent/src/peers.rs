@@ -15,6 +15,7 @@ use cluster_config::hosts::{self, Hosts, remote_socket};
 use cluster_config::layout::Layout;
 use compute::task::Task;
 use control_api::scaling::Acu;
+use local_requests::Limits;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -91,12 +92,11 @@ impl Peers {
         };
         stream.write_all(&serde_json::to_vec(&envelope)?).await?;
         loop {
-            let (asked_at, mut line) = (Instant::now(), String::new());
+            let asked_at = Instant::now();
             stream.write_all(b"\n").await?;
-            timeout(SILENCE_MAX, (&mut stream).take(REPORT_BYTES_MAX).read_line(&mut line)).await??;
-            ensure!(!line.is_empty(), "the connection was closed");
+            let report = local_requests::receive(&mut stream, Limits::new(REPORT_BYTES_MAX, SILENCE_MAX)).await?;
             if let Some(peer) = self.0.borrow_mut().get_mut(host) {
-                (peer.report, peer.asked_at) = (Some(serde_json::from_str(&line)?), asked_at);
+                (peer.report, peer.asked_at) = (Some(report), asked_at);
             }
             if !std::mem::replace(has_answered, true) {
                 tracing::info!(host, "host.connect");
@@ -114,11 +114,10 @@ impl Peers {
 pub(crate) async fn serve(
     first: &Shared,
     mut requests: impl AsyncRead + Unpin,
-    mut replies: impl AsyncWrite + Unpin,
+    mut replies: impl AsyncWrite + Unpin + Send,
 ) -> Result<()> {
     loop {
-        let line = serde_json::to_string(&report(first))? + "\n";
-        timeout(SILENCE_MAX, replies.write_all(line.as_bytes())).await??;
+        local_requests::send(&mut replies, &report(first), SILENCE_MAX).await?;
         timeout(SILENCE_MAX, requests.read_u8()).await??;
     }
 }

@@ -9,18 +9,18 @@ use compute::async_commits::NOT_DURABLE;
 use compute::pin::Pin;
 use control_api::{error, fail};
 use jiff::Timestamp;
+use local_requests::Limits;
 use telemetry::metrics::Scrape;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::BufReader;
+use tokio::net::UnixStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::jobs::Job;
-use super::protocol::{Reply, Request};
+use super::protocol::{MESSAGE_BYTES_MAX, Reply, Request};
 use super::worker::{PAUSED_INTERVAL, Told, Worker, WriterState};
 use super::{NAME, config, metrics};
 use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe::instance_status;
 use control_api::backups::Report;
@@ -30,11 +30,10 @@ use control_api::time::Time;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How long the last increment may take when the process is asked to end.
 const LAST_INCREMENT_LIMIT: Duration = Duration::from_secs(3);
-/// Of a request, which may name a million lost objects.
-const REQUEST_BYTES_MAX: u64 = 64 << 20;
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Questions that wait for the worker.
 const JOBS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 256;
 
 /// The channel to the worker, and what is known without it.
 #[derive(Clone)]
@@ -60,15 +59,22 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
         told,
         writer,
     };
-    let socket = layout.status_socket(NAME);
-    remove_file(&socket)?;
-    let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
+    let listener = local_requests::listen(&layout.status_socket(NAME))?;
+    let converse = |stream| desk.clone().converse(stream);
+    let served = local_requests::serve(
+        listener,
+        CONNECTIONS_MAX,
+        converse,
+        |error| tracing::debug!(%error, "backup.disconnect"),
+    );
+    // The requests in progress are still answered during the last increment.
+    tokio::pin!(served);
     let measure = |scrape: &mut Scrape| look_up(&desk.report(), (began, backlog_bytes), scrape);
     tokio::select! {
         never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
         () = watch_writer(layout, note) => {}
         changed = settings_change(layout, &settings, &desk) => changed?,
-        accepted = accept(&listener, &desk) => accepted?,
+        () = &mut served => {}
         ended = ended => ended.context("the thread that writes the archive has ended")??,
         _ = stop.wait_for(|stop| *stop) => {}
     }
@@ -131,24 +137,11 @@ fn interval(writer: WriterState) -> Duration {
     if writer.is_paused { PAUSED_INTERVAL } else { LOOK_PAUSE }
 }
 
-async fn accept(listener: &UnixListener, desk: &Desk) -> Result<()> {
-    loop {
-        let ((stream, _), desk) = (listener.accept().await?, desk.clone());
-        tokio::task::spawn_local(async move {
-            if let Err(error) = desk.converse(stream).await {
-                tracing::debug!("backup.disconnect: {error:#}");
-            }
-        });
-    }
-}
-
 impl Desk {
-    async fn converse(&self, stream: UnixStream) -> Result<()> {
-        let ((reader, mut writer), mut line) = (stream.into_split(), String::new());
-        let mut reader = BufReader::new(reader.take(REQUEST_BYTES_MAX));
-        timeout(REQUEST_LIMIT, reader.read_line(&mut line)).await??;
-        let reply = self.answer(serde_json::from_str(&line)?).await;
-        Ok(writer.write_all(&serde_json::to_vec(&reply)?).await?)
+    async fn converse(self, stream: UnixStream) -> std::io::Result<()> {
+        let mut stream = BufReader::new(stream);
+        let request = local_requests::receive(&mut stream, Limits::new(MESSAGE_BYTES_MAX, REQUEST_LIMIT)).await?;
+        local_requests::send(&mut stream, &self.answer(request).await, REQUEST_LIMIT).await
     }
 
     async fn answer(&self, request: Request) -> Reply {

@@ -9,6 +9,8 @@ use anyhow::{Context, Result};
 use cluster_config::layout::Layout;
 use control_api::backups::Report;
 use control_api::{Error, ErrorCode};
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 use serde::{Deserialize, Serialize};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -17,6 +19,8 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 /// A request for work waits this long for a process that is starting.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 const START_POLL: Duration = Duration::from_millis(20);
+/// Of a request, which may name a million lost objects.
+pub(crate) const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 
 /// What the backup process can be asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,18 +63,18 @@ pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
         std::thread::sleep(START_POLL);
     }
     let connect = || loop {
-        match UnixStream::connect(layout.status_socket(super::NAME)) {
+        match Connection::open(
+            &layout.status_socket(super::NAME),
+            Limits::new(MESSAGE_BYTES_MAX, timeout),
+        ) {
             Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL),
             connected => return connected,
         }
     };
     let exchange = || -> Result<Reply> {
-        let mut stream = connect()?;
-        stream.set_read_timeout(Some(timeout))?;
-        stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text)?;
-        decode(&text)
+        let mut connection = connect()?;
+        connection.send(request)?;
+        decode(str::from_utf8(&connection.receive_line()?)?)
     };
     Ok(exchange().map_err(|cause| unanswered(&cause))??)
 }

@@ -3,8 +3,7 @@
 //! Invariant: agents of earlier releases understand `list` and `down`, so a new program can stop an old cluster. They get no
 //! other request, because they would carry it out without the fields that they do not know.
 
-use std::io::{BufRead, BufReader, ErrorKind, Write};
-use std::os::unix::net::UnixStream;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +13,8 @@ use control_api::engine::EngineName;
 use control_api::instances::{EndpointKind, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
 use control_api::scaling::{AutoscalingPolicy, CapacityRange};
 use control_api::{Error, ErrorCode, error, fail, require};
+use local_requests::Limits;
+use local_requests::blocking::Connection;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -28,7 +29,7 @@ use crate::upgrade::UpgradeRequest;
 use crate::wrapped_keys::requests::HostRequest;
 
 /// Stopping everything without a quorum takes longest.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
+const REPLY_LIMITS: Limits = Limits::new(64 << 20, Duration::from_secs(90));
 
 /// What the agent can be asked. Each variant names the type of its result.
 #[derive(Clone, Serialize, Deserialize)]
@@ -255,7 +256,9 @@ pub fn ask<T: DeserializeOwned>(layout: &Layout, request: AgentRequest) -> Resul
 pub fn ask_host<T: DeserializeOwned>(layout: &Layout, host: &str, request: AgentRequest) -> Result<T> {
     let stream = match Hosts::load(layout)?.is_none_or(|hosts| hosts.own == host) {
         true => connect(layout)?,
-        false => UnixStream::connect(remote_socket(&layout.home(), host, "agent")).context(silent_host(host))?,
+        false => {
+            Connection::open(&remote_socket(&layout.home(), host, "agent"), REPLY_LIMITS).context(silent_host(host))?
+        }
     };
     exchange(stream, layout, Some(host), request)
 }
@@ -266,12 +269,11 @@ pub fn silent_host(host: &str) -> Error {
 }
 
 fn exchange<T: DeserializeOwned>(
-    mut stream: UnixStream,
+    mut connection: Connection,
     layout: &Layout,
     host: Option<&str>,
     request: AgentRequest,
 ) -> Result<T> {
-    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let cluster = (!layout.is_home()).then(|| layout.name().to_owned());
     let mut envelope = serde_json::to_value(Envelope {
         cluster,
@@ -286,29 +288,26 @@ fn exchange<T: DeserializeOwned>(
         Some(host) => silent_host(host),
         None => error!(Unavailable, "the agent does not answer"; "`borealis logs agent` shows what it does"),
     };
-    stream
-        .write_all(format!("{envelope}\n").as_bytes())
-        .with_context(silent)?;
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).with_context(silent)?;
-    if line.is_empty() && host.is_some() {
-        return Err(silent().into());
-    }
-    require!(!line.is_empty(), Unavailable, "the agent ended before it answered"; "`borealis up` starts it again");
+    let line = match connection.send(&envelope).and_then(|()| connection.receive_line()) {
+        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && host.is_none() => {
+            control_api::fail!(Unavailable, "the agent ended before it answered"; "`borealis up` starts it again")
+        }
+        line => line.with_context(silent)?,
+    };
     let other_release = || {
         error!(Unsupported, "the agent belongs to another release";
             "run `borealis down`, then `borealis up`")
     };
-    match serde_json::from_str(&line).with_context(other_release)? {
+    match serde_json::from_slice(&line).with_context(other_release)? {
         Reply::Done(result) => serde_json::from_value(result).with_context(other_release),
         Reply::Error(error) => Err(error.into()),
         Reply::Failed(text) => Err(Error::from_text(ErrorCode::Internal, &text).into()),
     }
 }
 
-fn connect(layout: &Layout) -> Result<UnixStream> {
+fn connect(layout: &Layout) -> Result<Connection> {
     let socket = layout.agent_socket();
-    match UnixStream::connect(&socket) {
+    match Connection::open(&socket, REPLY_LIMITS) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
             let home = layout.home();
             fail!(NotRunning, "the cluster in {} is not running", home.directory().display(); "`borealis up` starts it")
@@ -321,6 +320,7 @@ fn connect(layout: &Layout) -> Result<UnixStream> {
 #[cfg(test)]
 mod tests {
     use std::io::Read;
+    use std::io::{BufRead, BufReader, Write};
     use std::os::unix::net::UnixListener;
 
     use super::*;

@@ -4,17 +4,16 @@
 //! direction. A caller reads its own host's files directly.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use control_api::{Error, error};
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::files::remove_file;
 use crate::hosts::{Hosts, remote_socket};
 use crate::layout::Layout;
 
@@ -23,8 +22,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for an answer about the audit log, which may take a pass over all of its files.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGE_BYTES_MAX: u64 = 16 << 20;
-/// The pause after `accept` has failed, for example because no file descriptor is free.
-const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A kind of query. Each has its own socket and thread.
 #[derive(Clone, Copy, Debug)]
@@ -65,48 +62,35 @@ pub fn serve<Q: DeserializeOwned, A: Serialize>(
     topic: Topic,
     answer: impl Fn(Q) -> Result<A> + Send + 'static,
 ) -> Result<()> {
-    let path = topic.socket(home);
-    remove_file(&path)?;
-    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
-    let respond = move |stream: UnixStream| {
-        send(
-            &stream,
-            &receive(&stream, TIMEOUT).and_then(&answer).map_err(Error::from),
-        )
+    let listener = blocking::listen(&topic.socket(home))?;
+    let respond = move |stream| {
+        let mut connection = Connection::new(stream, Limits::new(MESSAGE_BYTES_MAX, TIMEOUT));
+        let reply = connection.receive().map_err(Into::into).and_then(&answer);
+        connection.send(&reply.map_err(Error::from))
     };
     let thread = std::thread::Builder::new().name(format!("{}-queries", topic.name()));
     thread.spawn(move || {
-        for stream in listener.incoming() {
-            match stream.map(&respond) {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(?topic, "query.answer: {error:#}"),
-                Err(error) => {
-                    tracing::warn!(?topic, %error, "query.accept");
-                    std::thread::sleep(ACCEPT_PAUSE);
-                }
-            }
-        }
+        blocking::serve(
+            &listener,
+            respond,
+            |error| tracing::debug!(?topic, %error, "query.answer"),
+        )
     })?;
     Ok(())
 }
 
 /// Asks another host.
 pub fn ask<Q: Serialize, A: DeserializeOwned>(home: &Layout, host: &str, topic: Topic, query: &Q) -> Result<A> {
-    let exchange = || -> Result<Result<A, Error>> {
-        let stream = UnixStream::connect(remote_socket(home, host, topic.name()))?;
-        send(&stream, query)?;
-        receive(
-            &stream,
-            if matches!(topic, Topic::Audit) {
-                AUDIT_TIMEOUT
-            } else {
-                TIMEOUT
-            },
-        )
+    let timeout = if matches!(topic, Topic::Audit) {
+        AUDIT_TIMEOUT
+    } else {
+        TIMEOUT
     };
+    let socket = remote_socket(home, host, topic.name());
+    let reply = blocking::ask::<Result<A, Error>>(&socket, query, Limits::new(MESSAGE_BYTES_MAX, timeout));
     let silent =
         || error!(Unavailable, "the API process of {host} does not answer"; "`borealis host list` shows the hosts");
-    Ok(exchange().with_context(silent)??)
+    Ok(reply.with_context(silent)??)
 }
 
 /// Asks all other hosts at once, and returns the answer of each.
@@ -126,18 +110,4 @@ pub fn ask_others<Q: Serialize + Sync, A: DeserializeOwned + Send>(
             .map(|thread| thread.join().expect("a query does not panic"))
             .collect()
     }))
-}
-
-fn send(mut stream: &UnixStream, message: &impl Serialize) -> Result<()> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    Ok(stream.write_all(&line)?)
-}
-
-fn receive<T: DeserializeOwned>(stream: &UnixStream, timeout: Duration) -> Result<T> {
-    let mut line = Vec::new();
-    stream.set_read_timeout(Some(timeout))?;
-    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
-    Ok(serde_json::from_slice(&line)?)
 }

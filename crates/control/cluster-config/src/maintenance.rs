@@ -7,9 +7,8 @@
 //! - They run one at a time and in order, so a server that hangs has at most one maintenance session.
 
 use std::fs::Permissions;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,26 +16,22 @@ use anyhow::{Context, Result};
 use compute_postgresql::settings_files::AUTO_SETTINGS;
 use control_api::instances::{RotateMasterPassword, SetMasterUser};
 use control_api::{Error, ErrorCode, error};
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::engine_name::{Major, stored_major};
 use crate::engines::Maintenance;
-use crate::files::remove_file;
 use crate::layout::Layout;
 use crate::resume::resume;
 use crate::{broadcast, global, probe, shared_files};
 
 /// A request may hold two versions of a settings file, as arrays of numbers.
-pub(crate) const REQUEST_BYTES_MAX: u64 = 10 << 20;
-/// How long a caller may take to send its request.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST_LIMITS: Limits = Limits::new(10 << 20, Duration::from_secs(5));
 /// How long a caller waits for the reply.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause after a failed connection, for example when file descriptors have run out.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const REPLY_LIMITS: Limits = Limits::new(64 << 20, Duration::from_secs(30));
 
 /// Calls a method of [`Maintenance`]. It is not `Debug`, because it may hold a password.
 #[derive(Serialize, Deserialize)]
@@ -123,18 +118,8 @@ pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: 
         Request::CheckUpgrade => ErrorCode::InvalidState,
         _ => ErrorCode::Internal,
     };
-    let exchange = async {
-        let mut stream = tokio::net::UnixStream::connect(socket(layout, instance)).await?;
-        let line = serde_json::to_string(&request)? + "\n";
-        stream.write_all(line.as_bytes()).await?;
-        let mut reply = Vec::new();
-        stream.read_to_end(&mut reply).await?;
-        anyhow::ensure!(!reply.is_empty(), "it closed the connection");
-        Ok(serde_json::from_slice::<Result<T, String>>(&reply)?)
-    };
-    let reply = tokio::time::timeout(REPLY_TIMEOUT, exchange).await;
-    let reply: Result<_> = reply.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    let reply = reply
+    let reply: Result<T, String> = local_requests::ask(&socket(layout, instance), &request, REPLY_LIMITS)
+        .await
         .with_context(|| error!(Unavailable, "{instance} does not answer"; "`borealis status` shows its state"))?;
     Ok(reply.map_err(|text| Error::from_text(code, &text))?)
 }
@@ -142,19 +127,17 @@ pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: 
 /// Serves an instance's requests until its process ends.
 pub fn serve(layout: &Layout, instance: &str, mut engine: Box<dyn Maintenance>) -> Result<()> {
     let path = socket(layout, instance);
-    remove_file(&path)?;
-    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
+    let listener = blocking::listen(&path)?;
     std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     let layout = layout.clone();
     std::thread::Builder::new()
         .name("maintenance".to_owned())
         .spawn(move || {
-            for stream in listener.incoming() {
-                if let Err(error) = stream.and_then(|stream| answer(&stream, &layout, &mut *engine)) {
-                    tracing::debug!(%error, "maintenance.disconnect");
-                    std::thread::sleep(RETRY_PAUSE);
-                }
-            }
+            blocking::serve(
+                &listener,
+                |stream| answer(stream, &layout, &mut *engine),
+                |error| tracing::debug!(%error, "maintenance.disconnect"),
+            );
         })?;
     Ok(())
 }
@@ -163,17 +146,13 @@ fn socket(layout: &Layout, instance: &str) -> PathBuf {
     layout.status_socket(instance).with_extension("maintenance")
 }
 
-fn answer(mut stream: &UnixStream, layout: &Layout, engine: &mut dyn Maintenance) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-    let mut line = String::new();
-    BufReader::new(stream.take(REQUEST_BYTES_MAX)).read_line(&mut line)?;
+fn answer(stream: UnixStream, layout: &Layout, engine: &mut dyn Maintenance) -> std::io::Result<()> {
+    let mut connection = Connection::new(stream, REQUEST_LIMITS);
+    let request = connection.receive()?;
     // JSON ignores this blank. It detects a caller that gave up while its request was queued.
-    match stream.write_all(b" ") {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
-        written => written?,
-    }
-    let reply = carry_out(serde_json::from_str(&line)?, layout, engine).map_err(|error| format!("{error:#}"));
-    stream.write_all(&serde_json::to_vec(&reply)?)
+    connection.send_bytes(b" ")?;
+    let reply = carry_out(request, layout, engine).map_err(|error| format!("{error:#}"));
+    connection.send(&reply)
 }
 
 fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) -> Result<Value> {

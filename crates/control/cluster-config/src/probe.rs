@@ -1,13 +1,14 @@
 //! Queries the daemons of a cluster for their state, and reports why one does not answer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::net::UnixStream;
+use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
 use compute::status::InstanceStatus;
+use local_requests::Limits;
+use local_requests::blocking::Connection;
 use metadata_store::message::{Roster, StorageNode};
 use metadata_store::{Client, ControlError};
 use node_link::{Caller, Credentials, Secret, handshake};
@@ -22,6 +23,8 @@ use crate::links::Role;
 
 /// How long one daemon may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A status has an entry for each segment of the volume.
+const STATUS_BYTES_MAX: u64 = 256 << 20;
 /// How long after its start the control process may lack the heartbeat of a running storage node.
 const FIRST_HEARTBEAT_MS_MAX: u64 = 3_000;
 const ROSTER_POLL: Duration = Duration::from_millis(20);
@@ -61,7 +64,7 @@ impl From<io::Error> for ProbeError {
             | ErrorKind::ConnectionReset
             | ErrorKind::BrokenPipe
             | ErrorKind::UnexpectedEof => ProbeError::NotRunning,
-            // A blocking socket reports its read timeout as `WouldBlock`.
+            // An asynchronous connection fails with `WouldBlock` if the queue of a frozen process is full.
             ErrorKind::TimedOut | ErrorKind::WouldBlock => ProbeError::Timeout,
             ErrorKind::PermissionDenied => ProbeError::Denied(error.to_string()),
             ErrorKind::InvalidData => ProbeError::InvalidAnswer(error.to_string()),
@@ -72,11 +75,8 @@ impl From<io::Error> for ProbeError {
 
 /// The status that an instance reports.
 pub fn instance_status_blocking(layout: &Layout, name: &str) -> Result<InstanceStatus, ProbeError> {
-    let mut stream = UnixStream::connect(layout.status_socket(name))?;
-    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    decode_status(&answer)
+    let limits = Limits::new(STATUS_BYTES_MAX, ANSWER_TIMEOUT);
+    decode_status(&Connection::open(&layout.status_socket(name), limits)?.receive_to_end()?)
 }
 
 /// The same, without blocking.
@@ -87,10 +87,8 @@ pub async fn instance_status(layout: &Layout, name: &str) -> Result<InstanceStat
 
 /// The same, waiting for as long as the instance takes.
 pub async fn instance_status_without_timeout(layout: &Layout, name: &str) -> Result<InstanceStatus, ProbeError> {
-    let mut stream = tokio::net::UnixStream::connect(layout.status_socket(name)).await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    decode_status(&answer)
+    let mut stream = tokio::io::BufReader::new(tokio::net::UnixStream::connect(layout.status_socket(name)).await?);
+    decode_status(&local_requests::receive_to_end(&mut stream, Limits::new(STATUS_BYTES_MAX, Duration::MAX)).await?)
 }
 
 fn decode_status(answer: &[u8]) -> Result<InstanceStatus, ProbeError> {

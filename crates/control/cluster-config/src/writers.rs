@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use control_api::{error, fail};
+use local_requests::Limits;
 use metadata_store::message::BackupHold;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::layout::{Cluster, Layout};
 use crate::writer_slots::{self, Slot};
@@ -20,6 +20,7 @@ use crate::{probe, validation};
 pub const SOCKET_EXTENSION: &str = "writers";
 /// How long a writer may take to apply the commits of the others.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+const REPLY_BYTES_MAX: u64 = 16 << 20;
 
 /// What one of several writers is asked.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -134,16 +135,7 @@ pub fn socket(layout: &Layout, instance: &str) -> PathBuf {
 
 /// Sends a request to a writer.
 pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
-    let exchange = async {
-        let (mut stream, mut reply) = (
-            tokio::net::UnixStream::connect(socket(layout, instance)).await?,
-            Vec::new(),
-        );
-        stream
-            .write_all((serde_json::to_string(&request)? + "\n").as_bytes())
-            .await?;
-        stream.read_to_end(&mut reply).await?;
-        serde_json::from_slice::<Result<T, String>>(&reply)?.map_err(anyhow::Error::msg)
-    };
-    tokio::time::timeout(REPLY_TIMEOUT, exchange).await?
+    let limits = Limits::new(REPLY_BYTES_MAX, REPLY_TIMEOUT);
+    let reply: Result<T, String> = local_requests::ask(&socket(layout, instance), &request, limits).await?;
+    reply.map_err(anyhow::Error::msg)
 }

@@ -10,7 +10,6 @@ mod known_keys;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use audit_log::{Entry, Kind};
@@ -19,6 +18,7 @@ use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::certificates;
 use compute::metrics::{IAM_STALE_CHECKS, IAM_TOKENS};
 use control_api::time::Time;
+use local_requests::blocking::{self, Connection};
 use login_messages::{Request, TokenLogin};
 
 use crate::server_socket;
@@ -27,8 +27,6 @@ use known_keys::KnownKeys;
 
 /// The requests that are served at a time. Others wait in the socket's queue.
 const THREADS_COUNT: usize = 4;
-/// The pause after a connection could not be accepted, for example when file descriptors have run out.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 struct Service {
     layout: Layout,
@@ -56,21 +54,19 @@ pub(crate) fn serve(layout: &Layout, cluster: &Cluster, folder: &Path, instance:
 
 impl Service {
     fn run(&self) {
-        for stream in self.listener.incoming() {
-            let stream = stream.inspect_err(|_| std::thread::sleep(RETRY_PAUSE));
-            if let Err(error) = stream.and_then(|stream| self.answer(&stream)) {
-                tracing::debug!(%error, "logins.disconnect");
-            }
-        }
+        blocking::serve(
+            &self.listener,
+            |stream| self.answer(stream),
+            |error| tracing::debug!(%error, "logins.disconnect"),
+        );
     }
 
-    fn answer(&self, stream: &UnixStream) -> std::io::Result<()> {
-        match login_messages::receive(stream)? {
+    fn answer(&self, stream: UnixStream) -> std::io::Result<()> {
+        let mut connection = Connection::new(stream, login_messages::LIMITS);
+        match connection.receive()? {
             // While the setting is unknown, a password must not replace a token.
-            Request::IsIamEnabled => {
-                login_messages::send(stream, &self.keys.latest().rules.is_none_or(|rules| rules.is_enabled))
-            }
-            Request::VerifyToken(login) => login_messages::send(stream, &self.verify(&login)),
+            Request::IsIamEnabled => connection.send(&self.keys.latest().rules.is_none_or(|rules| rules.is_enabled)),
+            Request::VerifyToken(login) => connection.send(&self.verify(&login)),
         }
     }
 

@@ -11,11 +11,12 @@ use cluster_config::global;
 use cluster_config::layout::{Cluster, Layout};
 use compute::task::Task;
 use global_state::protocol::{Reply, Request};
+use local_requests::Limits;
 use proxy::Regions;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The instance sends a view at least once a second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,12 +75,10 @@ async fn follow(socket: PathBuf, known: watch::Sender<Option<Regions>>) {
 
 async fn read_views(socket: &Path, known: &watch::Sender<Option<Regions>>) -> Result<Infallible> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
-    let request = serde_json::to_string(&Request::Watch)? + "\n";
-    stream.write_all(request.as_bytes()).await?;
+    local_requests::send(&mut stream, &Request::Watch, SILENCE_TIMEOUT).await?;
     loop {
-        let mut line = String::new();
-        timeout(SILENCE_TIMEOUT, (&mut stream).take(VIEW_BYTES_MAX).read_line(&mut line)).await??;
-        let view = serde_json::from_str::<Reply>(&line)??.context("the instance has no record")?;
+        let reply: Reply = local_requests::receive(&mut stream, Limits::new(VIEW_BYTES_MAX, SILENCE_TIMEOUT)).await?;
+        let view = reply?.context("the instance has no record")?;
         update(known, |mut known| {
             known.as_mut()?.note_view(view);
             known

@@ -52,7 +52,7 @@ pub(crate) fn run(
         engines::mariadb_config(cluster, config),
     );
     config.galera = member.runs_galera().then(|| member.start.clone());
-    let listener = compute::socket::listen(&writers::socket(layout, &instance.name))?;
+    let listener = local_requests::listen(&writers::socket(layout, &instance.name))?;
     instance.group = Some(Box::new(Participation {
         _serving: Task::spawn(requests::serve(member.clone(), listener)),
         member,

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// How often the directory's files are checked for changes.
 pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause after `accept` has failed, usually for a lack of file descriptors.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that are not yet routed or authenticated.
 pub const HANDSHAKES_MAX: usize = 1024;
 

@@ -10,7 +10,7 @@ use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_local};
 
-use crate::config::{ACCEPT_PAUSE, FORWARDS_MAX};
+use crate::config::FORWARDS_MAX;
 use crate::metrics::FORWARDS_FAILED;
 use crate::peer::Peer;
 use crate::routes::Target;
@@ -24,7 +24,7 @@ pub(crate) struct Forward {
 
 impl Forward {
     pub(crate) fn bind(path: &Path, peer: Rc<Peer>, target: Target) -> io::Result<Forward> {
-        let listener = host_link::bind_replacing(path)?;
+        let listener = local_requests::listen(path)?;
         Ok(Forward {
             path: path.to_owned(),
             inode: path.metadata()?.ino(),
@@ -52,14 +52,7 @@ impl Drop for Forward {
 async fn serve(listener: UnixListener, peer: Rc<Peer>, target: Target) {
     let permits = Arc::new(Semaphore::new(FORWARDS_MAX));
     while let Ok(permit) = permits.clone().acquire_owned().await {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                tracing::warn!(%error, "forward.accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        let (socket, _) = local_requests::accept(|| listener.accept()).await;
         let (peer, target) = (peer.clone(), target.clone());
         spawn_local(async move {
             if let Err(error) = peer.forward(socket, &target).await {

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::config::{ACCEPT_PAUSE, JOIN_BYTES_MAX, JOIN_TIMEOUT};
+use crate::config::{JOIN_BYTES_MAX, JOIN_TIMEOUT};
 use crate::metrics::{EVICTED, PASSED, REFUSED};
 use crate::routes::Target;
 use crate::state::Gateway;
@@ -19,21 +19,14 @@ use crate::{foreign, tunnel};
 
 pub(crate) async fn serve(gateway: Rc<Gateway>, listener: TcpListener) {
     loop {
-        match listener.accept().await {
-            Ok((socket, source)) => {
-                spawn_unauthenticated(
-                    &gateway.handshakes,
-                    source.ip(),
-                    dispatch(gateway.clone(), socket, source.ip()),
-                );
-                // A burst of new connections must not hold up the established ones.
-                tokio::task::yield_now().await;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "gateway.accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
+        let (socket, source) = local_requests::accept(|| listener.accept()).await;
+        spawn_unauthenticated(
+            &gateway.handshakes,
+            source.ip(),
+            dispatch(gateway.clone(), socket, source.ip()),
+        );
+        // A burst of new connections must not hold up the established ones.
+        tokio::task::yield_now().await;
     }
 }
 

@@ -169,7 +169,7 @@ fn a_lost_socket_is_restored_and_that_of_a_local_daemon_is_kept() {
         std::fs::remove_file(&path).unwrap();
         pair.gateways[0].bind_forwards().unwrap();
         pair.connect().await;
-        let _moved_here = host_link::bind_replacing(&path).unwrap();
+        let _moved_here = local_requests::listen(&path).unwrap();
         pair.gateways[0].set_routes(Routes::default());
         assert!(path.exists() && !pair.folder.join("unknown").exists());
     });

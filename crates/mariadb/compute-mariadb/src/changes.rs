@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
 use compute::metrics::LOG_RECEIVED_BYTES;
-use compute::socket::{QuietStream, accept};
+use compute::socket::QuietStream;
+use local_requests::accept;
 use mariadb_messages::{Change, Statement, Unreadable, VERSION, split_frame};
 use rustix::io::Errno;
 use tokio::io::AsyncReadExt;
@@ -91,7 +92,7 @@ impl Changes {
     pub(crate) async fn hear(&mut self) -> bool {
         let Some(stream) = &mut self.stream else {
             // The library ends its server if the connection is closed.
-            let accepted = QuietStream::new(accept(&self.listener).await);
+            let accepted = QuietStream::new(accept(|| self.listener.accept()).await.0);
             self.stream = accepted
                 .inspect_err(|error| tracing::error!(%error, "library.accept"))
                 .ok();
@@ -196,7 +197,7 @@ mod tests {
             .unwrap();
         runtime.block_on(async {
             let flushes = FlushBuilder::new(Default::default(), (Lsn::from_raw(100), 20_000), None);
-            let mut changes = Changes::new(compute::socket::listen(&socket).unwrap(), flushes, 1 << 20);
+            let mut changes = Changes::new(local_requests::listen(&socket).unwrap(), flushes, 1 << 20);
             let mut library = std::os::unix::net::UnixStream::connect(&socket).unwrap();
             std::fs::remove_file(&socket).unwrap();
             library.write_all(bytes).unwrap();

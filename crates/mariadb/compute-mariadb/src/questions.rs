@@ -6,10 +6,11 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use compute::pages::PageSource;
-use compute::socket::{QuietStream, accept};
+use compute::socket::QuietStream;
 use compute::topology::Topology;
 use innodb_log::PageId;
 use innodb_redo::FileId;
+use local_requests::accept;
 use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Question, split_frame};
 use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -40,7 +41,7 @@ pub(crate) struct Answerer {
 pub(crate) async fn serve(listener: UnixListener, answerer: Answerer) {
     let (answerer, mut connections) = (Rc::new(answerer), JoinSet::new());
     loop {
-        let (stream, answerer) = (accept(&listener).await, answerer.clone());
+        let (stream, answerer) = (accept(|| listener.accept()).await.0, answerer.clone());
         while connections.try_join_next().is_some() {}
         connections.spawn_local(async move {
             if let Err(error) = answerer.converse(stream).await

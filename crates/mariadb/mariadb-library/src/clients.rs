@@ -27,9 +27,6 @@ use crate::sessions::{self, Client, NEXT_CONNECTION_ID};
 use crate::symbols::find;
 use crate::{load, maintenance, memory};
 
-/// After a connection could not be accepted, such as for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
 /// A client for whom the thread has rung.
 struct Waiting {
     /// Where the ringing comes from.
@@ -112,13 +109,8 @@ fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandl
 }
 
 fn take_clients(lines: &UnixListener, port: SocketAddr) {
-    loop {
-        match lines.accept() {
-            // The endpoint sees its line end, and tries again if the client is still there.
-            Ok((line, _)) => drop(ring(line, port)),
-            Err(_) => std::thread::sleep(ACCEPT_PAUSE),
-        }
-    }
+    // After a failure, the proxy sees the end of its connection, and tries again if the client is still there.
+    local_requests::blocking::serve(lines, |line| ring(line, port), drop);
 }
 
 /// Returns when MariaDB has the client.

@@ -45,20 +45,12 @@ pub(crate) fn begin(folder: &Path) -> io::Result<impl FnOnce() + Send + use<>> {
 }
 
 fn serve(listener: &UnixListener) {
-    let mut threads: Vec<std::thread::JoinHandle<_>> = Vec::new();
-    for stream in listener.incoming() {
-        threads.retain(|thread| !thread.is_finished());
-        if threads.len() < CONNECTIONS_MAX {
-            // The instance reports a request that has failed.
-            match stream.and_then(|stream| std::thread::Builder::new().spawn(move || converse(&stream))) {
-                Ok(thread) => threads.push(thread),
-                Err(error) => {
-                    calls::complain(format_args!("a request about Galera was not answered: {error}"));
-                    std::thread::sleep(maintenance::RETRY_PAUSE);
-                }
-            }
-        }
-    }
+    local_requests::blocking::serve_concurrently(
+        listener,
+        CONNECTIONS_MAX,
+        |stream| converse(&stream),
+        |error| calls::complain(format_args!("a request about Galera was not answered: {error}")),
+    );
 }
 
 fn converse(mut stream: &UnixStream) -> io::Result<()> {

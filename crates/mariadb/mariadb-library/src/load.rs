@@ -11,7 +11,7 @@ use load_sample::{CPU, Counters, Dialect, STORAGE_READ, Sample, Session, normali
 use crate::accounting::{self, QUERIES, READING};
 use crate::calls;
 use crate::instance::locked;
-use crate::maintenance::{self, RETRY_PAUSE, Row};
+use crate::maintenance::{self, Row};
 
 const SETTINGS: &str = "SET sql_log_off = 1, slow_query_log = 0, sql_select_limit = 100000, max_statement_time = 0, \
                         sql_big_selects = 1, NAMES utf8mb4";
@@ -37,17 +37,13 @@ struct Idle {
 
 /// Answers each connection with a sample. It needs a thread that is not MariaDB's.
 pub(crate) fn serve(listener: &UnixListener) {
-    let (mut idle, mut is_failing) = (None, false);
-    for stream in listener.incoming() {
-        let failure = stream.and_then(|stream| sample(&mut idle)?.send(stream)).err();
-        if let Some(error) = &failure {
-            if !is_failing && maintenance::is_open() {
-                calls::complain(format_args!("a load sample was not delivered: {error}"));
-            }
-            std::thread::sleep(RETRY_PAUSE);
+    let mut idle = None;
+    let answer = |stream| sample(&mut idle)?.send(stream);
+    local_requests::blocking::serve(listener, answer, |error| {
+        if maintenance::is_open() {
+            calls::complain(format_args!("a load sample was not delivered: {error}"));
         }
-        is_failing = failure.is_some();
-    }
+    });
 }
 
 fn sample(idle: &mut Option<Idle>) -> io::Result<Sample> {

@@ -11,16 +11,12 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
-use std::time::Duration;
 
 use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR, SUCCESS};
 
 use crate::audit;
 use crate::calls;
 use crate::symbols::find;
-
-/// The pause after a failed connection, for example when file descriptors have run out.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 static REQUESTS_COUNT: AtomicU64 = AtomicU64::new(0);
 /// Held for reading by each thread of the library that is inside MariaDB.
@@ -52,12 +48,9 @@ struct SqlService {
 
 /// Answers one request on each connection. It needs a thread that is not MariaDB's.
 pub(crate) fn serve(listener: &UnixListener) {
-    for stream in listener.incoming() {
-        if let Err(error) = stream.and_then(answer) {
-            calls::complain(format_args!("a maintenance request was not answered: {error}"));
-            std::thread::sleep(RETRY_PAUSE);
-        }
-    }
+    local_requests::blocking::serve(listener, answer, |error| {
+        calls::complain(format_args!("a maintenance request was not answered: {error}"))
+    });
 }
 
 /// Runs the request that the instance has left in its folder. It needs a thread that is not MariaDB's.

@@ -4,12 +4,12 @@
 
 use std::ffi::{CStr, c_char, c_int, c_uint};
 use std::io::{self, Write};
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::ptr::null_mut;
 
 use mariadb_messages::memory::Report;
 
-use crate::maintenance::{self, RETRY_PAUSE};
+use crate::maintenance::{self};
 use crate::plugins::{Show, StatusVariable, built_in, is_named};
 use crate::{calls, symbols};
 
@@ -19,17 +19,12 @@ const FUNCTION: c_int = 8;
 
 /// Answers each connection with a report.
 pub(crate) fn serve(listener: &UnixListener) {
-    let mut is_failing = false;
-    for stream in listener.incoming() {
-        let sent = stream.and_then(|mut stream| stream.write_all(report()?.encode().as_flattened()));
-        if let Err(error) = &sent {
-            if !is_failing && maintenance::is_open() {
-                calls::complain(format_args!("the buffer pool's state was not delivered: {error}"));
-            }
-            std::thread::sleep(RETRY_PAUSE);
+    let answer = |mut stream: UnixStream| stream.write_all(report()?.encode().as_flattened());
+    local_requests::blocking::serve(listener, answer, |error| {
+        if maintenance::is_open() {
+            calls::complain(format_args!("the buffer pool's state was not delivered: {error}"));
         }
-        is_failing = sent.is_err();
-    }
+    });
 }
 
 fn report() -> io::Result<Report> {

@@ -11,12 +11,12 @@ use compute::catalog::Catalog;
 use compute::database::{ReaderStart, ReplayProgress, Standby};
 use compute::log::{Records, Stretch};
 use compute::pages::PageSource;
-use compute::socket::listen;
 use compute::status::{InstanceState, InstanceStatus};
 use compute::system::now_us;
 use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
+use local_requests::listen;
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{BootstrapDirectory, ControlFile, shutdown_checkpoint};
 use pg_wal::{

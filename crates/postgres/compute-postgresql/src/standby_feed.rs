@@ -14,8 +14,8 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use compute::database::ReplayProgress;
-use compute::socket::accept;
 use compute::system::now_us;
+use local_requests::accept;
 use node_link::handshake::read_more;
 use replication_protocol::sender::{self, Heard, Sender};
 use tokio::io::AsyncWriteExt;
@@ -118,7 +118,7 @@ impl StandbyFeed {
     /// Serves one walreceiver after the other, for ever.
     pub(crate) async fn serve(&self, listener: UnixListener) {
         loop {
-            if let Err(why) = self.converse(accept(&listener).await).await {
+            if let Err(why) = self.converse(accept(|| listener.accept()).await.0).await {
                 tracing::info!(%why, "walreceiver.end");
             }
         }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use compute::log::{LogCursor, LogReader, Stretch};
 use compute::pages::PageSource;
-use compute::socket;
 use compute::task::Task;
 use pg_slots::ERROR_FRAME;
 use pg_slots::config::SENDERS_MAX;
@@ -31,11 +30,16 @@ const FRAME_BYTES_MAX: usize = 256 << 10;
 
 /// Answers until the task is dropped. `oldest` is the lowest position that a slot of this server can need.
 pub(crate) fn serve(path: &Path, source: Rc<PageSource>, facts: LogFacts, oldest: Lsn) -> io::Result<Task> {
-    let listener = impersonate(|| socket::listen(path))?;
+    let listener = impersonate(|| local_requests::listen(path))?;
     let answer = move |stream| answer(stream, source.clone(), facts, oldest);
     // A decoder closes its connection when it has reached the local WAL.
     let log_end = |error| tracing::debug!(%error, "stored_wal.end");
-    Ok(Task::spawn(socket::serve(listener, SENDERS_MAX, answer, log_end)))
+    Ok(Task::spawn(local_requests::serve(
+        listener,
+        SENDERS_MAX,
+        answer,
+        log_end,
+    )))
 }
 
 async fn answer(mut stream: UnixStream, source: Rc<PageSource>, facts: LogFacts, oldest: Lsn) -> io::Result<()> {

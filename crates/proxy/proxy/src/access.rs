@@ -170,13 +170,15 @@ impl Listeners {
     }
 
     /// The sockets take turns, so that a busy one does not hide the others. Cancel-safe.
-    pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+    pub(crate) async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         if !self.sockets.is_empty() {
             self.sockets.rotate_left(1);
         }
-        std::future::poll_fn(|context| {
-            let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
-            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        local_requests::accept(|| {
+            std::future::poll_fn(|context| {
+                let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
+                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            })
         })
         .await
     }

@@ -16,7 +16,7 @@ use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{
     Call, CancelKey, Ends, FULL, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, PARTED, Parting, PoolRequest,
@@ -34,8 +34,6 @@ use crate::startup::Startup;
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// The longest request to terminate sessions, which is more than a command line holds.
 const SELECTION_BYTES_MAX: u64 = 4 << 20;
-/// The pause after an accept that failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Clients of an earlier proxy that wait for one endpoint; the backends of any more call again.
 const REJOINING_MAX: usize = 128;
 
@@ -301,30 +299,19 @@ impl Handovers {
     pub(crate) async fn serve(self: Arc<Handovers>, socket: &Path) -> io::Result<()> {
         // The socket gets its name only when the server may connect to it.
         let unfinished = socket.with_extension("next");
-        match std::fs::remove_file(&unfinished) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let listener = UnixListener::bind(&unfinished)?;
+        let listener = local_requests::listen(&unfinished)?;
         server_user::allow(&unfinished, server_user::acl::Permission::ReadWrite)?;
         std::fs::rename(unfinished, socket)?;
         loop {
-            match listener.accept().await {
-                Ok((stream, _)) => {
-                    let handovers = self.clone();
-                    tokio::spawn(async move {
-                        match tokio::time::timeout(ASK_LIMIT, handovers.answer(stream)).await {
-                            Ok(Ok(())) => {}
-                            Ok(Err(error)) => tracing::debug!(%error, "proxy.handover"),
-                            Err(_) => tracing::debug!("proxy.handover: a backend asked nothing"),
-                        }
-                    });
+            let (stream, _) = local_requests::accept(|| listener.accept()).await;
+            let handovers = self.clone();
+            tokio::spawn(async move {
+                match tokio::time::timeout(ASK_LIMIT, handovers.answer(stream)).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => tracing::debug!(%error, "proxy.handover"),
+                    Err(_) => tracing::debug!("proxy.handover: a backend asked nothing"),
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "proxy.handover");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            });
         }
     }
 

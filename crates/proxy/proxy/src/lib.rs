@@ -86,8 +86,6 @@ use slots::Limits;
 use startup::StartupError;
 use writer::{across_regions, follow_writer, remembered};
 
-/// The pause after a connection that could not be accepted.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after another program had the port of an additional endpoint.
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 /// Connections beyond `connections_max` that wait to be told so; any more are closed without a word.
@@ -397,7 +395,7 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
             let bound = bound.inspect_err(|error| tracing::error!(port = listener.port, %error, "proxy.listen"));
             bind_at = bound.is_err().then(|| Instant::now() + LISTEN_PAUSE);
         }
-        let accepted = tokio::select! {
+        let (stream, address) = tokio::select! {
             Ok(()) = is_public.changed() => { bind_at = Some(Instant::now()); continue }
             Ok(()) = admission.changed() => { bind_at = Some(Instant::now()); continue }
             () = tokio::time::sleep(LISTEN_PAUSE), if bind_at.is_some() => continue,
@@ -407,19 +405,11 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
                 attend(&endpoint, place, |endpoint| async move { endpoint.serve_arrival(arrival).await });
                 continue;
             }
-            accepted = listener.accept() => accepted,
+            (stream, peer) = listener.accept() => (stream, peer.ip()),
             Some(rejoined) = rejoining.recv() => {
                 // It is in already, with a place or without.
                 let place = places.clone().try_acquire_owned().ok();
                 attend(&endpoint, place, |endpoint| async move { endpoint.rejoin(rejoined).await });
-                continue;
-            }
-        };
-        let (stream, address) = match accepted {
-            Ok((stream, peer)) => (stream, peer.ip()),
-            Err(error) => {
-                tracing::warn!(%error, "proxy.accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };

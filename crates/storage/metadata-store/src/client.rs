@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use local_requests::Limits;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::error::StoreError;
 use crate::message::{
     Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
-    Histories, Instance, NodesEncryption, Roster, StoredVolume,
+    Histories, Instance, LINE_BYTES_MAX, NodesEncryption, Roster, StoredVolume,
 };
 use crate::parts::Parts;
 
@@ -111,11 +112,7 @@ impl Client {
             socket: self.socket.display().to_string(),
             error,
         };
-        let answered = tokio::time::timeout(ANSWER_LIMIT, self.ask_once(request)).await;
-        let answer = answered
-            .map_err(|_| unreachable(std::io::ErrorKind::TimedOut.into()))?
-            .map_err(unreachable)?;
-        match answer {
+        match self.ask_once(request).await.map_err(unreachable)? {
             ControlAnswer::Failed(what) => Err(ControlError::Failed(what)),
             ControlAnswer::Unavailable(why) => Err(unreachable(std::io::Error::other(StoreError::Unavailable(why)))),
             ControlAnswer::Refused(volume) => Err(ControlError::Refused(volume)),
@@ -125,7 +122,6 @@ impl Client {
     }
 
     async fn ask_once(&self, request: &ControlRequest) -> std::io::Result<ControlAnswer> {
-        let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
         let mut request = request.clone();
         if let Some(cluster) = self.cluster.clone() {
             request = ControlRequest::Of {
@@ -133,12 +129,12 @@ impl Client {
                 request: Box::new(request),
             };
         }
-        stream.write_all(&request.into_line(self.is_recent)?).await?;
-        let mut answer = String::new();
-        if stream.read_line(&mut answer).await? == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(serde_json::from_str(&answer)?)
+        local_requests::ask(
+            &self.socket,
+            &request.with_consistency(self.is_recent),
+            Limits::new(LINE_BYTES_MAX, ANSWER_LIMIT),
+        )
+        .await
     }
 
     pub(crate) async fn volume(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {

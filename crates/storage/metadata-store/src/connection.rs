@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use encryption::{DataKey, KeyId, KeySet};
+use local_requests::Limits;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use crate::error::StoreError;
 use crate::file::{LOCK_RETRY_INTERVAL, RedbStore};
 use crate::incarnation::Incarnation;
 use crate::kv::{Outcome, Snapshot, Store, Transaction};
-use crate::message::{ControlAnswer, ControlRequest, HostRequest, WAIT_MAX};
+use crate::message::{ControlAnswer, ControlRequest, HostRequest, LINE_BYTES_MAX, WAIT_MAX};
 use crate::report::StoreStatus;
 use crate::secrets::Plaintext;
 use crate::secrets::key_cache::{KeyCache, MetadataKey};
@@ -253,22 +254,13 @@ pub(crate) fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStr
 }
 
 fn exchange(
-    mut stream: UnixStream,
+    stream: UnixStream,
     request: ControlRequest,
     is_recent: bool,
     timeout: Duration,
 ) -> std::io::Result<ControlAnswer> {
-    stream.set_write_timeout(Some(timeout))?;
-    stream.set_read_timeout(Some(timeout))?;
-    let mut line = request.into_line(is_recent)?;
-    stream.write_all(&line)?;
-    line.clear();
-    match BufReader::new(stream).read_until(b'\n', &mut line) {
-        Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-        Ok(_) => Ok(serde_json::from_slice(&line)?),
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(ErrorKind::TimedOut.into()),
-        Err(error) => Err(error),
-    }
+    local_requests::blocking::Connection::new(stream, Limits::new(LINE_BYTES_MAX, timeout))
+        .ask(&request.with_consistency(is_recent))
 }
 
 /// The error for an answer of the wrong kind. It omits the answer's content, which may include secrets.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::BufReader;
+use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::config::ControlConfig;
@@ -52,13 +52,8 @@ pub enum ServeError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Its socket cannot be made.
-    #[error("{socket}: {error}")]
-    Socket {
-        /// The socket.
-        socket: String,
-        /// What the operating system says.
-        error: std::io::Error,
-    },
+    #[error(transparent)]
+    Socket(std::io::Error),
     /// The list of hosts cannot be read.
     #[error("{0}")]
     Topology(std::io::Error),
@@ -129,36 +124,21 @@ pub(crate) async fn serve(
         router: open(&site, config)?,
         waiting_places: Arc::new(Semaphore::new(WAITING_MAX)),
     });
-    let failed = |error| ServeError::Socket {
-        socket: socket.display().to_string(),
-        error,
-    };
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
-        _ => {}
-    }
-    let listener = UnixListener::bind(socket).map_err(failed)?;
+    let listener = local_requests::listen(socket).map_err(ServeError::Socket)?;
     tracing::info!(socket = %socket.display(), "control.start");
     let local = tokio::task::LocalSet::new();
     let serving = async {
         let places = Arc::new(Semaphore::new(limits.connections_max));
         loop {
             let place = places.clone().acquire_owned().await.expect("it is never closed");
-            match listener.accept().await {
-                Ok((stream, _)) => {
-                    let state = state.clone();
-                    tokio::task::spawn_local(async move {
-                        let _counted = CONNECTIONS.hold();
-                        if let Err(error) = converse(stream, &state, place, limits.silence_max).await {
-                            tracing::debug!(%error, "control.disconnect");
-                        }
-                    });
+            let (stream, _) = local_requests::accept(|| listener.accept()).await;
+            let state = state.clone();
+            tokio::task::spawn_local(async move {
+                let _counted = CONNECTIONS.hold();
+                if let Err(error) = converse(stream, &state, place, limits.silence_max).await {
+                    tracing::debug!(%error, "control.disconnect");
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "control.accept");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            }
+            });
         }
     };
     let measured = telemetry::metrics::serve(metrics_address, CONTROL, |scrape| state.router.sample(scrape));
@@ -203,24 +183,23 @@ async fn converse(
     mut place: OwnedSemaphorePermit,
     silence_max: Duration,
 ) -> std::io::Result<()> {
-    let (reader, mut writer) = stream.into_split();
-    let mut reader = BufReader::new(tokio::io::AsyncReadExt::take(reader, LINE_BYTES_MAX));
+    let mut stream = BufReader::new(stream);
     loop {
-        let mut line = String::new();
-        reader.get_mut().set_limit(LINE_BYTES_MAX);
-        if timeout(silence_max, reader.read_line(&mut line)).await?? == 0 {
-            return Ok(());
-        }
-        let answer = match serde_json::from_str::<ControlRequest>(&line) {
+        let line =
+            match local_requests::receive_line(&mut stream, local_requests::Limits::new(LINE_BYTES_MAX, silence_max))
+                .await
+            {
+                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
+                line => line?,
+            };
+        let answer = match serde_json::from_slice::<ControlRequest>(&line) {
             Ok(request) => state.answer(request, &mut place).await,
             Err(error) => {
                 FAILURES.increment();
                 ControlAnswer::Failed(format!("the request cannot be understood: {error}"))
             }
         };
-        let mut text = serde_json::to_vec(&answer)?;
-        text.push(b'\n');
-        timeout(silence_max, writer.write_all(&text)).await??;
+        local_requests::send(&mut stream, &answer, silence_max).await?;
     }
 }
 

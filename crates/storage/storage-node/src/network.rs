@@ -77,15 +77,7 @@ pub(crate) async fn serve(
     let mut handshakes = PendingHandshakes::new(connections_max);
     let credentials = Arc::new(credentials);
     loop {
-        let (stream, caller) = match accept(&listener, remote.as_mut()).await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // Out of file handles, most likely: others will be closed.
-                tracing::warn!(%error, "connection.accept");
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-                continue;
-            }
-        };
+        let (stream, caller) = accept(&listener, remote.as_mut()).await;
         connections += 1;
         let (number, credentials, places) = (connections, credentials.clone(), places.clone());
         let (served, logs) = (served.clone(), logs.clone());
@@ -116,12 +108,12 @@ fn listen_for_hosts(config: &StorageConfig) -> Result<Option<Listener>, StorageE
 }
 
 /// The next connection, and its origin for the log.
-async fn accept(local: &TcpListener, remote: Option<&mut Listener>) -> io::Result<(Stream, String)> {
+async fn accept(local: &TcpListener, remote: Option<&mut Listener>) -> (Stream, String) {
     tokio::select! {
-        accepted = local.accept() => accepted.map(|(stream, address)| (Stream::Local(stream), address.to_string())),
+        (stream, address) = local_requests::accept(|| local.accept()) => (Stream::Local(stream), address.to_string()),
         Some(stream) = async { Some(remote?.accept().await) } => {
             let host = stream.peer().host.clone();
-            Ok((Stream::Remote(stream), host))
+            (Stream::Remote(stream), host)
         }
     }
 }

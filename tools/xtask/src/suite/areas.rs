@@ -17,7 +17,10 @@ const AREAS: &[Area] = &[
     ),
     Area::new("backup", "archive backup-service export object-store"),
     Area::new("chaos", "chaos differential"),
-    Area::new("control", "agent cluster-config control-api daemons operations planner"),
+    Area::new(
+        "control",
+        "agent cluster-config control-api daemons local-requests operations planner",
+    ),
     Area::new("encryption", "encryption key-service"),
     Area::new("failover", "compute metadata-store node-link supervision"),
     Area::new("global", "global-state"),

@@ -7,15 +7,15 @@ use std::time::Duration;
 use global_state::Shared;
 use global_state::config::SILENCE_MAX;
 use global_state::peer::{Call, Event, Hello, PublishedVolume};
-use tokio::io::BufReader;
+use local_requests::Limits;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use units::Lsn;
 
 use super::{CALLS_MAX, HEARTBEAT, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT, Mesh};
-use crate::lines;
 
 /// How often a secondary whose volume advances reports to the primary, which measures the lag by these reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
@@ -37,7 +37,7 @@ impl Mesh {
         mut requests: BufReader<ReadHalf<'_>>,
         mut events: WriteHalf<'_>,
     ) -> io::Result<()> {
-        let hello: Hello = timeout(SILENCE_MAX, lines::receive(&mut requests, MESSAGE_BYTES_MAX)).await??;
+        let hello: Hello = local_requests::receive(&mut requests, Limits::new(MESSAGE_BYTES_MAX, SILENCE_MAX)).await?;
         let is_member = self.record().map(|record| hello.is_of_member(region, &record));
         match is_member.unwrap_or_else(|| Err("the cluster is not part of a global database".to_owned())) {
             Ok(true) => self.merge(&hello.shared),
@@ -52,7 +52,10 @@ impl Mesh {
         let (sender, calls) = mpsc::channel(1);
         let reading = async {
             loop {
-                let call = lines::receive(&mut requests, MESSAGE_BYTES_MAX).await?;
+                // A subscriber may have no call for a long time.
+                requests.fill_buf().await?;
+                let call =
+                    local_requests::receive(&mut requests, Limits::new(MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT)).await?;
                 sender.send(call).await.map_err(io::Error::other)?;
             }
         };
@@ -131,5 +134,5 @@ impl Mesh {
 }
 
 async fn send(events: &mut WriteHalf<'_>, event: &Event) -> io::Result<()> {
-    timeout(MESSAGE_TIMEOUT, lines::send(events, event)).await?
+    local_requests::send(events, event, MESSAGE_TIMEOUT).await
 }

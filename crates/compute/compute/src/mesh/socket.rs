@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use global_state::config::SILENCE_MAX;
 use global_state::protocol::{Reply, Request};
+use local_requests::Limits;
+use local_requests::{listen, serve};
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::{HEARTBEAT, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT, Mesh};
-use crate::lines;
-use crate::socket::{listen, serve};
 use crate::topology::Topology;
 
 /// Each reader, each host's proxy and each other region keeps a connection. Further ones wait until one has ended.
@@ -25,9 +25,9 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keeps a reader's view current until the connection to the epoch holder fails.
 pub(crate) async fn watch(socket: &Path, topology: &Topology) -> io::Result<Infallible> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
-    lines::send(&mut stream, &Request::Watch).await?;
+    local_requests::send(&mut stream, &Request::Watch, MESSAGE_TIMEOUT).await?;
     loop {
-        let reply: Reply = timeout(SILENCE_MAX, lines::receive(&mut stream, MESSAGE_BYTES_MAX)).await??;
+        let reply: Reply = local_requests::receive(&mut stream, Limits::new(MESSAGE_BYTES_MAX, SILENCE_MAX)).await?;
         topology.global.replace(reply.map_err(io::Error::other)?);
         if topology.global.borrow().is_none() {
             return Err(io::Error::other("the cluster is standalone"));
@@ -55,7 +55,7 @@ impl Mesh {
     async fn converse(self: Rc<Mesh>, mut stream: UnixStream) -> io::Result<()> {
         let (requests, mut replies) = stream.split();
         let mut requests = BufReader::new(requests);
-        let request = timeout(SILENCE_MAX, lines::receive(&mut requests, MESSAGE_BYTES_MAX)).await??;
+        let request = local_requests::receive(&mut requests, Limits::new(MESSAGE_BYTES_MAX, SILENCE_MAX)).await?;
         timeout(SILENCE_MAX, self.until(|| self.known.borrow().is_loaded.then_some(()))).await?;
         if request != Request::Watch {
             let refreshed = async { timeout(STORE_TIMEOUT, self.refresh()).await?.map_err(io::Error::other) };
@@ -63,7 +63,7 @@ impl Mesh {
                 tracing::debug!(%error, "global.read");
             }
         }
-        let mut reply = async |reply: Reply| timeout(MESSAGE_TIMEOUT, lines::send(&mut replies, &reply)).await?;
+        let mut reply = async |reply: Reply| local_requests::send(&mut replies, &reply, MESSAGE_TIMEOUT).await;
         match request {
             Request::View => reply(Ok(self.view())).await,
             Request::Order(order) => reply(self.route(order).await.map(|()| self.view())).await,

@@ -11,12 +11,12 @@ use global_state::Refusal;
 use global_state::config::{FIRST_CONTACT_TIMEOUT, SILENCE_MAX};
 use global_state::peer::{Call, Event, Question, Update};
 use host_link::{Service, Stream, foreign_host};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, ReadHalf};
+use local_requests::Limits;
+use tokio::io::{BufReader, ReadHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::{Answered, CALLS_MAX, Mesh, Peer};
-use crate::lines;
+use super::{Answered, CALLS_MAX, MESSAGE_TIMEOUT, Mesh, Peer};
 
 /// The descriptor of the largest volume takes about 40 MB while all its groups change their members.
 const EVENT_BYTES_MAX: u64 = 64 << 20;
@@ -95,7 +95,7 @@ impl Mesh {
         let own = self.hello()?;
         let (events, mut requests) = tokio::io::split(self.dial(member, region, own.shared.id.clone()).await?);
         let mut events = BufReader::new(events);
-        timeout(SILENCE_MAX, lines::send(&mut requests, &own)).await??;
+        local_requests::send(&mut requests, &own, SILENCE_MAX).await?;
         let hello = match next_event(&mut events).await? {
             Event::Hello(hello) if hello.member == member => hello,
             Event::Refused(reason) => return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
@@ -119,7 +119,7 @@ impl Mesh {
                 number += 1;
                 pending.borrow_mut().retain(|_, caller| !caller.is_closed());
                 pending.borrow_mut().insert(number, answer);
-                lines::send(&mut requests, &Call(number, question)).await?;
+                local_requests::send(&mut requests, &Call(number, question), MESSAGE_TIMEOUT).await?;
             }
             Err(io::Error::other("it has been removed"))
         };
@@ -182,23 +182,6 @@ impl Mesh {
     }
 }
 
-/// Fails after a silence, also in the middle of an event.
 async fn next_event(events: &mut Events) -> io::Result<Event> {
-    let mut line = Vec::new();
-    while line.last() != Some(&b'\n') {
-        let (before, mut rest) = (line.len(), (&mut *events).take(EVENT_BYTES_MAX - line.len() as u64));
-        // What has arrived before a timeout stays in the line.
-        match timeout(SILENCE_MAX, rest.read_until(b'\n', &mut line)).await {
-            Ok(Ok(0)) => {
-                return Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "the connection was closed",
-                ));
-            }
-            Ok(Err(error)) => return Err(error),
-            Err(silence) if line.len() == before => return Err(silence.into()),
-            Ok(Ok(_)) | Err(_) => {}
-        }
-    }
-    Ok(serde_json::from_slice(&line)?)
+    local_requests::receive_unless_silent(events, Limits::new(EVENT_BYTES_MAX, MESSAGE_TIMEOUT), SILENCE_MAX).await
 }

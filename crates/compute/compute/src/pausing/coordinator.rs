@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::local::{INSPECTION_TIMEOUT, LocalServer, failed};
 use super::protocol::{Connection, Request};
@@ -113,9 +113,6 @@ async fn inspect_all(
 }
 
 async fn inspect_reader(status_socket: PathBuf, inspection: Inspection) -> io::Result<(Activity, Connection)> {
-    let exchange = async {
-        let mut connection = Connection::open(&status_socket, Request::Inspect(inspection)).await?;
-        Ok((connection.receive().await?, connection))
-    };
-    timeout(INSPECTION_TIMEOUT, exchange).await?
+    let mut connection = Connection::open(&status_socket, Request::Inspect(inspection)).await?;
+    Ok((connection.receive(INSPECTION_TIMEOUT).await?, connection))
 }

@@ -4,15 +4,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use local_requests::Limits;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::activity::Inspection;
-use crate::lines;
 
 const LINE_BYTES_MAX: u64 = 64 << 10;
+/// How long a busy instance may take to read a message, or to answer a request to resume.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -32,7 +34,7 @@ pub struct Connection(BufReader<UnixStream>);
 /// result is a connection that closes when the resume has succeeded or failed.
 pub async fn request_resume(status_socket: &Path, awake_for: Duration) -> io::Result<Option<Connection>> {
     let mut writer = Connection::open(status_socket, Request::Resume { awake_for }).await?;
-    Ok(writer.receive::<bool>().await?.then_some(writer))
+    Ok(writer.receive::<bool>(TIMEOUT).await?.then_some(writer))
 }
 
 pub(super) fn socket(status_socket: &Path) -> PathBuf {
@@ -51,11 +53,11 @@ impl Connection {
     }
 
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        lines::send(&mut self.0, message).await
+        local_requests::send(&mut self.0, message, TIMEOUT).await
     }
 
-    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        lines::receive(&mut self.0, LINE_BYTES_MAX).await
+    pub(super) async fn receive<T: DeserializeOwned>(&mut self, timeout: Duration) -> io::Result<T> {
+        local_requests::receive(&mut self.0, Limits::new(LINE_BYTES_MAX, timeout)).await
     }
 
     /// Returns when the other side has closed it. Cancel-safe.

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::local::{INSPECTION_TIMEOUT, LocalServer};
 use super::protocol::{Connection, Request};
@@ -62,7 +62,7 @@ async fn answer(
     };
     writer.send(&activity).await?;
     let Some(hold) = hold else { return Ok(None) };
-    let order: Request = timeout(DECISION_TIMEOUT, writer.receive()).await??;
+    let order: Request = writer.receive(DECISION_TIMEOUT).await?;
     // A promotion may have begun in the meantime.
     Ok((order == Request::Pause && is_available()).then_some(hold))
 }

@@ -6,15 +6,15 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use local_requests::{listen, serve};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::protocol::{self, Connection, Request};
 use super::schedule::{Phase, Schedule};
 use crate::activity::Inspection;
 use crate::metrics::{PAUSES, RESUME_SECONDS, RESUMES};
 use crate::pause_marker::PauseMarker;
-use crate::socket::{listen, serve};
 use crate::status::{InstanceState, SharedStatus};
 use crate::task::Task;
 
@@ -134,7 +134,7 @@ impl Pausing {
     }
 
     async fn answer(self: Rc<Pausing>, mut connection: Connection) -> io::Result<()> {
-        match timeout(REQUEST_TIMEOUT, connection.receive()).await?? {
+        match connection.receive(REQUEST_TIMEOUT).await? {
             Request::Resume { awake_for } => {
                 self.demand(awake_for);
                 let is_paused = self.schedule.borrow().phase() != Phase::Awake;

@@ -2,15 +2,16 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::files::remove_file;
 use cluster_config::keys::protocol::{self, KeyRequest};
 use cluster_config::keys::{self, HeldKeys};
 use control_api::Error;
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 use serde_json::{Value, to_value};
 
 use super::holder::Holder;
@@ -18,33 +19,30 @@ use super::unwrapping;
 
 /// How long a caller may take to send its request, and to read the reply.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after `accept` has failed, for example because no file descriptor is free.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Each daemon that follows keys has one connection.
+const CONNECTIONS_MAX: usize = 4096;
 
 pub(super) fn serve(holder: Arc<Holder>) -> Result<()> {
     let path = protocol::socket(&holder.home);
-    remove_file(&path)?;
     // Only the daemons' user can enter the folder, so no other connects before the mode is set.
-    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
+    let listener = blocking::listen(&path)?;
     std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-    let thread = || std::thread::Builder::new().name("keys-socket".to_owned());
-    thread().spawn(move || {
-        for stream in listener.incoming() {
-            let holder = holder.clone();
-            if let Err(error) = stream.and_then(|stream| thread().spawn(move || converse(&holder, &stream))) {
-                tracing::warn!(%error, "keys.accept");
-                std::thread::sleep(ACCEPT_PAUSE);
-            }
-        }
-    })?;
+    std::thread::Builder::new()
+        .name("keys-socket".to_owned())
+        .spawn(move || {
+            let report = |error| tracing::warn!(%error, "keys.accept");
+            blocking::serve_concurrently(&listener, CONNECTIONS_MAX, |stream| converse(&holder, stream), report);
+        })?;
     Ok(())
 }
 
-fn converse(holder: &Arc<Holder>, stream: &UnixStream) {
-    let reply = protocol::receive(stream, TIMEOUT).and_then(|request| answer(holder, request));
-    if let Err(error) = protocol::send(stream, &reply.map_err(Error::from), TIMEOUT) {
-        tracing::debug!("keys.answer: {error:#}");
-    }
+fn converse(holder: &Arc<Holder>, stream: UnixStream) -> std::io::Result<()> {
+    let mut connection = Connection::new(stream, Limits::new(protocol::MESSAGE_BYTES_MAX, TIMEOUT));
+    let reply = connection
+        .receive()
+        .map_err(Into::into)
+        .and_then(|request| answer(holder, request));
+    connection.send(&reply.map_err(Error::from))
 }
 
 fn answer(holder: &Arc<Holder>, request: KeyRequest) -> Result<Value> {

@@ -1,20 +1,20 @@
 //! Answers an isolated server on `run/NAME.server`. Any program that a database superuser runs can send these requests.
 
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, has_include};
 use control_api::engine::EngineName;
+use local_requests::blocking::{self, Connection};
 use rustix::process::{Signal, getpid, kill_process};
 use server_user::acl::Permission;
 use server_user::requests::{Reply, Request};
 
-use crate::files::remove_file;
 use crate::layout::Layout;
-use crate::maintenance::{self, REQUEST_BYTES_MAX, REQUEST_TIMEOUT, RETRY_PAUSE};
+use crate::maintenance::{self, REQUEST_LIMITS};
 use crate::settings_bundle::tls_files;
 
 /// The postmaster must not wait for its files while `ALTER SYSTEM` waits for the metadata store.
@@ -22,37 +22,34 @@ const THREAD_COUNT: usize = 2;
 
 /// Serves requests until the process ends.
 pub(super) fn serve(layout: &Layout, engine: EngineName, socket: &Path) -> Result<()> {
-    remove_file(socket)?;
-    let listener = UnixListener::bind(socket).with_context(|| format!("listen on {}", socket.display()))?;
+    let listener = blocking::listen(socket)?;
     server_user::allow(socket, Permission::ReadWrite)?;
     for _ in 0..THREAD_COUNT {
         let (listener, layout) = (listener.try_clone()?, layout.clone());
         std::thread::Builder::new()
             .name("server-requests".to_owned())
             .spawn(move || {
-                for stream in listener.incoming() {
-                    if let Err(error) = stream.and_then(|stream| answer(&stream, &layout, engine)) {
-                        tracing::debug!(%error, "server.disconnect");
-                        std::thread::sleep(RETRY_PAUSE);
-                    }
-                }
+                blocking::serve(
+                    &listener,
+                    |stream| answer(stream, &layout, engine),
+                    |error| tracing::debug!(%error, "server.disconnect"),
+                );
             })?;
     }
     Ok(())
 }
 
-fn answer(mut stream: &UnixStream, layout: &Layout, engine: EngineName) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-    stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
-    let mut request = Vec::new();
-    stream.take(REQUEST_BYTES_MAX).read_to_end(&mut request)?;
-    let reply = carry_out(&request, layout, engine)
+fn answer(stream: UnixStream, layout: &Layout, engine: EngineName) -> std::io::Result<()> {
+    let mut connection = Connection::new(stream, REQUEST_LIMITS);
+    let request = connection.receive_to_end().map_err(Into::into);
+    let reply = request
+        .and_then(|request| carry_out(&request, layout, engine))
         .unwrap_or_else(|error| Reply::Failed(control_api::Error::from(error).message));
-    stream.write_all(&reply.encode())
+    connection.send_bytes(&reply.encode())
 }
 
 fn carry_out(request: &[u8], layout: &Layout, engine: EngineName) -> Result<Reply> {
-    match Request::decode(request).context("the request is invalid or too large")? {
+    match Request::decode(request).context("the request is invalid")? {
         Request::Open(path) => return Ok(open(layout, path)),
         Request::ReplaceAutoSettings { previous, next } => {
             ensure!(engine == EngineName::Postgresql, "only PostgreSQL has {AUTO_SETTINGS}");

@@ -2,13 +2,14 @@
 //!
 //! Invariant: a follower forgets no key, so a running daemon depends on neither the agent nor the key service.
 
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use control_api::{Error, error};
 use encryption::{KeySet, Keyring};
 use key_service::{Environment, KeyAccess, KeyEnvelope, MasterKey};
+use local_requests::Limits;
+use local_requests::blocking::Connection;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
@@ -101,9 +102,12 @@ pub(super) fn pass_credentials_for(layout: &Layout, master: &MasterKey, access: 
 pub(super) fn ask<T: DeserializeOwned>(layout: &Layout, request: &KeyRequest, timeout: Duration) -> Result<T> {
     let absent = error!(NotRunning, "the agent, which holds the keys, is not running or belongs to an earlier release";
         "`borealis up` starts it, and `borealis upgrade` upgrades it");
-    let stream = UnixStream::connect(protocol::socket(layout)).context(absent)?;
-    let reply = protocol::send(&stream, request, timeout)
-        .and_then(|()| protocol::receive::<Result<T, Error>>(&stream, timeout));
+    let mut agent = Connection::open(
+        &protocol::socket(layout),
+        Limits::new(protocol::MESSAGE_BYTES_MAX, timeout),
+    )
+    .context(absent)?;
+    let reply = agent.ask::<Result<T, Error>>(request);
     Ok(reply
         .context(error!(Unavailable, "the agent does not answer"; "`borealis logs agent` shows what it does"))??)
 }

@@ -1,15 +1,11 @@
 //! The agent's key socket, which no gateway forwards. A connection carries one line of JSON in each direction.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
 use encryption::KeyId;
 use key_service::{Environment, KeyAccess, KeyEnvelope};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::view::{HeldKeys, Scope};
@@ -20,7 +16,8 @@ use crate::wrapped_keys::source::KeySource;
 
 /// After this time the agent answers [`KeyRequest::Follow`] even if nothing has changed.
 pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(60);
-const MESSAGE_BYTES_MAX: u64 = 64 << 20;
+/// The longest request or reply.
+pub const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 
 /// A request of a process on the same host. The reply is a `Result` of the type that the variant names.
 #[derive(Serialize, Deserialize)]
@@ -62,20 +59,4 @@ pub struct ViewId {
 /// The socket's path.
 pub fn socket(layout: &Layout) -> PathBuf {
     layout.home().directory().join("run/keys.sock")
-}
-
-/// Writes one message.
-pub fn send(mut stream: &UnixStream, message: &impl Serialize, timeout: Duration) -> Result<()> {
-    stream.set_write_timeout(Some(timeout))?;
-    Ok(stream.write_all((serde_json::to_string(message)? + "\n").as_bytes())?)
-}
-
-/// Reads one message. The error does not quote it, because it may contain keys.
-pub fn receive<T: DeserializeOwned>(stream: &UnixStream, timeout: Duration) -> Result<T> {
-    let mut line = Vec::new();
-    stream.set_read_timeout(Some(timeout))?;
-    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
-    serde_json::from_slice(&line)
-        .ok()
-        .context("the message is incomplete or malformed")
 }

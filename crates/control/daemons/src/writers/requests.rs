@@ -7,11 +7,12 @@ use anyhow::{Context, Result, ensure};
 use cluster_config::writers::{REPLY_TIMEOUT, Request};
 use compute::pin::Pin;
 use compute_mariadb::galera::{Credential, Donor};
+use local_requests::Limits;
 use planner::writers::Point;
 use planner::writers::policy::Phase;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
@@ -33,7 +34,7 @@ pub(super) async fn serve(member: Rc<Member>, listener: UnixListener) {
         let member = member.clone();
         async move { timeout(REPLY_TIMEOUT, answer(&member, stream)).await? }
     };
-    compute::socket::serve(
+    local_requests::serve(
         listener,
         CONNECTIONS_MAX,
         answer,
@@ -43,14 +44,13 @@ pub(super) async fn serve(member: Rc<Member>, listener: UnixListener) {
 }
 
 async fn answer(member: &Member, mut stream: UnixStream) -> io::Result<()> {
-    let mut line = String::new();
-    BufReader::new((&mut stream).take(REQUEST_BYTES_MAX))
-        .read_line(&mut line)
-        .await?;
-    let reply = carry_out(member, serde_json::from_str(&line)?)
-        .await
-        .map_err(|error| format!("{error:#}"));
-    stream.write_all(&serde_json::to_vec(&reply)?).await
+    let request = local_requests::receive(
+        &mut BufReader::new(&mut stream),
+        Limits::new(REQUEST_BYTES_MAX, REPLY_TIMEOUT),
+    )
+    .await?;
+    let reply = carry_out(member, request).await.map_err(|error| format!("{error:#}"));
+    local_requests::send(&mut stream, &reply, REPLY_TIMEOUT).await
 }
 
 async fn carry_out(member: &Member, request: Request) -> Result<Value> {

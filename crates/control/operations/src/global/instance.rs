@@ -13,6 +13,8 @@ use control_api::{Error, ErrorCode, error, fail};
 use global_state::protocol::{Order, Reply, Request};
 use global_state::report::View;
 use global_state::{Record, Refusal};
+use local_requests::Limits;
+use local_requests::blocking::{self, Connection};
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -134,10 +136,9 @@ fn ask(layout: &Layout, request: &Request) -> Result<Reply> {
 fn exchange(layout: &Layout, request: &Request, timeout: Duration) -> Result<Reply, ProbeError> {
     let cluster = Cluster::load(layout).map_err(|error| ProbeError::Connection(format!("{error:#}")))?;
     let holder = cluster.writer().ok_or(ProbeError::NotRunning)?;
-    let mut stream = UnixStream::connect(global::socket(layout, &holder.name))?;
-    stream.set_read_timeout(Some(timeout))?;
-    stream.write_all(format!("{}\n", serde_json::json!(request)).as_bytes())?;
-    let mut line = String::new();
-    BufReader::new(stream.take(REPLY_BYTES_MAX)).read_line(&mut line)?;
-    Ok(serde_json::from_str(&line).map_err(std::io::Error::from)?)
+    Ok(blocking::ask(
+        &global::socket(layout, &holder.name),
+        request,
+        Limits::new(REPLY_BYTES_MAX, timeout),
+    )?)
 }

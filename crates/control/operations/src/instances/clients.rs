@@ -1,6 +1,6 @@
 //! Lists and terminates the sessions of the endpoints, through the handover socket of each host's proxy.
 
-use std::io::{BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -12,6 +12,8 @@ use cluster_config::layout::Cluster;
 use cluster_config::setup::configuration;
 use control_api::instances::{Client, ListClients, TerminateClients, Termination};
 use control_api::{Plan, error, require};
+use local_requests::Limits;
+use local_requests::blocking::Connection;
 use proxy::{ClientSession, Selection};
 use serde::de::DeserializeOwned;
 use wire_format::handover::Call;
@@ -19,6 +21,8 @@ use wire_format::handover::Call;
 use crate::context::{Change, Context, Query};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// An answer has an entry for each of up to a million sessions.
+const ANSWER_BYTES_MAX: u64 = 1 << 30;
 
 impl Query for ListClients {
     fn run(self, context: &Context<'_>) -> Result<Vec<Client>> {
@@ -110,7 +114,7 @@ fn ask_proxies<T: DeserializeOwned + Send>(
             stream.write_all(&serde_json::to_vec(selection)?)?;
             stream.shutdown(Shutdown::Write)?;
         }
-        Ok(serde_json::from_reader(BufReader::new(stream))?)
+        Ok(Connection::new(stream, Limits::new(ANSWER_BYTES_MAX, ANSWER_TIMEOUT)).receive()?)
     };
     let unavailable = || error!(Unavailable, "the proxy does not answer"; "`borealis status` shows its state");
     let Some(hosts) = Hosts::load(&layout)? else {

@@ -15,9 +15,10 @@ use control_api::regions::ListedDatabase;
 use control_api::{Error, error};
 use host_link::{Role, Service};
 use ipnet::IpNet;
+use local_requests::Limits;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 
 use crate::context::block_on;
 
@@ -185,14 +186,10 @@ async fn exchange<T: DeserializeOwned>(home: &Layout, region: &str, request: &Pe
             .host_link(Role::Agent)
             .dial_region(region, &Service::Region)
             .await?;
-        stream
-            .write_all((serde_json::to_string(request)? + "\n").as_bytes())
-            .await?;
-        stream.flush().await?;
-        let mut line = Vec::new();
-        BufReader::new(stream.take(REPLY_BYTES_MAX))
-            .read_until(b'\n', &mut line)
-            .await?;
+        local_requests::send(&mut stream, request, REPLY_TIMEOUT).await?;
+        let line =
+            local_requests::receive_line(&mut BufReader::new(stream), Limits::new(REPLY_BYTES_MAX, REPLY_TIMEOUT))
+                .await?;
         anyhow::ensure!(line.ends_with(b"\n"), "it closed the connection");
         Ok(line)
     };

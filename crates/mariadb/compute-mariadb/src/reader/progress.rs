@@ -9,7 +9,7 @@ use std::io;
 use std::time::Duration;
 
 use compute::pin::DurableEnd;
-use compute::socket::accept;
+use local_requests::accept;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
 use tokio::time::{sleep, timeout};
@@ -67,9 +67,9 @@ impl Progress {
     /// Serves [`mariadb_messages::socket::CATCH_UP`] until it is dropped.
     pub(super) async fn serve(&self, listener: UnixListener, writer: DurableEnd) {
         loop {
-            let mut waiting = vec![accept(&listener).await];
+            let mut waiting = vec![accept(|| listener.accept()).await.0];
             while waiting.len() < BATCH_MAX
-                && let Ok(stream) = timeout(Duration::ZERO, accept(&listener)).await
+                && let Ok((stream, _)) = timeout(Duration::ZERO, accept(|| listener.accept())).await
             {
                 waiting.push(stream);
             }

@@ -46,7 +46,7 @@ impl Source {
     /// Returns when the replica with this password waits for events.
     pub(super) async fn accept(listener: &TcpListener, password: &str) -> io::Result<Source> {
         loop {
-            let (stream, _) = listener.accept().await?;
+            let (stream, _) = local_requests::accept(|| listener.accept()).await;
             let mut source = Source {
                 stream,
                 sequence: 0,

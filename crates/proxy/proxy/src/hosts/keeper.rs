@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use pg_session::layout::SHARED_STATE_BYTES;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
-use tokio::net::{UnixListener, UnixStream};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::net::UnixStream;
+use tokio::time::{Instant, timeout};
 
 use crate::lock::locked;
 
@@ -37,22 +37,12 @@ struct Kept {
 
 /// Keeps the clients of all proxies of this host. Returns only if it cannot listen.
 pub async fn serve(socket: &Path) -> io::Result<()> {
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let (listener, all) = (UnixListener::bind(socket)?, Arc::<Mutex<Vec<Kept>>>::default());
+    let (listener, all) = (local_requests::listen(socket)?, Arc::<Mutex<Vec<Kept>>>::default());
     let mut sweeps = tokio::time::interval(SWEEP_PAUSE);
     loop {
         tokio::select! {
             _ = sweeps.tick() => locked(&all).retain(|kept| kept.since.elapsed() < KEEP_TIMEOUT),
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => drop(tokio::spawn(answer(stream, all.clone()))),
-                Err(error) => {
-                    tracing::warn!(%error, "keeper.accept");
-                    sleep(SWEEP_PAUSE).await;
-                }
-            },
+            (stream, _) = local_requests::accept(|| listener.accept()) => drop(tokio::spawn(answer(stream, all.clone()))),
         }
     }
 }

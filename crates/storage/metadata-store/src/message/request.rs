@@ -67,9 +67,7 @@ impl ControlRequest {
     }
 
     /// The request as it is sent.
-    pub(crate) fn into_line(self, is_recent: bool) -> serde_json::Result<Vec<u8>> {
-        let mut line = serde_json::to_vec(&if is_recent { Self::Recent(Box::new(self)) } else { self })?;
-        line.push(b'\n');
-        Ok(line)
+    pub(crate) fn with_consistency(self, is_recent: bool) -> ControlRequest {
+        if is_recent { Self::Recent(Box::new(self)) } else { self }
     }
 }

@@ -7,7 +7,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use local_requests::Limits;
+use tokio::io::BufReader;
 use tokio::net::UnixStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -63,13 +64,12 @@ impl Link {
             Some(stream) => stream,
             None => UnixStream::connect(&self.socket).await?,
         };
-        let mut line = serde_json::to_vec(request)?;
-        line.push(b'\n');
-        stream.write_all(&line).await?;
-        line.clear();
-        BufReader::new((&mut stream).take(LINE_BYTES_MAX))
-            .read_until(b'\n', &mut line)
-            .await?;
+        local_requests::send(&mut stream, request, FORWARD_TIMEOUT).await?;
+        let line = local_requests::receive_line(
+            &mut BufReader::new(&mut stream),
+            Limits::new(LINE_BYTES_MAX, FORWARD_TIMEOUT),
+        )
+        .await?;
         if !line.ends_with(b"\n") {
             return Err(ErrorKind::ConnectionAborted.into());
         }

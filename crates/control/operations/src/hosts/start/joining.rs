@@ -4,8 +4,9 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::ErrorKind;
 use std::net::Ipv6Addr;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -20,6 +21,8 @@ use cluster_config::setup::{self, certificates, joining};
 use control_api::membership::{HostRole, JoinOptions, TOKEN_VARIABLE};
 use control_api::{error, require};
 use host_link::{Keys, PublicKeys};
+use local_requests::Limits;
+use local_requests::blocking::Connection;
 use rustix::fs::Access;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -191,17 +194,18 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
 
 /// Sends one request to the join service, once that has proved to belong to the token's authority.
 pub(super) fn exchange<T: DeserializeOwned>(address: &str, token: &Token, request: &impl Serialize) -> Result<T> {
-    let (address, mut reply) = (with_port(address), Vec::new());
-    let exchanged = host_link::join::dial(&address, &token.fingerprint, EXCHANGE_TIMEOUT).and_then(|mut stream| {
-        stream.write_all((serde_json::to_string(request)? + "\n").as_bytes())?;
-        stream.flush()?;
-        match BufReader::new(stream.take(REPLY_BYTES_MAX)).read_until(b'\n', &mut reply)? {
-            0 => Err(ErrorKind::UnexpectedEof.into()),
-            _ => Ok(()),
-        }
+    let address = with_port(address);
+    let exchanged = host_link::join::dial(&address, &token.fingerprint, EXCHANGE_TIMEOUT).and_then(|stream| {
+        let mut connection = Connection::over(
+            stream,
+            |stream| stream.sock.as_fd(),
+            Limits::new(REPLY_BYTES_MAX, EXCHANGE_TIMEOUT),
+        );
+        connection.send(request)?;
+        connection.receive_line()
     });
     let subject = token.region.as_ref().map_or("host", |_| "global");
-    exchanged.map_err(|cause| match cause.kind() {
+    let reply = exchanged.map_err(|cause| match cause.kind() {
         ErrorKind::PermissionDenied => error!(PermissionDenied, "the token is wrong for {address}: {cause}";
             "it belongs to another cluster, or predates `borealis ca rotate`; `borealis {subject} invite` creates a new one"),
         _ => error!(Unavailable, "{address} does not answer: {cause}";
