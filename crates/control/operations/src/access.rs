@@ -1,6 +1,6 @@
 //! Operations on access keys and the API process.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::access_keys::{self, AccessKey, KEYS_MAX};
@@ -17,13 +17,13 @@ use control_api::{Plan, error, require};
 use serde_json::Value;
 
 use crate::context::{Change, Context, Query};
+use crate::wait::Wait;
 
 /// The key of a request that names none.
 const DEFAULT_KEY: &str = "admin";
 /// As for the names of IAM users.
 const NAME_BYTES_MAX: usize = 64;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(50);
 
 pub(crate) fn dispatch(context: &Context<'_>, request: AccessRequest) -> Result<Value> {
     let returns_secret = !matches!(
@@ -192,7 +192,7 @@ fn shown(key: AccessKey) -> KeyWithSecret {
 
 /// `up` does not wait for the API process.
 fn wait_for_url(home: &Layout) -> Result<String> {
-    let deadline = Instant::now() + START_TIMEOUT;
+    let wait = Wait::up_to(START_TIMEOUT);
     loop {
         if let Some(url) = api::url(home)? {
             return Ok(url);
@@ -201,8 +201,7 @@ fn wait_for_url(home: &Layout) -> Result<String> {
         let listed =
             listed.context(error!(Unsupported, "the running release has no API"; "`borealis upgrade` replaces it"))?;
         require!(listed.is_enabled(), InvalidState, "the API process is stopped"; "`borealis start api` starts it");
-        require!(!listed.failing && Instant::now() < deadline, Unavailable, "the API process does not start";
+        require!(!listed.failing && wait.pause(), Unavailable, "the API process does not start";
             "`borealis logs api` shows why");
-        std::thread::sleep(POLL);
     }
 }

@@ -17,8 +17,8 @@ use serde_json::Value;
 use crate::context::{Change, Context};
 use crate::hosts::processes;
 use crate::key_options;
+use crate::wait::Wait;
 
-const POLL: Duration = Duration::from_millis(500);
 /// What a part waits for is reported once nothing has advanced for this long.
 const STALL_TIME: Duration = Duration::from_secs(10);
 
@@ -128,6 +128,7 @@ fn conclude(context: &Context<'_>, layout: &Layout, waits: bool) -> Result<Encry
 fn wait_until_complete(context: &Context<'_>, layout: &Layout) -> Result<()> {
     let (mut last_progress, mut advanced_at, mut reported) = ((0, 0), Instant::now(), BTreeSet::new());
     let owner = keys::owner_of(layout)?;
+    let wait = Wait::indefinitely().with_costly_probes();
     loop {
         require!(processes::find(context.home, "agent").is_some(), NotRunning, "the agent has ended before the work was complete";
             "it continues after `borealis up`");
@@ -159,6 +160,6 @@ fn wait_until_complete(context: &Context<'_>, layout: &Layout) -> Result<()> {
                 context.note(obstacle);
             }
         }
-        std::thread::sleep(POLL);
+        wait.pause();
     }
 }

@@ -28,6 +28,7 @@ mod stores;
 mod subscriptions;
 mod times;
 mod transfer;
+mod wait;
 
 use std::path::PathBuf;
 

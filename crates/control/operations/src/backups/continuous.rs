@@ -1,6 +1,6 @@
 //! Starts, changes, describes and stops a cluster's continuous backup.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use archive::Catalog;
@@ -22,6 +22,7 @@ use supervision::Process;
 
 use super::repository::backed_up;
 use crate::context::{Change, Context, Query, block_on};
+use crate::wait::Wait;
 use crate::{propagation, stores};
 
 const KEEP_SECONDS_DEFAULT: u64 = 7 * 86_400;
@@ -30,7 +31,6 @@ const EVERY_SECONDS_DEFAULT: u64 = 30;
 const BACKLOG_DIVISOR: u64 = 10;
 /// How long a new backup process may take to read its repository.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
 
 /// The cluster's backup, if it has one.
 pub(crate) fn describe(layout: &Layout) -> Result<Option<Backup>> {
@@ -206,15 +206,15 @@ fn default_backlog(layout: &Layout) -> Result<u64> {
 
 /// Waits until a new backup process has read its repository.
 fn first_report(layout: &Layout) -> Result<Report> {
-    let began = Instant::now();
+    let wait = Wait::up_to(START_TIMEOUT);
     loop {
         match ask(layout, &Request::Report) {
             Ok(report) if report.is_read => return Ok(report),
             Ok(Report { troubles, .. }) if !troubles.is_empty() => {
                 fail!(Unavailable, "the backup is configured, but it fails: {}", troubles[0].error; "{}", troubles[0].hint)
             }
-            report if START_TIMEOUT < began.elapsed() => return report,
-            _ => std::thread::sleep(POLL),
+            report if !wait.pause() => return report,
+            _ => {}
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The job that backtracks a cluster. It records the request, which the writer's instance carries out.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
@@ -30,12 +30,12 @@ use super::timelines::{ForkPoint, Target, Timelines, explain};
 use crate::context::{Change, Context, Query, block_on};
 use crate::global::restrictions::require_standalone;
 use crate::times::{age, of_micros, shown};
+use crate::wait::Wait;
 
 /// How long the job waits for the writer. The request stays in force after that.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long it waits for the readers after that.
 const READERS_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
 
 /// A backtrack that is to happen.
 #[derive(Clone, Serialize, Deserialize)]
@@ -305,11 +305,11 @@ impl BacktrackTask {
 
     /// Waits until the cluster has its new volume, and returns that volume's latest epoch.
     async fn wait_for_fork(&self, layout: &Layout) -> Result<u64> {
-        let (control, began) = (layout.control(), Instant::now());
+        let (control, wait) = (layout.control(), Wait::up_to(WRITER_TIMEOUT));
         let settled = loop {
             match control.histories().await {
                 Ok(histories) if histories.present.backtrack.is_none() => break histories,
-                _ if began.elapsed() < WRITER_TIMEOUT => tokio::time::sleep(POLL).await,
+                _ if wait.pause_async().await => {}
                 _ => fail!(Timeout, "the backtrack has not happened yet";
                     "the writer carries it out as soon as it can; `borealis status` shows what is missing"),
             }
@@ -337,7 +337,7 @@ fn pending_changes(engine: EngineName) -> String {
 
 /// Waits until the writer, and every reader that answers, is in `epoch` or a later one, or until the writer fails to start.
 pub(super) async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatus> {
-    let began = Instant::now();
+    let wait = Wait::up_to(WRITER_TIMEOUT);
     loop {
         let cluster = Cluster::load(layout)?;
         let working = if cluster.is_stopped {
@@ -352,15 +352,14 @@ pub(super) async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<In
                 .as_ref()
                 .map(|status| (status.state == working || status.is_paused) && Some(epoch) <= status.epoch);
             match instance.reader {
-                true => has_readers &= is_there != Some(false) || READERS_TIMEOUT < began.elapsed(),
+                true => has_readers &= is_there != Some(false) || READERS_TIMEOUT < wait.elapsed(),
                 false => writer = status.filter(|status| is_there == Some(true) || status.failure.is_some()),
             }
         }
         if let Some(writer) = writer.filter(|writer| has_readers || writer.failure.is_some()) {
             return Ok(writer);
         }
-        require!(began.elapsed() < WRITER_TIMEOUT, Timeout, "the cluster has its new volume, but the writer does not answer yet";
+        require!(wait.pause_async().await, Timeout, "the cluster has its new volume, but the writer does not answer yet";
             "`borealis status` shows why");
-        tokio::time::sleep(POLL).await;
     }
 }

@@ -22,11 +22,11 @@ use super::creation::prepare_clone;
 use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal};
 use crate::context::{Change, Context, WithoutSteps, block_on};
+use crate::wait::Wait;
 use request::Request;
 
 /// How long the statistics wait for a writer that does not answer.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(90);
-const POLL: Duration = Duration::from_millis(200);
 
 /// An upgrade that is to happen.
 #[derive(Clone, Serialize, Deserialize)]
@@ -189,8 +189,9 @@ impl UpgradeTask {
 
     /// After an interruption, the agent first completes the job that creates the clone.
     async fn remove_clone(&self, context: &Context<'_>) -> Result<()> {
+        let wait = Wait::indefinitely().with_costly_probes();
         while checks::running_job(context.home, &self.clone)?.is_some() {
-            tokio::time::sleep(POLL).await;
+            wait.pause_async().await;
         }
         for (_, cluster) in context
             .home
@@ -214,7 +215,8 @@ impl UpgradeTask {
 
 /// Waits while the writer analyzes all databases. After a failover the next writer begins again. Returns the warnings.
 async fn analyze(layout: &Layout) -> Result<Vec<String>> {
-    let (mut failed_for, mut asked_at) = (Duration::ZERO, Instant::now());
+    let mut wait = Wait::indefinitely().with_costly_probes();
+    let mut failed_for = Duration::ZERO;
     loop {
         let cluster = Cluster::load(layout)?;
         let answer = maintenance::ask(
@@ -223,7 +225,8 @@ async fn analyze(layout: &Layout) -> Result<Vec<String>> {
             maintenance::Request::Analyze,
         )
         .await;
-        let waited = std::mem::replace(&mut asked_at, Instant::now()).elapsed();
+        let waited = wait.elapsed();
+        wait.note_progress();
         match answer {
             Ok(Some(warnings)) => return Ok(warnings),
             Ok(None) => {}
@@ -234,6 +237,6 @@ async fn analyze(layout: &Layout) -> Result<Vec<String>> {
                 )]);
             }
         }
-        tokio::time::sleep(POLL).await;
+        wait.pause_async().await;
     }
 }

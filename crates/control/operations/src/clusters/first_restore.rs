@@ -2,7 +2,7 @@
 //!
 //! Invariant: the cluster is unfinished until its volume exists. No server of it has run until then, and another attempt starts over.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{AgentRequest, ask};
@@ -20,10 +20,10 @@ use super::backup_state::{self, BackupState};
 use crate::context::{Context, block_on};
 use crate::key_options;
 use crate::stores::{RESOLVED_ACCESS, report_outages};
+use crate::wait::Wait;
 
 /// How long the control process may take to start.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(20);
 
 /// A restore that can begin.
 pub(crate) struct Restoring {
@@ -98,10 +98,8 @@ impl Restoring {
     pub(crate) fn bring_data(&self, context: &Context<'_>) -> Result<()> {
         let home = context.home;
         let fill = async {
-            let (control, caller, began) = (home.control(), caller(home)?, Instant::now());
-            while control.read().await.is_err() && began.elapsed() < CONTROL_TIMEOUT {
-                tokio::time::sleep(POLL).await;
-            }
+            let (control, caller, wait) = (home.control(), caller(home)?, Wait::up_to(CONTROL_TIMEOUT));
+            while control.read().await.is_err() && wait.pause_async().await {}
             self.state.skip_epochs(home).await?;
             let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
             let mut forking = Forking::new(&control, &caller, epoch).with_jobs(self.with_jobs);

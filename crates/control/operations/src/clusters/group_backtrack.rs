@@ -10,12 +10,12 @@ use compute::status::{InstanceState, InstanceStatus};
 use control_api::{error, fail, require};
 
 use super::timelines::ForkPoint;
+use crate::wait::Wait;
 
 /// How long the job waits for the writers. The request stays in force after that.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// How long it waits for the other writers once one is available.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(100);
 
 /// Records the request of the job with this `id`, unless an earlier attempt has. A resumed job makes no new one.
 pub(super) async fn request(
@@ -53,9 +53,8 @@ pub(super) async fn wait(layout: &Layout, cluster: &Cluster, writers: &[String])
     } else {
         InstanceState::Available
     };
-    let (began, mut first_at) = (Instant::now(), None);
-    while began.elapsed() < TIMEOUT {
-        tokio::time::sleep(POLL).await;
+    let (wait, mut first_at) = (Wait::up_to(TIMEOUT).with_costly_probes(), None);
+    while wait.pause_async().await {
         let group = group(layout, cluster).await?;
         if let Some(refusal) = group.refusal {
             fail!(Unavailable, "{refusal}"; "the cluster goes on where it was; `borealis status` shows which storage nodes answer");

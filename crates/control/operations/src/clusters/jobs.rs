@@ -10,7 +10,7 @@
 mod owner;
 mod record;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
@@ -27,6 +27,7 @@ use super::creation::{Creation, Source};
 use super::engine_upgrade::UpgradeTask;
 use super::lifecycle::Removal;
 use crate::context::{Context, block_on};
+use crate::wait::Wait;
 pub(crate) use owner::Owner;
 use record::Found;
 pub use record::OwnedJob;
@@ -36,7 +37,6 @@ pub(crate) use record::{RETENTION, expire, list, of_key};
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 /// A killed process closes its sockets a moment before it counts as dead.
 const DEATH_DELAY: Duration = Duration::from_millis(50);
-const POLL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a job is to do: all that another process needs in order to resume it.
@@ -78,12 +78,13 @@ pub(super) async fn submit<T: serde::de::DeserializeOwned>(
 
 /// Returns the result of a job that another process has submitted, and completes the job if that process has died.
 pub(crate) fn follow(context: &Context<'_>, id: &str) -> Result<Value> {
+    let wait = Wait::indefinitely();
     loop {
         match record::find(context.home, id, &|_| false)? {
             Found::Ended(outcome) => return Ok(outcome?),
             Found::Claimed(mut job) => return block_on(drive(context, &mut job, None)),
-            Found::Owned => std::thread::sleep(POLL),
-        }
+            Found::Owned => wait.pause(),
+        };
     }
 }
 
@@ -184,13 +185,12 @@ fn control_plane(home: &Layout) -> Option<[Process; 2]> {
 }
 
 async fn wait_for_control_plane(home: &Layout, job: &OwnedJob) -> Result<()> {
-    let began = Instant::now();
-    while began.elapsed() < OUTAGE_MAX {
+    let wait = Wait::up_to(OUTAGE_MAX);
+    while wait.pause_async().await {
         let answers = || agent_protocol::ask::<Value>(home, AgentRequest::List).is_ok();
         if control_plane(home).is_some() && answers() && home.control().discarded().await.is_ok() {
             return Ok(());
         }
-        tokio::time::sleep(POLL).await;
     }
     let error = error!(Unavailable, "job {} is interrupted, because the agent or the control process has ended", job.job().id;
         "it continues after `borealis up`; `borealis jobs` shows it");

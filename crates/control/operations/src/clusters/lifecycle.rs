@@ -1,6 +1,6 @@
 //! Starts, stops and removes clusters.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
@@ -23,6 +23,7 @@ use crate::context::{Change, Context, block_on};
 use crate::global::restrictions::require_dispensable;
 use crate::instances::wait_for_readers;
 use crate::instances::waiting::is_endpoint_ready;
+use crate::wait::Wait;
 
 /// How long an operation waits for a cluster. The agent goes on trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,7 +31,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a start waits for the master key. The agent goes on trying.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(10);
 
 /// A cluster that is to be removed.
 #[derive(Clone, Serialize, Deserialize)]
@@ -142,10 +142,9 @@ impl Removal {
             }
         }
         // If another host has removed it, its name is free here once this host's agent has followed.
-        let began = Instant::now();
+        let wait = Wait::up_to(READY_TIMEOUT);
         while with_id(context.home, &self.id)?.is_some() {
-            require!(began.elapsed() < READY_TIMEOUT, Timeout, "{name} is removed, but this host still has its folder"; "`borealis logs agent` shows why");
-            std::thread::sleep(POLL.max(began.elapsed() / 32));
+            require!(wait.pause(), Timeout, "{name} is removed, but this host still has its folder"; "`borealis logs agent` shows why");
         }
         Ok(Progress::Done(serde_json::to_value(ClusterName { name })?))
     }
@@ -223,7 +222,7 @@ pub(crate) fn wait_for_additional(context: &Context<'_>) -> Result<Vec<(String, 
 
 /// An available cluster answers at its endpoint, and the instance of a stopped one holds its volume.
 fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
-    let (began, name, home) = (Instant::now(), layout.name(), layout.home());
+    let (wait, name, home) = (Wait::up_to(READY_TIMEOUT), layout.name(), layout.home());
     loop {
         let cluster = Cluster::load(layout)?;
         let writer = cluster
@@ -237,7 +236,7 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
         let is_there = match wanted {
             // It is stopped all the same while too few storage nodes answer.
             ClusterState::Stopped => {
-                (status.state == InstanceState::Stopped && !status.is_paused) || KEEPER_TIMEOUT < began.elapsed()
+                (status.state == InstanceState::Stopped && !status.is_paused) || KEEPER_TIMEOUT < wait.elapsed()
             }
             _ => {
                 cluster.serves()
@@ -251,12 +250,11 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
         // Only the agent starts daemons.
         let has_agent = Process::from_file(&home.pid_file("agent"), home.directory()).is_some();
         require!(has_agent, NotRunning, "the agent has ended"; "`borealis up` starts it again");
-        if KEYS_TIMEOUT < began.elapsed() && status.process_pid == 0 {
+        if KEYS_TIMEOUT < wait.elapsed() && status.process_pid == 0 {
             keys::require(layout).with_context(|| name.to_owned())?;
         }
-        if READY_TIMEOUT < began.elapsed() || cluster.stopped.contains(&writer.name) {
+        if cluster.stopped.contains(&writer.name) || !wait.pause() {
             fail!(Timeout, "{name} does not answer yet"; "`borealis status --cluster {name}` shows what is missing");
         }
-        std::thread::sleep(POLL.max(began.elapsed() / 32));
     }
 }

@@ -1,9 +1,7 @@
 //! Requests to the instance that holds the cluster's epoch, which is its writer or its receiver.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
@@ -14,7 +12,9 @@ use global_state::protocol::{Order, Reply, Request};
 use global_state::report::View;
 use global_state::{Record, Refusal};
 use local_requests::Limits;
-use local_requests::blocking::{self, Connection};
+use local_requests::blocking::{self};
+
+use crate::wait::Wait;
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,7 +23,6 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a change waits for a region that is just connecting, as after a restart or a switchover.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const REPLY_BYTES_MAX: u64 = 4 << 20;
-pub(super) const POLL: Duration = Duration::from_millis(20);
 
 /// The stored record, or this host's copy of it while the metadata store does not answer.
 pub(super) fn record(layout: &Layout) -> Result<Option<Record>> {
@@ -58,27 +57,14 @@ pub(crate) fn view(layout: &Layout) -> Result<View> {
 
 /// The same, once it satisfies a condition, or the regions have had the time to reconnect.
 pub(super) fn view_when(layout: &Layout, is_settled: impl Fn(&View) -> bool) -> Result<View> {
-    let began = Instant::now();
-    loop {
-        let view = view(layout)?;
-        if is_settled(&view) || RECONNECT_TIMEOUT < began.elapsed() {
-            return Ok(view);
-        }
-        std::thread::sleep(POLL.max(began.elapsed() / 8));
-    }
+    Wait::up_to(RECONNECT_TIMEOUT).observe(|| view(layout), |view| view.as_ref().map_or(true, &is_settled))
 }
 
 /// Returns once the region that carries an order out has recorded it, or has kept refusing it.
 pub(super) fn order(layout: &Layout, order: Order) -> Result<Reply> {
-    let (request, began) = (Request::Order(order), Instant::now());
-    loop {
-        let reply = ask(layout, &request)?;
-        let may_pass = matches!(reply, Err(Refusal::Unreachable(_) | Refusal::NotReady { .. }));
-        if !may_pass || RECONNECT_TIMEOUT < began.elapsed() {
-            return Ok(reply);
-        }
-        std::thread::sleep(POLL.max(began.elapsed() / 8));
-    }
+    let request = Request::Order(order);
+    let is_final = |reply: &_| !matches!(reply, Ok(Err(Refusal::Unreachable(_) | Refusal::NotReady { .. })));
+    Wait::up_to(RECONNECT_TIMEOUT).observe(|| ask(layout, &request), is_final)
 }
 
 /// Gives a refusal its code and its hint.
@@ -118,14 +104,13 @@ pub(super) fn standalone(layout: &Layout) -> Error {
 
 /// Repeats a request while the instance restarts. No order has a second effect.
 fn ask(layout: &Layout, request: &Request) -> Result<Reply> {
-    let began = Instant::now();
+    let wait = Wait::up_to(RESTART_TIMEOUT);
     loop {
         match exchange(layout, request, ORDER_TIMEOUT) {
             Ok(reply) => return Ok(reply),
-            Err(ProbeError::NotRunning) if began.elapsed() < RESTART_TIMEOUT => {
+            Err(ProbeError::NotRunning) if wait.pause() => {
                 // Without the agent, nothing restarts it.
                 daemon::list(layout)?;
-                std::thread::sleep(POLL.max(began.elapsed() / 8));
             }
             Err(cause) => fail!(Unavailable, "this region's writer or receiver does not answer: {cause}";
                 "`borealis status` shows what it lacks; the command can be repeated, also in another region"),

@@ -13,9 +13,10 @@ use global_state::report::{State, View};
 use units::Lsn;
 
 use super::description::{describe, position};
-use super::instance::{self, POLL, explain};
+use super::instance::{self, explain};
 use super::standing::{Promotion, Standing, report};
 use crate::context::{Change, Context};
+use crate::wait::Wait;
 
 /// Limits the whole wait, which a flapping link would otherwise keep extending.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(300);
@@ -173,15 +174,14 @@ fn failover_warnings(view: &View, to: &str) -> Vec<String> {
 }
 
 fn promote(layout: &Layout, promotion: &Promotion<'_>, order: Order) -> Result<NewPrimary> {
-    let began = Instant::now();
+    let wait = Wait::up_to(PROMOTION_TIMEOUT);
     let previous = Some(promotion.before.record.shared.primary()).filter(|from| *from != promotion.to);
     if previous.is_some() {
         instance::order(layout, order)?.map_err(explain)?;
     }
     let (mut standing, mut since) = (Standing::Pending, Instant::now());
     let mut term = promotion.before.record.shared.history.current().clone();
-    while since.elapsed() < standing.timeout() && began.elapsed() < PROMOTION_TIMEOUT {
-        std::thread::sleep(POLL.max(began.elapsed() / 64));
+    while since.elapsed() < standing.timeout() && wait.pause() {
         let view = match instance::observe(layout) {
             Ok(Some(view)) => view,
             // While the instance restarts, the record still shows whether the commit point is passed.
@@ -200,6 +200,6 @@ fn promote(layout: &Layout, promotion: &Promotion<'_>, order: Order) -> Result<N
         previous: previous.map(str::to_owned),
         lsn,
         time,
-        duration_ms: began.elapsed().as_millis().try_into()?,
+        duration_ms: wait.elapsed().as_millis().try_into()?,
     })
 }

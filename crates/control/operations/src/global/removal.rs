@@ -1,6 +1,6 @@
 //! Detaches a region's cluster from its global database.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
@@ -11,8 +11,9 @@ use global_state::Refusal;
 use global_state::protocol::Order;
 
 use super::description::describe;
-use super::instance::{self, POLL, explain};
+use super::instance::{self, explain};
 use crate::context::{Change, Context};
+use crate::wait::Wait;
 
 /// A streaming region with less lag than this is removed without a warning.
 const USUAL_LAG_MS_MAX: u64 = 1000;
@@ -107,7 +108,7 @@ fn warnings(database: &GlobalDatabase, region: &Region) -> Vec<String> {
 }
 
 fn wait_for_writer(layout: &Layout) -> Result<()> {
-    let began = Instant::now();
+    let wait = Wait::up_to(WRITER_TIMEOUT);
     loop {
         let cluster = Cluster::load(layout)?;
         let has_server = |name| {
@@ -117,8 +118,7 @@ fn wait_for_writer(layout: &Layout) -> Result<()> {
         if global::load(layout)?.is_none() && has_server(&validation::writer(&cluster)?.name) {
             return Ok(());
         }
-        require!(began.elapsed() < WRITER_TIMEOUT, Timeout, "the region is removed, but its writer is not available yet";
+        require!(wait.pause(), Timeout, "the region is removed, but its writer is not available yet";
             "`borealis status` shows what is missing");
-        std::thread::sleep(POLL.max(began.elapsed() / 32));
     }
 }

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
@@ -26,7 +26,7 @@ use control_api::hosts::{
     Activation, ConfigEntry, GetConfig, ListConfig, RETENTION_SECONDS_MAX, ResetConfig, Scope, SetConfig, Setting,
     SettingKey,
 };
-use control_api::{Plan, require};
+use control_api::{Plan, error, require};
 use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use serde::de::IgnoredAny;
@@ -35,6 +35,7 @@ use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
 use super::{allow_list, network, processes};
 use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;
+use crate::wait::Wait;
 
 const _: () = assert!(RETENTION_SECONDS_MAX == WINDOW_MAX.as_secs());
 /// The largest value that the library accepts (`pg_settings::library::CACHE_DISK_MIB`).
@@ -44,7 +45,6 @@ const CLIENT_CONNECTIONS_MAX: usize = 1_000_000;
 /// A longer timeout is meant as `never`, and could overflow a deadline.
 const TIMEOUT_SECONDS_MAX: u64 = u32::MAX as u64;
 const CONTROL_START_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(20);
 /// What a shorter retention period costs.
 pub(super) const RETENTION_LOSS: &str = "History older than the new retention period is discarded permanently; clones and backtracks can no longer reach it.";
 const AUDIT_LOSS: &str = "Audit entries beyond the new limit are deleted permanently.";
@@ -461,11 +461,7 @@ fn restart_control(home: &Layout) -> Result<bool> {
     }
     let restarted = ask::<IgnoredAny>(home, AgentRequest::Restart { name });
     restarted.context("the setting is stored, but the control process was not restarted")?;
-    let deadline = Instant::now() + CONTROL_START_TIMEOUT;
-    while UnixStream::connect(home.control_socket()).is_err() {
-        require!(Instant::now() < deadline, Timeout, "the setting is stored, but the control process does not start";
-            "`borealis logs control` shows why");
-        std::thread::sleep(POLL);
-    }
+    Wait::up_to(CONTROL_START_TIMEOUT).retry(|| UnixStream::connect(home.control_socket())).context(
+error!(Timeout, "the setting is stored, but the control process does not start"; "`borealis logs control` shows why"))?;
     Ok(true)
 }

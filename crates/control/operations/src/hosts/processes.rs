@@ -1,6 +1,6 @@
 //! The daemons of a directory as their pid files show them, without the agent's help.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::daemon::living;
@@ -9,9 +9,10 @@ use control_api::require;
 use rustix::process::Signal;
 use supervision::Process;
 
+use crate::wait::Wait;
+
 /// How long a killed process may take to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(20);
 
 /// The daemon of this name, if it runs.
 pub(crate) fn find(layout: &Layout, name: &str) -> Option<Process> {
@@ -41,12 +42,5 @@ pub(super) fn kill(process: Process) -> Result<()> {
 
 /// Whether all processes exited in time.
 pub(super) fn wait_for_exit(processes: &[Process], timeout: Duration) -> bool {
-    let deadline = Instant::now() + timeout;
-    while processes.iter().any(Process::is_alive) {
-        if deadline < Instant::now() {
-            return false;
-        }
-        std::thread::sleep(POLL);
-    }
-    true
+    Wait::up_to(timeout).until(|| !processes.iter().any(Process::is_alive))
 }

@@ -4,7 +4,7 @@
 
 pub mod local;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
@@ -21,6 +21,7 @@ use serde::de::IgnoredAny;
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::instances::waiting::PROXY_DELAY;
+use crate::wait::Wait;
 use local::Inventory;
 
 /// How long the daemons may take to become ready after a step.
@@ -29,7 +30,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new proxy needs to collect its sessions and to find the other proxies.
 const PROXY_REJOIN_DELAY: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(200);
 const OFFLINE_HINT: &str = "upgrade with an outage: run `borealis down` on every host, and then `borealis up`";
 
 /// One run of the operation.
@@ -141,7 +141,7 @@ impl<'a> Rollout<'a> {
     }
 
     fn require_health(&self) -> Result<()> {
-        let began = Instant::now();
+        let wait = Wait::up_to(CHECK_TIMEOUT).with_costly_probes();
         loop {
             let obstacle = match self.observe(Direction::Upgrade).0 {
                 Next::Fail(reason) => return Err(unhealthy(&reason).into()),
@@ -150,8 +150,8 @@ impl<'a> Rollout<'a> {
             };
             match obstacle {
                 None => return Ok(()),
-                Some(reason) if CHECK_TIMEOUT < began.elapsed() => return Err(unhealthy(&reason).into()),
-                Some(_) => std::thread::sleep(POLL),
+                Some(reason) if !wait.pause() => return Err(unhealthy(&reason).into()),
+                Some(_) => {}
             }
         }
     }
@@ -223,7 +223,8 @@ impl<'a> Rollout<'a> {
 
     /// Takes steps until none is left, and returns them. A step that has succeeded is not taken again, so this ends.
     fn run(&self, direction: Direction) -> Result<Vec<Step>> {
-        let (mut begun, mut succeeded, mut progressed_at) = (Vec::new(), Vec::new(), Instant::now());
+        let (mut begun, mut succeeded) = (Vec::new(), Vec::new());
+        let mut wait = Wait::up_to(STEP_TIMEOUT).with_costly_probes();
         loop {
             let obstacle = match self.observe(direction) {
                 (Next::Done, _) => return Ok(begun),
@@ -235,7 +236,7 @@ impl<'a> Rollout<'a> {
                         self.context
                             .step(format!("[{}/{}] {step}", begun.len() + 1, begun.len() + remaining));
                         begun.push(step.clone());
-                        progressed_at = Instant::now();
+                        wait.note_progress();
                     }
                     match self
                         .take(&step, direction)
@@ -244,7 +245,7 @@ impl<'a> Rollout<'a> {
                     {
                         Ok(()) => {
                             succeeded.push(step);
-                            progressed_at = Instant::now();
+                            wait.note_progress();
                             continue;
                         }
                         // The restart of a gateway loses its own reply. The next observation shows whether a step took effect.
@@ -253,8 +254,7 @@ impl<'a> Rollout<'a> {
                     }
                 }
             };
-            require!(progressed_at.elapsed() < STEP_TIMEOUT, Timeout, "{obstacle}");
-            std::thread::sleep(POLL);
+            require!(wait.pause(), Timeout, "{obstacle}");
         }
     }
 
@@ -316,13 +316,16 @@ impl<'a> Rollout<'a> {
     }
 
     fn install(&self, host: &str, direction: Direction) -> Result<()> {
-        let (old, began) = (self.ask(host, UpgradeRequest::Install)?, Instant::now());
+        let (old, wait) = (
+            self.ask(host, UpgradeRequest::Install)?,
+            Wait::up_to(STEP_TIMEOUT).with_costly_probes(),
+        );
         loop {
-            std::thread::sleep(POLL);
+            let has_time = wait.pause();
             match self.ask(host, UpgradeRequest::Inspect) {
                 Ok(new) if new.agent_pid != old.agent_pid && direction == Direction::Rollback => return Ok(()),
                 Ok(new) if new.agent_pid != old.agent_pid => return self.require_installed(host),
-                answer if STEP_TIMEOUT < began.elapsed() => {
+                answer if !has_time => {
                     let timeout = error!(Timeout, "no new agent answers");
                     return answer.context(timeout.clone()).and(Err(timeout.into()));
                 }

@@ -11,10 +11,10 @@ use cluster_config::{daemon, probe, validation};
 use compute::status::{InstanceState, Role};
 use control_api::instances::{FailOver, FailedOver};
 use control_api::{Plan, error, require};
-use daemons::members;
 
 use super::waiting::wait_for;
 use crate::context::{Change, Context, block_on};
+use crate::wait::Wait;
 
 /// How long the operation waits for the old writer to return as a reader.
 const FOLLOWING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,16 +101,18 @@ fn leading_writer(layout: &Layout, cluster: &Cluster, request: &FailOver) -> Res
 
 /// Counts the readers that receive the writer's log, once all running readers do or the timeout has passed.
 fn followers_count(layout: &Layout) -> Result<usize> {
-    let (cluster, daemons, began) = (Cluster::load(layout)?, daemon::list(layout)?, Instant::now());
+    let (cluster, daemons, wait) = (
+        Cluster::load(layout)?,
+        daemon::list(layout)?,
+        Wait::up_to(FOLLOWING_TIMEOUT),
+    );
     let is_disabled = |name: &str| daemons.iter().any(|daemon| daemon.name == name && !daemon.is_enabled());
-    let follows = |name: &str| loop {
-        let follows = probe::instance_status_blocking(layout, name).is_ok_and(|status| {
-            status.is_paused || (status.state == InstanceState::Available && status.hears_writer == Some(true))
-        });
-        if follows || FOLLOWING_TIMEOUT < began.elapsed() {
-            return follows;
-        }
-        std::thread::sleep(members::PAUSE);
+    let follows = |name: &str| {
+        wait.until(|| {
+            probe::instance_status_blocking(layout, name).is_ok_and(|status| {
+                status.is_paused || (status.state == InstanceState::Available && status.hears_writer == Some(true))
+            })
+        })
     };
     let followers = cluster
         .readers()

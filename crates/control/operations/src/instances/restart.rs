@@ -1,7 +1,7 @@
 //! Applies changed settings by a restart or a reload. Both check the settings before they change anything.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use backup_service::protocol;
@@ -19,10 +19,10 @@ use super::daemons::owner;
 use super::waiting::{PROXY_DELAY, start_failure};
 use crate::context::{Change, Context, block_on};
 use crate::propagation;
+use crate::wait::Wait;
 
 /// How long the operation waits for a daemon. The daemon itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(20);
 
 impl Change for ReloadSettings {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
@@ -207,14 +207,13 @@ pub(crate) async fn is_available(layout: &Layout, instance: &str) -> bool {
 }
 
 async fn wait_until_ready(layout: &Layout, kind: Kind, name: &str) -> Result<()> {
-    let began = Instant::now();
+    let wait = Wait::up_to(READY_TIMEOUT);
     while !is_ready(layout, kind, name).await? {
         let is_failing = |daemon: &Listed| daemon.name == name && daemon.failing;
         let hint = format!("`borealis logs {name}` shows why");
         require!(!daemon::list(layout)?.iter().any(is_failing),
             Unavailable, "{name} has not started again, and keeps trying"; "{hint}");
-        require!(began.elapsed() < READY_TIMEOUT, Timeout, "{name} has not started again, and keeps trying"; "{hint}");
-        tokio::time::sleep(POLL.max(began.elapsed() / 32)).await;
+        require!(wait.pause_async().await, Timeout, "{name} has not started again, and keeps trying"; "{hint}");
     }
     // The endpoints notice the daemon before the next one stops.
     tokio::time::sleep(PROXY_DELAY).await;

@@ -1,6 +1,6 @@
 //! Waits until instances are available in a role.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_config::layout::{Cluster, Layout};
@@ -11,9 +11,10 @@ use control_api::{Error, ErrorCode, error, fail};
 use daemons::members;
 use supervision::Listener;
 
+use crate::wait::Wait;
+
 /// How long an operation waits for an instance. The instance itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
 
 /// How long the proxy takes at most to notice a change of the instances or the endpoints.
 pub(crate) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
@@ -35,7 +36,7 @@ pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Ite
 
 /// Waits until an instance is available in this role.
 pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
-    let began = Instant::now();
+    let wait = Wait::up_to(READY_TIMEOUT);
     loop {
         let answer = instance_status_blocking(layout, name);
         if let Ok(status) = &answer {
@@ -51,13 +52,12 @@ pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
                 fail!(InvalidState, "another failover has replaced {name}"; "`borealis status` shows the writer");
             }
         }
-        if READY_TIMEOUT < began.elapsed() {
+        if !wait.pause() {
             let timeout = error!(Timeout, "{name} is not available yet, and keeps trying to start";
                 "`borealis status` shows what is missing, and `borealis logs {name}` shows why");
             answer.context(timeout.clone())?;
             return Err(timeout.into());
         }
-        std::thread::sleep(POLL.max(began.elapsed() / 32));
     }
 }
 

@@ -5,7 +5,6 @@
 //! Invariant: a removal commits only if the members that it was checked against still exist.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{self, AgentRequest};
@@ -25,8 +24,7 @@ use super::upkeep::set_desired_states;
 use super::{listing, record, survival};
 use crate::context::{Change, Context, block_on};
 use crate::storage::{intact_segments, segments};
-
-const POLL: Duration = Duration::from_millis(500);
+use crate::wait::Wait;
 
 /// A host among the others, as the store has them now.
 struct Subject {
@@ -210,6 +208,7 @@ impl Subject {
 /// The store may not answer for a moment, while its own member leaves the host.
 fn wait_until_empty(context: &Context<'_>, host: &ListedHost) -> Result<DrainState> {
     let (home, mut reported) = (context.home, String::new());
+    let wait = Wait::indefinitely().with_costly_probes();
     loop {
         daemon::list(home)?;
         if !Hosts::load(home)?.is_some_and(|hosts| hosts.members.get(&host.name).is_some_and(|host| host.is_draining)) {
@@ -225,7 +224,7 @@ fn wait_until_empty(context: &Context<'_>, host: &ListedHost) -> Result<DrainSta
             context.step(&line);
             reported = line;
         }
-        std::thread::sleep(POLL);
+        wait.pause();
     }
 }
 

@@ -1,7 +1,7 @@
 //! Inviting hosts. The first invitation makes a single directory the host `host-1`, in steps that can all be repeated.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::hosts::{self, DEFAULT_PORT, FIRST_HOST, Host, Hosts};
@@ -15,12 +15,12 @@ use metadata_store::{Store, Transaction};
 use super::record;
 use super::token::{self, RegionGrant, Token, TokenRecord};
 use crate::context::{Change, Context};
+use crate::wait::Wait;
 
 /// The tokens that the store keeps. Used and expired ones stay, so that a refusal can name its reason.
 const TOKENS_MAX: usize = 1000;
 const VALID_SECONDS_MAX: u64 = 366 * 86_400;
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(100);
 
 impl Change for InviteHost {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
@@ -147,11 +147,8 @@ fn wait_for_gateway(home: &Layout, port: u16, fingerprint: &str) -> Result<()> {
         Some(&IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => Ipv6Addr::LOCALHOST.into(),
         Some(address) => *address,
     };
-    let (address, began) = (SocketAddr::new(address, port).to_string(), Instant::now());
-    while let Err(cause) = host_link::join::dial(&address, fingerprint, GATEWAY_TIMEOUT) {
-        require!(began.elapsed() < GATEWAY_TIMEOUT, Timeout, "the gateway does not answer on {address}: {cause}";
-            "`borealis logs gateway` shows why");
-        std::thread::sleep(POLL);
-    }
+    let address = SocketAddr::new(address, port).to_string();
+    Wait::up_to(GATEWAY_TIMEOUT).with_costly_probes().retry(|| host_link::join::dial(&address, fingerprint, GATEWAY_TIMEOUT))
+.map_err(|cause| error!(Timeout, "the gateway does not answer on {address}: {cause}"; "`borealis logs gateway` shows why"))?;
     Ok(())
 }

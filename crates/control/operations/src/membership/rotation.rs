@@ -1,6 +1,6 @@
 //! Begins a rotation of the hosts' certificate authority, and follows the agents as they complete it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::authority::{self, Phase};
@@ -9,8 +9,8 @@ use control_api::membership::{AuthorityRotated, RotateAuthority};
 use control_api::{Plan, require};
 
 use crate::context::{Change, Context};
+use crate::wait::Wait;
 
-const POLL: Duration = Duration::from_millis(200);
 /// How long the operation waits for the hosts to install one phase. The rotation continues after that.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -28,7 +28,7 @@ impl Change for RotateAuthority {
         self.plan(context)?;
         let store = context.home.store()?;
         authority::begin_rotation(&store)?;
-        let (mut reported, mut reported_at) = (None, Instant::now());
+        let (mut reported, mut wait) = (None, Wait::up_to(PHASE_TIMEOUT).with_costly_probes());
         loop {
             let (record, _) = authority::read(&store)?;
             let step = match record.phase {
@@ -43,12 +43,12 @@ impl Change for RotateAuthority {
             };
             if reported != Some(step) {
                 context.step(step);
-                (reported, reported_at) = (Some(step), Instant::now());
+                reported = Some(step);
+                wait.note_progress();
             }
             let awaited = Vec::from_iter(&authority::participants(&store)? - &record.confirmed);
-            require!(reported_at.elapsed() < PHASE_TIMEOUT, Timeout, "the rotation is waiting for {}", awaited.join(", ");
+            require!(wait.pause(), Timeout, "the rotation is waiting for {}", awaited.join(", ");
                 "it continues by itself when they are running again or have been removed");
-            std::thread::sleep(POLL);
         }
     }
 }

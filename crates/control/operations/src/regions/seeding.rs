@@ -1,6 +1,6 @@
 //! Follows the seeding of a new secondary.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
@@ -10,14 +10,15 @@ use global_state::report::State;
 
 use crate::context::Context;
 use crate::global::instance;
+use crate::wait::Wait;
 
 /// How long the caller waits while nothing is copied. The receiver keeps trying.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(200);
 
 /// Reports the progress until the cluster has its volume and receives the primary's log.
 pub(crate) fn wait(context: &Context<'_>, layout: &Layout) -> Result<()> {
-    let (mut copied, mut progressed_at, mut was_seeding) = (None, Instant::now(), false);
+    let (mut copied, mut was_seeding) = (None, false);
+    let mut wait = Wait::up_to(STALL_TIMEOUT).with_costly_probes();
     while let Some(primary) = global::other_primary(layout)? {
         // Without the agent, nothing starts the receiver.
         daemon::list(layout)?;
@@ -34,17 +35,17 @@ pub(crate) fn wait(context: &Context<'_>, layout: &Layout) -> Result<()> {
             break;
         }
         if let Some(transfer) = report.transfer.filter(|transfer| Some(transfer.bytes) != copied) {
-            (copied, progressed_at) = (Some(transfer.bytes), Instant::now());
+            copied = Some(transfer.bytes);
+            wait.note_progress();
             context.progress(
                 &format!("seeding from {primary}"),
                 transfer.bytes,
                 transfer.bytes_expected.max(transfer.bytes),
             );
         }
-        require!(progressed_at.elapsed() < STALL_TIMEOUT, Timeout, "the seeding from {primary} makes no progress{}",
+        require!(wait.pause(), Timeout, "the seeding from {primary} makes no progress{}",
             report.problem.or(status.failure).map(|problem| format!(": {problem}")).unwrap_or_default();
             "it continues in the background, and `borealis global` shows its state; each region must reach the other's gateways");
-        std::thread::sleep(POLL);
     }
     Ok(())
 }

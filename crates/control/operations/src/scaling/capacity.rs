@@ -1,6 +1,6 @@
 //! Reports the capacity of a cluster, and sets its range.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
@@ -19,10 +19,10 @@ use control_api::{Error, Plan, require};
 use crate::context::{Change, Context, Query, block_on};
 use crate::global::restrictions::require_standalone;
 use crate::load::acu_seconds_today;
+use crate::wait::Wait;
 
 /// How long a change waits for the agents to apply it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-const APPLY_POLL: Duration = Duration::from_millis(20);
 
 /// An instance with its class.
 type Classified = (InstanceEntry, Option<String>);
@@ -98,11 +98,11 @@ impl Change for SetCapacity {
         }
         let cluster = Cluster::load(&layout)?;
         if let Some(range) = self.range.filter(|_| cluster.serves()) {
-            let deadline = Instant::now() + APPLY_TIMEOUT;
+            let wait = Wait::up_to(APPLY_TIMEOUT);
             for (entry, class) in instances(&layout, &cluster)? {
                 match class.filter(|class| class != SERVERLESS_CLASS) {
                     Some(class) => context.note(format!("{} keeps its fixed class {class}", entry.name)),
-                    None => await_instance(context, &entry, cluster.generation, range, deadline)?,
+                    None => await_instance(context, &entry, cluster.generation, range, wait)?,
                 }
             }
         }
@@ -138,7 +138,7 @@ fn await_instance(
     entry: &InstanceEntry,
     generation: u64,
     range: CapacityRange,
-    deadline: Instant,
+    wait: Wait,
 ) -> Result<()> {
     let name = &entry.name;
     while let Some(Some(host)) = Reports::ask(context.home)?.0.get(hosts::name_of(&entry.host)) {
@@ -157,10 +157,9 @@ fn await_instance(
             }
             return Ok(());
         }
-        if deadline < Instant::now() {
+        if !wait.pause() {
             break;
         }
-        std::thread::sleep(APPLY_POLL);
     }
     context.warn(format!("{name} does not answer; the range applies to it when it does"));
     Ok(())

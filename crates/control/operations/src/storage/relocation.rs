@@ -20,8 +20,8 @@ use wire_format::Request;
 
 use super::nodes::{control_unavailable, describe, find, roster, segments};
 use crate::context::{Change, Context, block_on};
+use crate::wait::Wait;
 
-const POLL: Duration = Duration::from_millis(200);
 /// How long a relocation may show no progress before the operation reports that.
 const IDLE_REPORT_DELAY: Duration = Duration::from_secs(10);
 /// How long a writer may find no node for a segment before the operation fails. It polls every node once a second.
@@ -209,6 +209,7 @@ async fn drain(context: &Context<'_>, node: &StorageEntry, waits: bool) -> Resul
     })
     .await?;
     let mut reported_at = None;
+    let wait = Wait::indefinitely().with_costly_probes();
     while let count @ 1.. = probe::copies_count(&probe::kept_volumes(home).await?, name) {
         if reported_at.is_none_or(|at: Instant| IDLE_REPORT_DELAY < at.elapsed()) {
             context.step(format!(
@@ -217,7 +218,7 @@ async fn drain(context: &Context<'_>, node: &StorageEntry, waits: bool) -> Resul
             ));
             reported_at = Some(Instant::now());
         }
-        tokio::time::sleep(POLL).await;
+        wait.pause_async().await;
     }
     Ok(RelocationState::Completed)
 }
@@ -230,6 +231,7 @@ async fn watch(
 ) -> Result<RelocationState> {
     let StorageEntry { name, zone, .. } = node;
     let (mut reported, mut active_at, mut without_spare_since) = (BTreeSet::new(), Instant::now(), None);
+    let wait = Wait::indefinitely().with_costly_probes();
     loop {
         match current_state().await? {
             RelocationState::InProgress => {}
@@ -254,7 +256,7 @@ async fn watch(
                 "`borealis storage add --zone {zone}` adds one, and the move then continues automatically; `borealis storage \
                  list` shows nodes that are unavailable, drained or full; `borealis storage keep {name}` cancels the move");
         }
-        tokio::time::sleep(POLL).await;
+        wait.pause_async().await;
     }
 }
 

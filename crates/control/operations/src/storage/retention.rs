@@ -1,6 +1,6 @@
 //! Reads and changes a volume's retention period.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{Cluster, Layout};
@@ -13,10 +13,10 @@ use volume::retention::WINDOW_MAX;
 
 use super::nodes::control_unavailable;
 use crate::context::{Change, Context, Query, block_on};
+use crate::wait::Wait;
 
 /// How long the writer may take to apply a new period. It polls the control process every second.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(100);
 
 impl Query for GetRetention {
     fn run(self, context: &Context<'_>) -> Result<Retention> {
@@ -74,11 +74,10 @@ pub(crate) fn set_retention(layout: &Layout, seconds: u64) -> Result<()> {
         block_on(async { Ok(Pin::take(&layout.feed_socket(&writer.name)).await.map(drop)?) })
             .context("the period is stored, but the paused writer does not answer")?;
     }
-    let deadline = Instant::now() + APPLY_TIMEOUT;
+    let wait = Wait::up_to(APPLY_TIMEOUT);
     while applied_seconds(layout)? != Some(seconds) {
-        require!(Instant::now() < deadline, Timeout, "no writer has applied the new retention period yet";
+        require!(wait.pause(), Timeout, "no writer has applied the new retention period yet";
             "the period takes effect as soon as a writer is available; `borealis status` shows the writer");
-        std::thread::sleep(POLL);
     }
     Ok(())
 }

@@ -13,8 +13,8 @@ use wire_format::message::{NodeStatus, ScrubStatus};
 
 use super::nodes::find;
 use crate::context::{Change, Context, block_on};
+use crate::wait::Wait;
 
-const POLL: Duration = Duration::from_millis(200);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node may be unreachable during its scrub.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,18 +86,16 @@ async fn wait(
     before: &ScrubStatus,
 ) -> Result<ScrubOutcome> {
     let name = &node.name;
-    let (mut answered_at, mut reported_at, mut ended_at) = (Instant::now(), Instant::now(), None);
+    let (mut reported_at, mut ended_at) = (Instant::now(), None);
+    let mut wait = Wait::up_to(UNREACHABLE_TIMEOUT).with_costly_probes();
     loop {
         let status = match probe::ask_node(caller, &node.name, &Request::Status).await {
-            Err(_) if answered_at.elapsed() <= UNREACHABLE_TIMEOUT => {
-                tokio::time::sleep(POLL).await;
-                continue;
-            }
+            Err(_) if wait.pause_async().await => continue,
             answer => answer.with_context(
                 || error!(Unavailable, "{name} no longer answers"; "`borealis logs {name}` may show why"),
             )?,
         };
-        answered_at = Instant::now();
+        wait.note_progress();
         require!(before.asked <= status.scrub.asked, Unavailable, "{name} was restarted during its scrub";
             "run `borealis storage scrub {name} --wait` again");
         if before.asked <= status.scrub.ended {
@@ -114,7 +112,7 @@ async fn wait(
                 None => format!("  {name}: {read} of {total} MiB"),
             });
         }
-        tokio::time::sleep(POLL).await;
+        wait.pause_async().await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! The request for an upgrade in the metadata store, from its recording to the start of the new version.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use volume::VolumeDescriptor;
 
 use crate::clusters::backtrack::{present_volume, wait_for_instances};
+use crate::wait::Wait;
 
 /// How long the writer may take to restart and to fork the volume.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Request {
@@ -56,9 +56,12 @@ impl Request {
 
     /// Waits until the writer has carried it out or refused it. Returns the first epoch of the upgraded volume.
     pub(super) async fn settle(&self, layout: &Layout) -> Result<u64> {
-        let (began, mut obstacle) = (Instant::now(), "`borealis status` shows what is missing".to_owned());
+        let (wait, mut obstacle) = (
+            Wait::indefinitely(),
+            "`borealis status` shows what is missing".to_owned(),
+        );
         loop {
-            match self.advance(layout, began.elapsed(), &obstacle).await {
+            match self.advance(layout, wait.elapsed(), &obstacle).await {
                 Ok(Some(histories)) => {
                     let why = histories.refusal.as_deref().unwrap_or("the request was not recorded");
                     return self
@@ -73,7 +76,7 @@ impl Request {
                     error => obstacle = error.message,
                 },
             }
-            tokio::time::sleep(POLL).await;
+            wait.pause_async().await;
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a state is restored only if the primary's volume has it, and the record has that volume's history before the restore.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::layout::{Cluster, Layout};
@@ -20,10 +20,10 @@ use crate::context::{Context, block_on};
 use crate::regions::databases;
 use crate::regions::protocol::{PeerRequest, ask};
 use crate::stores::report_outages;
+use crate::wait::Wait;
 
 /// How long the region's daemons may take to start, and the primary's gateway to learn of the region.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(200);
 const REPEAT: &str = "repeat `borealis global join` with the primary's current backup, or without --from-backup";
 
 /// The newest state of the backup that a join names, if it names one.
@@ -82,11 +82,5 @@ fn update(home: &Layout, change: impl Fn(&mut Record)) -> Result<()> {
 }
 
 fn while_starting<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if began.elapsed() < START_TIMEOUT => std::thread::sleep(POLL),
-            outcome => return outcome,
-        }
-    }
+    Wait::up_to(START_TIMEOUT).with_costly_probes().retry(attempt)
 }

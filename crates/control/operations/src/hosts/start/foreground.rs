@@ -7,7 +7,7 @@ use anyhow::Result;
 use cluster_config::layout::Cluster;
 use control_api::hosts::HostStopped;
 
-use super::launch::{self, POLL};
+use super::launch::{self};
 use super::{master_key, signals, systemd};
 use crate::context::Context;
 use crate::hosts::processes;
@@ -15,6 +15,8 @@ use crate::hosts::stop::{hand_over_writers, stop_all};
 
 /// How long the agent may be missing while an upgrade replaces it.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How soon a signal or the exit of the agent is noticed.
+const POLL: Duration = Duration::from_millis(200);
 
 /// Starts everything, and restarts the agent if it dies. Returns when SIGTERM or SIGINT, at any point, or another caller has stopped
 /// everything again.

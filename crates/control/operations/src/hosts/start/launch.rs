@@ -22,6 +22,7 @@ use crate::context::Context;
 use crate::hosts::processes;
 use crate::instances::waiting::is_endpoint_ready;
 use crate::stores::SECRET_VARIABLES;
+use crate::wait::Wait;
 
 /// How long the agent may take to listen.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +36,6 @@ const READ_ONLY_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPTS_MAX: u32 = 5;
 /// The lines of a log that an error quotes.
 const LOG_LINES: usize = 8;
-pub(super) const POLL: Duration = Duration::from_millis(50);
 
 /// Starts the agent and waits until it listens.
 pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
@@ -58,15 +58,14 @@ pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
         .process_group(0)
         .spawn()
         .context("start the agent")?;
-    let deadline = Instant::now() + AGENT_TIMEOUT;
+    let wait = Wait::up_to(AGENT_TIMEOUT);
     while UnixStream::connect(home.agent_socket()).is_err() {
         if let Some(status) = child.try_wait()? {
             let errors = std::fs::read_to_string(&error_file).unwrap_or_else(|error| error.to_string());
             let text = format!("the agent exited at once ({status}): {}", errors.trim_end());
             return Err(Error::from_text(ErrorCode::Unavailable, &text).into());
         }
-        require!(Instant::now() < deadline, Timeout, "the agent does not listen"; "`borealis logs agent` shows why");
-        std::thread::sleep(POLL);
+        require!(wait.pause(), Timeout, "the agent does not listen"; "`borealis logs agent` shows why");
     }
     pass_credentials(home);
     Ok(child)
@@ -99,7 +98,7 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
         return member::wait_until_ready(context, is_interrupted);
     }
     master_key::wait(context, master_key::TIMEOUT, &is_interrupted)?;
-    let mut deadline = Instant::now() + ACTIVITY_TIMEOUT;
+    let mut wait = Wait::up_to(ACTIVITY_TIMEOUT);
     let (mut reported, mut failing_since, mut attempts) = (String::new(), None, 0);
     let mut read_only_since = None;
     while !is_interrupted() {
@@ -115,7 +114,7 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
                     context.step(format!("  {}", activity.lines().next().unwrap_or_default()));
                     attempts += u32::from(activity.starts_with("starting again"));
                     activity.clone_into(&mut reported);
-                    deadline = Instant::now() + ACTIVITY_TIMEOUT;
+                    wait.note_progress();
                     systemd::extend_timeout(context, ACTIVITY_TIMEOUT);
                 }
                 if !status.changes.is_empty() {
@@ -146,10 +145,9 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
             context.note("the cluster is read-only: only the reader endpoint answers until a writer can start; `borealis status` shows what is missing");
             return Ok(true);
         }
-        if deadline < Instant::now() || ATTEMPTS_MAX < attempts {
+        if ATTEMPTS_MAX < attempts || !wait.pause() {
             return Err(with_log(home, awaited, ErrorCode::Timeout, "the cluster does not answer").into());
         }
-        std::thread::sleep(POLL);
     }
     Ok(false)
 }

@@ -1,6 +1,6 @@
 //! The master key during a start: creating the first cluster's keys, and waiting for them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::keys::{self, KeyFile, KeySource, KeyState, KeyVersion};
@@ -11,10 +11,10 @@ use control_api::require;
 use super::systemd;
 use crate::context::Context;
 use crate::key_options;
+use crate::wait::Wait;
 
 /// How long a start in the background waits. The agent keeps trying after that.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(250);
 
 /// The keys of a new, empty cluster. A restore creates its keys later, because it adds those of the backup.
 pub(super) fn first_version(context: &Context<'_>, request: &StartHost) -> Result<Option<KeyVersion>> {
@@ -53,19 +53,18 @@ pub(super) fn check_existing(context: &Context<'_>, request: &StartHost, cluster
 
 /// Waits until the first cluster has its keys, and reports why it does not.
 pub(super) fn wait(context: &Context<'_>, timeout: Duration, is_interrupted: impl Fn() -> bool) -> Result<()> {
-    let (began, mut reported) = (Instant::now(), None);
+    let (wait, mut reported) = (Wait::up_to(timeout).with_costly_probes(), None);
     while !is_interrupted()
         && Cluster::load(context.home)?.exists()
         && let KeyState::Waiting(why) = keys::current(context.home)?
     {
-        if timeout < began.elapsed() {
-            return Err(why.into());
-        }
         if reported.replace(why.clone()).as_ref() != Some(&why) {
             context.step(format!("  {}", why.message));
         }
         systemd::extend_timeout(context, TIMEOUT);
-        std::thread::sleep(POLL);
+        if !wait.pause() {
+            return Err(why.into());
+        }
     }
     Ok(())
 }

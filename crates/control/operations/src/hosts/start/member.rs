@@ -2,7 +2,7 @@
 //!
 //! Invariant: the state of other hosts never fails the start, because they may need this one to form a quorum.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::desired::settings;
@@ -17,16 +17,16 @@ use super::systemd;
 use crate::context::{Context, block_on};
 use crate::instances::waiting::is_endpoint_ready;
 use crate::membership::listing;
+use crate::wait::Wait;
 
 /// How long the start waits while a majority of the hosts answers.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same while it does not.
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until this host serves, or reports why it does not yet. Returns `false` if the wait was interrupted.
 pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() -> bool) -> Result<bool> {
-    let (home, began) = (context.home, Instant::now());
+    let (home, wait) = (context.home, Wait::indefinitely().with_costly_probes());
     systemd::extend_timeout(context, 2 * READY_TIMEOUT);
     while !is_interrupted() {
         let hosts = Hosts::load(home)?.context("hosts.json has disappeared")?;
@@ -37,21 +37,21 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
             context.note("the seeding continues in the background, and `borealis global` shows its progress");
             return Ok(true);
         }
-        if MINORITY_TIMEOUT < began.elapsed() {
+        if MINORITY_TIMEOUT < wait.elapsed() {
             let reachable = block_on(listing::reachable(home, &hosts))?;
             let silent = Vec::from_iter(hosts.members.keys().filter(|name| !reachable.contains(*name)).cloned());
             if !silent.is_empty() {
                 obstacle += &format!(", and there is no answer from {}", silent.join(", "));
             }
             let lacks_keys = matches!(keys::current(home)?, KeyState::Waiting(_)) && keys::master_key(home)?.is_some();
-            if lacks_keys || reachable.len() <= silent.len() || READY_TIMEOUT < began.elapsed() {
+            if lacks_keys || reachable.len() <= silent.len() || READY_TIMEOUT < wait.elapsed() {
                 context.warn(format!(
                     "{obstacle}; the start continues in the background, and `borealis status` shows its state"
                 ));
                 return Ok(true);
             }
         }
-        std::thread::sleep(POLL);
+        wait.pause();
     }
     Ok(false)
 }
