@@ -33,11 +33,17 @@ inside() {
     printf 'export %s=/etc/ssl/certs/ca-certificates.crt\n' PIP_CERT NODE_EXTRA_CA_CERTS >"$folder/$1/etc/profile.d/certificates.sh"
     cat >"$folder/$1/tmp/script"
     chmod 644 "$folder/$1/tmp/script"
+    # After a plain chroot, the kernel would refuse the user namespaces that isolate the database servers.
     unshare --mount --pid --fork --kill-child sh -euc '
+        mount --bind "$1" "$1"
+        mount --rbind /sys "$1/sys"
         mount -t proc proc "$1/proc"
         mount --rbind /dev "$1/dev"
         mount --bind -o ro "$3" "$1/mnt/sources"
         mount --bind -o ro "$4" "$1/mnt/rust"
-        exec chroot "$1" env -i TERM=dumb DEBIAN_FRONTEND=noninteractive su -l -w DEBIAN_FRONTEND "$2" -c "exec bash -eu /tmp/script"
+        cd "$1"
+        pivot_root . .
+        umount --lazy .
+        exec env -i TERM=dumb DEBIAN_FRONTEND=noninteractive su -l -w DEBIAN_FRONTEND "$2" -c "exec bash -eu /tmp/script"
     ' sh "$folder/$1" "$2" "$sources" "$toolchain"
 }
