@@ -25,9 +25,19 @@ pub(crate) fn request(data: &[u8]) -> bool {
     if let Ok(claim) = Claim::of(&request) {
         assert!(claim.verify(&request, "secret", Default::default()).is_err());
     }
-    model::ALL
-        .iter()
-        .any(|model| Encoding::of(model, &request).decode(&request).is_ok())
+    model::ALL.iter().any(|model| {
+        let encoding = Encoding::of(model, &request);
+        let (outline, decoded) = (encoding.outline(&request), encoding.decode(&request));
+        // The action that is authorized must be the one that runs.
+        decoded
+            .inspect(|decoded| {
+                assert_eq!(
+                    outline.ok().map(|outline| outline.operation.name),
+                    Some(decoded.operation.name)
+                )
+            })
+            .is_ok()
+    })
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {

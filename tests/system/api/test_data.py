@@ -3,6 +3,7 @@
 import json
 import math
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from installation import Installation, checked, refused, until
@@ -281,3 +282,21 @@ def test_a_crash_rolls_transactions_back(engine, option):
         with refused("DatabaseErrorException"):
             transaction.call("commit_transaction")
         database.expect("SELECT count(*) FROM shop.items", 0)
+
+
+def test_large_requests_share_one_memory_budget(borealis, postgresql):
+    borealis.kill_api()
+    database = Database.of(borealis, postgresql)
+    batch = {"sql": "SELECT :a FROM absent", "parameterSets": [parameters(**dict.fromkeys("abcdefghij", 1))] * 9000}
+
+    def send(client, code):
+        with refused(code):
+            client.batch_execute_statement(**database.arguments, **batch)
+
+    with borealis.key("viewer", "--read-only") as viewer, ThreadPoolExecutor(5) as pool:
+        calls = [(viewer("rds-data"), "AccessDeniedException")] * 2 + [(database.client, "DatabaseErrorException")] * 3
+        list(pool.map(lambda call: send(*call), calls))
+    with refused("RequestEntityTooLarge", "too many values"):
+        database.call("execute_statement", sql="SELECT 1", parameters=parameters(a=1) * 40_000)
+    status = Path(f"/proc/{borealis.json('status')['api']['pid']}/status").read_text()
+    assert int(status.split("VmHWM:")[1].split()[0]) < 96 * 1024

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use api_service::{Access, Call, Host, errors};
 use aws_protocol::signature::Claim;
-use aws_protocol::{ApiError, Encoding, HttpRequest, HttpResponse, Input, Invocation, Result, model};
-use axum::body::Body;
+use aws_protocol::{ApiError, Encoding, HttpRequest, HttpResponse, Input, Result, model};
+use axum::body::{Body, HttpBody};
 use axum::extract::{Extension, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
@@ -15,9 +15,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use cluster_config::access_keys::{self, AccessKey};
 use cluster_config::identity;
 use control_api::time::Time;
+use serde_json::Value;
 use tokio::runtime::Handle;
 
 use crate::config::BODY_BYTES_MAX;
+use crate::memory::{self, Reservation};
 use crate::services::{self, Service};
 use crate::{audit, authorization, body, metrics};
 
@@ -30,6 +32,11 @@ struct Exchange<'a> {
     service: Option<&'static Service>,
     encoding: Encoding,
     id: String,
+}
+
+struct SignedBody {
+    bytes: Vec<u8>,
+    _memory: Reservation,
 }
 
 pub(crate) async fn respond(
@@ -77,7 +84,7 @@ fn answer(host: &Arc<Host>, client: IpAddr, head: &Parts, body: Body) -> anyhow:
     };
     let result = exchange
         .authenticate(claim, body)
-        .and_then(|(key, body)| exchange.run(&key, &body));
+        .and_then(|(key, body)| exchange.run(&key, body));
     let HttpResponse { status, headers, body } = result.unwrap_or_else(|error| exchange.refusal(&error));
     let response = headers
         .into_iter()
@@ -89,30 +96,32 @@ fn answer(host: &Arc<Host>, client: IpAddr, head: &Parts, body: Body) -> anyhow:
 
 impl Exchange<'_> {
     /// Returns the key and the body that it has signed. A body is buffered only for a key that exists.
-    fn authenticate(&self, claim: Result<Claim<'_>>, body: Body) -> Result<(AccessKey, Vec<u8>)> {
+    fn authenticate(&self, claim: Result<Claim<'_>>, body: Body) -> Result<(AccessKey, SignedBody)> {
         let identified = claim.and_then(|claim| {
             let key = access_keys::find(&self.host.home, claim.key_id).map_err(errors::for_client)?;
             let unknown = || ApiError::new("InvalidClientTokenId", "The access key does not exist, or was revoked.");
             Ok((claim, key.ok_or_else(unknown)?))
         });
         let bytes_max = if identified.is_ok() { BODY_BYTES_MAX } else { 0 };
-        let body = Handle::current().block_on(body::read(body, bytes_max));
+        let announced_bytes = body.size_hint().upper().map_or(usize::MAX, |bytes| bytes as usize);
+        let memory = memory::for_body(announced_bytes.min(bytes_max));
+        let body = Handle::current().block_on(body::read(body, if memory.is_ok() { bytes_max } else { 0 }));
         // An unknown key ID is not recorded, because a user may have swapped the ID and the secret.
         let identified = identified.inspect_err(|error| audit::record_refusal(self.client, None, error.code));
-        let ((claim, key), body) = (identified?, body?);
+        let ((claim, key), _memory, bytes) = (identified?, memory?, body?);
         let verified = claim.verify(
             &HttpRequest {
-                body: &body,
+                body: &bytes,
                 ..self.request
             },
             &key.secret,
             Time::now().0,
         );
         verified.inspect_err(|error| audit::record_refusal(self.client, Some(&key.name), error.code))?;
-        Ok((key, body))
+        Ok((key, SignedBody { bytes, _memory }))
     }
 
-    fn run(&self, key: &AccessKey, body: &[u8]) -> Result<HttpResponse> {
+    fn run(&self, key: &AccessKey, body: SignedBody) -> Result<HttpResponse> {
         let service = self.service.ok_or_else(|| {
             let names = Vec::from_iter(services::ALL.iter().map(|service| service.model.name)).join(", ");
             ApiError::new(
@@ -120,16 +129,32 @@ impl Exchange<'_> {
                 format!("Borealis offers only these services: {names}."),
             )
         })?;
-        let Invocation { operation, input } = self.encoding.decode(&HttpRequest { body, ..self.request })?;
-        let action = service.action(operation.name);
-        let call = Call {
-            host: self.host,
-            key_name: &key.name,
-            access: if key.is_read_only { Access::Read } else { Access::Write },
-            limits: &key.limits,
-            input: Input(&input),
+        let request = HttpRequest {
+            body: &body.bytes,
+            ..self.request
         };
-        let result = authorization::check(&call, service.model.name, &action).and_then(|()| action.run(&call));
+        let outline = self.encoding.outline(&request)?;
+        let (operation, action, mut input) = (
+            outline.operation,
+            service.action(outline.operation.name),
+            outline.strings,
+        );
+        let authorize = |input: &Value| authorization::check(&self.call(key, input), service.model.name, &action);
+        let admitted = authorize(&input).and_then(|()| {
+            let memory = memory::for_input(outline.decoded_bytes)?;
+            let authorized = std::mem::replace(&mut input, self.encoding.decode(&request)?.input);
+            // A form can spell a parameter differently from its member.
+            let mut members = input.as_object().into_iter().flatten();
+            if members.any(|(name, value)| value.is_string() && authorized[name] != *value) {
+                authorize(&input)?;
+            }
+            Ok(memory)
+        });
+        drop(body);
+        let result = admitted
+            .as_ref()
+            .map_err(ApiError::clone)
+            .and_then(|_| action.run(&self.call(key, &input)));
         audit::record_action(self.client, &key.name, &action, Input(&input), result.as_ref().err());
         // The statements of the Data API would displace everything else in the log.
         if action.access == Access::Write && service.model.name != model::RDS_DATA.name {
@@ -143,6 +168,16 @@ impl Exchange<'_> {
             );
         }
         self.encoding.result(operation, result?, &self.id)
+    }
+
+    fn call<'a>(&'a self, key: &'a AccessKey, input: &'a Value) -> Call<'a> {
+        Call {
+            host: self.host,
+            key_name: &key.name,
+            access: if key.is_read_only { Access::Read } else { Access::Write },
+            limits: &key.limits,
+            input: Input(input),
+        }
     }
 
     fn refusal(&self, error: &ApiError) -> HttpResponse {

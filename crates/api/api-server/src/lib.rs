@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - No commit, read or login needs this process.
-//! - No handler runs before its request is authenticated and authorized, and no parameter of a request is logged.
+//! - No input is decoded before its request is authenticated and authorized, and no parameter of a request is logged.
 
 mod audit;
 mod authorization;
@@ -14,6 +14,7 @@ mod body;
 mod certificate;
 pub mod config;
 mod connections;
+mod memory;
 pub mod metrics;
 mod origin;
 mod prometheus;

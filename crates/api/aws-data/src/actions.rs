@@ -45,9 +45,9 @@ fn execute_batch(call: &Call<'_>) -> Result<Value> {
     let sql = statement(call)?;
     let sets = call
         .input
-        .list("parameterSets")
+        .texts("parameterSets")
         .into_iter()
-        .map(|set| parameters::decode(set.0));
+        .map(|set| parameters::decode(&serde_json::from_str(set)?));
     if PARAMETER_SETS_MAX < sets.len() {
         refuse!(
             "BadRequestException",
@@ -81,7 +81,7 @@ fn run_batch(connection: &mut Connection, sql: &str, sets: &[Vec<Parameter>]) ->
     for parameters in sets {
         let result = connection.run(sql, parameters, options)?;
         options.bytes_max -= result.bytes;
-        updates.push(json!({"generatedFields": Format::default().generated_fields(result)}));
+        updates.push(json!({"generatedFields": Format::default().generated_fields(result)}).to_string());
     }
     Ok(Value::from_iter([("updateResults", updates)]))
 }

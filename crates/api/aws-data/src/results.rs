@@ -62,7 +62,7 @@ impl Format {
             response["records"] = result
                 .rows
                 .into_iter()
-                .map(|row| self.record(row, &result.columns))
+                .map(|row| self.record(row, &result.columns).to_string())
                 .collect();
         }
         Ok(response)

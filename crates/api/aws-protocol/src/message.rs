@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
+use crate::document::{self, Document};
 use crate::error::{ApiError, Result, abridged};
-use crate::json::{Converter, Direction};
 use crate::model::{Model, Operation, Protocol};
-use crate::query::Node;
+use crate::query::{self, Node};
 use crate::xml;
 
 /// An HTTP request.
@@ -41,6 +41,16 @@ pub struct Invocation {
     pub input: Value,
 }
 
+/// What is known about a request before its input is decoded.
+pub struct Outline {
+    /// The operation.
+    pub operation: &'static Operation,
+    /// The strings at the top level of the input, which name the resources. They are not checked against its shape.
+    pub strings: Value,
+    /// An estimate of the memory that the decoded input takes.
+    pub decoded_bytes: usize,
+}
+
 /// The protocol of one request and its response.
 #[derive(Clone, Copy)]
 pub struct Encoding {
@@ -67,22 +77,31 @@ impl Encoding {
         Encoding { model, protocol }
     }
 
-    /// Decodes a request.
-    pub fn decode(self, request: &HttpRequest<'_>) -> Result<Invocation> {
-        let operation = match self.protocol {
-            Protocol::Query(_) | Protocol::Ec2(_) => return self.decode_form(request),
-            Protocol::Json => {
-                self.operation(request.header("x-amz-target").and_then(|name| name.rsplit('.').next()))?
+    /// Reads enough of a request to authorize it, with no more memory than its text has.
+    pub fn outline(self, request: &HttpRequest<'_>) -> Result<Outline> {
+        let (operation, strings, decoded_bytes) = match self.json_operation(request)? {
+            Some(operation) => {
+                let document = Document::split(self.model, operation, request.body)?;
+                (operation, document.strings()?, document.decoded_bytes())
             }
-            Protocol::Rest => {
-                let routed = self.model.operations().find(|operation| operation.path == request.path);
-                self.operation(Some(routed.map_or(request.path, |operation| operation.name)))?
+            None => {
+                let (strings, decoded_bytes) = query::outline([request.query.as_bytes(), request.body])?;
+                (self.operation(strings["Action"].as_str())?, strings, decoded_bytes)
             }
         };
-        let body = if request.body.is_empty() { b"{}" } else { request.body };
-        let value = serde_json::from_slice(body)
-            .map_err(|error| ApiError::new("SerializationException", format!("The body is not JSON: {error}.")))?;
-        let input = Converter::new(self.model, Direction::Request).convert(operation.input, "body", value)?;
+        Ok(Outline {
+            operation,
+            strings,
+            decoded_bytes,
+        })
+    }
+
+    /// Decodes a request.
+    pub fn decode(self, request: &HttpRequest<'_>) -> Result<Invocation> {
+        let Some(operation) = self.json_operation(request)? else {
+            return self.decode_form(request);
+        };
+        let input = Document::split(self.model, operation, request.body)?.decode(self.model, operation)?;
         Ok(Invocation { operation, input })
     }
 
@@ -102,9 +121,7 @@ impl Encoding {
                 xml::write(&mut body, self.model, shape, &output)?;
                 body + &format!("</{name}Response>")
             }
-            Protocol::Json | Protocol::Rest => Converter::new(self.model, Direction::Response)
-                .convert(shape, name, output)?
-                .to_string(),
+            Protocol::Json | Protocol::Rest => document::encode(self.model, operation, output)?,
         };
         Ok(self.response(200, body, request_id))
     }
@@ -139,6 +156,19 @@ impl Encoding {
             response.headers.push(("x-amzn-query-error", format!("{code};{party}")));
         }
         response
+    }
+
+    /// The operation of a JSON request. A form names its own.
+    fn json_operation(self, request: &HttpRequest<'_>) -> Result<Option<&'static Operation>> {
+        let name = match self.protocol {
+            Protocol::Query(_) | Protocol::Ec2(_) => return Ok(None),
+            Protocol::Json => request.header("x-amz-target").and_then(|name| name.rsplit('.').next()),
+            Protocol::Rest => {
+                let routed = self.model.operations().find(|operation| operation.path == request.path);
+                Some(routed.map_or(request.path, |operation| operation.name))
+            }
+        };
+        self.operation(name).map(Some)
     }
 
     fn decode_form(self, request: &HttpRequest<'_>) -> Result<Invocation> {

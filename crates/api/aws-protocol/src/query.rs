@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Map, Number, Value};
 
+use crate::document::OBJECT_BYTES;
 use crate::error::{ApiError, Result, abridged};
 use crate::model::{DEPTH_MAX, Member, Model, Protocol, Shape};
 
@@ -18,22 +19,44 @@ pub(crate) struct Node {
     children: BTreeMap<String, Node>,
 }
 
+/// The parameters at the top level of a form, and an estimate of the memory of its tree.
+pub(crate) fn outline(forms: [&[u8]; 2]) -> Result<(Value, usize)> {
+    let (mut strings, mut decoded_bytes) = (Map::new(), 0);
+    for parameter in parameters(forms) {
+        let (name, value) = parameter?;
+        decoded_bytes += name.matches('.').count() * OBJECT_BYTES + 2 * (name.len() + value.len());
+        if !name.contains('.') {
+            strings.insert(name, value.into());
+        }
+    }
+    Ok((strings.into(), decoded_bytes))
+}
+
+/// The names and the values in the query string and the body of one request.
+fn parameters(forms: [&[u8]; 2]) -> impl Iterator<Item = Result<(String, String)>> {
+    let mut components_count = 0;
+    let pairs = forms.into_iter().flat_map(|form| form.split(|byte| *byte == b'&'));
+    pairs.filter(|pair| !pair.is_empty()).map(move |pair| {
+        let mut halves = pair.splitn(2, |byte| *byte == b'=');
+        let name = unescape(halves.next().unwrap_or_default())?;
+        let value = unescape(halves.next().unwrap_or_default())?;
+        let depth = name.split('.').count();
+        components_count += depth;
+        if DEPTH_MAX < depth || COMPONENTS_MAX < components_count {
+            return Err(malformed(
+                "The request has too many parameters, or they are nested too deeply.",
+            ));
+        }
+        Ok((name, value))
+    })
+}
+
 impl Node {
     /// Parses the query string and the body of one request.
     pub(crate) fn parse(forms: [&[u8]; 2]) -> Result<Node> {
-        let (mut root, mut components_count) = (Node::default(), 0);
-        let pairs = forms.into_iter().flat_map(|form| form.split(|byte| *byte == b'&'));
-        for pair in pairs.filter(|pair| !pair.is_empty()) {
-            let mut halves = pair.splitn(2, |byte| *byte == b'=');
-            let name = unescape(halves.next().unwrap_or_default())?;
-            let value = unescape(halves.next().unwrap_or_default())?;
-            let depth = name.split('.').count();
-            components_count += depth;
-            if DEPTH_MAX < depth || COMPONENTS_MAX < components_count {
-                return Err(malformed(
-                    "The request has too many parameters, or they are nested too deeply.",
-                ));
-            }
+        let mut root = Node::default();
+        for parameter in parameters(forms) {
+            let (name, value) = parameter?;
             let node = name.split('.').fold(&mut root, |node, component| {
                 node.children.entry(component.to_owned()).or_default()
             });

@@ -387,6 +387,21 @@ fn requests() -> Vec<Row> {
             "Further connections wait.",
         ),
         (
+            "Memory of all API requests",
+            size(api_server::config::MEMORY_BYTES as u64),
+            "Further large requests wait.",
+        ),
+        (
+            "Wait of an API request for memory",
+            time(api_server::config::MEMORY_TIMEOUT),
+            "It fails with `ServiceUnavailable`, which clients retry.",
+        ),
+        (
+            "Decoded parameters of an API request",
+            size(api_server::config::INPUTS_BYTES as u64),
+            "The request is refused. That is about 600,000 values.",
+        ),
+        (
             "Body of an API request",
             size(api_server::config::BODY_BYTES_MAX as u64),
             "The request is refused.",
