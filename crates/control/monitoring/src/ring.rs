@@ -1,6 +1,7 @@
 //! A ring file: a fixed number of rows, one for each second or minute. docs/internals/formats/metric-history.md has the layout.
 //!
 //! Nothing is synced. Each row has its time and a checksum, so a row that is torn, unwritten or from an earlier lap is ignored.
+//! A file has one section of rows for each 56 metrics, so releases with different numbers of metrics read and write the same files.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -16,12 +17,11 @@ use crate::summary::Summary;
 
 const MAGIC: &[u8; 8] = b"BORMETR1";
 const HEADER_BYTES: usize = 20;
-const COLUMNS_COUNT: usize = 56;
+const SECTION_COLUMNS: usize = 56;
 const CELL_BYTES: usize = 13;
 const CELLS_OFFSET: usize = 9;
-const ROW_BYTES: usize = CELLS_OFFSET + COLUMNS_COUNT * CELL_BYTES + 4;
+const ROW_BYTES: usize = CELLS_OFFSET + SECTION_COLUMNS * CELL_BYTES + 4;
 const ROWS_PER_READ: i64 = 128;
-const _: () = assert!(Metric::ALL.len() <= COLUMNS_COUNT);
 
 /// The length of time that a row covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,8 +39,8 @@ pub(crate) struct Sample {
     pub(crate) values: Vec<(Metric, f32)>,
 }
 
-/// A row whose checksum and time are correct.
-pub(crate) struct Row<'a>(&'a [u8]);
+/// The parts of a row in all sections. The first is present, and each other one if its checksum and time are correct.
+pub(crate) struct Row<'a>(&'a [Option<&'a [u8]>]);
 
 struct Ring {
     file: File,
@@ -109,17 +109,17 @@ impl Sample {
     }
 }
 
-impl<'a> Row<'a> {
-    fn checked(bytes: &'a [u8], time: i64) -> Option<Row<'a>> {
-        (bytes.starts_with(&time.to_le_bytes()) && is_sealed(bytes)).then_some(Row(bytes))
-    }
-
+impl Row<'_> {
     pub(crate) fn is_reader(&self) -> bool {
-        self.0[8] == 1
+        self.0[0].is_some_and(|first| first[8] == 1)
     }
 
     pub(crate) fn get(&self, metric: Metric) -> Option<Summary> {
-        let (count, numbers) = self.0[cell_of(metric)].split_first()?;
+        self.column(metric as usize)
+    }
+
+    fn column(&self, column: usize) -> Option<Summary> {
+        let (count, numbers) = self.0[column / SECTION_COLUMNS]?[cell_of(column)].split_first()?;
         let [sum, min, max] = std::array::from_fn(|index| f32::from_le_bytes(numbers.as_chunks().0[index]));
         (*count != 0).then_some(Summary {
             count: (*count).into(),
@@ -132,21 +132,25 @@ impl<'a> Row<'a> {
 
 /// Adds a sample to the row of its time. A file that is missing or has no valid header is begun again.
 pub(crate) fn add(path: &Path, resolution: Resolution, time: i64, sample: &Sample) -> io::Result<()> {
+    let values = Vec::from_iter(sample.values.iter().map(|&(metric, value)| (metric as usize, value)));
     let ring = Ring::for_writing(path, resolution, time)?;
-    let (offset, time) = (
-        offset_of(ring.slot_of(resolution.step_of(time))),
-        resolution.floor(time),
-    );
+    sections(Metric::ALL.len()).try_for_each(|section| add_to_section(&ring, section, time, sample, &values))
+}
+
+/// `values` are those of the sample, by their columns.
+fn add_to_section(ring: &Ring, section: usize, time: i64, sample: &Sample, values: &[(usize, f32)]) -> io::Result<()> {
+    let offset = ring.offset_in(section, ring.slot_of(ring.resolution.step_of(time)));
+    let time = ring.resolution.floor(time);
     let mut row = [0; ROW_BYTES];
     ring.file.read_at(&mut row, offset)?;
-    if Row::checked(&row, time).is_none() {
+    if !is_row_of(&row, time) {
         row.fill(0);
         row[..8].copy_from_slice(&time.to_le_bytes());
     }
     row[8] = sample.is_reader.into();
-    for &(metric, value) in &sample.values {
-        let merged = Row(&row)
-            .get(metric)
+    for &(column, value) in values.iter().filter(|(column, _)| column / SECTION_COLUMNS == section) {
+        let merged = Row(&[Some(&row)])
+            .column(column % SECTION_COLUMNS)
             .into_iter()
             .chain(std::iter::repeat_n(Summary::of(value), sample.skipped_seconds.into()))
             .fold(Summary::of(value), Summary::merge);
@@ -154,7 +158,7 @@ pub(crate) fn add(path: &Path, resolution: Resolution, time: i64, sample: &Sampl
         let Ok(count) = u8::try_from(merged.count) else {
             continue;
         };
-        let cell = &mut row[cell_of(metric)];
+        let cell = &mut row[cell_of(column)];
         cell[0] = count;
         cell[1..].copy_from_slice(
             [merged.sum as f32, merged.min, merged.max]
@@ -171,6 +175,16 @@ pub(crate) fn read(
     path: &Path,
     resolution: Resolution,
     times: Range<i64>,
+    visit: impl FnMut(i64, Row<'_>),
+) -> io::Result<()> {
+    read_columns(Metric::ALL.len(), path, resolution, times, visit)
+}
+
+fn read_columns(
+    columns_count: usize,
+    path: &Path,
+    resolution: Resolution,
+    times: Range<i64>,
     mut visit: impl FnMut(i64, Row<'_>),
 ) -> io::Result<()> {
     let file = match File::open(path) {
@@ -180,24 +194,31 @@ pub(crate) fn read(
     let Some(origin) = read_origin(&file)? else {
         return Ok(());
     };
-    let (ring, mut buffer) = (
-        Ring {
-            file,
-            resolution,
-            origin,
-        },
-        Vec::new(),
-    );
+    let ring = Ring {
+        file,
+        resolution,
+        origin,
+    };
     let (mut step, end) = (resolution.step_of(times.start), resolution.step_of(times.end - 1) + 1);
     while step < end {
         let slot = ring.slot_of(step);
         let count = ROWS_PER_READ.min(end - step).min(resolution.rows_count() - slot);
-        buffer.resize(count as usize * ROW_BYTES, 0);
-        let read_bytes = ring.file.read_at(&mut buffer, offset_of(slot))?;
-        for (step, bytes) in (step..).zip(buffer[..read_bytes].as_chunks::<ROW_BYTES>().0) {
+        let read = |section| {
+            let mut rows = vec![[0; ROW_BYTES]; count as usize];
+            ring.file
+                .read_at(rows.as_flattened_mut(), ring.offset_in(section, slot))
+                .map(|_| rows)
+        };
+        let sections = io::Result::<Vec<_>>::from_iter(sections(columns_count).map(read))?;
+        for (index, step) in (step..step + count).enumerate() {
             let time = step * resolution.step_seconds();
-            if let Some(row) = Row::checked(bytes, time) {
-                visit(time, row);
+            let parts = Vec::from_iter(
+                sections
+                    .iter()
+                    .map(|rows| Some(&rows[index][..]).filter(|row| is_row_of(row, time))),
+            );
+            if parts[0].is_some() {
+                visit(time, Row(&parts));
             }
         }
         step += count;
@@ -231,6 +252,10 @@ impl Ring {
         })
     }
 
+    fn offset_in(&self, section: usize, slot: i64) -> u64 {
+        offset_of(section as i64 * self.resolution.rows_count() + slot)
+    }
+
     fn slot_of(&self, step: i64) -> i64 {
         step.wrapping_sub(self.origin).rem_euclid(self.resolution.rows_count())
     }
@@ -246,8 +271,16 @@ fn offset_of(slot: i64) -> u64 {
     (HEADER_BYTES + slot as usize * ROW_BYTES) as u64
 }
 
-fn cell_of(metric: Metric) -> Range<usize> {
-    let start = CELLS_OFFSET + metric as usize * CELL_BYTES;
+fn sections(columns_count: usize) -> Range<usize> {
+    0..columns_count.div_ceil(SECTION_COLUMNS)
+}
+
+fn is_row_of(bytes: &[u8], time: i64) -> bool {
+    bytes.starts_with(&time.to_le_bytes()) && is_sealed(bytes)
+}
+
+fn cell_of(column: usize) -> Range<usize> {
+    let start = CELLS_OFFSET + column % SECTION_COLUMNS * CELL_BYTES;
     start..start + CELL_BYTES
 }
 
@@ -329,6 +362,26 @@ mod tests {
         file.write_all_at(b"x", 9)?;
         ring.add(15..16);
         assert_eq!(ring.rows().0, [15]);
+        Ok(())
+    }
+
+    #[test]
+    fn further_metrics_extend_an_existing_file() -> io::Result<()> {
+        let (fixture, first, mut rows) = (
+            Fixture::new("wide", Resolution::Seconds),
+            Metric::DBLoad as usize,
+            Vec::new(),
+        );
+        fixture.add(10..11);
+        let ring = Ring::for_writing(&fixture.0, fixture.1, 11)?;
+        for section in sections(200) {
+            add_to_section(&ring, section, 11, &Sample::default(), &[(first, 11.0), (199, 7.0)])?;
+        }
+        read_columns(200, &fixture.0, fixture.1, 0..20, |_, row| {
+            rows.push([first, 143, 199].map(|column| Some(row.column(column)?.max)))
+        })?;
+        assert_eq!(rows, [[Some(10.0), None, None], [Some(11.0), None, Some(7.0)]]);
+        assert_eq!(fixture.rows().0, [10, 11]);
         Ok(())
     }
 
