@@ -342,7 +342,7 @@ impl Segment {
         }
         // One epoch is one stream, and branched once (protocol.md, holes 11 and 13).
         if self.state.path.epoch() == epoch && self.state.path != *path {
-            return Err(malformed("another history of the same reign is installed"));
+            return Err(malformed("another history of the same writer epoch is installed"));
         }
         let changed = self.state.promised != epoch || self.state.path != *path || self.state.members != members;
         if changed {
@@ -378,7 +378,7 @@ impl Segment {
             // A copy of an older reign's batch: the opener that was promised brings it, before its own reign begins.
             self.refuse_older(epoch)?;
             if epoch < reign {
-                return Err(malformed("a batch of a later reign than its sender's"));
+                return Err(malformed("the batch has a later writer epoch than its sender"));
             }
             if self.state.promised < epoch {
                 return Err(Refusal::UnknownTimeline { epoch });

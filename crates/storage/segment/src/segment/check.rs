@@ -9,7 +9,7 @@ impl Segment {
         let (state, path) = (&self.state, &self.state.path);
         assert!(
             path.epoch() <= state.promised,
-            "a segment has promised the reign that it follows"
+            "a segment has promised the writer epoch that it follows"
         );
         if !cfg!(test) && !units::checks::are_thorough() {
             return;

@@ -96,7 +96,7 @@ impl Segment {
         let (mine, its) = (&self.state.path, &standing.path);
         if mine.epoch() == its.epoch() && mine != its {
             return Err(crate::segment::malformed(
-                "a peer has another history of the same reign",
+                "a peer has another history of the same writer epoch",
             ));
         }
         if mine.epoch() < its.epoch() {
