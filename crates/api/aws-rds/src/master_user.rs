@@ -56,6 +56,7 @@ impl Aspect for MasterUser {
                 let status = match (is_changing, is_rotating) {
                     (true, _) => "creating",
                     (false, true) => "rotating",
+                    (false, false) if record.is_secret_impaired => "impaired",
                     (false, false) => "active",
                 };
                 description["MasterUserSecret"] = json!({"SecretArn": arn, "SecretStatus": status});

@@ -165,6 +165,7 @@ impl DbCluster {
             status,
             instance: instance.map(str::to_owned),
             tasks,
+            has_failed: false,
         });
         Ok(())
     }

@@ -37,6 +37,9 @@ pub(crate) struct ClusterRecord {
     pub(crate) master_username: Option<String>,
     /// The ARN of the secret, if the master password is managed.
     pub(crate) master_secret: Option<String>,
+    /// The master user may not have the password of that secret, because the task that sets it has failed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_secret_impaired: bool,
     pub(crate) database_name: Option<String>,
     pub(crate) has_http_endpoint: bool,
     pub(crate) has_insights: bool,

@@ -1,6 +1,7 @@
 //! The entries of a cluster's durable queue.
 //!
-//! An action appends one [`Work`], and the worker runs its tasks in order. If a task fails, the rest of that work is dropped.
+//! An action appends one [`Work`], and the worker runs its tasks in order. If a task fails, only the independent settings of a
+//! modification are still applied.
 //!
 //! Invariant: every task can be repeated, because the process may die before it records the task's end.
 
@@ -44,6 +45,9 @@ pub(crate) struct Work {
     pub(crate) instance: Option<String>,
     /// Never empty.
     pub(crate) tasks: Vec<Task>,
+    /// One of its tasks has failed, so the success of the others does not clear the failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_failed: bool,
 }
 
 /// One repeatable step on the cluster or the instance of its [`Work`]. `steps.rs` runs it.
@@ -135,6 +139,30 @@ pub(crate) struct MajorUpgrade {
 }
 
 impl Task {
+    /// Whether it brings one setting to its wanted value, whatever became of the tasks before it.
+    pub(crate) fn is_independent(&self) -> bool {
+        matches!(
+            self,
+            Task::ApplyParameters
+                | Task::ChangeTags(_)
+                | Task::SetBacktrackWindow(_)
+                | Task::SetBackupRetention(_)
+                | Task::SetCapacity(_)
+                | Task::SetDeletionProtection(_)
+                | Task::SetIamAuthentication(_)
+                | Task::SetPromotionTier(_)
+                | Task::SetSecurityGroups(_)
+        )
+    }
+
+    /// Whether it gives the master user the password of its secret.
+    pub(crate) fn applies_secret(&self) -> bool {
+        matches!(
+            self,
+            Task::SetMasterUser { password: None } | Task::CompleteSecretRotation
+        )
+    }
+
     /// The `EngineVersion` that a modification has asked for.
     pub(crate) fn engine_version(&self) -> Option<&str> {
         match self {

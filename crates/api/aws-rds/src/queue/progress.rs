@@ -13,16 +13,22 @@ pub(crate) fn is_next(record: &ClusterRecord, work: &Work) -> bool {
         .is_some_and(|first| (&first.id, first.tasks.len()) == (&work.id, work.tasks.len()))
 }
 
-/// Takes the next task out of the queue, or the rest of its work if it has failed. Returns the event for work that has ended.
+/// Takes the next task out of the queue, and if it has failed, those that depend on it. Returns the event of a failure or of completed work.
 pub(crate) fn advance(name: &str, record: &mut ClusterRecord, error: Option<&str>) -> Option<Event> {
     let mut work = record.queue.remove(0);
     let (task, event) = (work.tasks.remove(0), event_of(name, record, &work, error));
-    if error.is_none() {
-        complete(record, &work, task);
-        if !work.tasks.is_empty() {
-            record.queue.insert(0, work);
-            return None;
-        }
+    if task.applies_secret() {
+        record.is_secret_impaired = error.is_some();
+    }
+    match error {
+        None => complete(record, &work, task),
+        Some(_) => abandon(record, &mut work, &task),
+    }
+    if !work.tasks.is_empty() {
+        record.queue.insert(0, work.clone());
+    }
+    if error.is_none() && (work.has_failed || !work.tasks.is_empty()) {
+        return None;
     }
     let failure = match &work.instance {
         Some(id) => record.instance_mut(id).map(|instance| &mut instance.failure),
@@ -35,6 +41,17 @@ pub(crate) fn advance(name: &str, record: &mut ClusterRecord, error: Option<&str
         });
     }
     event
+}
+
+fn abandon(record: &mut ClusterRecord, work: &mut Work, failed: &Task) {
+    // The window that could not be turned off is still described.
+    record.has_backtrack_window |= matches!(failed, Task::SetBacktrackWindow(0));
+    let is_modification = matches!(
+        work.status,
+        Status::Modifying | Status::ResettingMasterCredentials | Status::Upgrading
+    );
+    work.tasks.retain(|task| is_modification && task.is_independent());
+    work.has_failed = true;
 }
 
 fn complete(record: &mut ClusterRecord, work: &Work, task: Task) {
@@ -52,6 +69,7 @@ fn complete(record: &mut ClusterRecord, work: &Work, task: Task) {
                     status: Status::Available,
                     instance: None,
                     tasks: vec![Task::ApplyParameters],
+                    has_failed: false,
                 };
                 record.queue.insert(0, reapply);
             }
@@ -94,6 +112,7 @@ mod tests {
             status,
             instance: None,
             tasks: vec![Task::StopCluster, Task::RemoveCluster],
+            has_failed: false,
         };
         ClusterRecord {
             queue: statuses.iter().map(work).collect(),
@@ -116,6 +135,20 @@ mod tests {
         assert!(record.failure.is_some());
         advance("shop", &mut record, None);
         assert!(record.failure.is_none());
+    }
+
+    #[test]
+    fn independent_settings_are_applied_after_a_failure_and_do_not_hide_it() {
+        let mut record = queued(&[Status::ResettingMasterCredentials]);
+        record.queue[0].tasks = vec![
+            Task::SetMasterUser { password: None },
+            Task::UpgradeEngine(None),
+            Task::ApplyParameters,
+        ];
+        assert!(advance("shop", &mut record, Some("refused")).is_some());
+        assert!(matches!(record.queue[0].tasks[..], [Task::ApplyParameters]));
+        assert!(advance("shop", &mut record, None).is_none());
+        assert!(record.queue.is_empty() && record.failure.is_some() && record.is_secret_impaired);
     }
 
     #[test]

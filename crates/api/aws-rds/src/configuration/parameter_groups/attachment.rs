@@ -258,7 +258,10 @@ fn statuses(host: &Host, cluster: &DbCluster) -> BTreeMap<String, [ApplyStatus; 
         .iter()
         .flat_map(|work| &work.tasks)
         .any(|task| matches!(task, Task::ApplyParameters));
-    let (observed, otherwise) = match (is_applying, record.group_parameters.is_some()) {
+    let has_groups = record.group_parameters.is_some()
+        || record.parameter_group.is_some()
+        || record.instances.iter().any(|one| one.parameter_group.is_some());
+    let (observed, otherwise) = match (is_applying, has_groups) {
         (true, _) => (BTreeMap::new(), ApplyStatus::Applying),
         (false, false) => (BTreeMap::new(), ApplyStatus::InSync),
         (false, true) => match observe(host, cluster) {
@@ -283,8 +286,14 @@ fn observe(host: &Host, cluster: &DbCluster) -> Result<BTreeMap<String, [ApplySt
     let (groups, name) = (Wanted::of(host, cluster)?, Some(cluster.name.as_str()));
     let (actual, mut pending) = (host.run(name, GetParameters)?, host.run(name, ListPendingRestarts)?);
     let wanted = groups.clone().with_shared_values(actual.engine);
-    let has =
-        |actual: &Parameters, wanted: &Parameters| wanted.iter().all(|(name, value)| actual.get(name) == Some(value));
+    // A parameter of an earlier group must be gone, too.
+    let has = |actual: &Parameters, wanted: &Parameters| {
+        let owned = cluster.record.group_parameters.iter().flatten();
+        wanted
+            .keys()
+            .chain(owned)
+            .all(|name| actual.get(name) == wanted.get(name))
+    };
     let statuses = groups.instances.iter().map(|(name, own)| {
         let pending = pending.remove(name).unwrap_or_default();
         let is_stored = actual
