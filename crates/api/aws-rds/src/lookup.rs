@@ -48,7 +48,7 @@ pub fn cluster(host: &Host, reference: &str) -> Result<FoundCluster> {
 
 /// The instance with this identifier, ARN or resource ID. The error for an unknown one is `DBInstanceNotFound`.
 pub fn instance(host: &Host, reference: &str) -> Result<FoundInstance> {
-    let inventory = Inventory::load(host)?;
+    let inventory = Inventory::of_instance(host, reference)?;
     let (cluster, instance) = inventory.instance(host, reference)?;
     found((cluster, instance)).ok_or_else(|| cluster.invalid_instance_state(instance))
 }

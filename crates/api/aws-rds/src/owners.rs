@@ -19,7 +19,11 @@ pub fn of_cluster(host: &Host, reference: &str) -> Result<String> {
 
 /// For the identifier, ARN or resource ID of an instance.
 pub fn of_instance(host: &Host, reference: &str) -> Result<String> {
-    Ok(Inventory::load(host)?.instance(host, reference)?.0.name.clone())
+    Ok(Inventory::of_instance(host, reference)?
+        .instance(host, reference)?
+        .0
+        .name
+        .clone())
 }
 
 /// For the identifier of a custom endpoint.

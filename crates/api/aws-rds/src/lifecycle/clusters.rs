@@ -103,8 +103,12 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         call.input,
         &["db-cluster-id", "db-cluster-resource-id", "engine", "domain"],
     )?;
-    let inventory = Inventory::load(call.host)?;
-    let mut clusters = match call.input.text(IDENTIFIER).filter(|text| !text.is_empty()) {
+    let reference = call.input.text(IDENTIFIER).filter(|text| !text.is_empty());
+    let inventory = match reference {
+        Some(reference) => Inventory::of_cluster(call.host, reference)?,
+        None => Inventory::load(call.host)?,
+    };
+    let mut clusters = match reference {
         Some(reference) => vec![inventory.cluster(call.host, reference)?],
         None => inventory.clusters.iter().collect(),
     };

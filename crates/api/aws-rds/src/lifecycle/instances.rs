@@ -121,8 +121,12 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         call.input,
         &["db-instance-id", "dbi-resource-id", "db-cluster-id", "engine", "domain"],
     )?;
-    let inventory = Inventory::load(call.host)?;
-    let mut instances = match call.input.text(IDENTIFIER).filter(|text| !text.is_empty()) {
+    let reference = call.input.text(IDENTIFIER).filter(|text| !text.is_empty());
+    let inventory = match reference {
+        Some(reference) => Inventory::of_instance(call.host, reference)?,
+        None => Inventory::load(call.host)?,
+    };
+    let mut instances = match reference {
         Some(reference) => vec![inventory.instance(call.host, reference)?],
         None => inventory.instances().collect(),
     };

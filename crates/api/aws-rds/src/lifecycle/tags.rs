@@ -76,7 +76,7 @@ fn find(host: &Host, arn: &str) -> Result<(Holder, Tags)> {
     let (kind, name) = names::parse_arn(host, arn)?;
     match kind {
         Kind::Cluster => Ok(of_cluster(&inventory::find(host, name)?, None)),
-        Kind::Instance => Inventory::load(host)?
+        Kind::Instance => Inventory::of_instance(host, name)?
             .instance(host, name)
             .map(|(cluster, instance)| of_cluster(cluster, Some(instance))),
         Kind::Endpoint => {

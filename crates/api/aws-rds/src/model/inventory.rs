@@ -12,7 +12,7 @@ use api_service::{Host, refuse};
 use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::{global, records as stored};
 use global_state::Record;
-use metadata_store::Transaction;
+use metadata_store::{Entry, Transaction};
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::matching;
@@ -28,39 +28,92 @@ const POLL: Duration = Duration::from_millis(25);
 #[derive(Default)]
 pub(crate) struct Dispatcher(pub(crate) OnceLock<Thread>);
 
-/// All DB clusters, as one read has found them.
+/// All DB clusters or a single one, as one read has found them.
 pub(crate) struct Inventory {
     /// In the order of their names.
     pub(crate) clusters: Vec<DbCluster>,
     /// The records of clusters that the command line has removed.
     pub(crate) obsolete: BTreeMap<String, ClusterRecord>,
     revisions: BTreeMap<String, u64>,
+    has_all: bool,
 }
 
-#[derive(Default)]
-struct Stored {
-    records: BTreeMap<String, ClusterRecord>,
-    revisions: BTreeMap<String, u64>,
-}
+/// The entries of the table by their names, before they are parsed.
+struct Stored(BTreeMap<String, Entry>);
 
 impl Stored {
     fn read(host: &Host) -> Result<Stored> {
-        let (prefix, mut all) = (CLUSTERS.key(""), Stored::default());
-        for entry in stored::read(&host.home.store()?, &prefix)? {
-            let name = &entry.key[prefix.len()..];
-            all.revisions.insert(name.to_owned(), entry.revision);
-            if name != GUARD {
-                all.records.insert(name.to_owned(), stored::parse(&entry)?);
-            }
-        }
-        Ok(all)
+        let prefix = CLUSTERS.key("");
+        let entries = stored::read(&host.home.store()?, &prefix)?.into_iter();
+        Ok(Stored(
+            entries
+                .map(|entry| (entry.key[prefix.len()..].to_owned(), entry))
+                .collect(),
+        ))
+    }
+
+    fn records(&self, only: Option<&str>) -> Result<BTreeMap<String, ClusterRecord>> {
+        let wanted = self
+            .0
+            .iter()
+            .filter(|(name, _)| *name != GUARD && only.is_none_or(|only| only == *name));
+        wanted
+            .map(|(name, entry)| Ok((name.clone(), stored::parse(entry)?)))
+            .collect()
+    }
+
+    /// The clusters whose records have this string anywhere.
+    fn mentioning(&self, text: &str) -> impl Iterator<Item = &str> {
+        let quoted = format!("\"{text}\"");
+        self.0
+            .iter()
+            .filter(move |(_, entry)| entry.value.contains(&quoted))
+            .map(|(name, _)| name.as_str())
     }
 }
 
 impl Inventory {
     pub(crate) fn load(host: &Host) -> Result<Inventory> {
-        let Stored { mut records, revisions } = Stored::read(host)?;
-        if !records.is_empty() && host.home.hosts_file().exists() {
+        Inventory::combine(host, &Stored::read(host)?, None)
+    }
+
+    /// An inventory for the cluster with this identifier, ARN or resource ID. It usually has no other.
+    pub(crate) fn of_cluster(host: &Host, reference: &str) -> Result<Inventory> {
+        let (stored, name) = (Stored::read(host)?, Kind::Cluster.name_in(host, reference));
+        let by_id = name.starts_with("cluster-").then(|| stored.mentioning(name).next());
+        Inventory::likely(host, &stored, by_id.flatten().unwrap_or(name), |one| {
+            one.name == name || one.record.resource_id == name
+        })
+    }
+
+    /// The same for the cluster of an instance.
+    pub(crate) fn of_instance(host: &Host, reference: &str) -> Result<Inventory> {
+        let (stored, name) = (Stored::read(host)?, Kind::Instance.name_in(host, reference));
+        // An instance without a record is named like `shop-reader-1`.
+        let owner = stored.mentioning(name).next().or(name.rsplitn(3, '-').nth(2));
+        Inventory::likely(host, &stored, owner.unwrap_or(name), |one| {
+            one.record
+                .instances
+                .iter()
+                .any(|one| one.identifier == name || one.resource_id == name)
+        })
+    }
+
+    /// Loads the cluster of this name, or all clusters if that is not the wanted one.
+    fn likely(host: &Host, stored: &Stored, name: &str, is_wanted: impl Fn(&DbCluster) -> bool) -> Result<Inventory> {
+        let single = Inventory::combine(host, stored, Some(name))?;
+        // The default identifier of an instance gets a suffix if another cluster has taken it.
+        let is_unique =
+            |(_, instance): (_, &InstanceRecord)| stored.mentioning(&instance.identifier).all(|owner| owner == name);
+        match single.clusters.iter().any(is_wanted) && single.instances().all(is_unique) {
+            true => Ok(single),
+            false => Inventory::combine(host, stored, None),
+        }
+    }
+
+    fn combine(host: &Host, stored: &Stored, only: Option<&str>) -> Result<Inventory> {
+        let mut records = stored.records(only)?;
+        if stored.0.keys().any(|name| name != GUARD) && host.home.hosts_file().exists() {
             ask::<()>(&host.home, AgentRequest::Refresh)?;
         }
         let mut members = BTreeMap::new();
@@ -68,11 +121,11 @@ impl Inventory {
             let record: Record = stored::parse(&entry)?;
             members.extend((!record.is_removed()).then_some((entry.key, record)));
         }
-        let existing = host
-            .home
-            .clusters()?
-            .into_iter()
-            .filter(|(_, cluster)| cluster.exists());
+        let clusters = match only {
+            Some(name) => Vec::from_iter(host.home.cluster_named(name)?),
+            None => host.home.clusters()?,
+        };
+        let existing = clusters.into_iter().filter(|(_, cluster)| cluster.exists());
         let actual: BTreeMap<_, _> = existing
             .map(|(layout, cluster)| (layout.name().to_owned(), cluster))
             .collect();
@@ -81,7 +134,12 @@ impl Inventory {
             clusters: matching::combine(records, actual, |cluster| {
                 members.remove(&global::key(cluster.layout.as_ref()?))
             }),
-            revisions,
+            revisions: stored
+                .0
+                .iter()
+                .map(|(name, entry)| (name.clone(), entry.revision))
+                .collect(),
+            has_all: only.is_none(),
         })
     }
 
@@ -121,6 +179,13 @@ impl Inventory {
         let before = self.clusters.iter().find(|one| one.name == cluster.name);
         let own = matching::identifiers(&cluster.record);
         if before.is_none_or(|before| matching::identifiers(&before.record) != own) {
+            let known = before
+                .map(|before| matching::identifiers(&before.record))
+                .unwrap_or_default();
+            anyhow::ensure!(
+                self.has_all || own.iter().all(|identifier| known.contains(identifier)),
+                "a new identifier needs the inventory of all clusters"
+            );
             let others = self.clusters.iter().filter(|one| one.name != cluster.name);
             let mut taken = Vec::from_iter(others.flat_map(|one| matching::identifiers(&one.record)));
             for identifier in own {
@@ -159,7 +224,9 @@ impl Inventory {
 
 /// The cluster with this identifier, ARN or resource ID.
 pub(crate) fn find(host: &Host, reference: &str) -> Result<DbCluster> {
-    Inventory::load(host)?.cluster(host, reference).cloned()
+    Inventory::of_cluster(host, reference)?
+        .cluster(host, reference)
+        .cloned()
 }
 
 /// Changes a cluster's record atomically, and returns the changed cluster. `change` may be called several times.
@@ -168,19 +235,31 @@ pub(crate) fn update(
     reference: &str,
     mut change: impl FnMut(&mut DbCluster) -> Result<()>,
 ) -> Result<DbCluster> {
-    commit(host, |inventory, _| {
-        let mut cluster = inventory.cluster(host, reference)?.clone();
-        change(&mut cluster).map(|()| cluster)
-    })
+    commit_to(
+        host,
+        || Inventory::of_cluster(host, reference),
+        |inventory, _| {
+            let mut cluster = inventory.cluster(host, reference)?.clone();
+            change(&mut cluster).map(|()| cluster)
+        },
+    )
 }
 
 /// Stores the new or changed cluster that `prepare` returns, together with what it adds to the transaction.
 pub(crate) fn commit(
     host: &Host,
+    prepare: impl FnMut(&Inventory, &mut Transaction) -> Result<DbCluster>,
+) -> Result<DbCluster> {
+    commit_to(host, || Inventory::load(host), prepare)
+}
+
+fn commit_to(
+    host: &Host,
+    load: impl Fn() -> Result<Inventory>,
     mut prepare: impl FnMut(&Inventory, &mut Transaction) -> Result<DbCluster>,
 ) -> Result<DbCluster> {
     let committed = transact(host, |transaction| {
-        let inventory = Inventory::load(host)?;
+        let inventory = load()?;
         let cluster = prepare(&inventory, transaction)?;
         inventory.delete_obsolete_secret(host, &cluster.name)?;
         inventory.put(transaction, &cluster).map(|()| cluster)
@@ -192,7 +271,7 @@ pub(crate) fn commit(
 
 /// The names of the clusters whose queues are not empty.
 pub(crate) fn with_work(host: &Host) -> Result<Vec<String>> {
-    let records = Stored::read(host)?.records.into_iter();
+    let records = Stored::read(host)?.records(None)?.into_iter();
     Ok(records
         .filter(|(_, record)| !record.queue.is_empty())
         .map(|(name, _)| name)

@@ -92,7 +92,10 @@ fn attend(host: &Arc<Host>, name: &str) {
 fn empty_queue(host: &Arc<Host>, name: &str) -> Result<()> {
     let mut failing_since = None;
     while host.is_coordinator()
-        && let Some(cluster) = Inventory::load(host)?.clusters.into_iter().find(|one| one.name == name)
+        && let Some(cluster) = Inventory::of_cluster(host, name)?
+            .clusters
+            .into_iter()
+            .find(|one| one.name == name)
         && let Some(work) = cluster.record.queue.first()
     {
         let error = attempt(&Step {
@@ -150,7 +153,7 @@ fn is_transient(error: &anyhow::Error) -> bool {
 /// Records the end of a task together with its event.
 fn finish(host: &Host, before: &DbCluster, work: &Work, error: Option<&str>) -> Result<()> {
     transact(host, |transaction| {
-        let inventory = Inventory::load(host)?;
+        let inventory = Inventory::of_cluster(host, &before.name)?;
         let mut cluster = inventory.cluster(host, &before.record.resource_id)?.clone();
         if !progress::is_next(&cluster.record, work) {
             return Ok(());

@@ -1,8 +1,10 @@
 //! Additional clusters. Each has a numbered folder in `DIR/clusters` that looks like a cluster's directory, without storage nodes, control
 //! process and agent: those of `DIR` serve all. A number keeps the names of its sockets short, whatever the cluster is called.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 use control_api::{fail, require};
@@ -171,30 +173,61 @@ impl Layout {
         let home = self.home();
         let mut clusters = vec![(home.clone(), Cluster::load(&home)?)];
         for folder in home.cluster_folders()? {
-            let plain = Layout::new(folder);
-            let cluster = match Cluster::load(&plain) {
-                Ok(cluster) => cluster,
-                // It is being made or removed.
-                Err(_) if !plain.cluster_file().exists() => continue,
-                Err(error) => return Err(error),
-            };
-            let Some(further) = &cluster.further else {
-                fail!(
-                    InvalidConfiguration,
-                    "{} names no additional cluster",
-                    plain.cluster_file().display()
-                );
-            };
-            let layout = home.of_additional(plain.directory, further);
-            clusters.push((
-                layout.clone(),
-                Cluster {
-                    layout: Some(layout),
-                    ..cluster
-                },
-            ));
+            clusters.extend(home.load_additional(folder)?);
         }
         Ok(clusters)
+    }
+
+    /// The cluster of this name, if it has a folder. Once this process has found it, no other one is read.
+    pub fn cluster_named(&self, name: &str) -> Result<Option<(Layout, Cluster)>> {
+        // A folder can get another cluster, so this is only where to look first.
+        static FOLDERS: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
+        let folders = || FOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let home = self.home();
+        if name == FIRST_NAME {
+            return Ok(Some((home.clone(), Cluster::load(&home)?)));
+        }
+        let is_named = |(layout, _): &(Layout, Cluster)| layout.name() == name;
+        let likely = folders()
+            .get(name)
+            .filter(|folder| folder.starts_with(home.directory.join(FOLDER)))
+            .cloned();
+        if let Some(folder) = likely
+            && let Some(found) = home.load_additional(folder)?.filter(is_named)
+        {
+            return Ok(Some(found));
+        }
+        let all = home.clusters()?;
+        *folders() = all
+            .iter()
+            .map(|(layout, _)| (layout.name().to_owned(), layout.directory.clone()))
+            .collect();
+        Ok(all.into_iter().find(is_named))
+    }
+
+    fn load_additional(&self, folder: PathBuf) -> Result<Option<(Layout, Cluster)>> {
+        let plain = Layout::new(folder);
+        let cluster = match Cluster::load(&plain) {
+            Ok(cluster) => cluster,
+            // It is being made or removed.
+            Err(_) if !plain.cluster_file().exists() => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let Some(further) = &cluster.further else {
+            fail!(
+                InvalidConfiguration,
+                "{} names no additional cluster",
+                plain.cluster_file().display()
+            );
+        };
+        let layout = self.of_additional(plain.directory, further);
+        Ok(Some((
+            layout.clone(),
+            Cluster {
+                layout: Some(layout),
+                ..cluster
+            },
+        )))
     }
 
     /// The cluster of this name.
@@ -202,13 +235,13 @@ impl Layout {
         if name == FIRST_NAME {
             return Ok(self.home());
         }
+        if let Some((layout, _)) = self.cluster_named(name)? {
+            return Ok(layout);
+        }
         let mut clusters = self.clusters()?;
         clusters.retain(|(_, cluster)| cluster.exists());
         let names: Vec<&str> = clusters.iter().map(|(layout, _)| layout.name()).collect();
-        match names.iter().position(|known| *known == name) {
-            Some(at) => Ok(clusters[at].0.clone()),
-            None => fail!(NotFound, "there is no cluster {name:?}"; "there are: {}", names.join(", ")),
-        }
+        fail!(NotFound, "there is no cluster {name:?}"; "there are: {}", names.join(", "))
     }
 
     /// Where one more cluster is to live.
