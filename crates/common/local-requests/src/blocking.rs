@@ -30,16 +30,21 @@ pub fn ask<T: DeserializeOwned>(socket: &Path, request: &impl Serialize, limits:
     Connection::open(socket, limits)?.ask(request)
 }
 
+/// Connects within a timeout. A plain `connect` blocks forever once the queue of a frozen server is full.
+pub fn connect(socket: &Path, timeout: Duration) -> io::Result<UnixStream> {
+    let (address, began) = (SocketAddrUnix::new(socket)?, Instant::now());
+    let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    let mut connection = Connection::new(stream.into(), Limits::new(0, timeout));
+    connection.call(Timeout::Send, began, |stream| {
+        Ok(rustix::net::connect(stream.get_ref(), &address)?)
+    })?;
+    Ok(connection.stream.into_inner())
+}
+
 impl Connection {
-    /// Connects within the timeout. That takes time if a frozen server's queue is full.
+    /// Connects within the timeout.
     pub fn open(socket: &Path, limits: Limits) -> io::Result<Connection> {
-        let (address, began) = (SocketAddrUnix::new(socket)?, Instant::now());
-        let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        let mut connection = Connection::new(stream.into(), limits);
-        connection.call(Timeout::Send, began, |stream| {
-            Ok(rustix::net::connect(stream.get_ref(), &address)?)
-        })?;
-        Ok(connection)
+        Ok(Connection::new(connect(socket, limits.timeout)?, limits))
     }
 
     /// Takes over an established connection.

@@ -35,7 +35,7 @@ async fn maintain(layout: Layout, has_store: bool) -> Result<()> {
     let work = move || {
         authority::renew(&layout, &hosts.own, SystemTime::now())?;
         if has_store {
-            authority::synchronize(&layout, &hosts.own, &layout.store()?)?;
+            authority::synchronize(&layout, &hosts.own, &layout.store()?.recent())?;
         }
         Ok(())
     };

@@ -19,7 +19,7 @@ pub(super) async fn run(first: Shared) {
     loop {
         let previous = std::mem::take(&mut errors);
         for agent in rounds.begin_including(&first, |agent| previous.contains_key(agent.layout.name())) {
-            if let Err(error) = exchange(&agent).await {
+            if let Err(error) = exchange_with(&agent, settings::follow).await {
                 let (cluster, error) = (agent.borrow().layout.name().to_owned(), format!("{error:#}"));
                 if previous.get(&cluster) != Some(&error) {
                     tracing::warn!(cluster, "settings.synchronize: {error}");
@@ -41,6 +41,10 @@ pub(super) fn are_complete(layout: &Layout, cluster: &Cluster) -> bool {
 
 /// Publishes the files that were changed here, and writes those that were changed elsewhere.
 pub(super) async fn exchange(agent: &Shared) -> Result<()> {
+    exchange_with(agent, settings::synchronize).await
+}
+
+async fn exchange_with(agent: &Shared, synchronize: fn(&Layout, &Cluster) -> Result<bool>) -> Result<()> {
     let (layout, cluster) = {
         let agent = agent.borrow();
         let is_being_removed = agent.cluster.exists() && agent.cluster.stage() == Stage::Removed;
@@ -49,7 +53,7 @@ pub(super) async fn exchange(agent: &Shared) -> Result<()> {
         }
         (agent.layout.clone(), agent.cluster.clone())
     };
-    let is_complete = blocking::run(move || settings::synchronize(&layout, &cluster)).await?;
+    let is_complete = blocking::run(move || synchronize(&layout, &cluster)).await?;
     agent.borrow_mut().has_settings |= is_complete;
     super::look(agent);
     Ok(())

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use control_api::{error, fail, require};
-use metadata_store::Store;
+use metadata_store::{Connection, Store};
 
 use crate::hosts::{FIRST_HOST, Hosts};
 use crate::layout::{Cluster, Layout, Stage};
@@ -41,10 +41,19 @@ const LOCK_POLL: Duration = Duration::from_millis(2);
 /// Publishes the files that were changed on this host, and writes those that other hosts have changed. For the top directory this
 /// includes the files that belong to no cluster. Returns whether this host has the cluster's complete files.
 pub fn synchronize(layout: &Layout, cluster: &Cluster) -> Result<bool> {
+    synchronize_through(layout, cluster, |store| store)
+}
+
+/// The same for a periodic task, which may leave another host's latest change to its next round.
+pub fn follow(layout: &Layout, cluster: &Cluster) -> Result<bool> {
+    synchronize_through(layout, cluster, Connection::recent)
+}
+
+fn synchronize_through(layout: &Layout, cluster: &Cluster, consistency: fn(Connection) -> Connection) -> Result<bool> {
     let Some(hosts) = Hosts::load(layout)? else {
         return Ok(true);
     };
-    let (store, _lock) = (layout.store()?, lock(layout)?);
+    let (store, _lock) = (consistency(layout.store()?), lock(layout)?);
     if layout.is_home() {
         let files = LocalFiles::of_hosts(layout, hosts.own == FIRST_HOST);
         Exchange::new(&store, &files, &hosts.own).run()?;

@@ -66,6 +66,8 @@ fn start(files: &Files, member: &LocalMember) -> Result<Child> {
         .args(member.arguments())
         // etcd takes settings and proxies from the environment.
         .env_clear()
+        // The store is small, and with more threads each message wakes several of them.
+        .env("GOMAXPROCS", "1")
         .envs(cfg!(target_arch = "aarch64").then_some(("ETCD_UNSUPPORTED_ARCH", "arm64")))
         .current_dir(&files.etcd)
         .stderr(Stdio::piped())

@@ -7,8 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use local_requests::Limits;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
 
 use crate::error::StoreError;
 use crate::message::{
@@ -87,7 +85,7 @@ impl Client {
         }
     }
 
-    /// The same for a polling loop. Its reads cost almost nothing, but may lack what other hosts have committed in the last 100 ms.
+    /// The same for a polling loop. Its reads cost almost nothing, but lack other hosts' commits until etcd reports them, for at most 1.5 s.
     pub fn recent(self) -> Client {
         Client {
             is_recent: true,

@@ -1,13 +1,13 @@
 //! The store as other processes on the host see it: through the control process, or in the file while that is stopped.
 
-use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use encryption::{DataKey, KeyId, KeySet};
 use local_requests::Limits;
-use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use local_requests::blocking::connect;
 
 use crate::error::StoreError;
 use crate::file::{LOCK_RETRY_INTERVAL, RedbStore};
@@ -61,7 +61,7 @@ impl Connection {
         }
     }
 
-    /// The same for a polling loop. Its reads cost almost nothing, but may lack what other hosts have committed in the last 100 ms.
+    /// The same for a polling loop. Its reads cost almost nothing, but lack other hosts' commits until etcd reports them, for at most 1.5 s.
     pub fn recent(self) -> Connection {
         Connection {
             is_recent: true,
@@ -236,21 +236,12 @@ impl Store for Connection {
                 Ok(ControlAnswer::Changed(is_changed))
             };
             match self.call(&request, slice + TIMEOUT, in_file)? {
-                ControlAnswer::Changed(false) if !slice.is_zero() => {}
+                ControlAnswer::Changed(false) if began.elapsed() < timeout => {}
                 ControlAnswer::Changed(is_changed) => return Ok(is_changed),
                 other => return Err(failure(other)),
             }
         }
     }
-}
-
-/// Connects with a timeout: the backlog of a suspended process fills up, and a plain `connect` would then block forever.
-pub(crate) fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStream> {
-    let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    let stream = UnixStream::from(socket);
-    stream.set_write_timeout(Some(timeout))?;
-    net::connect(&stream, &SocketAddrUnix::new(path)?)?;
-    Ok(stream)
 }
 
 fn exchange(

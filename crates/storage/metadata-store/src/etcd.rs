@@ -1,16 +1,18 @@
 //! The store in etcd, as seen through this host's member.
 //!
 //! Reads are served from a copy of all keys in memory. One linearizable request confirms that the copy has etcd's revision, and
-//! concurrent reads share it.
+//! concurrent reads share it. A watch reports each commit, so waits and polling loops need no requests of their own.
 //!
 //! Invariants:
 //! - The copy always equals etcd's content at one revision, and never moves back.
 //! - A commit is sent at most once, and etcd checks its conditions.
+//! - The watch only causes refreshes. If it misses a commit, that delays a recent read or a wait, and affects no other read.
 
 pub(crate) mod api;
+mod http;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use crate::changes::Changes;
@@ -18,7 +20,6 @@ use crate::error::StoreError;
 use crate::header::Header;
 use crate::incarnation::Incarnation;
 use crate::kv::{Entry, Outcome, Snapshot, Store, Transaction};
-use crate::message::STALENESS_MAX;
 use crate::metrics::SYNC_SECONDS;
 use api::Api;
 
@@ -29,6 +30,14 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long attempts are repeated at the beginning of an outage, which is usually an election.
 const ELECTION_TIME: Duration = Duration::from_millis(1500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
+/// How long a refresh serves recent reads while the watch reports no commit.
+const WATCHED_STALENESS_MAX: Duration = Duration::from_millis(1500);
+/// The same without a watch, and after a refresh has failed.
+const STALENESS_MAX: Duration = Duration::from_millis(100);
+/// The pause before a watch is begun again.
+const WATCH_PAUSE: Duration = Duration::from_millis(500);
+/// How soon a watch ends after its store is dropped.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A store in etcd. `refreshing` is locked before `cache`, and `cache` is never held during a request.
 pub(crate) struct EtcdStore {
@@ -47,8 +56,10 @@ struct Cache {
     entries: BTreeMap<String, Entry>,
     /// The copy has every commit that was acknowledged before this time.
     valid_at: Option<Instant>,
-    /// When the last commit of this process ended.
+    /// When the last commit of this process ended, or the watch last reported one.
     written_at: Option<Instant>,
+    is_watched: bool,
+    has_failed: bool,
 }
 
 /// The store for the duration of one request.
@@ -66,6 +77,32 @@ impl EtcdStore {
             refreshing: Mutex::default(),
             cache: Mutex::default(),
             changes: Changes::default(),
+        }
+    }
+
+    /// Starts the thread that refreshes the copy after each commit, until the store is dropped.
+    pub(crate) fn watched(self) -> Arc<EtcdStore> {
+        let store = Arc::new(self);
+        let weak = Arc::downgrade(&store);
+        std::thread::spawn(move || {
+            while watch(&weak).is_some() {
+                std::thread::sleep(WATCH_PAUSE);
+            }
+        });
+        store
+    }
+
+    /// A view for a polling loop, which has every commit that the watch has reported.
+    pub(crate) fn recent(&self) -> View<'_> {
+        self.view(self.staleness_max())
+    }
+
+    fn staleness_max(&self) -> Duration {
+        let cache = self.cache();
+        if cache.is_watched && !cache.has_failed {
+            WATCHED_STALENESS_MAX
+        } else {
+            STALENESS_MAX
         }
     }
 
@@ -130,6 +167,7 @@ impl EtcdStore {
             std::thread::sleep(RETRY_INTERVAL);
             outcome = self.refresh(RETRY_TIMEOUT);
         }
+        self.cache().has_failed = outcome.is_err();
         *failure = match &outcome {
             Err(StoreError::Unavailable(why)) => Some((Instant::now(), why.clone())),
             _ => None,
@@ -184,6 +222,28 @@ impl EtcdStore {
     }
 }
 
+/// Follows one watch to its end. Returns `None` once the store is dropped.
+fn watch(store: &Weak<EtcdStore>) -> Option<()> {
+    let log = |error: &StoreError| tracing::debug!(%error, "etcd.watch");
+    let Ok(mut commits) = store.upgrade()?.api.watch().inspect_err(log) else {
+        return Some(());
+    };
+    // The first part of the answer confirms the watch, so the refresh after it leaves no gap.
+    while let Some(has_commit) = commits.advances_within(WATCH_TIMEOUT) {
+        let store = store.upgrade()?;
+        if has_commit {
+            let (mut cache, now) = (store.cache(), Instant::now());
+            (cache.written_at, cache.is_watched) = (Some(now), true);
+            drop(cache);
+            // A large commit arrives in many parts, and one refresh covers all that have arrived.
+            while commits.advances_within(Duration::ZERO) == Some(true) && now.elapsed() < RETRY_INTERVAL {}
+            store.validate(Instant::now()).unwrap_or_else(|error| log(&error));
+        }
+    }
+    store.upgrade()?.cache().is_watched = false;
+    Some(())
+}
+
 impl View<'_> {
     fn cache(&self) -> Result<MutexGuard<'_, Cache>, StoreError> {
         self.since.map_or(Ok(()), |since| self.store.validate(since))?;
@@ -234,8 +294,8 @@ impl Store for View<'_> {
         let (began, changes) = (Instant::now(), &self.store.changes);
         let mut is_changed = changes.wait(prefix, after, Duration::ZERO, || self.read(prefix))?;
         while !is_changed && began.elapsed() < timeout {
-            let slice = timeout.saturating_sub(began.elapsed()).min(STALENESS_MAX);
-            is_changed = changes.wait(prefix, after, slice, || self.store.view(STALENESS_MAX).read(prefix))?;
+            let slice = timeout.saturating_sub(began.elapsed()).min(self.store.staleness_max());
+            is_changed = changes.wait(prefix, after, slice, || self.store.recent().read(prefix))?;
         }
         Ok(is_changed)
     }

@@ -18,8 +18,6 @@ pub use request::HostRequest;
 
 /// The longest that one [`ControlRequest::Wait`] occupies a connection.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
-/// How far the answer to a [`ControlRequest::Recent`] may lag behind the commits of other hosts.
-pub(crate) const STALENESS_MAX: Duration = Duration::from_millis(100);
 /// The longest request. The largest has two descriptors, which take about 20 MB each for a volume of 128 TiB, and twice
 /// that if every group is changing its members.
 pub(crate) const LINE_BYTES_MAX: u64 = 128 << 20;

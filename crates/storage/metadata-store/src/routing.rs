@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::StoreError;
-use crate::message::{ControlAnswer, ControlRequest, HostRequest, STALENESS_MAX, WAIT_MAX};
+use crate::message::{ControlAnswer, ControlRequest, HostRequest, WAIT_MAX};
 use crate::registry::Registry;
 use crate::replication::host::{Host, Route, Topology};
 use crate::replication::peers::Link;
@@ -160,14 +160,22 @@ impl Router {
                 }
                 Route::Etcd(etcd) => {
                     let registry = self.registry.clone();
-                    let may_be_stale = matches!(request, ControlRequest::Heartbeat(_))
+                    // The watch ends a wait for a commit that the copy does not have yet.
+                    let may_be_stale = matches!(request.innermost(), ControlRequest::Wait { timeout, .. } if !timeout.is_zero())
+                        || matches!(request, ControlRequest::Heartbeat(_))
                         || (may_forward && matches!(request, ControlRequest::Recent(_)) && request.is_read_only());
-                    let staleness = if may_be_stale { STALENESS_MAX } else { Duration::ZERO };
-                    return blocking(move || match (etcd.view(staleness), request.innermost()) {
-                        (view, ControlRequest::Wait { prefix, after, timeout }) => view
-                            .wait(prefix, *after, WAIT_MAX.min(*timeout))
-                            .map(ControlAnswer::Changed),
-                        (view, _) => Ok(requests::answer(&view, &registry, request)),
+                    return blocking(move || {
+                        let view = if may_be_stale {
+                            etcd.recent()
+                        } else {
+                            etcd.view(Duration::ZERO)
+                        };
+                        match request.innermost() {
+                            ControlRequest::Wait { prefix, after, timeout } => view
+                                .wait(prefix, *after, WAIT_MAX.min(*timeout))
+                                .map(ControlAnswer::Changed),
+                            _ => Ok(requests::answer(&view, &registry, request)),
+                        }
                     })
                     .await;
                 }

@@ -17,7 +17,7 @@ use super::prefix_of;
 use crate::hosts::Hosts;
 use crate::layout::{Cluster, Layout};
 use crate::shared_files::{self, BACKUP_SETTINGS};
-pub use crate::shared_files::{differences, forget, is_complete, synchronize};
+pub use crate::shared_files::{differences, follow, forget, is_complete, synchronize};
 use crate::{engines, records};
 
 /// A longer file is recorded without its text.

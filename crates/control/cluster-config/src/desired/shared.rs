@@ -145,7 +145,9 @@ impl Watcher {
             self.cache
                 .insert(prefix, (Instant::now(), store.read(prefix).map_err(explain)?));
         }
-        Ok(&self.cache[prefix].1)
+        let (_, snapshot) = self.cache.get_mut(prefix).expect("it is current, or was just read");
+        snapshot.revision = snapshot.revision.max(self.revision);
+        Ok(snapshot)
     }
 }
 

@@ -1,15 +1,13 @@
 //! etcd's JSON gateway on a unix socket. It sends bytes in Base64 and numbers as strings, and omits zeros and empty values.
 
-use std::error::Error;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::{BodyExt, Limited};
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
+use super::http::{Connections, Failure, Stream};
 use crate::error::StoreError;
 use crate::kv::{Entry, Snapshot};
 use crate::report::Member;
@@ -19,14 +17,11 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that waits for a disk.
 const TIMEOUT: Duration = Duration::from_secs(4);
 const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(60);
-const ANSWER_BYTES_MAX: usize = 512 << 20;
 /// A zero byte. As both ends of a range, it selects all keys.
 const ALL_KEYS: &str = "AA==";
 
 /// A blocking client of one member.
-pub(crate) struct Api {
-    pub(crate) socket: PathBuf,
-}
+pub(crate) struct Api(Connections);
 
 /// What a member reports about itself.
 #[derive(Clone, Copy)]
@@ -46,6 +41,10 @@ pub(crate) fn peer_url(host: &str) -> String {
 }
 
 impl Api {
+    pub(crate) fn new(socket: PathBuf) -> Api {
+        Api(Connections::new(socket))
+    }
+
     /// The store's revision, confirmed by a majority.
     pub(crate) fn revision(&self, timeout: Duration) -> Result<u64, StoreError> {
         let answer = self.call("kv/range", &json!({"key": ALL_KEYS}), timeout, true)?;
@@ -99,9 +98,17 @@ impl Api {
         Ok((answer["succeeded"] == true).then(|| number(&answer["header"]["revision"])))
     }
 
+    /// An answer that advances with each commit, and ends when the member has had no leader for a while.
+    pub(crate) fn watch(&self) -> Result<Stream, StoreError> {
+        let request = json!({"create_request": {"key": ALL_KEYS, "range_end": ALL_KEYS}});
+        self.0
+            .stream(post("watch", &request, true), STATUS_TIMEOUT)
+            .map_err(unavailable)
+    }
+
     /// Whether the member's process accepts connections.
     pub(crate) fn is_listening(&self) -> bool {
-        crate::connection::connect(&self.socket, STATUS_TIMEOUT).is_ok()
+        local_requests::blocking::connect(&self.0.socket, STATUS_TIMEOUT).is_ok()
     }
 
     pub(crate) fn status(&self) -> Result<Status, StoreError> {
@@ -171,38 +178,33 @@ impl Api {
         self.call(path, request, TIMEOUT, true).map(drop)
     }
 
-    /// With `needs_leader`, a member that knows no leader fails at once. Each call has its own connection and runtime, which cost
-    /// far less than etcd's answer, so that calls share nothing.
     fn call(&self, path: &str, request: &Value, timeout: Duration, needs_leader: bool) -> Result<Value, StoreError> {
-        let attempt = || -> Result<Value, Box<dyn Error + Send + Sync>> {
-            let request = hyper::Request::post(format!("/v3/{path}"))
-                .header("host", "localhost")
-                .header("grpc-metadata-hasleader", needs_leader.to_string())
-                .body(request.to_string())?;
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let answered = runtime.block_on(async { tokio::time::timeout(timeout, self.exchange(request)).await });
-            answered.map_err(|_| "it does not answer in time")?
-        };
-        attempt().map_err(|error| StoreError::Unavailable(format!("etcd: {error}")))
-    }
-
-    async fn exchange(&self, request: hyper::Request<String>) -> Result<Value, Box<dyn Error + Send + Sync>> {
-        let stream = tokio::net::UnixStream::connect(&self.socket).await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // An error of the connection also fails the request.
-        tokio::spawn(connection);
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        let answer: Value = serde_json::from_slice(&body)?;
-        match head.status.is_success() {
-            true => Ok(answer),
-            false => Err(answer["message"]
-                .as_str()
-                .unwrap_or(head.status.as_str())
-                .trim_start_matches("etcdserver: ")
-                .into()),
+        let (head, body) = self
+            .0
+            .exchange(post(path, request, needs_leader), timeout)
+            .map_err(unavailable)?
+            .into_parts();
+        let answer: Value = serde_json::from_slice(&body).map_err(unavailable)?;
+        if head.status.is_success() {
+            return Ok(answer);
         }
+        let message = answer["message"].as_str().unwrap_or(head.status.as_str());
+        Err(unavailable(message.trim_start_matches("etcdserver: ")))
     }
+}
+
+/// With `needs_leader`, a member that knows no leader fails at once.
+fn post(path: &str, body: &Value, needs_leader: bool) -> hyper::Request<String> {
+    let request = hyper::Request::post(format!("/v3/{path}"))
+        .header("host", "localhost")
+        .header("grpc-metadata-hasleader", needs_leader.to_string());
+    request
+        .body(body.to_string())
+        .expect("the paths and the headers are valid")
+}
+
+fn unavailable(cause: impl Into<Failure>) -> StoreError {
+    StoreError::Unavailable(format!("etcd: {}", cause.into()))
 }
 
 fn number(value: &Value) -> u64 {

@@ -67,9 +67,7 @@ impl Files {
 
     /// Whether that member answers and knows a leader.
     pub async fn is_member_ready(&self) -> bool {
-        let api = Api {
-            socket: self.client_socket(),
-        };
+        let api = Api::new(self.client_socket());
         matches!(tokio::task::spawn_blocking(move || api.status()).await, Ok(Ok(status)) if status.leader != 0)
     }
 

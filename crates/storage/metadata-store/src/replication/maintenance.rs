@@ -18,6 +18,9 @@ use crate::kv::{Snapshot, Store, TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_M
 use crate::report::{Member, Report};
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The same once the host's member has served without a failure or a change of the members for [`SETTLING_TIME`].
+const SETTLED_INTERVAL: Duration = Duration::from_secs(1);
+const SETTLING_TIME: Duration = Duration::from_secs(10);
 /// A failure is reported after this many rounds. Shorter ones are normal while a member starts or a leader is elected.
 const FAILURES_MIN: u32 = 10;
 
@@ -34,6 +37,7 @@ struct Maintenance {
 /// Runs until the host is dropped.
 pub(crate) fn run(host: &Weak<Host>) {
     let (mut maintenance, mut failures_count) = (Maintenance::default(), 0_u32);
+    let (mut members, mut changed_at) = (None, Instant::now());
     while let Some(host) = host.upgrade() {
         let failure = maintenance.round(&host).err().map(|error| match error {
             StoreError::Unavailable(why) => why,
@@ -49,8 +53,16 @@ pub(crate) fn run(host: &Weak<Host>) {
         if let Some(problem) = problem.filter(|problem| Some(problem) != previous.as_ref()) {
             tracing::warn!("metadata.maintain: {problem}");
         }
+        let own = host.known().own.clone();
         drop(host);
-        std::thread::sleep(INTERVAL);
+        if std::mem::replace(&mut members, own.leads) != members || 0 < failures_count || !own.is_connected {
+            changed_at = Instant::now();
+        }
+        std::thread::sleep(if changed_at.elapsed() < SETTLING_TIME {
+            INTERVAL
+        } else {
+            SETTLED_INTERVAL
+        });
     }
 }
 
@@ -105,14 +117,7 @@ impl Maintenance {
         drop(known);
         self.etcd = member.as_ref().map(|member| {
             let kept = self.etcd.take().filter(|etcd| etcd.incarnation == member.incarnation);
-            kept.unwrap_or_else(|| {
-                Arc::new(EtcdStore::new(
-                    Api {
-                        socket: host.files.client_socket(),
-                    },
-                    member.incarnation,
-                ))
-            })
+            kept.unwrap_or_else(|| EtcdStore::new(Api::new(host.files.client_socket()), member.incarnation).watched())
         });
         let id = member.and_then(|member| member.id());
         let mut report = Report {

@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Saves the store whenever it has changed, until the host is dropped. `socket` is that of the own process.
 pub(crate) fn run(host: &Weak<Host>, socket: &Path) {
-    let (store, mut saved) = (Connection::without_file(socket).raw(), 0);
+    let (store, mut saved) = (Connection::without_file(socket).recent().raw(), 0);
     while let Some(host) = host.upgrade() {
         let (latest, path) = (
             host.known().current().map(|(_, report)| report.revision).max(),

@@ -58,12 +58,7 @@ impl Etcd {
             initial_hosts: vec![name(1)],
         };
         let etcd = Etcd::start(&folder.0, &member, arguments);
-        let store = EtcdStore::new(
-            Api {
-                socket: folder.0.join("client:0"),
-            },
-            member.incarnation,
-        );
+        let store = EtcdStore::new(Api::new(folder.0.join("client:0")), member.incarnation);
         wait_for(|| store.view(Duration::ZERO).read("").is_ok());
         (etcd, store)
     }
@@ -99,6 +94,29 @@ impl Store for Requests<'_> {
     fn wait(&self, prefix: &str, after: u64, timeout: Duration) -> Result<bool, StoreError> {
         self.view().wait(prefix, after, timeout)
     }
+}
+
+#[test]
+fn the_watch_brings_commits_without_a_read_and_outlasts_a_restart() {
+    let folder = folder("watch");
+    let watching = EtcdStore::new(Api::new(folder.0.join("client:0")), Incarnation(1)).watched();
+    for value in ["before", "after"] {
+        let (_etcd, other) = Etcd::alone(&folder, &[]);
+        for key in ["first", "second"] {
+            put(&Requests(&other), key, value);
+            wait_for(|| {
+                watching
+                    .cached()
+                    .read(key)
+                    .unwrap()
+                    .entries
+                    .iter()
+                    .any(|entry| entry.value == value)
+            });
+        }
+        std::fs::remove_file(folder.0.join("client:0")).unwrap();
+    }
+    wait_for(|| watching.recent().read("").is_err());
 }
 
 #[test]

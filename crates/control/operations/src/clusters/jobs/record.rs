@@ -219,7 +219,7 @@ fn read(store: &dyn Store, prefix: &str) -> Result<Vec<Record>> {
 }
 
 pub(super) fn running_ids(home: &Layout) -> Result<Vec<String>> {
-    Ok(read(&home.store()?, RUNNING)?
+    Ok(read(&home.store()?.recent(), RUNNING)?
         .into_iter()
         .map(|record| record.job.id)
         .collect())
