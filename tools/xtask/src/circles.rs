@@ -21,12 +21,9 @@ pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
         let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
         if parts.iter().all(|part| part != "tests") {
             let text = code(&std::fs::read_to_string(file)?);
+            let text = with_absolute_paths(&text, &parts);
             let (name, text) = match parts.as_slice() {
                 [name] if ["lib", "main"].contains(&&**name) => (ROOT.to_owned(), text),
-                [group, member] if is_group(source, group) => (
-                    format!("{group}::{member}"),
-                    text.replace("super::", &format!("crate::{group}::")),
-                ),
                 [group, member, ..] if is_group(source, group) => (format!("{group}::{member}"), text),
                 _ => (parts[0].to_string(), text),
             };
@@ -35,6 +32,15 @@ pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
     }
     let uses = uses(&modules);
     Ok(uses.keys().filter_map(|module| circle_through(module, &uses)).collect())
+}
+
+/// Rewrites the paths that begin with `super::` in the module of these names, so that they begin with `crate::`.
+fn with_absolute_paths(text: &str, names: &[impl AsRef<str>]) -> String {
+    // An indented import belongs to a module inside the file, and names the file's own items.
+    (0..names.len()).fold(text.replace("    use super::", "    use "), |text, depth| {
+        let ancestor = String::from_iter(names[..depth].iter().flat_map(|name| [name.as_ref(), "::"]));
+        text.replace(&"super::".repeat(names.len() - depth), &format!("crate::{ancestor}"))
+    })
 }
 
 fn is_group(source: &Path, module: &str) -> bool {
@@ -54,7 +60,7 @@ fn first_names(path: &str) -> Vec<&str> {
 
 /// Without comments and tests.
 fn code(text: &str) -> String {
-    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
     lines
         .flat_map(|line| [line.split("//").next().unwrap_or(line), "\n"])
         .collect()
@@ -124,6 +130,15 @@ fn circle_through(module: &str, uses: &Uses) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_through_super_counts_at_every_depth() {
+        assert_eq!(with_absolute_paths("super::b", &["a"]), "crate::b");
+        assert_eq!(
+            with_absolute_paths("super::super::b super::c", &["a", "d"]),
+            "crate::b crate::a::c"
+        );
+    }
 
     #[test]
     fn a_circle_is_found_through_lists_and_through_the_root() {

@@ -12,7 +12,7 @@ use volume::fleet::Identities;
 use wire_format::{Request, Response};
 
 use super::auto_pause::Rounds;
-use super::requests::Shared;
+use super::state::Shared;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::{ask_node, ask_node_all, caller};
 

@@ -14,7 +14,8 @@ use control_api::membership::HostRole;
 use rustix::process::Signal;
 
 use super::component::Component;
-use super::{Agent, lease};
+use super::lease;
+use super::state::Agent;
 
 /// How long a daemon that is no longer assigned may take to exit before it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use cluster_config::auto_pause::{is_paused_here, refresh_proxy};
 
-use super::Agent;
-use super::requests::Shared;
+use super::state::{Agent, Shared, all};
 
 /// How often most tasks visit a paused cluster.
 const VISIT_INTERVAL: Duration = Duration::from_secs(60);
@@ -48,7 +47,7 @@ impl Rounds {
         if self.is_complete {
             self.completed_at = Instant::now();
         }
-        let mut clusters = super::all(first);
+        let mut clusters = all(first);
         clusters.retain(|agent| self.is_complete || !agent.borrow().may_be_skipped() || is_wanted(&agent.borrow()));
         clusters
     }

@@ -20,8 +20,9 @@ use scaling::readers::{Action, Autoscaler, Decision, INTERVAL, Metric, Observati
 use telemetry::metrics::Scrape;
 
 use super::metrics::{AUTOSCALED_READERS, READER_SCALINGS};
-use super::requests::Shared;
-use super::{Agent, reader_load, routing};
+use super::observation::look;
+use super::state::{Agent, Shared, all};
+use super::{reader_load, routing};
 
 /// The pause after a decision that could not be carried out.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -30,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 pub(super) async fn run(first: Shared) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        for agent in super::all(&first) {
+        for agent in all(&first) {
             if agent.borrow().autoscaling.is_none() && agent.borrow().scales_readers() {
                 agent.borrow_mut().autoscaling = Some(AutoscalingStatus::default());
                 tokio::task::spawn_local(follow_load(first.clone(), agent));
@@ -119,7 +120,7 @@ async fn carry_out(first: &Shared, agent: &Shared, mut observed: Cluster, decisi
         Action::Add(count) => (0..count).try_for_each(|_| {
             let name = agent.borrow_mut().add_tagged_reader(&observed)?;
             observed = agent.borrow().cluster.clone();
-            super::look(agent);
+            look(agent);
             record(Activity::ScaledOut, &name)
         }),
         Action::Drain(name) => {

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use control_api::{Error, error, require};
 
-use super::requests::{self, Shared};
+use super::component::Component;
+use super::processes;
+use super::state::Shared;
 use backup_service::{NAME, config, repository, sources};
 use cluster_config::backup::{BackupSettings, RestoreSource};
 use cluster_config::daemon::Kind;
@@ -70,7 +72,7 @@ pub(super) async fn end(agent: &Shared) -> Result<()> {
 
 /// Ends the backup process, if there is one, and forgets it.
 async fn end_process(agent: &Shared) -> Result<()> {
-    let is_backup = |one: &&mut super::Component| one.kind == Kind::Backup;
+    let is_backup = |one: &&mut Component| one.kind == Kind::Backup;
     let running = agent
         .borrow_mut()
         .components
@@ -82,7 +84,7 @@ async fn end_process(agent: &Shared) -> Result<()> {
         });
     if let Some(process) = running {
         process.signal(rustix::process::Signal::CONT)?;
-        requests::end(process, STOP_LIMIT).await?;
+        processes::end(process, STOP_LIMIT).await?;
     }
     let mut agent = agent.borrow_mut();
     // The agent collects its child.

@@ -24,8 +24,8 @@ use scaling::capacity::SAMPLE_INTERVAL;
 use telemetry::metrics::Scrape;
 use units::ByteCount;
 
-use super::requests::Shared;
-use super::{Agent, metrics};
+use super::metrics;
+use super::state::{Agent, Shared, all};
 use cgroup::Cgroups;
 use instance::{Instance, SLOW_INTERVAL};
 use serverless::HostSize;
@@ -51,7 +51,7 @@ pub(super) async fn run(first: Shared) {
     let (home, wakeup) = (first.borrow().layout.clone(), first.borrow().capacity_wakeup.clone());
     let cgroups = CapacityConfig::load(&home).and_then(|config| Cgroups::find(config.cgroup, home.directory()));
     // The range may have been removed while no agent ran on this host.
-    for agent in super::all(&first).iter().map(|agent| agent.borrow()) {
+    for agent in all(&first).iter().map(|agent| agent.borrow()) {
         let fixed = agent
             .local_instances()
             .filter(|_| agent.cluster.scaling.capacity.is_none());
@@ -136,7 +136,7 @@ impl Controller {
 
     /// Brings the instances up to date with the desired state, and asks those for their status that are due.
     fn follow_clusters(&mut self) {
-        let (clusters, mut known) = (super::all(&self.first), std::mem::take(&mut self.instances));
+        let (clusters, mut known) = (all(&self.first), std::mem::take(&mut self.instances));
         let is_in_use = clusters
             .iter()
             .any(|one| one.borrow().cluster.scaling.capacity.is_some());

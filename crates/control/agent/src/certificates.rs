@@ -7,7 +7,7 @@ use cluster_config::authority;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 
-use super::requests::Shared;
+use super::state::Shared;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

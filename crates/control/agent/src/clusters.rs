@@ -15,9 +15,13 @@ use control_api::{error, fail, require};
 use serde_json::Value;
 use supervision::Process;
 
+use super::component::Component;
 use super::component::Launcher;
-use super::requests::{self, Shared, end_all, json};
-use super::{Agent, capacity, first_start};
+use super::observation::look;
+use super::processes::{self, end_all};
+use super::requests::{self, json};
+use super::state::{Agent, Shared, all};
+use super::{capacity, first_start};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
 const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];
@@ -26,7 +30,7 @@ impl Agent {
     /// The living daemons that serve only this cluster.
     pub(crate) fn own_processes(&self) -> impl Iterator<Item = Process> {
         let own = self.components.iter().filter(|one| OWN_KINDS.contains(&one.kind));
-        own.filter_map(super::Component::process)
+        own.filter_map(Component::process)
     }
 }
 
@@ -58,7 +62,7 @@ pub(super) fn adopt(first: &Shared, layout: &Layout) -> Result<()> {
 
 pub(super) fn named(first: &Shared, name: &str) -> Result<Shared> {
     let is_meant = |agent: &Shared| agent.borrow().layout.name() == name && agent.borrow().cluster.exists();
-    let found = super::all(first).into_iter().find(is_meant);
+    let found = all(first).into_iter().find(is_meant);
     found.with_context(|| error!(NotFound, "there is no cluster {name:?}"; "`borealis cluster list` shows them"))
 }
 
@@ -86,11 +90,11 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         AgentRequest::ClusterRemove { name } => json(remove(first, &named(first, name)?).await?),
         AgentRequest::CapacitySet { range } => json(capacity::set_range(first, &agent, *range)?),
         AgentRequest::CapacityReports => json(capacity::reports(&first.borrow())?),
-        AgentRequest::List if Rc::ptr_eq(first, &agent) => json(requests::list(&first.borrow(), is_local)),
+        AgentRequest::List if Rc::ptr_eq(first, &agent) => json(processes::list(&first.borrow(), is_local)),
         AgentRequest::List => {
-            let mut listed = requests::list(&first.borrow(), is_local);
+            let mut listed = processes::list(&first.borrow(), is_local);
             listed.retain(|one| common.contains(&one.name));
-            listed.extend(requests::list(&agent.borrow(), is_local));
+            listed.extend(processes::list(&agent.borrow(), is_local));
             json(listed)
         }
         AgentRequest::AzFail { .. }
@@ -202,7 +206,7 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
         _ => fail!(InvalidState, "{name} is being created or removed";
             "`borealis jobs` shows the progress; `borealis cluster remove {name}` removes the cluster"),
     }
-    super::look(agent);
+    look(agent);
     Ok(())
 }
 
@@ -217,7 +221,7 @@ async fn end_own(agent: &Shared, then: impl Fn(&mut Cluster) -> Result<()>) -> R
     // While it is still switching: these ends are no deaths.
     agent.look();
     let own = agent.components.iter_mut().filter(|one| OWN_KINDS.contains(&one.kind));
-    own.for_each(super::Component::allow_start);
+    own.for_each(Component::allow_start);
     // The memory of its page cache is free for others.
     agent.launcher = Launcher::new(agent.launcher.program.clone(), agent.layout.directory());
     agent.switching = false;
@@ -251,7 +255,7 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
     layout.control().remove_cluster().await?;
     // Another task may have finished it meanwhile, and its folder may be another cluster's by now.
     let is_it = |agent: &Shared| agent.borrow().cluster.exists() && agent.borrow().cluster.identity.id == id;
-    if !super::all(first).iter().any(is_it) {
+    if !all(first).iter().any(is_it) {
         return Ok(());
     }
     if agent.borrow().hosts.is_some() {

@@ -18,8 +18,8 @@ use wire_format::{Request, Response};
 
 use super::auto_pause::Rounds;
 use super::clusters::finish_removal;
-use super::requests::Shared;
-use super::{Agent, blocking, rendering};
+use super::state::{Agent, Shared, all};
+use super::{blocking, rendering};
 use backup_service::sources;
 use cluster_config::desired::shared::Watcher;
 use cluster_config::files::remove_file;
@@ -102,7 +102,7 @@ async fn remove_ways(first: &Shared, layout: &Layout) -> Result<()> {
 /// With several hosts this host's files may be behind, so the store is asked, and the list of storage nodes is brought up to date.
 async fn has_unfinished_cluster(first: &Shared) -> Result<bool> {
     if first.borrow().hosts.is_none() {
-        return Ok(super::all(first)
+        return Ok(all(first)
             .iter()
             .any(|agent| agent.borrow().cluster.stage() == Stage::Unfinished));
     }

@@ -15,9 +15,8 @@ use cluster_config::{events, frozen, setup};
 use control_api::clusters::Event;
 use rustix::process::Signal;
 
-use super::Agent;
 use super::auto_pause::Rounds;
-use super::requests::Shared;
+use super::state::{Agent, Shared};
 
 /// How soon the store learns of a failover or of an edited settings file.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use cluster_config::probe::descriptor;
 use control_api::clusters::Event;
 use control_api::error;
 
-use super::requests::Shared;
+use super::state::Shared;
 
 /// An instance asks for this when it finds a volume of another version.
 pub(super) async fn follow(agent: &Shared) -> Result<()> {

@@ -6,7 +6,7 @@ use cluster_config::daemon::Kind;
 use cluster_config::metadata::{self, ETCD};
 
 use super::component::Component;
-use super::requests::Shared;
+use super::state::Shared;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

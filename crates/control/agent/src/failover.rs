@@ -22,7 +22,7 @@ use wire_format::feed::Drain;
 use super::component::Component;
 use super::metrics::PROMOTIONS_WITHHELD;
 use super::planning::explain;
-use super::requests::Shared;
+use super::state::Shared;
 use super::write_quorum;
 
 /// A planned failover waits this long for a writer to shut down, and then replaces it as after a crash.

@@ -11,8 +11,9 @@ use compute::pin::Pin;
 use compute::status::InstanceState;
 use supervision::Process;
 
-use super::requests::Shared;
-use super::{Agent, password, settings};
+use super::observation::look;
+use super::state::{Agent, Shared};
+use super::{password, settings};
 use cluster_config::engines::postgresql::inherited_hba;
 use cluster_config::layout::{Cluster, Stage};
 use cluster_config::maintenance::{self, Request};
@@ -81,6 +82,6 @@ async fn finish(agent: &Shared) -> Result<()> {
     };
     agent.borrow_mut().change(ready)?;
     // What is due starts at once.
-    super::look(agent);
+    look(agent);
     Ok(())
 }

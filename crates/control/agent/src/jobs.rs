@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use operations::jobs;
 
-use super::requests::Shared;
-use super::{Agent, blocking};
+use super::blocking;
+use super::state::{Agent, Shared};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);

@@ -20,18 +20,22 @@ mod etcd;
 mod failover;
 mod first_start;
 mod jobs;
+mod key_rotation;
 mod keys;
 mod lease;
 mod membership;
 pub mod metrics;
+mod observation;
 mod password;
 mod password_rotation;
 mod peers;
 mod placement;
 mod planning;
+mod processes;
 mod reader_load;
 mod readers;
 mod rendering;
+mod reports;
 mod requests;
 mod restart;
 mod routing;
@@ -39,6 +43,7 @@ mod sampling;
 mod settings;
 mod silence;
 mod slots;
+mod state;
 mod storage;
 mod surplus;
 mod upgrade;
@@ -47,43 +52,33 @@ mod write_quorum;
 mod writers;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use local_requests::Limits;
-use planner::{Change, Generation, Observed, ProcessState};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use supervision::Process;
 use tokio::io::BufReader;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use auto_pause::Rounds;
 use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
-use cluster_config::auto_pause::refresh_proxy;
-use cluster_config::capacity::HostCapacity;
-use cluster_config::daemon::Kind;
-use cluster_config::hosts::Hosts;
 use cluster_config::isolation;
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::setup;
-use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
-use cluster_config::setup::ports::replace_taken;
-use component::{Component, Launcher};
-use control_api::clusters::Event;
-use control_api::scaling::{Acu, AutoscalingStatus};
-use control_api::{error, fail, require};
+use cluster_config::layout::Layout;
+use cluster_config::setup::arrival::{mark_at_rest, mark_running};
+use control_api::{error, fail};
 use daemons::metrics_address;
 pub use keys::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};
+use observation::{look, look_at};
 use peers::Peers;
+use state::{Agent, Shared, all};
 
 /// How often the daemons are observed. The agent learns of the exit of its own children at once.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -99,215 +94,6 @@ pub const ORDER_BYTES_MAX: u64 = 20 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it may take to read the reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The agent's state of one cluster.
-pub(crate) struct Agent {
-    pub(crate) layout: Layout,
-    /// Its program is asked for once: a running program whose file is replaced has no path any more.
-    launcher: Launcher,
-    pub(crate) cluster: Cluster,
-    pub(crate) components: Vec<Component>,
-    pub(crate) began: Instant,
-    /// Told to stop everything.
-    pub(crate) going_down: bool,
-    /// A new writer is being named, or the writer is shutting down for a restart.
-    pub(crate) failing_over: bool,
-    /// The generation of the planner's assignment. No plan outlives the agent, so it is not stored.
-    generation: Generation,
-    /// The metadata store was seen to name the writer of `cluster`, and no failover has begun since.
-    is_writer_confirmed: bool,
-    /// The last plan was empty, no request has arrived since, and a signal will report the exit of every daemon.
-    is_settled: bool,
-    /// The cluster was paused at the watchdog's last round.
-    was_auto_paused: bool,
-    /// The new instance that the running failover has configured.
-    successor: Option<InstanceEntry>,
-    /// What the reader autoscaler has last observed. It is present exactly while that task runs on this host.
-    autoscaling: Option<AutoscalingStatus>,
-    /// Measures this host's instances for that task, on whichever host it runs.
-    reader_cpu: Arc<Mutex<monitoring::CpuMeter>>,
-    /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
-    switching: bool,
-    /// The first cluster's state has those of the further ones.
-    further: Vec<Rc<RefCell<Agent>>>,
-    /// The events that the metadata store does not have yet. No failover waits for it.
-    unrecorded: VecDeque<Event>,
-    invalid_slots: slots::InvalidSlots,
-    /// The data keys of all clusters.
-    keys: Arc<keys::Holder>,
-    /// Of the first cluster: how this host's memory is divided, and the signal to divide it again at once.
-    capacity: HostCapacity,
-    capacity_wakeup: Rc<Notify>,
-    /// The last known size of the writer. Readers follow it, and the next writer begins with it.
-    writer_acu: Acu,
-    /// `None` on a single host, where the following fields are unused.
-    pub(crate) hosts: Option<Hosts>,
-    peers: Peers,
-    /// The instances of all clusters on each host.
-    instances_counts: BTreeMap<String, usize>,
-    /// `cluster` includes every change that the metadata store had at this time.
-    rendered_at: Instant,
-    /// When this agent learned of the present writer.
-    writer_since: Instant,
-    /// The cluster's settings files have arrived on this host.
-    has_settings: bool,
-    /// The requests in progress that change the backup.
-    backup_changes_count: usize,
-    /// The daemons that are no longer assigned to this host, and since when.
-    exiting: Vec<(Component, Instant)>,
-}
-
-impl Agent {
-    fn new(layout: &Layout, program: PathBuf, peers: Peers, keys: Arc<keys::Holder>) -> Result<Agent> {
-        let cluster = Cluster::load(layout)?;
-        require!(cluster.is_current(), InvalidState, "the daemons of an earlier release have to be stopped first";
-            "run `borealis down`, then `borealis up`");
-        let mut agent = Agent {
-            layout: layout.clone(),
-            launcher: Launcher::new(program, layout.directory()),
-            components: Vec::new(),
-            began: Instant::now(),
-            going_down: false,
-            failing_over: false,
-            generation: Generation::default(),
-            is_writer_confirmed: false,
-            is_settled: false,
-            was_auto_paused: false,
-            successor: None,
-            autoscaling: None,
-            reader_cpu: Arc::new(Mutex::new(monitoring::CpuMeter::frequent())),
-            switching: false,
-            further: Vec::new(),
-            unrecorded: VecDeque::new(),
-            invalid_slots: slots::InvalidSlots::default(),
-            keys,
-            capacity: HostCapacity::default(),
-            capacity_wakeup: Rc::default(),
-            writer_acu: Acu::ZERO,
-            hosts: Hosts::load(layout)?,
-            peers,
-            instances_counts: BTreeMap::new(),
-            rendered_at: Instant::now(),
-            writer_since: Instant::now(),
-            has_settings: settings::are_complete(layout, &cluster),
-            backup_changes_count: 0,
-            exiting: Vec::new(),
-            cluster,
-        };
-        if layout.is_home() {
-            agent.add(Kind::Control, "control");
-            agent.add(Kind::Api, cluster_config::api::NAME);
-            agent.choose_metrics_address("agent");
-        }
-        if let Some(hosts) = &agent.hosts {
-            agent.peers.follow(&layout.home(), hosts);
-            agent.adopt_living()?;
-            return agent.assign_daemons().map(|()| agent);
-        }
-        let storage: Vec<String> = agent.cluster.storage.iter().map(|node| node.name.clone()).collect();
-        storage.iter().for_each(|name| agent.add(Kind::Storage, name));
-        for instance in agent.cluster.instances.clone() {
-            // A writer that was replaced while it was paused: it must be known, to be woken or killed.
-            if !instance.retired || Process::from_file(&layout.pid_file(&instance.name), layout.directory()).is_some() {
-                agent.add(Kind::Instance, &instance.name);
-            }
-        }
-        if agent.cluster.exists() {
-            agent.add(Kind::Proxy, "proxy");
-        }
-        if backup_service::config::exists(layout)? {
-            agent.add(Kind::Backup, backup_service::NAME);
-        }
-        Ok(agent)
-    }
-
-    /// Supervises a daemon, unless the agent does so already.
-    pub(crate) fn add(&mut self, kind: Kind, name: &str) {
-        if self.component(name).is_some() {
-            return;
-        }
-        self.choose_metrics_address(name);
-        let stopped = self.cluster.stopped.iter().any(|stopped| stopped == name);
-        self.components
-            .push(Component::adopt(&self.layout, kind, name, stopped));
-    }
-
-    /// A daemon keeps its address for good, so that the program that collects metrics finds it again. It works without one, too.
-    fn choose_metrics_address(&mut self, name: &str) {
-        match setup::choose_metrics_address(&mut self.cluster, name) {
-            Ok(true) => self.store(),
-            Ok(false) => {}
-            Err(error) => tracing::warn!(name, %error, "metrics.address: the daemon serves no metrics"),
-        }
-    }
-
-    /// Observes the daemons, and carries out the planner's answer. Returns whether a failover has begun, which the caller runs.
-    fn look(&mut self) -> bool {
-        if let Err(error) = self.assign_daemons() {
-            tracing::error!("process.assign: {error:#}");
-        }
-        let observed = self.observe();
-        let plan = planner::plan(&self.desired(), &self.assigned(), &observed);
-        if let Err(error) = self.carry_out(&plan) {
-            tracing::error!("plan.apply: {error:#}");
-        }
-        let needs_polling = self.has_adopted() && (self.layout.is_home() || !self.was_auto_paused);
-        self.is_settled = plan.changes.is_empty() && !self.failing_over && !needs_polling && self.exiting.is_empty();
-        plan.changes.contains(&Change::BeginFailover)
-    }
-
-    fn has_adopted(&self) -> bool {
-        self.components.iter().any(Component::is_adopted)
-    }
-
-    fn observe(&mut self) -> Observed {
-        let (now, mut observed) = (self.began.elapsed(), Observed::new());
-        for component in &mut self.components {
-            let state = component.look(now);
-            if state == ProcessState::Died && component.kind == Kind::Instance && self.hosts.is_some() {
-                lease::release(&self.layout, &component.name);
-            }
-            if state == ProcessState::Died
-                && component.stopped
-                && component.kind == Kind::Storage
-                && let Err(error) = mark_storage_at_rest(&self.layout, &self.cluster, &component.name)
-            {
-                tracing::error!(name = %component.name, "directory.unmark: a copy of it will be refused: {error:#}");
-            }
-            // On several hosts only the metadata store retires a writer. One that was fenced but is still named starts again.
-            let is_fenced = state == ProcessState::Replaced && self.hosts.is_some();
-            observed.insert(
-                component.name.clone(),
-                if is_fenced { ProcessState::Down } else { state },
-            );
-        }
-        observed
-    }
-
-    /// Gives other ports to daemons that cannot listen because another program does. They are started at the next look.
-    fn replace_ports(&mut self) {
-        let components = &self.components;
-        let runs = |name: &str| name == "agent" || components.iter().any(|one| one.name == name && one.is_alive());
-        match replace_taken(&mut self.cluster, runs) {
-            Ok(names) => tracing::warn!(?names, "port.replace: another program had it"),
-            Err(error) => tracing::error!("port.replace: {error:#}"),
-        }
-        self.store();
-    }
-
-    /// Everything was stopped, as it was told.
-    fn is_done(&self) -> bool {
-        let is_done = |further: &Rc<RefCell<Agent>>| further.borrow().is_done();
-        self.going_down && !self.components.iter().any(Component::is_alive) && self.further.iter().all(is_done)
-    }
-
-    pub(crate) fn store(&self) {
-        if let Err(error) = self.cluster.store(&self.layout) {
-            tracing::error!(%error, "cluster.store");
-        }
-        refresh_proxy(&self.layout);
-    }
-}
 
 /// Runs the agent until `down` has stopped everything.
 pub fn run(layout: &Layout) -> Result<ExitCode> {
@@ -392,7 +178,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(membership::run(layout.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(surplus::run(agent.clone()));
-    tokio::task::spawn_local(keys::run(agent.clone()));
+    tokio::task::spawn_local(key_rotation::run(agent.clone()));
     let home = layout.clone();
     std::thread::spawn(move || cluster_config::metadata_key::maintain(&home));
     tokio::task::spawn_local(etcd::follow(agent.clone()));
@@ -438,25 +224,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     }
 }
 
-/// The states of all clusters, the first one's first.
-fn all(first: &Rc<RefCell<Agent>>) -> Vec<Rc<RefCell<Agent>>> {
-    [first].into_iter().chain(&first.borrow().further).cloned().collect()
-}
-
-fn look(first: &Rc<RefCell<Agent>>) {
-    look_at(all(first));
-}
-
-fn look_at(clusters: Vec<Rc<RefCell<Agent>>>) {
-    for agent in clusters {
-        if agent.borrow_mut().look() {
-            let assigned = agent.borrow().assigned();
-            tokio::task::spawn_local(async move { failover::after_death(&agent, assigned).await });
-        }
-    }
-}
-
-async fn finish_failovers(first: Rc<RefCell<Agent>>) {
+async fn finish_failovers(first: Shared) {
     let mut rounds = Rounds::default();
     loop {
         for agent in rounds.begin_including(&first, |agent| agent.hosts.is_none() && !agent.is_writer_confirmed) {
@@ -466,7 +234,7 @@ async fn finish_failovers(first: Rc<RefCell<Agent>>) {
     }
 }
 
-async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<OwnedSemaphorePermit>) -> Result<()> {
+async fn converse(stream: UnixStream, agent: &Shared, place: Option<OwnedSemaphorePermit>) -> Result<()> {
     let (mut reader, mut writer) = stream.into_split();
     let request = local_requests::receive(
         &mut BufReader::new(&mut reader),
@@ -480,7 +248,7 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<
             ..
         }) => {
             drop(place);
-            return peers::serve(agent, reader, writer).await;
+            return reports::serve(agent, reader, writer).await;
         }
         _ if place.is_none() => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
             "wait until one is done, and try again")),

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use tokio::sync::Mutex;
 
 use super::auto_pause::Rounds;
-use super::requests::Shared;
+use super::state::Shared;
 use super::{blocking, settings};
 use cluster_config::global;
 use cluster_config::layout::Layout;

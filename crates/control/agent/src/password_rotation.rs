@@ -25,7 +25,7 @@ use control_api::{Error, error, fail};
 use telemetry::metrics::Scrape;
 
 use super::password::{self, CHANGING, available_writer, update_schedule};
-use super::requests::Shared;
+use super::state::{Shared, all};
 use super::{blocking, metrics};
 
 /// How often the schedules are read.
@@ -70,7 +70,7 @@ pub(super) async fn run(first: Shared) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let earlier = std::mem::take(&mut failures);
-        for agent in super::all(&first) {
+        for agent in all(&first) {
             let layout = agent.borrow().layout.clone();
             if !agent.borrow().has_local_writer() || is_due(&layout).is_ok_and(|is_due| !is_due) {
                 continue;

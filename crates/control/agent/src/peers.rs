@@ -21,9 +21,6 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::Agent;
-use super::requests::Shared;
-
 /// How often each host is asked.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 /// A host that has been silent for this long counts as unreachable, and its connection is replaced.
@@ -33,15 +30,15 @@ const REPORT_BYTES_MAX: u64 = 4 << 20;
 /// What an agent reports. Unknown fields are ignored, because adjacent releases run side by side.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Report {
+pub(crate) struct Report {
     /// Its storage nodes, instances and backup processes, by the id of their cluster.
-    daemons: BTreeMap<String, Vec<Listed>>,
+    pub(crate) daemons: BTreeMap<String, Vec<Listed>>,
     /// The hosts that it cannot reach.
-    unreachable: BTreeSet<String>,
+    pub(crate) unreachable: BTreeSet<String>,
     /// It has received its settings after joining, and is not shutting down.
-    is_ready: bool,
+    pub(crate) is_ready: bool,
     /// How it divides its memory.
-    capacity: Option<HostCapacity>,
+    pub(crate) capacity: Option<HostCapacity>,
 }
 
 struct Peer {
@@ -105,159 +102,7 @@ impl Peers {
         }
     }
 
-    fn read<T>(&self, host: &str, read: impl FnOnce(&Report) -> Option<T>) -> Option<T> {
+    pub(crate) fn read<T>(&self, host: &str, read: impl FnOnce(&Report) -> Option<T>) -> Option<T> {
         read(self.0.borrow().get(host)?.report.as_ref()?)
-    }
-}
-
-/// Answers [`AgentRequest::Reports`] until the other agent stops asking.
-pub(crate) async fn serve(
-    first: &Shared,
-    mut requests: impl AsyncRead + Unpin,
-    mut replies: impl AsyncWrite + Unpin + Send,
-) -> Result<()> {
-    loop {
-        local_requests::send(&mut replies, &report(first), SILENCE_MAX).await?;
-        timeout(SILENCE_MAX, requests.read_u8()).await??;
-    }
-}
-
-fn report(first: &Shared) -> Report {
-    let daemons = |agent: &Shared| {
-        let agent = agent.borrow();
-        let unique = agent
-            .components
-            .iter()
-            .filter(|one| matches!(one.kind, Kind::Storage | Kind::Instance | Kind::Backup));
-        let listed = unique.map(|one| one.listed(agent.began.elapsed()));
-        (agent.cluster.identity.id.clone(), listed.collect())
-    };
-    let agent = first.borrow();
-    Report {
-        daemons: super::all(first).iter().map(daemons).collect(),
-        unreachable: agent
-            .host_names()
-            .filter(|host| !agent.reaches(host))
-            .map(str::to_owned)
-            .collect(),
-        is_ready: agent.has_settings && !agent.going_down,
-        capacity: Some(agent.capacity.clone()),
-    }
-}
-
-impl Agent {
-    /// All hosts, including this one. A single host has no name.
-    pub(crate) fn host_names(&self) -> impl Iterator<Item = &str> {
-        self.hosts
-            .iter()
-            .flat_map(|hosts| hosts.members.keys())
-            .map(String::as_str)
-    }
-
-    pub(crate) fn own_host(&self) -> &str {
-        self.hosts.as_ref().map_or(hosts::FIRST_HOST, |hosts| &hosts.own)
-    }
-
-    /// Whether a storage node or an instance with this `host` field runs here.
-    pub(crate) fn is_local(&self, host: &Option<String>) -> bool {
-        hosts::is_local(self.hosts.as_ref(), host)
-    }
-
-    pub(crate) fn has_local_writer(&self) -> bool {
-        self.hosts.is_none() || self.cluster.writer().is_some_and(|writer| self.is_local(&writer.host))
-    }
-
-    /// The age of a host's last report. A host that was removed has been silent for ever.
-    pub(crate) fn silence_of(&self, host: &str) -> Duration {
-        match self.peers.0.borrow().get(host) {
-            _ if host == self.own_host() => Duration::ZERO,
-            Some(peer) => peer.asked_at.elapsed(),
-            None => Duration::MAX,
-        }
-    }
-
-    pub(crate) fn reaches(&self, host: &str) -> bool {
-        self.silence_of(host) < SILENCE_MAX
-    }
-
-    /// Whether a host has answered recently, and can start an instance.
-    pub(crate) fn is_up(&self, host: &str) -> bool {
-        match host == self.own_host() {
-            true => !self.going_down,
-            false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_ready)) == Some(true),
-        }
-    }
-
-    pub(crate) fn capacity_of_peer(&self, host: &str) -> Option<HostCapacity> {
-        self.peers.read(host, |report| report.capacity.clone())
-    }
-
-    /// The size of the writer with this id, as its host has last reported it.
-    pub(crate) fn writer_acu_on_peer(&self, host: &str, id: &str) -> Option<Acu> {
-        self.peers
-            .read(host, |report| report.capacity.as_ref()?.writers.get(id).copied())
-    }
-
-    /// Whether a host reports that it cannot reach another one that this host reaches.
-    pub(crate) fn is_partitioned(&self, host: &str) -> bool {
-        let unreachable = self.peers.read(host, |report| Some(report.unreachable.clone()));
-        unreachable.iter().flatten().any(|other| self.reaches(other))
-    }
-
-    /// Whether any host that this one reaches reports that it reaches `host`.
-    pub(crate) fn is_reached_by_others(&self, host: &str) -> bool {
-        let reaches = |other: &str| {
-            self.peers
-                .read(other, |report| Some(!report.unreachable.contains(host)))
-        };
-        self.host_names()
-            .any(|other| self.reaches(other) && reaches(other) == Some(true))
-    }
-
-    /// Whether this host does the work that one host does for all. During a partition two hosts may believe so.
-    pub(crate) fn is_coordinator(&self) -> bool {
-        let reachable = self.host_names().filter(|host| self.reaches(host));
-        self.hosts.is_none() || planner::hosts::coordinator(reachable) == Some(self.own_host())
-    }
-
-    /// The cluster's daemons on other hosts, each with its host, as last reported.
-    pub(crate) fn remote_daemons(&self) -> Vec<(Kind, &str, Listed)> {
-        let nodes = self
-            .cluster
-            .storage
-            .iter()
-            .map(|one| (Kind::Storage, one.name.as_str(), &one.host));
-        let instances = self.cluster.instances.iter().filter(|one| !one.retired);
-        let instances = instances.map(|one| (Kind::Instance, one.name.as_str(), &one.host));
-        let backup = self
-            .cluster
-            .writer()
-            .map(|writer| (Kind::Backup, backup_service::NAME, &writer.host));
-        let mut daemons = Vec::new();
-        for (kind, name, host) in nodes
-            .chain(instances)
-            .chain(backup)
-            .filter(|(.., host)| !self.is_local(host))
-        {
-            let (host, id) = (hosts::name_of(host), &self.cluster.identity.id);
-            let reported = self.peers.read(host, |report| {
-                report.daemons.get(id)?.iter().find(|one| one.name == name).cloned()
-            });
-            let unknown = |unresponsive| Listed {
-                name: name.to_owned(),
-                pid: None,
-                paused: false,
-                stopped: false,
-                failing: false,
-                unresponsive,
-            };
-            let listed = match reported {
-                None if kind == Kind::Backup => continue,
-                _ if !self.reaches(host) => unknown(Some(format!("{host} does not answer"))),
-                reported => reported.unwrap_or_else(|| unknown(None)),
-            };
-            daemons.push((kind, host, listed));
-        }
-        daemons
     }
 }

@@ -11,8 +11,9 @@ use control_api::membership::HostRole;
 use control_api::{error, require};
 use planner::hosts::{Host, Instance, Move, Placement};
 
-use super::requests::Shared;
-use super::{Agent, failover, restart, write_quorum};
+use super::observation::look;
+use super::state::{Agent, Shared, all};
+use super::{failover, restart, write_quorum};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,7 +25,7 @@ pub(super) async fn run(first: Shared) {
             continue;
         }
         count_instances(&first);
-        for agent in super::all(&first) {
+        for agent in all(&first) {
             let next = agent.borrow().next_move();
             let moved = match next {
                 Some(Move::Reader { name, to }) => move_reader(&agent, &name, &to).await,
@@ -40,12 +41,12 @@ pub(super) async fn run(first: Shared) {
 
 fn count_instances(first: &Shared) {
     let mut counts = BTreeMap::new();
-    for agent in super::all(first) {
+    for agent in all(first) {
         for instance in &agent.borrow().cluster.instances {
             *counts.entry(hosts::name_of(&instance.host).to_owned()).or_default() += 1;
         }
     }
-    super::all(first)
+    all(first)
         .iter()
         .for_each(|agent| agent.borrow_mut().instances_counts.clone_from(&counts));
 }
@@ -58,7 +59,7 @@ async fn move_reader(agent: &Shared, name: &str, to: &str) -> Result<()> {
     cluster_config::validation::reader(&agent.borrow().cluster, name)?;
     agent.borrow_mut().keep_down(name, true);
     let stopped = restart::shut_down(agent, name).await;
-    super::look(agent);
+    look(agent);
     let agent = &mut *agent.borrow_mut();
     let moved = stopped.and_then(|()| {
         agent.change(|cluster| {

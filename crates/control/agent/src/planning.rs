@@ -16,9 +16,9 @@ use control_api::{Error, error};
 use planner::{Assigned, Change, Daemon, DaemonKind, Desired, Mode, Plan, Refusal};
 use rustix::process::Signal;
 
-use super::Agent;
 use super::component::Component;
 use super::metrics::PROMOTIONS;
+use super::state::Agent;
 
 /// The previous writer waits this long before it starts as a reader, which would take CPU time from the promotion.
 const DEMOTION_DELAY: Duration = Duration::from_millis(300);

@@ -19,7 +19,8 @@ use scaling::readers::{Load, Observation, Reader};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use super::{Agent, blocking};
+use super::blocking;
+use super::state::Agent;
 
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 const HOST_TIMEOUT: Duration = Duration::from_secs(5);

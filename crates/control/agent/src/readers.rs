@@ -10,7 +10,7 @@ use control_api::instances::EndpointKind;
 use control_api::require;
 use control_api::scaling::AutoscalingPolicy;
 
-use super::Agent;
+use super::state::Agent;
 
 /// Returns the reader's name.
 pub(super) fn add(agent: &mut Agent, tier: Option<u8>, host: Option<&str>) -> Result<String> {

@@ -13,8 +13,9 @@ use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::setup::additional;
 use metadata_store::ControlError;
 
-use super::requests::Shared;
-use super::{Agent, blocking, clusters};
+use super::observation::look;
+use super::state::{Agent, Shared, all};
+use super::{blocking, clusters};
 
 /// The longest wait for a change. A single host looks this often whether it has invited another.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -65,8 +66,8 @@ async fn follow(first: &Shared, watcher: &mut Option<Watcher>) -> Result<Duratio
     .await?;
     *watcher = Some(next);
     let rendered = render(first, &view);
-    super::look(first);
-    for agent in super::all(first) {
+    look(first);
+    for agent in all(first) {
         correct_writer(&agent, &view).await?;
     }
     rendered.map(|()| PAUSE)
@@ -74,7 +75,7 @@ async fn follow(first: &Shared, watcher: &mut Option<Watcher>) -> Result<Duratio
 
 fn set_hosts(first: &Shared, hosts: &Hosts) {
     if first.borrow().hosts.as_ref() != Some(hosts) {
-        super::all(first)
+        all(first)
             .iter()
             .for_each(|agent| agent.borrow_mut().hosts = Some(hosts.clone()));
     }
@@ -90,7 +91,7 @@ fn render(first: &Shared, view: &View) -> Result<()> {
     if first.borrow().rendered_at < view.read_at {
         outcome = render_hosts(first, &home, view).and(receive_clusters(first, &home, view));
     }
-    for agent in super::all(first) {
+    for agent in all(first) {
         let agent = &mut *agent.borrow_mut();
         outcome = outcome.and(agent.render(view).with_context(|| agent.layout.name().to_owned()));
     }

@@ -10,8 +10,10 @@ use planner::restart::Precondition;
 use planner::{Change, Observed, ProcessState, Refusal, Restart, StalePlan};
 
 use super::component::Component;
+use super::observation::look;
 use super::planning::explain;
-use super::requests::{Shared, end, limit_of, resolve};
+use super::processes::{end, limit_of, resolve};
+use super::state::Shared;
 use super::write_quorum;
 
 /// How often the precondition is confirmed if other plans keep committing meanwhile.
@@ -24,9 +26,9 @@ pub(super) async fn run(agent: &Shared, name: &str) -> Result<String> {
     let restart = restart.with_context(|| format!("{name} was not restarted"))?;
     let stopped = shut_down(agent, &name).await;
     // The planner has to learn of the exit while the daemon counts as stopped. Otherwise it would begin a failover.
-    super::look(agent);
+    look(agent);
     agent.borrow_mut().carry_out_now(Change::EndRestart(restart))?;
-    super::look(agent);
+    look(agent);
     stopped.map(|()| name)
 }
 

@@ -7,7 +7,7 @@ use cluster_config::agent_protocol::{AgentRequest, Envelope, ask_host, silent_ho
 use cluster_config::hosts;
 use serde_json::Value;
 
-use super::requests::Shared;
+use super::state::Shared;
 use super::{blocking, clusters, peers, rendering};
 
 /// Carries a request out, here or on another host.

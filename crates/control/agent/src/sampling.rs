@@ -3,7 +3,8 @@
 use control_api::word;
 use telemetry::metrics::Scrape;
 
-use super::{Agent, metrics, password_rotation};
+use super::state::Agent;
+use super::{metrics, password_rotation};
 
 /// Samples a cluster, and with the first one all others.
 pub(super) fn look_up(agent: &Agent, scrape: &mut Scrape) {

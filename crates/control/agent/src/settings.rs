@@ -9,7 +9,8 @@ use cluster_config::layout::{Cluster, Layout, Stage};
 
 use super::auto_pause::Rounds;
 use super::blocking;
-use super::requests::Shared;
+use super::observation::look;
+use super::state::Shared;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,14 +32,6 @@ pub(super) async fn run(first: Shared) {
     }
 }
 
-/// Whether this host can start the cluster's daemons without an exchange. An error keeps no storage node from starting.
-pub(super) fn are_complete(layout: &Layout, cluster: &Cluster) -> bool {
-    settings::is_complete(layout, cluster).unwrap_or_else(|error| {
-        tracing::error!(cluster = layout.name(), "settings.read: {error:#}");
-        false
-    })
-}
-
 /// Publishes the files that were changed here, and writes those that were changed elsewhere.
 pub(super) async fn exchange(agent: &Shared) -> Result<()> {
     exchange_with(agent, settings::synchronize).await
@@ -55,6 +48,6 @@ async fn exchange_with(agent: &Shared, synchronize: fn(&Layout, &Cluster) -> Res
     };
     let is_complete = blocking::run(move || synchronize(&layout, &cluster)).await?;
     agent.borrow_mut().has_settings |= is_complete;
-    super::look(agent);
+    look(agent);
     Ok(())
 }

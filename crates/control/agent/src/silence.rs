@@ -15,8 +15,8 @@ use wire_format::lease::LEASE_TERM;
 use wire_format::{Request, Response};
 
 use super::metrics::SILENT_WRITERS;
-use super::requests::Shared;
-use super::{Agent, failover, peers};
+use super::state::{Agent, Shared, all};
+use super::{failover, peers};
 
 /// The storage nodes are asked once the writer's host has been silent for this long, which is before the lease can expire.
 const SUSPECT_AFTER: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub(super) async fn run(first: Shared) {
         let interval = first.borrow().hosts.as_ref().map_or(IDLE_INTERVAL, |_| peers::INTERVAL);
         sleep(interval).await;
         examinations.retain(|_, task| !task.is_finished());
-        for agent in super::all(&first) {
+        for agent in all(&first) {
             let (id, suspect) = (
                 agent.borrow().cluster.identity.id.clone(),
                 agent.borrow().suspect_writer().cloned(),

@@ -11,7 +11,8 @@ use metadata_store::message::DesiredNodeState;
 use units::Zone;
 
 use super::planning::explain;
-use super::requests::{Shared, stop};
+use super::processes::stop;
+use super::state::Shared;
 
 /// Starts one more storage node, in this zone or in the one that the planner chooses. One of several hosts has its own zone.
 pub(super) fn add(agent: &Shared, zone: Option<&str>, disk: Option<&str>) -> Result<StorageEntry> {

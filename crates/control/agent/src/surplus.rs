@@ -7,7 +7,7 @@ use cluster_config::layout::Layout;
 use cluster_config::{global, regions};
 use tokio::time::sleep;
 
-use super::requests::Shared;
+use super::state::{Shared, all};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Each failed attempt may leave a job and its events.
@@ -21,7 +21,7 @@ pub(super) async fn run(first: Shared) {
         if !regions.exists() || !first.borrow().has_control_process() || !first.borrow().is_coordinator() {
             continue;
         }
-        for agent in super::all(&first) {
+        for agent in all(&first) {
             let layout = agent.borrow().layout.clone();
             if let Err(error) = serve(layout.clone()).await {
                 tracing::warn!(cluster = layout.name(), "surplus.clone: {error:#}");

@@ -8,7 +8,7 @@ use control_api::require;
 use operations::upgrade::Inventory;
 use tokio::sync::Notify;
 
-use super::requests::Shared;
+use super::state::{Shared, all};
 
 /// The time for the reply to leave before the agent stops serving.
 const REPLY_DELAY: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ pub(super) async fn carry_out(first: &Shared, request: UpgradeRequest) -> Result
             let agent = agent.borrow();
             agent.failing_over || agent.switching || agent.going_down
         };
-        require!(!super::all(first).iter().any(is_busy), Busy, "a cluster is failing over, starting or stopping"; "try again");
+        require!(!all(first).iter().any(is_busy), Busy, "a cluster is failing over, starting or stopping"; "try again");
         REPLACEMENT.notify_one();
     }
     Ok(inventory)

@@ -12,12 +12,12 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::sync::oneshot;
 
-use super::Agent;
 use super::auto_pause::Rounds;
 use super::component::Component;
 use super::metrics::FAILURES_DETECTED;
 use super::planning::daemon_kind;
 use super::slots::InvalidSlots;
+use super::state::{Agent, all};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::daemon::Kind;
 use cluster_config::frozen::{self, Frozen};
@@ -34,9 +34,7 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let mut previous = std::mem::take(&mut watches);
-        super::all(&first)
-            .iter()
-            .for_each(|agent| agent.borrow_mut().follow_pause());
+        all(&first).iter().for_each(|agent| agent.borrow_mut().follow_pause());
         let suspect = std::mem::take(&mut with_frozen);
         for agent in rounds.begin_including(&first, |agent| suspect.contains(&agent.cluster.identity.id)) {
             let agent = &mut *agent.borrow_mut();

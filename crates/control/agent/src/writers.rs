@@ -4,7 +4,7 @@ use anyhow::Result;
 use cluster_config::layout::{Stage, WriterMode};
 use cluster_config::writer_slots;
 
-use super::requests::Shared;
+use super::state::Shared;
 
 /// Returns whether a backtrack is pending, which may need an abandoned volume. Of a removed cluster, all volumes are discarded.
 pub(super) async fn collect(agent: &Shared) -> Result<bool> {

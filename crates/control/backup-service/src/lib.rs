@@ -11,6 +11,7 @@ pub mod local_store;
 pub mod metrics;
 mod nodes;
 pub mod protocol;
+mod random;
 pub mod report;
 pub mod repository;
 pub mod restore;
@@ -21,11 +22,5 @@ mod volumes;
 mod worker;
 
 pub use error::{error_code, explain};
-
-/// The daemon's name.
-pub const NAME: &str = "backup";
-
-/// A random number from the operating system.
-pub fn random() -> anyhow::Result<u64> {
-    getrandom::u64().map_err(|error| anyhow::anyhow!("random bytes: {error}"))
-}
+pub use protocol::NAME;
+pub use random::random;

@@ -1,8 +1,7 @@
 //! The backup process's socket: one line of JSON for a request, and JSON up to the end of the stream for its reply.
 
 use std::collections::BTreeSet;
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::net::UnixStream;
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -10,9 +9,11 @@ use cluster_config::layout::Layout;
 use control_api::backups::Report;
 use control_api::{Error, ErrorCode};
 use local_requests::Limits;
-use local_requests::blocking::{self, Connection};
+use local_requests::blocking::Connection;
 use serde::{Deserialize, Serialize};
 
+/// The daemon's name.
+pub const NAME: &str = "backup";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An incremental backup may have a backlog to upload.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
@@ -63,10 +64,7 @@ pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
         std::thread::sleep(START_POLL);
     }
     let connect = || loop {
-        match Connection::open(
-            &layout.status_socket(super::NAME),
-            Limits::new(MESSAGE_BYTES_MAX, timeout),
-        ) {
+        match Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout)) {
             Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL),
             connected => return connected,
         }

@@ -17,7 +17,7 @@ use tokio::task::{JoinHandle, spawn_local};
 
 use super::cgroup::Cgroups;
 use super::serverless::{HostSize, Serverless};
-use crate::requests::Shared;
+use crate::state::Shared;
 
 /// How often settings are read, and instances of a fixed size are asked.
 pub(super) const SLOW_INTERVAL: Duration = Duration::from_secs(2);

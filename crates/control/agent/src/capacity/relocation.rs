@@ -9,7 +9,7 @@ use planner::relocation::relocate;
 use super::instance::Instance;
 use super::serverless::HostSize;
 use crate::failover;
-use crate::requests::Shared;
+use crate::state::Shared;
 
 /// Moves at most one writer. The memory that it leaves may end the others' shortages, so these begin again.
 pub(super) fn begin_if_due(instances: &mut BTreeMap<String, Instance>, host: HostSize) {

@@ -19,7 +19,7 @@ const START_PATIENCE: Duration = Duration::from_secs(2);
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Holder {
-    pub(super) home: Layout,
+    pub(crate) home: Layout,
     started_at: Instant,
     /// Serializes the changes of the key file.
     file_lock: Mutex<VolumeLister>,
@@ -27,20 +27,20 @@ pub(crate) struct Holder {
     changed: Condvar,
 }
 
-pub(super) struct State {
-    pub(super) view: View,
+pub(crate) struct State {
+    pub(crate) view: View,
     id: ViewId,
     /// The generation that each follower has applied, by its process ID.
     applied: BTreeMap<u32, u64>,
     /// The versions that have a thread which unwraps them.
-    pub(super) attended: Vec<KeyVersion>,
+    pub(crate) attended: Vec<KeyVersion>,
     /// Rises when credentials arrive, which ends the pause before a retry.
-    pub(super) credentials_count: u64,
+    pub(crate) credentials_count: u64,
 }
 
 impl Holder {
     /// A damaged key file is set aside, and rebuilt from the metadata store.
-    pub(super) fn load(home: &Layout) -> Result<Holder> {
+    pub(crate) fn load(home: &Layout) -> Result<Holder> {
         let file = match KeyFile::load(home).map_err(Error::from) {
             Err(error) if error.code == ErrorCode::Corruption => {
                 tracing::error!("keys.load: {}", error.message);
@@ -72,12 +72,12 @@ impl Holder {
         })
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the state, and wakes the threads that wait for it.
-    pub(super) fn change(&self, change: impl FnOnce(&mut State)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state();
         let before = state.view.clone();
         change(&mut state);
@@ -88,7 +88,7 @@ impl Holder {
     }
 
     /// Returns the state once the condition holds, or after the timeout.
-    pub(super) fn wait(&self, timeout: Duration, condition: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
+    pub(crate) fn wait(&self, timeout: Duration, condition: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
         let waited = self
             .changed
             .wait_timeout_while(self.state(), timeout, |state| !condition(state));
@@ -96,7 +96,7 @@ impl Holder {
     }
 
     /// Changes or creates the key file. The daemons see the change only after it is durable.
-    pub(super) fn change_file<T>(
+    pub(crate) fn change_file<T>(
         &self,
         change: impl FnOnce(&mut KeyFile, &mut VolumeLister) -> Result<T>,
     ) -> Result<T> {
@@ -112,12 +112,12 @@ impl Holder {
     }
 
     /// The store's file may be replaced by an older one while the control process is down.
-    pub(super) fn forget_descriptors(&self) {
+    pub(crate) fn forget_descriptors(&self) {
         *self.file_lock.lock().unwrap_or_else(PoisonError::into_inner) = VolumeLister::default();
     }
 
     /// The view after the one that a follower has applied.
-    pub(super) fn next_view(
+    pub(crate) fn next_view(
         &self,
         scope: &Scope,
         pid: u32,
@@ -143,7 +143,7 @@ impl Holder {
     }
 
     /// Waits until these daemons have applied the present view. One that starts later begins with it.
-    pub(super) fn await_followers(&self, daemons: &[(String, Process)]) -> Result<()> {
+    pub(crate) fn await_followers(&self, daemons: &[(String, Process)]) -> Result<()> {
         let generation = self.state().id.generation;
         for (name, process) in daemons {
             let has_applied = |state: &State| Some(&generation) <= state.applied.get(&process.pid());

@@ -45,7 +45,7 @@ pub(super) fn start(holder: Arc<Holder>) -> Result<()> {
 }
 
 /// Merges now, and returns the store's revision. It creates the key file if there is none.
-pub(super) fn once(holder: &Arc<Holder>) -> Result<u64> {
+pub(crate) fn once(holder: &Arc<Holder>) -> Result<u64> {
     let revision =
         holder.change_file(|file, lister| store::synchronize(&holder.home, &connect(holder), lister, file))?;
     unwrapping::start_missing(holder);

@@ -36,7 +36,7 @@ pub(super) fn start_missing(holder: &Arc<Holder>) {
 }
 
 /// Unwraps a version that is not committed yet, and keeps its keys.
-pub(super) fn verify(holder: &Holder, cluster: Option<&str>, version: &KeyVersion) -> Result<()> {
+pub(crate) fn verify(holder: &Holder, cluster: Option<&str>, version: &KeyVersion) -> Result<()> {
     let keys = keys::unwrap_here(&holder.home, cluster, &version.envelope, &version.access);
     KEY_UNWRAPS.add(usize::from(keys.is_err()), 1);
     let keys = HeldKeys::of(keys?.keys());
