@@ -19,6 +19,7 @@ pub(crate) enum Focus {
     Archive,
     Planner,
     Hosts,
+    Agents,
     Regions,
 }
 
@@ -61,6 +62,7 @@ macro_rules! injected_bugs {
                     | Broken::SharedLayerRemoved
                     | Broken::TwoCountersOfEpochs => Focus::Forks,
                     Broken::WindowEndsWithReign => Focus::Window,
+                    Broken::SilentAgentDecides | Broken::NameWithoutCompare | Broken::TurnsNeverPass => Focus::Agents,
                     Broken::FloorPassesArchive
                     | Broken::RemovedBeforeManifest
                     | Broken::LeaseIgnored
@@ -206,6 +208,12 @@ injected_bugs! {
     SlowWriterFailedOver: CommittingWriterStays,
     /// A reader is promoted although no write quorum has answered.
     PromotionWithoutQuorum: ServingReadersStay,
+    /// An agent takes the silence of another host's agent for that of its writer.
+    SilentAgentDecides: CommittingWriterStays,
+    /// An agent records the next writer without comparing the present one.
+    NameWithoutCompare: OneFailoverWins,
+    /// An agent forgets since when a lease has been expired, so only the first host ever has its turn.
+    TurnsNeverPass: SomeWriterCommits,
     /// The metadata stores of the regions have no shares of the epochs.
     EpochInTwoRegions: EpochsAreUnique,
     /// A segment streams batches that it has synced and that are not durable.

@@ -11,6 +11,7 @@
 //! - One seed is one history: time is virtual, chance has one source, and every map is ordered.
 //! - The rules under test are never simulated. [`Broken`] variants replace what surrounds them, and must be found.
 
+mod agents;
 mod archives;
 mod broken;
 mod checker;
@@ -56,6 +57,8 @@ pub const OF_PLANNER: u64 = 1 << 44;
 pub const ON_HOSTS: u64 = 1 << 45;
 /// The history of a seed with this bit is one of a global database with three regions.
 pub const OF_REGIONS: u64 = 1 << 47;
+/// In the history of a seed with this bit the agents of several hosts replace lost writers.
+pub const OF_AGENTS: u64 = 1 << 48;
 
 /// A promise of `docs/internals/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,6 +92,7 @@ impl std::error::Error for Failure {}
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     let usual = match (seed & OF_ARCHIVE, seed & WITH_WINDOW, seed & WITH_FORKS) {
+        _ if seed & OF_AGENTS != 0 => Focus::Agents,
         _ if seed & OF_REGIONS != 0 => Focus::Regions,
         _ if seed & OF_PLANNER != 0 => Focus::Planner,
         _ if seed & ON_HOSTS != 0 => Focus::Hosts,
@@ -101,6 +105,7 @@ pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     // An assertion that fails, in the shipping code or here, is a violation like any other.
     units::checks::set_thorough(true);
     let outcome = panic::catch_unwind(|| match focus {
+        Focus::Agents => agents::run(seed, broken),
         Focus::Archive => archives::run(seed, broken),
         Focus::Planner => ControlledWorld::new(seed, broken).run(),
         Focus::Regions => regions::GlobalWorld::new(seed, broken).run(),

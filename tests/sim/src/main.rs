@@ -35,7 +35,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Fresh seeds begin at a number of nanoseconds, cut to so many bits: short enough to read out.
 const SEED_BITS: u32 = 40;
 /// One of so many fresh histories has forks, one is of an archive, one has a retention window, one runs the planner, one is encrypted,
-/// and one has three regions.
+/// one has three regions, and one has several agents.
 const KINDS_EVERY: u64 = 8;
 
 #[derive(Default)]
@@ -215,6 +215,7 @@ fn run(options: &Options) -> ExitCode {
                     (None, 3) => sim::OF_PLANNER,
                     (None, 4) => sim::ENCRYPTED | sim::WITH_FORKS,
                     (None, 5) => sim::OF_REGIONS,
+                    (None, 6) => sim::OF_AGENTS,
                     _ => 0,
                 };
                 let seed = first.wrapping_add(seed) | kind;

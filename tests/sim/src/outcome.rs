@@ -50,6 +50,10 @@ pub enum Promise {
     ServingReadersStay,
     /// Once faults have stopped, every failover and restart ends, one writer commits, and all readers serve.
     PlansEnd,
+    /// Of the hosts that replace a lost writer at the same time, only one succeeds.
+    OneFailoverWins,
+    /// While a connected majority of the hosts can write, some writer commits within a bound.
+    SomeWriterCommits,
     /// No two regions take the same epoch.
     EpochsAreUnique,
     /// A region commits nothing after it has handed over.

@@ -2,7 +2,7 @@
 //!
 //! `histories.rs` shows that the injected planner bugs are found, as it does for all others.
 
-use sim::{OF_PLANNER, PlannerReport, Report};
+use sim::{OF_AGENTS, OF_PLANNER, PlannerReport, Report};
 
 fn run(seed: u64) -> Report {
     sim::run(OF_PLANNER | seed, None).unwrap_or_else(|failure| panic!("{failure}"))
@@ -32,8 +32,19 @@ fn failovers_and_restarts_keep_their_promises() {
 }
 
 #[test]
+fn the_agents_of_several_hosts_replace_exactly_the_lost_writers() {
+    let reports = Vec::from_iter((0..test_support::scaled(200, 5000)).map(|seed| run(OF_AGENTS | seed).planner));
+    let total = |count: fn(&PlannerReport) -> u64| reports.iter().map(count).sum::<u64>();
+    assert!(50 <= total(|report| report.promotions));
+    assert!(50 <= total(|report| report.new_instances));
+    assert!(10 <= total(|report| report.failovers_withheld));
+    assert!(10 <= total(|report| report.unknown_outcomes));
+    assert!(1 <= total(|report| report.stale_plans));
+}
+
+#[test]
 fn one_seed_is_one_history() {
-    for seed in [1, 2, 77] {
+    for seed in [1, 2, 77, OF_AGENTS] {
         assert_eq!(run(seed), run(seed));
     }
     assert_ne!(run(1).history, run(2).history);

@@ -29,7 +29,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("segment", &["units", "timeline", "wire-format"]),
     ("volume", &["units", "timeline", "quorum", "wire-format"]),
     ("global-state", &["units"]),
-    ("planner", &["units", "volume"]),
+    ("planner", &["units", "volume", "wire-format"]),
     ("scaling", &["control-api"]),
     ("io", &["units"]),
     (

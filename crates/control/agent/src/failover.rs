@@ -75,14 +75,7 @@ pub(super) async fn begin(agent: &Shared, cause: Cause) -> Result<FailedOver> {
 
 /// Runs the failover that the planner has begun after the writer's death. If no reader takes over, the writer is restarted.
 pub(super) async fn after_death(agent: &Shared, assigned: Assigned) {
-    let cause = match assigned.writer.filter(|_| agent.borrow().hosts.is_some()) {
-        Some(writer) => Cause::WriterLost {
-            writer,
-            readers: assigned.readers.into_iter().collect(),
-            may_start_instance: false,
-        },
-        None => Cause::WriterDied,
-    };
+    let cause = Cause::of_death(&assigned, agent.borrow().hosts.is_some());
     if let Err(error) = run(agent, cause).await {
         tracing::warn!("writer.failover: it was not completed: {error:#}");
     }

@@ -1,30 +1,27 @@
 //! Exchanges reports with the agents of the other hosts. Reports are observations, and are never stored.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use cluster_config::agent_protocol::{AgentRequest, Envelope};
 use cluster_config::capacity::HostCapacity;
-use cluster_config::daemon::{Kind, Listed};
-use cluster_config::hosts::{self, Hosts, remote_socket};
+use cluster_config::daemon::Listed;
+use cluster_config::hosts::{Hosts, remote_socket};
 use cluster_config::layout::Layout;
 use compute::task::Task;
-use control_api::scaling::Acu;
 use local_requests::Limits;
+use planner::reachability::{REPORT_INTERVAL, Reachability, SILENCE_MAX};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-/// How often each host is asked.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
-/// A host that has been silent for this long counts as unreachable, and its connection is replaced.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 const REPORT_BYTES_MAX: u64 = 4 << 20;
 
 /// What an agent reports. Unknown fields are ignored, because adjacent releases run side by side.
@@ -43,24 +40,32 @@ pub(crate) struct Report {
 
 struct Peer {
     report: Option<Report>,
-    /// When the report was requested. Without one, when this agent began to ask.
-    asked_at: Instant,
     _asking: Task,
 }
 
 /// The other hosts by name. The states of all clusters share it.
 #[derive(Clone, Default)]
-pub(crate) struct Peers(Rc<RefCell<BTreeMap<String, Peer>>>);
+pub(crate) struct Peers {
+    by_name: Rc<RefCell<BTreeMap<String, Peer>>>,
+    reachability: Rc<RefCell<Reachability>>,
+}
+
+/// The time on the clock of [`Peers::reachability`].
+pub(crate) fn now() -> Duration {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
+}
 
 impl Peers {
     /// Asks exactly these hosts from now on.
     pub(crate) fn follow(&self, home: &Layout, hosts: &Hosts) {
-        let mut peers = self.0.borrow_mut();
+        let names = Vec::from_iter(hosts.members.keys().map(String::as_str));
+        self.reachability.borrow_mut().set_hosts(&hosts.own, &names, now());
+        let mut peers = self.by_name.borrow_mut();
         peers.retain(|name, _| hosts.members.contains_key(name));
         for (name, _) in hosts.others() {
             peers.entry(name.clone()).or_insert_with(|| Peer {
                 report: None,
-                asked_at: Instant::now(),
                 _asking: Task::spawn(
                     self.clone()
                         .keep_asking(name.clone(), remote_socket(home, name, "agent")),
@@ -76,7 +81,7 @@ impl Peers {
             if has_answered {
                 tracing::warn!(host, "host.disconnect: {error:#}");
             }
-            sleep(INTERVAL).await;
+            sleep(REPORT_INTERVAL).await;
         }
     }
 
@@ -89,20 +94,28 @@ impl Peers {
         };
         stream.write_all(&serde_json::to_vec(&envelope)?).await?;
         loop {
-            let asked_at = Instant::now();
+            let asked_at = now();
             stream.write_all(b"\n").await?;
-            let report = local_requests::receive(&mut stream, Limits::new(REPORT_BYTES_MAX, SILENCE_MAX)).await?;
-            if let Some(peer) = self.0.borrow_mut().get_mut(host) {
-                (peer.report, peer.asked_at) = (Some(report), asked_at);
+            let report: Report =
+                local_requests::receive(&mut stream, Limits::new(REPORT_BYTES_MAX, SILENCE_MAX)).await?;
+            if let Some(peer) = self.by_name.borrow_mut().get_mut(host) {
+                self.reachability
+                    .borrow_mut()
+                    .note_report(host, asked_at, report.unreachable.clone(), report.is_ready);
+                peer.report = Some(report);
             }
             if !std::mem::replace(has_answered, true) {
                 tracing::info!(host, "host.connect");
             }
-            sleep(INTERVAL).await;
+            sleep(REPORT_INTERVAL).await;
         }
     }
 
+    pub(crate) fn reachability(&self) -> Ref<'_, Reachability> {
+        self.reachability.borrow()
+    }
+
     pub(crate) fn read<T>(&self, host: &str, read: impl FnOnce(&Report) -> Option<T>) -> Option<T> {
-        read(self.0.borrow().get(host)?.report.as_ref()?)
+        read(self.by_name.borrow().get(host)?.report.as_ref()?)
     }
 }

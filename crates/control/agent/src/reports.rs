@@ -1,27 +1,17 @@
 //! This host's report to the other agents, and what follows from theirs.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use cluster_config::agent_protocol::{AgentRequest, Envelope};
+use anyhow::Result;
 use cluster_config::capacity::HostCapacity;
 use cluster_config::daemon::{Kind, Listed};
-use cluster_config::hosts::{self, Hosts, remote_socket};
-use cluster_config::layout::Layout;
-use compute::task::Task;
+use cluster_config::hosts::{self};
 use control_api::scaling::Acu;
-use local_requests::Limits;
-use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
-use tokio::time::{sleep, timeout};
+use planner::reachability::SILENCE_MAX;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::time::timeout;
 
-use super::peers::{Report, SILENCE_MAX};
+use super::peers::{Report, now};
 use super::state::{Agent, Shared, all};
 
 /// Answers [`AgentRequest::Reports`] until the other agent stops asking.
@@ -49,11 +39,7 @@ fn report(first: &Shared) -> Report {
     let agent = first.borrow();
     Report {
         daemons: all(first).iter().map(daemons).collect(),
-        unreachable: agent
-            .host_names()
-            .filter(|host| !agent.reaches(host))
-            .map(str::to_owned)
-            .collect(),
+        unreachable: agent.peers.reachability().unreachable(now()),
         is_ready: agent.has_settings && !agent.going_down,
         capacity: Some(agent.capacity.clone()),
     }
@@ -81,12 +67,10 @@ impl Agent {
         self.hosts.is_none() || self.cluster.writer().is_some_and(|writer| self.is_local(&writer.host))
     }
 
-    /// The age of a host's last report. A host that was removed has been silent for ever.
     pub(crate) fn silence_of(&self, host: &str) -> Duration {
-        match self.peers.0.borrow().get(host) {
-            _ if host == self.own_host() => Duration::ZERO,
-            Some(peer) => peer.asked_at.elapsed(),
-            None => Duration::MAX,
+        match host == self.own_host() {
+            true => Duration::ZERO,
+            false => self.peers.reachability().silence_of(host, now()),
         }
     }
 
@@ -98,7 +82,7 @@ impl Agent {
     pub(crate) fn is_up(&self, host: &str) -> bool {
         match host == self.own_host() {
             true => !self.going_down,
-            false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_ready)) == Some(true),
+            false => self.peers.reachability().is_ready(host, now()),
         }
     }
 
@@ -112,20 +96,8 @@ impl Agent {
             .read(host, |report| report.capacity.as_ref()?.writers.get(id).copied())
     }
 
-    /// Whether a host reports that it cannot reach another one that this host reaches.
-    pub(crate) fn is_partitioned(&self, host: &str) -> bool {
-        let unreachable = self.peers.read(host, |report| Some(report.unreachable.clone()));
-        unreachable.iter().flatten().any(|other| self.reaches(other))
-    }
-
-    /// Whether any host that this one reaches reports that it reaches `host`.
     pub(crate) fn is_reached_by_others(&self, host: &str) -> bool {
-        let reaches = |other: &str| {
-            self.peers
-                .read(other, |report| Some(!report.unreachable.contains(host)))
-        };
-        self.host_names()
-            .any(|other| self.reaches(other) && reaches(other) == Some(true))
+        self.peers.reachability().is_reached_by_others(host, now())
     }
 
     /// Whether this host does the work that one host does for all. During a partition two hosts may believe so.

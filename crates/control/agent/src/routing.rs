@@ -5,10 +5,11 @@ use std::time::Instant;
 use anyhow::Result;
 use cluster_config::agent_protocol::{AgentRequest, Envelope, ask_host, silent_host};
 use cluster_config::hosts;
+use planner::reachability::{REPORT_INTERVAL, SILENCE_MAX};
 use serde_json::Value;
 
 use super::state::Shared;
-use super::{blocking, clusters, peers, rendering};
+use super::{blocking, clusters, rendering};
 
 /// Carries a request out, here or on another host.
 pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Value> {
@@ -124,7 +125,7 @@ async fn refresh(first: &Shared) {
 /// Waits for a report that shows the effect of a request that the host has just answered.
 async fn await_report(first: &Shared, host: &str) {
     let answered_at = Instant::now();
-    while answered_at.elapsed() < first.borrow().silence_of(host).min(peers::SILENCE_MAX) {
-        tokio::time::sleep(peers::INTERVAL / 10).await;
+    while answered_at.elapsed() < first.borrow().silence_of(host).min(SILENCE_MAX) {
+        tokio::time::sleep(REPORT_INTERVAL / 10).await;
     }
 }

@@ -1,13 +1,14 @@
 //! Watches the writers of other hosts, and replaces one that the storage nodes no longer hear, as [`planner::silence`] decides.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage};
 use cluster_config::probe::{ask_node_all, caller, descriptor};
 use cluster_config::{global, hosts};
-use planner::silence::{NAMING_GRACE, take_over, unheard_for};
+use planner::reachability::REPORT_INTERVAL;
+use planner::silence::{Examination, Verdict, is_suspect, unheard_for};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::sleep;
 use volume::VolumeDescriptor;
@@ -18,8 +19,6 @@ use super::metrics::SILENT_WRITERS;
 use super::state::{Agent, Shared, all};
 use super::{failover, peers};
 
-/// The storage nodes are asked once the writer's host has been silent for this long, which is before the lease can expire.
-const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// How often a single host looks whether it has invited another.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -27,7 +26,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(first: Shared) {
     let mut examinations = BTreeMap::<String, JoinHandle<()>>::new();
     loop {
-        let interval = first.borrow().hosts.as_ref().map_or(IDLE_INTERVAL, |_| peers::INTERVAL);
+        let interval = first.borrow().hosts.as_ref().map_or(IDLE_INTERVAL, |_| REPORT_INTERVAL);
         sleep(interval).await;
         examinations.retain(|_, task| !task.is_finished());
         for agent in all(&first) {
@@ -46,13 +45,13 @@ pub(super) async fn run(first: Shared) {
 
 /// Returns when the writer was replaced, or is no longer suspect.
 async fn examine(agent: Shared, writer: InstanceEntry) {
-    let (mut expired_at, mut last_error) = (None, None);
+    let (mut examination, mut last_error) = (Examination::default(), None);
     while agent
         .borrow()
         .suspect_writer()
         .is_some_and(|one| one.name == writer.name)
     {
-        let pause = replace_if_due(&agent, &writer, &mut expired_at).await;
+        let pause = replace_if_due(&agent, &writer, &mut examination).await;
         let error = pause.as_ref().err().map(|error| format!("{error:#}"));
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             tracing::warn!(
@@ -62,44 +61,44 @@ async fn examine(agent: Shared, writer: InstanceEntry) {
             );
         }
         last_error = error;
-        sleep(pause.unwrap_or(peers::INTERVAL)).await;
+        sleep(pause.unwrap_or(REPORT_INTERVAL)).await;
     }
 }
 
-/// Returns the pause before the next attempt. `expired_at` is when this host first found the lease expired.
-async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut Option<Instant>) -> Result<Duration> {
-    let (layout, known_expiry) = (agent.borrow().layout.clone(), expired_at.take());
+/// Returns the pause before the next attempt. The examination begins again after a survey that fails.
+async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, examination: &mut Examination) -> Result<Duration> {
+    let (layout, so_far) = (agent.borrow().layout.clone(), std::mem::take(examination));
     let unheard = match descriptor(&layout.control()).await? {
         Some(volume) => survey(&layout, writer, &volume).await?,
         // A receiver that is seeding has no lease, and its successor continues the copy.
         None if global::other_primary(&layout)?.is_some() => agent.borrow().silence_of(hosts::name_of(&writer.host)),
         None => bail!("its volume is being created"),
     };
-    if unheard < LEASE_TERM {
-        return Ok(LEASE_TERM - unheard);
-    }
-    let expired_for = expired_at.insert(known_expiry.unwrap_or_else(Instant::now)).elapsed();
-    let cause = {
+    *examination = so_far;
+    let verdict = {
         let agent = agent.borrow();
-        let suspect = agent.suspect_writer().filter(|one| one.name == writer.name);
+        if agent.suspect_writer().is_none_or(|one| one.name != writer.name) {
+            return Ok(REPORT_INTERVAL);
+        }
         let mut placement = agent.placement();
         if !agent.desired().promotes_readers || matches!(global::other_primary(&layout), Ok(Some(_))) {
             // A receiver runs no server, so a new instance is as quick as a reader, which may be the region's only one.
             placement.instances.retain(|instance| instance.tier.is_none());
         }
-        suspect.and_then(|_| take_over(&placement, agent.own_host(), expired_for))
+        examination.step(unheard, &placement, agent.own_host(), agent.began.elapsed())
     };
-    if let Some(cause) = cause {
-        failover::begin(agent, cause).await?;
-        tracing::warn!(
-            cluster = layout.name(),
-            writer = writer.name,
-            ?unheard,
-            "writer.silent: it was replaced"
-        );
-        SILENT_WRITERS.increment();
-    }
-    Ok(peers::INTERVAL)
+    match verdict {
+        Verdict::Wait(pause) => return Ok(pause),
+        Verdict::TakeOver(cause) => failover::begin(agent, cause).await?,
+    };
+    tracing::warn!(
+        cluster = layout.name(),
+        writer = writer.name,
+        ?unheard,
+        "writer.silent: it was replaced"
+    );
+    SILENT_WRITERS.increment();
+    Ok(REPORT_INTERVAL)
 }
 
 /// For how long no write quorum has heard the writer. It waits for no node once that is a lease term.
@@ -139,10 +138,15 @@ impl Agent {
             let mut daemons = self.remote_daemons().into_iter();
             daemons.any(|(.., listed)| listed.name == writer.name && listed.is_enabled())
         };
-        let is_suspect = SUSPECT_AFTER <= self.silence_of(host) || (self.is_partitioned(host) && is_meant_to_run());
+        let is_suspect = is_suspect(
+            &self.peers.reachability(),
+            host,
+            self.writer_since.elapsed(),
+            is_meant_to_run,
+            peers::now(),
+        );
         let has_volume = matches!(self.cluster.stage(), Stage::Newborn | Stage::Ready);
-        let may_act =
-            has_volume && self.has_settings && !self.going_down && NAMING_GRACE <= self.writer_since.elapsed();
+        let may_act = has_volume && self.has_settings && !self.going_down;
         (is_suspect && may_act).then_some(writer)
     }
 }

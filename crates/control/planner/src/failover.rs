@@ -149,6 +149,20 @@ struct Naming {
     deadline: Duration,
 }
 
+impl Cause {
+    /// The cause after an agent has seen its own writer die.
+    pub fn of_death(assigned: &Assigned, has_other_hosts: bool) -> Cause {
+        match assigned.writer.clone().filter(|_| has_other_hosts) {
+            Some(writer) => Cause::WriterLost {
+                writer,
+                readers: assigned.readers.iter().cloned().collect(),
+                may_start_instance: false,
+            },
+            None => Cause::WriterDied,
+        }
+    }
+}
+
 /// Plans the beginning of a requested failover.
 pub fn admit(assigned: &Assigned) -> Result<Plan, Refusal> {
     match assigned.is_writer_held {

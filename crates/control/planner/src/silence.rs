@@ -13,14 +13,58 @@ use std::time::Duration;
 
 use units::SegmentId;
 use volume::descriptor::GroupDescriptor;
+use wire_format::lease::LEASE_TERM;
 
 use crate::failover::Cause;
 use crate::hosts::Placement;
+use crate::reachability::{REPORT_INTERVAL, Reachability};
 
 /// How long a newly named writer has to reach the storage nodes, which have not heard any writer until then.
-pub const NAMING_GRACE: Duration = Duration::from_secs(5);
+const NAMING_GRACE: Duration = Duration::from_secs(5);
 /// How long a host leaves the failover to the host before it.
 const TURN: Duration = Duration::from_millis(1500);
+/// The storage nodes are asked once the writer's host has been silent for this long, which is before the lease can expire.
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
+
+/// One host's examination of a suspect writer.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Examination {
+    /// When this host first found the lease expired.
+    expired_at: Option<Duration>,
+}
+
+/// What follows from one survey of the storage nodes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// Survey them again after this time, if the writer is still suspect.
+    Wait(Duration),
+    /// Run this failover.
+    TakeOver(Cause),
+}
+
+impl Examination {
+    /// Takes the result of a survey: the time for which the writer has been [unheard](unheard_for).
+    pub fn step(&mut self, unheard: Duration, placement: &Placement, own: &str, now: Duration) -> Verdict {
+        if unheard < LEASE_TERM {
+            self.expired_at = None;
+            return Verdict::Wait(LEASE_TERM - unheard);
+        }
+        let expired_for = now - *self.expired_at.get_or_insert(now);
+        take_over(placement, own, expired_for).map_or(Verdict::Wait(REPORT_INTERVAL), Verdict::TakeOver)
+    }
+}
+
+/// Whether the agent of a writer's host cannot be relied on to replace it. This agent has known that writer for `named_for`.
+pub fn is_suspect(
+    hosts: &Reachability,
+    host: &str,
+    named_for: Duration,
+    is_meant_to_run: impl FnOnce() -> bool,
+    now: Duration,
+) -> bool {
+    NAMING_GRACE <= named_for
+        && (SUSPECT_AFTER <= hosts.silence_of(host, now) || (hosts.is_partitioned(host, now) && is_meant_to_run()))
+}
 
 /// For how long the writer has certainly had no write quorum, given how long ago some segments of the first group heard it.
 pub fn unheard_for(group: &GroupDescriptor, silences: &BTreeMap<SegmentId, Duration>) -> Duration {
@@ -42,7 +86,7 @@ pub fn unheard_for(group: &GroupDescriptor, silences: &BTreeMap<SegmentId, Durat
 /// The failover that the agent of `own` runs once the writer's lease has been expired for this long, if it is that host's turn.
 ///
 /// The hosts with readers come first, by promotion tier. After them, each host may start a new instance.
-pub fn take_over(placement: &Placement, own: &str, expired_for: Duration) -> Option<Cause> {
+fn take_over(placement: &Placement, own: &str, expired_for: Duration) -> Option<Cause> {
     let writer = placement.writer().filter(|writer| writer.host != own)?;
     let best_tier = |host: &str| {
         placement

@@ -1,0 +1,371 @@
+//! The simulated shell of one host's agent. Like the real one, it only observes, asks the planner, and carries out the answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use planner::failover::{self, Cause, Input, ServingReader, Step};
+use planner::hosts::{Host, Instance, Placement};
+use planner::reachability::{REPORT_INTERVAL, Reachability};
+use planner::silence::{self, Examination, Verdict};
+use planner::{
+    Assigned, Change, Daemon, DaemonKind, Desired, Failover, Mode, Observed, Plan, ProcessState, QuorumSurvey, Refusal,
+    Unfitness,
+};
+
+use super::site::{Process, Roles, Site, Violation};
+use crate::injected_bugs::Broken;
+use crate::outcome::Promise;
+
+/// No examination has a reason to replace a writer that has committed without a pause for this long.
+const HEALTHY_AFTER: Duration = Duration::from_secs(2);
+
+pub(super) struct Agent {
+    host: String,
+    /// How far its clock is ahead.
+    pub(super) clock_offset: Duration,
+    reachability: Reachability,
+    assigned: Assigned,
+    /// The instances that it has last seen alive.
+    alive: BTreeSet<String>,
+    /// On its own clock.
+    writer_since: Duration,
+    examination: Examination,
+    failover: Option<Running>,
+    next_reports_at: Duration,
+    next_view_at: Duration,
+    next_survey_at: Duration,
+}
+
+struct Running {
+    failover: Failover,
+    /// The writer that was lost.
+    lost: String,
+    step: Step,
+    due_at: Duration,
+}
+
+impl Agent {
+    pub(super) fn start(host: &str, site: &Site) -> Agent {
+        let mut agent = Agent {
+            host: host.to_owned(),
+            clock_offset: Duration::ZERO,
+            reachability: Reachability::default(),
+            assigned: Assigned::default(),
+            alive: BTreeSet::new(),
+            writer_since: site.now,
+            examination: Examination::default(),
+            failover: None,
+            next_reports_at: site.now,
+            next_view_at: site.now,
+            next_survey_at: site.now,
+        };
+        agent
+            .reachability
+            .set_hosts(host, &Vec::from_iter(site.hosts.keys().map(String::as_str)), site.now);
+        agent.assign(&site.hosts[host].file);
+        agent
+    }
+
+    pub(super) fn report(&self, site: &Site) -> BTreeSet<String> {
+        self.reachability.unreachable(self.now(site))
+    }
+
+    pub(super) fn has_settled(&self, site: &Site) -> bool {
+        let own = &site.hosts[&self.host];
+        let serves = |name| own.running.get(name).is_some_and(|process| process.serves_reads);
+        self.failover.is_none() && own.file == site.store && self.instances(site).all(serves)
+    }
+
+    pub(super) fn tick(
+        &mut self,
+        site: &mut Site,
+        reports: &BTreeMap<String, BTreeSet<String>>,
+    ) -> Result<(), Violation> {
+        if self.next_view_at <= site.now && site.reaches_store(&self.host) {
+            self.next_view_at = site.now + site.store_latency();
+            if site.hosts[&self.host].file != site.store {
+                self.apply(site.store.clone(), site);
+            }
+        }
+        if self.next_reports_at <= site.now {
+            self.next_reports_at = site.now + REPORT_INTERVAL;
+            for (host, unreachable) in reports.iter().filter(|(host, _)| site.connects(&self.host, host)) {
+                self.reachability
+                    .note_report(host, self.now(site), unreachable.clone(), true);
+            }
+            self.supervise(site);
+        }
+        if self.next_survey_at <= site.now {
+            self.next_survey_at = site.now + self.examine(site)? + site.store_latency();
+        }
+        let due = self.failover.take_if(|running| running.due_at <= site.now);
+        due.map_or(Ok(()), |running| self.take_step(running, site))
+    }
+
+    fn now(&self, site: &Site) -> Duration {
+        site.now + self.clock_offset
+    }
+
+    fn instances<'a>(&self, site: &'a Site) -> impl Iterator<Item = &'a String> {
+        site.hosts[&self.host]
+            .file
+            .hosts
+            .iter()
+            .filter(|(_, host)| **host == self.host)
+            .map(|(name, _)| name)
+    }
+
+    fn assign(&mut self, roles: &Roles) {
+        self.assigned.writer = Some(roles.writer.clone());
+        self.assigned.readers = roles
+            .hosts
+            .keys()
+            .filter(|name| **name != roles.writer)
+            .cloned()
+            .collect();
+    }
+
+    /// Writes the host's file, and kills a writer that was replaced.
+    fn apply(&mut self, roles: Roles, site: &mut Site) {
+        let (now, own) = (self.now(site), site.host(&self.host));
+        if own.file.writer != roles.writer {
+            (self.writer_since, self.examination) = (now, Examination::default());
+            own.running.remove(&own.file.writer);
+        }
+        own.running.retain(|name, _| roles.hosts.contains_key(name));
+        self.assign(&roles);
+        own.file = roles;
+    }
+
+    fn desired(&self) -> Desired {
+        let daemon = Daemon {
+            kind: DaemonKind::Instance,
+            is_stopped: false,
+            is_paused: false,
+            promotion_tier: 1,
+        };
+        Desired {
+            mode: Mode::Serving,
+            daemons: self
+                .assigned
+                .readers
+                .iter()
+                .chain(&self.assigned.writer)
+                .map(|name| (name.clone(), daemon))
+                .collect(),
+            shuts_down_for_failover: false,
+            promotes_readers: true,
+        }
+    }
+
+    fn is_up(&self, host: &str, site: &Site) -> bool {
+        host == self.host || self.reachability.is_ready(host, self.now(site))
+    }
+
+    fn placement(&self, site: &Site) -> Placement {
+        let file = &site.hosts[&self.host].file;
+        let host = |name| Host {
+            zone: String::new(),
+            is_eligible: true,
+            is_up: self.is_up(name, site),
+            instances_count: 0,
+        };
+        let instance = |(name, host): (&String, &String)| Instance {
+            name: name.clone(),
+            host: host.clone(),
+            tier: (*name != file.writer).then_some(1),
+            is_placed: true,
+        };
+        Placement {
+            hosts: site.hosts.keys().map(|name| (name.clone(), host(name))).collect(),
+            instances: file.hosts.iter().map(instance).collect(),
+        }
+    }
+
+    fn commit(&mut self, plan: &Plan) {
+        self.assigned.commit(plan).expect("the plan was just made");
+    }
+
+    fn supervise(&mut self, site: &mut Site) {
+        let state = |name| match (
+            site.hosts[&self.host].running.contains_key(name),
+            self.alive.contains(name),
+        ) {
+            (true, _) => ProcessState::Alive,
+            (false, true) => ProcessState::Died,
+            (false, false) => ProcessState::Down,
+        };
+        let observed = Observed::from_iter(self.instances(site).map(|name| (name.clone(), state(name))));
+        let plan = planner::plan(&self.desired(), &self.assigned, &observed);
+        self.commit(&plan);
+        for change in plan.changes {
+            match change {
+                Change::Start(name) => _ = site.host(&self.host).running.insert(name, Process::default()),
+                Change::BeginFailover => self.begin(Cause::of_death(&self.assigned, true), site),
+                other => unreachable!("no observation leads to {other:?}"),
+            }
+        }
+        self.alive = site.hosts[&self.host].running.keys().cloned().collect();
+    }
+
+    /// Returns the pause before the next examination.
+    fn examine(&mut self, site: &Site) -> Result<Duration, Violation> {
+        let (file, now) = (&site.hosts[&self.host].file, self.now(site));
+        let is_suspect = silence::is_suspect(
+            &self.reachability,
+            file.writer_host(),
+            now - self.writer_since,
+            || true,
+            now,
+        );
+        let may_survey = is_suspect && site.reaches_store(&self.host);
+        if !may_survey || site.broken == Some(Broken::TurnsNeverPass) {
+            self.examination = Examination::default();
+        }
+        if !may_survey {
+            return Ok(REPORT_INTERVAL);
+        }
+        let unheard = match site.broken {
+            Some(Broken::SilentAgentDecides) => self.reachability.silence_of(file.writer_host(), now),
+            _ => self.survey(file.writer_host(), site),
+        };
+        let cause = match self.examination.step(unheard, &self.placement(site), &self.host, now) {
+            Verdict::Wait(pause) => return Ok(pause),
+            Verdict::TakeOver(cause) => cause,
+        };
+        if file.writer == site.store.writer
+            && site
+                .committing_since
+                .is_some_and(|since| since + HEALTHY_AFTER < site.now)
+        {
+            return Err(Promise::CommittingWriterStays.broken(format!(
+                "{} takes over from {}",
+                self.host,
+                site.describe()
+            )));
+        }
+        if let Ok(plan) = failover::admit(&self.assigned) {
+            self.commit(&plan);
+            self.begin(cause, site);
+        }
+        Ok(REPORT_INTERVAL)
+    }
+
+    fn survey(&self, writer_host: &str, site: &Site) -> Duration {
+        let group = &site.volume.groups[0];
+        let answering = group
+            .members
+            .iter()
+            .filter(|member| member.node != writer_host && site.connects(&self.host, &member.node));
+        let silences = answering.map(|member| (member.segment, site.now - site.hosts[&member.node].heard_at));
+        silence::unheard_for(group, &silences.collect())
+    }
+
+    fn begin(&mut self, cause: Cause, site: &Site) {
+        let (failover, step) = Failover::begin(cause);
+        self.failover = Some(Running {
+            failover,
+            lost: site.hosts[&self.host].file.writer.clone(),
+            step,
+            due_at: site.now,
+        });
+    }
+
+    fn take_step(&mut self, mut running: Running, site: &mut Site) -> Result<(), Violation> {
+        let has_store = site.reaches_store(&self.host);
+        let input = match running.step {
+            Step::ConfirmQuorum if has_store => Some(Input::Quorum(self.confirm_quorum(site))),
+            Step::ConfirmQuorum => Some(Input::Quorum(Err(Refusal::StoreUnavailable(String::new())))),
+            Step::AskReader(name) => Some(Input::Reader(self.ask_reader(&name, site))),
+            Step::ConfigureInstance => {
+                has_store.then(|| Input::Configured(format!("{}-{}", self.host, site.now.as_millis())))
+            }
+            Step::ReadWriter { .. } | Step::NameWriter { .. } if !has_store => Some(Input::StoreFailed(String::new())),
+            Step::ReadWriter { .. } => Some(Input::Named(Some(site.store.writer.clone()))),
+            Step::NameWriter { name, replaces } => Some(self.name_writer(&name, replaces, &running.lost, site)?),
+            Step::Commit(plan) => {
+                let [Change::Promote(name) | Change::ReplaceWriter(name)] = &plan.changes[..] else {
+                    unreachable!("a failover names one writer")
+                };
+                let mut roles = site.hosts[&self.host].file.clone();
+                roles.name_writer(name, &self.host);
+                self.apply(roles, site);
+                None
+            }
+            Step::Abandon(refusal) => {
+                site.report.planner.failovers_withheld += u64::from(matches!(refusal, Refusal::NoWriteQuorum { .. }));
+                site.report.planner.stale_plans += u64::from(matches!(refusal, Refusal::Superseded(_)));
+                None
+            }
+            Step::Drain(_) | Step::ShutDown(_) => unreachable!("no failover is planned"),
+        };
+        let Some(input) = input else {
+            self.commit(&Plan::of(&self.assigned, Change::EndFailover));
+            return Ok(());
+        };
+        running.step = running
+            .failover
+            .step(&self.desired(), &self.assigned, input, self.now(site));
+        running.due_at = site.now + site.store_latency();
+        self.failover = Some(running);
+        Ok(())
+    }
+
+    fn confirm_quorum(&self, site: &Site) -> Result<(), Refusal> {
+        let mut survey = QuorumSurvey::new(std::slice::from_ref(&site.volume), site.hosts.keys().cloned());
+        for host in site.hosts.keys() {
+            survey.note_answer(
+                host,
+                site.connects(&self.host, host)
+                    .then(|| site.segments(|other| other == host)),
+            );
+        }
+        survey.verdict().expect("no answer is outstanding")
+    }
+
+    fn ask_reader(&self, name: &str, site: &Site) -> Result<ServingReader, Unfitness> {
+        let host = site.hosts[&self.host]
+            .file
+            .hosts
+            .get(name)
+            .filter(|host| self.is_up(host, site) && site.connects(&self.host, host));
+        let process = host
+            .and_then(|host| site.hosts[host].running.get(name))
+            .ok_or(Unfitness::Silent)?;
+        process
+            .serves_reads
+            .then(ServingReader::default)
+            .ok_or(Unfitness::Starting)
+    }
+
+    fn name_writer(
+        &self,
+        name: &str,
+        replaces: Option<String>,
+        lost: &str,
+        site: &mut Site,
+    ) -> Result<Input, Violation> {
+        let named = &site.store.writer;
+        if replaces.as_ref() != Some(named) && site.broken != Some(Broken::NameWithoutCompare) {
+            return Ok(Input::StoreFailed(String::new()));
+        }
+        if named != lost && named != name {
+            return Err(
+                Promise::OneFailoverWins.broken(format!("{} replaces {named}, the successor of {lost}", self.host))
+            );
+        }
+        match site.store.hosts.contains_key(name) {
+            true => site.report.planner.promotions += 1,
+            false => site.report.planner.new_instances += 1,
+        }
+        site.store.name_writer(name, &self.host);
+        site.committing_since = None;
+        let is_unknown = site.random.chance(100);
+        site.report.planner.unknown_outcomes += u64::from(is_unknown);
+        Ok(if is_unknown {
+            Input::StoreFailed(String::new())
+        } else {
+            Input::Done
+        })
+    }
+}
