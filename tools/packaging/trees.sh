@@ -34,6 +34,7 @@ inside() {
     cat >"$folder/$1/tmp/script"
     chmod 644 "$folder/$1/tmp/script"
     # After a plain chroot, the kernel would refuse the user namespaces that isolate the database servers.
+    # The shell stays as process 1, and reaps orphans.
     unshare --mount --pid --fork --kill-child sh -euc '
         mount --bind "$1" "$1"
         mount --rbind /sys "$1/sys"
@@ -44,6 +45,7 @@ inside() {
         cd "$1"
         pivot_root . .
         umount --lazy .
-        exec env -i TERM=dumb DEBIAN_FRONTEND=noninteractive su -l -w DEBIAN_FRONTEND "$2" -c "exec bash -eu /tmp/script"
+        env -i TERM=dumb DEBIAN_FRONTEND=noninteractive su -l -w DEBIAN_FRONTEND "$2" -c "exec bash -eu /tmp/script"
+        exit
     ' sh "$folder/$1" "$2" "$sources" "$toolchain"
 }

@@ -81,6 +81,11 @@ pub const TESTS: &[Need] = &[
         package: "g++",
     },
     Need {
+        what: "curl, with which tests read metrics",
+        files: &["/usr/bin/curl"],
+        package: "curl",
+    },
+    Need {
         what: "strace, with which a test sees that syncs come before acknowledgements",
         files: &["/usr/bin/strace"],
         package: "strace",
@@ -195,11 +200,6 @@ pub const HOSTS_BENCH: &[Need] = &[
         what: "Patroni's client for etcd",
         files: &["/usr/lib/python3/dist-packages/etcd"],
         package: "python3-etcd",
-    },
-    Need {
-        what: "curl, which moves etcd's leader",
-        files: &["/usr/bin/curl"],
-        package: "curl",
     },
 ];
 

@@ -316,8 +316,11 @@ fn the_server_belongs_to_its_instance_process() {
         .expect("kill exists");
     instance.kill().expect("we started it");
     instance.wait().expect("it ended");
-    let alive =
-        |pid: &String| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.trim() == "postgres");
+    // In a container without an init process, an orphan that has ended stays a zombie.
+    let alive = |pid: &String| {
+        std::fs::read_to_string(format!("/proc/{pid}/stat"))
+            .is_ok_and(|stat| stat.contains("(postgres)") && !stat.contains(") Z "))
+    };
     wait_until("all are gone", || !pids.iter().any(alive));
     sleeper.wait().expect("its server is gone");
 }
