@@ -1,5 +1,6 @@
 //! Automation of the project: `cargo xtask COMMAND`. The Makefile's targets are one call each.
 
+mod arrows;
 mod audit_plugin;
 mod bench_redo;
 mod bindings;

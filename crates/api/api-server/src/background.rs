@@ -15,8 +15,8 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
     start_monitoring(host)?;
     aws_ec2::start(host)?;
     aws_secrets::start(host)?;
-    cluster_config::log_files::serve(&host.home)?;
-    cluster_config::audit::queries::serve(&host.home)?;
+    daemon_clients::log_files::serve(&host.home)?;
+    daemon_clients::audit::queries::serve(&host.home)?;
     start_insights(host)?;
     aws_data::start(host)
 }

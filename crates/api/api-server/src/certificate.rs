@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;

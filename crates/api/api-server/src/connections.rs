@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use axum::Router;
-use cluster_config::layout::Layout;
-use cluster_config::network::Network;
+use cluster_records::layout::Layout;
+use cluster_records::network::Network;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};

@@ -32,7 +32,7 @@ use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::get;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::Service;
 
 use origin::HostNames;

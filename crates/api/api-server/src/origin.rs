@@ -9,7 +9,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use cluster_config::network::{Network, bracketed};
+use cluster_records::network::{Network, bracketed};
 
 use crate::{audit, body, metrics};
 

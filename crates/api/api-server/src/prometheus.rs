@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster_config::access_keys::{self, AccessKey};
+use cluster_records::access_keys::{self, AccessKey};
 
 use crate::{authorization, metrics};
 

@@ -4,11 +4,12 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cluster_config::admission;
 use cluster_config::api::{Address, ApiConfig, USUAL_PORT};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::network::{Network, bracketed};
 use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::ports;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::{Network, bracketed};
 
 /// How long the threads of a killed predecessor may keep its port.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,7 +32,7 @@ impl Sockets {
             Network::default()
         };
         let port = config.port.map_or_else(|| choose_port(home), Ok)?;
-        let bound = network.access().bind((Ipv4Addr::LOCALHOST, port).into());
+        let bound = admission::access(&network).bind((Ipv4Addr::LOCALHOST, port).into());
         let listeners = bound.context("the API cannot listen; `borealis config set api-port` names another port")?;
         let url = format!("https://{}:{port}", bracketed(&network.address()?));
         let address = Address {

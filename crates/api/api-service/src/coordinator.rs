@@ -7,9 +7,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::records;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
+use cluster_records::records;
 use metadata_store::Transaction;
 
 const KEY: &str = "api-coordinator";

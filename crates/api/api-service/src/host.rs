@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::{Call, Notice, Observer, Operation, Plan, Request, Service};
 use serde_json::Value;
 

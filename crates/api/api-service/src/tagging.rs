@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use aws_protocol::Input;
-use cluster_config::identity::Identity;
+use cluster_records::identity::Identity;
 use control_api::ErrorCode;
 use control_api::clusters::{ChangeTags, Resource};
 use serde_json::{Value, json};

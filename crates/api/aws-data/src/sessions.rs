@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use api_service::{ApiError, refuse};
-use cluster_config::setup::random_hex;
+use cluster_records::identity::random_hex;
 use sql_client::{Cancellation, Connection};
 
 use crate::config::{SESSIONS_MAX, STATEMENT_TIMEOUT, TRANSACTION_IDLE_TIMEOUT, TRANSACTION_TIMEOUT};

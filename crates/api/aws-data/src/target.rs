@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{ApiError, Call, refuse};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use sql_client::{Cancellation, Connection, Login};
 
 use crate::errors;

@@ -5,9 +5,10 @@ use std::sync::Mutex;
 
 use anyhow::{Context, Result};
 use api_service::{Host, refuse};
-use cluster_config::identity::new_id;
-use cluster_config::layout::Cluster;
-use cluster_config::{desired, records};
+use cluster_config::desired;
+use cluster_records::identity::new_id;
+use cluster_records::layout::Cluster;
+use cluster_records::records;
 use control_api::engine::EngineName;
 use control_api::hosts::{INHERIT, SetConfig, Setting};
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Account, Action, ApiError, Call, refuse, tagging};
-use cluster_config::network::ALLOWED_NETWORKS_MAX;
+use cluster_records::network::ALLOWED_NETWORKS_MAX;
 use serde_json::{Value, json};
 
 use crate::listing::Listing;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
-use cluster_config::identity::new_id;
-use cluster_config::records;
+use cluster_records::identity::new_id;
+use cluster_records::records;
 use metadata_store::Transaction;
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::keys::{self, KeyFile, KeySource};
 use control_api::encryption::MasterKeyOptions;
+use daemon_clients::keys::{self, KeyFile, KeySource};
 use key_service::MasterKey;
 use serde_json::{Value, json};
 

@@ -30,7 +30,7 @@ const DEFAULT_MINUTES: i64 = 60;
 fn describe(call: &Call<'_>) -> Result<Value> {
     let input = call.input;
     let filter = filter(input, input.text("SourceIdentifier").as_slice())?;
-    let minutes = input.integer_within("Duration", 0, cluster_config::events::RETENTION.as_mins())?;
+    let minutes = input.integer_within("Duration", 0, cluster_records::events::RETENTION.as_mins())?;
     let (start, end) = period(input, minutes.map(SignedDuration::from_mins))?;
     let mut events = call.host.run(
         None,

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Call, Host};
-use cluster_config::iam::Settings;
+use cluster_records::iam::Settings;
 use control_api::hosts::{SetConfig, Setting};
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::{Action, ApiError, Call, listing, refuse};
-use cluster_config::hosts;
-use cluster_config::layout::Cluster;
+use cluster_records::hosts;
+use cluster_records::layout::Cluster;
 use control_api::ErrorCode;
 use control_api::audit::{AuditEntries, ENTRIES_MAX, ListAuditEntries};
 use control_api::engine::EngineName;

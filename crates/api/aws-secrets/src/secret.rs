@@ -6,7 +6,7 @@ use anyhow::Result;
 use api_service::{Account, ApiError, Input, refuse};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster_config::setup::random_hex;
+use cluster_records::identity::random_hex;
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{ApiError, Host};
-use cluster_config::records;
+use cluster_records::records;
 use control_api::time::Time;
 
 use crate::secret::{MANAGED_PREFIX, Secret};

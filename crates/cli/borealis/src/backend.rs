@@ -7,12 +7,12 @@ use std::sync::Arc;
 use anyhow::Result;
 use clap::ValueEnum;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::daemon::Kind;
 use cluster_config::engines::Libraries;
-use cluster_config::layout::{FIRST_NAME, Layout};
+use cluster_records::layout::{FIRST_NAME, Layout};
 use command_line::Backend;
 use control_api::hosts::LogFormat;
 use control_api::{Service, error};
+use daemon_clients::daemon::Kind;
 use operations::Operations;
 
 /// Runs everything in this process.

@@ -13,8 +13,8 @@ use wire_format::{Request, Response};
 
 use super::auto_pause::Rounds;
 use super::state::Shared;
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::{ask_node, ask_node_all, caller};
+use cluster_records::layout::{Cluster, Layout, Stage};
+use daemon_clients::probe::{ask_node, ask_node_all, caller};
 
 /// Between two looks while nothing moves, and while something does.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);

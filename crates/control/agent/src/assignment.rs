@@ -5,12 +5,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::auto_pause::refresh_proxy;
-use cluster_config::daemon::{self, Kind};
-use cluster_config::files::{remove_file, remove_folder};
-use cluster_config::layout::{Cluster, InstanceEntry, Stage};
 use cluster_config::setup::{self, ports};
+use cluster_records::files::{remove_file, remove_folder};
+use cluster_records::layout::{Cluster, InstanceEntry, Stage};
 use control_api::membership::HostRole;
+use daemon_clients::auto_pause::refresh_proxy;
+use daemon_clients::daemon::{self, Kind};
 use rustix::process::Signal;
 
 use super::component::Component;

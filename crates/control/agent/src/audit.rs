@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use audit_log::config::ANCHOR_INTERVAL;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::audit::anchor::{self, Anchor};
-use cluster_config::layout::{FIRST_NAME, Layout};
-use cluster_config::{audit, events};
+use cluster_records::events;
+use cluster_records::layout::{FIRST_NAME, Layout};
 use control_api::clusters::Event;
 use control_api::time::Time;
+use daemon_clients::audit;
+use daemon_clients::audit::anchor::{self, Anchor};
 
 use crate::metrics;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster_config::auto_pause::{is_paused_here, refresh_proxy};
+use daemon_clients::auto_pause::{is_paused_here, refresh_proxy};
 
 use super::state::{Agent, Shared, all};
 

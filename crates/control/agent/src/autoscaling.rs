@@ -7,15 +7,15 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, Envelope};
-use cluster_config::layout::{Cluster, Stage};
-use cluster_config::probe::instance_status;
 use cluster_config::{autoscaling, setup};
+use cluster_records::layout::{Cluster, Stage};
 use compute::status::InstanceState;
 use control_api::clusters::Event;
 use control_api::instances::TIER_MAX;
 use control_api::scaling::{AUTOSCALING_TAG, Activity, AutoscalingStatus};
 use control_api::{Error, ErrorCode, require};
+use daemon_clients::agent_protocol::{AgentRequest, Envelope};
+use daemon_clients::probe::instance_status;
 use scaling::readers::{Action, Autoscaler, Decision, INTERVAL, Metric, Observation};
 use telemetry::metrics::Scrape;
 

@@ -9,9 +9,9 @@ use super::component::Component;
 use super::processes;
 use super::state::Shared;
 use backup_service::{NAME, config, repository, sources};
-use cluster_config::backup::{BackupSettings, RestoreSource};
-use cluster_config::daemon::Kind;
-use cluster_config::layout::Stage;
+use cluster_records::backup::{BackupSettings, RestoreSource};
+use cluster_records::layout::Stage;
+use daemon_clients::daemon::Kind;
 
 /// How long the process may take for its last incremental backup.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ pub(super) async fn end(agent: &Shared) -> Result<()> {
     }
     // First the process, which would set the hold again.
     end_process(agent).await?;
-    let released = cluster_config::writers::set_backup_hold(&layout, None).await;
+    let released = daemon_clients::writers::set_backup_hold(&layout, None).await;
     let released = released
         .context(error!(
             Unavailable,

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::capacity::{CapacityConfig, HostCapacity, Reports};
-use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
+use cluster_config::parameters;
 use cluster_config::setup::configuration::HostSettings;
-use cluster_config::{hosts, parameters};
+use cluster_records::hosts;
+use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
 use compute::capacity::CapacityFile;
 use control_api::scaling::{Acu, CapacityRange};
 use monitoring::CpuMeter;

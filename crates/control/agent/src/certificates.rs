@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
-use cluster_config::authority;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
+use cluster_records::authority;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
 
 use super::state::Shared;
 

@@ -4,14 +4,14 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::{AgentRequest, Envelope, NewCluster};
-use cluster_config::crash_points::crash_point;
-use cluster_config::daemon::Kind;
 use cluster_config::desired;
-use cluster_config::files::{remove_file, remove_folder};
-use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::setup::additional;
+use cluster_records::crash_points::crash_point;
+use cluster_records::files::{remove_file, remove_folder};
+use cluster_records::layout::{Cluster, Layout, Stage};
 use control_api::{error, fail, require};
+use daemon_clients::agent_protocol::{AgentRequest, Envelope, NewCluster};
+use daemon_clients::daemon::Kind;
 use serde_json::Value;
 use supervision::Process;
 
@@ -195,7 +195,7 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
         Stage::Ready => {}
         Stage::Newborn if !is_stopped => {}
         // Its receiver seeds the volume, which keeps the primary's password.
-        Stage::Unfinished if !is_stopped && cluster_config::global::read(&layout.store()?, &layout)?.is_some() => {
+        Stage::Unfinished if !is_stopped && cluster_records::global::read(&layout.store()?, &layout)?.is_some() => {
             set_stage(agent, Stage::Ready)?;
         }
         // Its writer creates the volume.

@@ -22,10 +22,10 @@ use super::state::{Agent, Shared, all};
 use super::{blocking, rendering};
 use backup_service::sources;
 use cluster_config::desired::shared::Watcher;
-use cluster_config::files::remove_file;
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::previous_volumes::is_previous;
-use cluster_config::probe::{ask_node, ask_node_all, caller};
+use cluster_records::files::remove_file;
+use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::previous_volumes::is_previous;
+use daemon_clients::probe::{ask_node, ask_node_all, caller};
 
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.
@@ -164,7 +164,7 @@ async fn discard_previous(layout: &Layout, left: &AbandonedVolume, present: &Vol
         layout.store()?,
         Event::now(layout.name(), "upgrade-volume-discarded", message),
     );
-    blocking::run(move || cluster_config::events::record(&store, &event)).await
+    blocking::run(move || cluster_records::events::record(&store, &event)).await
 }
 
 /// Discards a volume that a secondary region or the first of several writers has replaced, once the backup has continued on a later one.

@@ -11,12 +11,12 @@ use planner::ProcessState;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 
-use cluster_config::daemon::{Kind, Listed};
-use cluster_config::frozen;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::arrival::mark_storage_running;
 use cluster_config::setup::ports::is_taken;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::word;
+use daemon_clients::daemon::{Kind, Listed};
+use daemon_clients::frozen;
 use daemons::REPLACED;
 
 /// A daemon that lived so long was sound: its death is not one of a row.

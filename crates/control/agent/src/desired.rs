@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::auto_pause::refresh_proxy;
-use cluster_config::crash_points::crash_point;
-use cluster_config::daemon::Kind;
 use cluster_config::desired::{self, settings};
-use cluster_config::layout::{Cluster, Stage};
-use cluster_config::{events, frozen, setup};
+use cluster_config::setup;
+use cluster_records::crash_points::crash_point;
+use cluster_records::events;
+use cluster_records::layout::{Cluster, Stage};
 use control_api::clusters::Event;
+use daemon_clients::auto_pause::refresh_proxy;
+use daemon_clients::daemon::Kind;
+use daemon_clients::frozen;
 use rustix::process::Signal;
 
 use super::auto_pause::Rounds;

@@ -1,10 +1,10 @@
 //! Keeps a cluster's major version equal to that of its volume, which an upgrade or its rollback has replaced.
 
 use anyhow::{Context, Result};
-use cluster_config::engine_name::Series;
-use cluster_config::probe::descriptor;
+use cluster_records::engine_name::Series;
 use control_api::clusters::Event;
 use control_api::error;
+use daemon_clients::probe::descriptor;
 
 use super::state::Shared;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_config::daemon::Kind;
-use cluster_config::metadata::{self, ETCD};
+use cluster_records::metadata::{self, ETCD};
+use daemon_clients::daemon::Kind;
 
 use super::component::Component;
 use super::state::Shared;

@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::FailedOver;
-use cluster_config::layout::Stage;
 use cluster_config::maintenance::{self, Request};
-use cluster_config::probe::instance_status;
-use cluster_config::resume::resume;
-use cluster_config::{frozen, hosts};
+use cluster_records::hosts;
+use cluster_records::layout::Stage;
 use compute::async_commits::NOT_DURABLE;
 use compute::status::{InstanceState, Role};
 use control_api::fail;
+use daemon_clients::agent_protocol::FailedOver;
+use daemon_clients::frozen;
+use daemon_clients::probe::instance_status;
+use daemon_clients::resume::resume;
 use metadata_store::ControlError;
 use planner::failover::{Cause, Input, ServingReader, Step};
 use planner::{Assigned, Change, Failover, StalePlan, Unfitness};

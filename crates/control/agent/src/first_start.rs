@@ -6,7 +6,7 @@ use std::rc::Weak;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::engine_name::EngineFacts;
+use cluster_records::engine_name::EngineFacts;
 use compute::pin::Pin;
 use compute::status::InstanceState;
 use supervision::Process;
@@ -15,10 +15,10 @@ use super::observation::look;
 use super::state::{Agent, Shared};
 use super::{password, settings};
 use cluster_config::engines::postgresql::inherited_hba;
-use cluster_config::layout::{Cluster, Stage};
 use cluster_config::maintenance::{self, Request};
-use cluster_config::probe::instance_status;
-use cluster_config::resume::resume;
+use cluster_records::layout::{Cluster, Stage};
+use daemon_clients::probe::instance_status;
+use daemon_clients::resume::resume;
 
 const POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

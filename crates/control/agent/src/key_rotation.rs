@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::daemon::Kind;
-use cluster_config::keys::protocol::{HostReport, HostRequest};
-use cluster_config::keys::{self, KeyState};
-use cluster_config::layout::{ENCRYPTED_FORMAT_VERSION, Stage};
-use cluster_config::programs::Programs;
+use cluster_records::layout::{ENCRYPTED_FORMAT_VERSION, Stage};
+use cluster_records::programs::Programs;
 use control_api::require;
+use daemon_clients::daemon::Kind;
+use daemon_clients::keys::protocol::{HostReport, HostRequest};
+use daemon_clients::keys::{self, KeyState};
 use serde_json::Value;
 use telemetry::metrics::Scrape;
 

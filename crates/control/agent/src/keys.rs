@@ -10,7 +10,7 @@ pub(crate) mod unwrapping;
 use std::sync::Arc;
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 
 pub(crate) use holder::Holder;
 pub use unwrapping::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};

@@ -1,8 +1,8 @@
 //! Releases the read lease of a writer that has died on this host, so that its successor need not wait for it to expire.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{ask_node_all, caller};
+use cluster_records::layout::{Cluster, Layout};
+use daemon_clients::probe::{ask_node_all, caller};
 
 /// Must be called after the instance's process has died, and before it is restarted. It waits for no storage node.
 pub(crate) fn release(layout: &Layout, instance: &str) {

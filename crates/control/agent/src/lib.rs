@@ -69,11 +69,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use auto_pause::Rounds;
-use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
 use cluster_config::isolation;
-use cluster_config::layout::Layout;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running};
+use cluster_records::layout::Layout;
 use control_api::{error, fail};
+use daemon_clients::agent_protocol::{AgentRequest, Envelope, Reply};
 use daemons::metrics_address;
 pub use keys::{KEY_CHECK_INTERVAL, KEY_RETRY_PAUSE};
 use observation::{look, look_at};
@@ -108,7 +108,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
     }
     isolation::prepare_agent(layout)?;
     telemetry::log_to(&layout.log_file("agent"))?;
-    audit_log::start(cluster_config::audit::log(layout), "agent", None).context("start the audit log")?;
+    audit_log::start(daemon_clients::audit::log(layout), "agent", None).context("start the audit log")?;
     let own = Process::of(std::process::id()).context("find the agent's own process")?;
     own.write_file(&layout.pid_file("agent"), layout.directory())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -217,7 +217,7 @@ async fn serve(layout: &Layout) -> Result<()> {
             // Answers on their way arrive before the socket is gone.
             tokio::time::sleep(Duration::from_millis(50)).await;
             std::fs::remove_file(&socket)?;
-            cluster_config::files::remove_file(&cluster_config::keys::protocol::socket(layout))?;
+            cluster_records::files::remove_file(&daemon_clients::keys::protocol::socket(layout))?;
             std::fs::remove_file(layout.pid_file("agent"))?;
             return Ok(());
         }

@@ -6,10 +6,10 @@ use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::regions::Regions;
-use cluster_config::{links, region_files};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
+use cluster_records::regions::Regions;
+use cluster_records::{links, region_files};
 use local_requests::Limits;
 use local_requests::blocking::{self, Connection};
 use operations::membership::{answer_join, upkeep};
@@ -38,7 +38,7 @@ async fn start(home: Layout) -> Result<()> {
         blocking::listen(&links::region_socket(&home))?,
     );
     // A single host can have a global database without secondaries.
-    while !home.hosts_file().exists() && !cluster_config::regions::file(&home).exists() {
+    while !home.hosts_file().exists() && !cluster_records::regions::file(&home).exists() {
         tokio::time::sleep(NODES_INTERVAL).await;
     }
     let layout = home.clone();

@@ -1,7 +1,7 @@
 //! Observes the daemons, and carries out what the planner makes of it.
 
-use cluster_config::daemon::Kind;
 use cluster_config::setup::arrival::mark_storage_at_rest;
+use daemon_clients::daemon::Kind;
 use planner::{Change, Observed, ProcessState};
 
 use super::component::Component;

@@ -14,14 +14,14 @@ use tokio::sync::Mutex;
 use super::auto_pause::Rounds;
 use super::state::Shared;
 use super::{blocking, settings};
-use cluster_config::global;
-use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::passwords::{self, Schedule};
-use cluster_config::probe::instance_status;
-use cluster_config::shared_files::{ADMINISTRATOR, PASSWORD_ROTATION, PENDING_PASSWORD};
-use cluster_config::writers::Source;
+use cluster_config::shared_files::{PASSWORD_ROTATION, PENDING_PASSWORD};
+use cluster_records::global;
+use cluster_records::layout::{ADMINISTRATOR, Layout};
 use control_api::{Error, require};
+use daemon_clients::probe::instance_status;
+use daemon_clients::writers::Source;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -113,7 +113,7 @@ pub(super) async fn apply(agent: &Shared, writer: &str) -> Result<()> {
     })
     .await?;
     maintenance::ask::<()>(layout, writer, Request::RestoreAccount(password.trim().to_owned())).await?;
-    cluster_config::writers::catch_up_all(layout).await?;
+    daemon_clients::writers::catch_up_all(layout).await?;
     // A backtrack may have changed the name. During an upgrade, the instance may not know this request yet.
     if let Err(error) = record_administrator(agent).await {
         tracing::warn!(

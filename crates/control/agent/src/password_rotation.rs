@@ -11,17 +11,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use audit_log::{Entry, Kind};
-use cluster_config::crash_points::crash_point;
-use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
-use cluster_config::probe::{ProbeError, instance_status};
 use cluster_config::shared_files::PASSWORD;
-use cluster_config::{broadcast, global, passwords, setup};
+use cluster_config::{passwords, setup};
+use cluster_records::crash_points::crash_point;
+use cluster_records::global;
+use cluster_records::layout::Layout;
 use compute::status::InstanceState;
 use control_api::clusters::Event;
 use control_api::instances::{RotateMasterPassword, RotatePassword, RotationStep, SetPasswordSchedule};
 use control_api::time::Time;
 use control_api::{Error, error, fail};
+use daemon_clients::broadcast;
+use daemon_clients::probe::{ProbeError, instance_status};
 use telemetry::metrics::Scrape;
 
 use super::password::{self, CHANGING, available_writer, update_schedule};
@@ -178,7 +180,7 @@ async fn take_step(agent: &Shared, request: RotateMasterPassword, grace_seconds:
     let layout = agent.borrow().layout.clone();
     let lsn: Option<String> =
         maintenance::ask(&layout, &writer, Request::RotatePassword { request, grace_seconds }).await?;
-    cluster_config::writers::catch_up_all(&layout).await?;
+    daemon_clients::writers::catch_up_all(&layout).await?;
     let (Some(lsn), cluster) = (lsn, agent.borrow().cluster.clone()) else {
         return Ok(());
     };

@@ -9,12 +9,12 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, Envelope};
 use cluster_config::capacity::HostCapacity;
-use cluster_config::daemon::Listed;
-use cluster_config::hosts::{Hosts, remote_socket};
-use cluster_config::layout::Layout;
+use cluster_records::hosts::{Hosts, remote_socket};
+use cluster_records::layout::Layout;
 use compute::task::Task;
+use daemon_clients::agent_protocol::{AgentRequest, Envelope};
+use daemon_clients::daemon::Listed;
 use local_requests::Limits;
 use planner::reachability::{REPORT_INTERVAL, Reachability, SILENCE_MAX};
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::hosts;
-use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
+use cluster_records::hosts;
+use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
 use control_api::clusters::Event;
 use control_api::membership::HostRole;
 use control_api::{error, require};
@@ -53,10 +53,10 @@ fn count_instances(first: &Shared) {
 
 async fn move_reader(agent: &Shared, name: &str, to: &str) -> Result<()> {
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
-    let from = cluster_config::validation::reader(&cluster, name)?.host.clone();
+    let from = cluster_records::validation::reader(&cluster, name)?.host.clone();
     // A reader that serves is given up only while the store can record the move and the volume is healthy.
     write_quorum::require(&layout).await?;
-    cluster_config::validation::reader(&agent.borrow().cluster, name)?;
+    cluster_records::validation::reader(&agent.borrow().cluster, name)?;
     agent.borrow_mut().keep_down(name, true);
     let stopped = restart::shut_down(agent, name).await;
     look(agent);

@@ -6,13 +6,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_config::auto_pause::refresh_proxy;
-use cluster_config::daemon::Kind;
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
 use cluster_config::setup;
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
 use compute::drain::WRITER_NAMED;
 use control_api::{Error, error};
+use daemon_clients::auto_pause::refresh_proxy;
+use daemon_clients::daemon::Kind;
 use planner::{Assigned, Change, Daemon, DaemonKind, Desired, Mode, Plan, Refusal};
 use rustix::process::Signal;
 

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::{Killed, Started};
-use cluster_config::daemon::{Kind, Listed};
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::engine_name::Facts;
-use cluster_config::frozen;
-use cluster_config::probe::instance_status;
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::engine_name::Facts;
 use control_api::{error, fail};
+use daemon_clients::agent_protocol::{Killed, Started};
+use daemon_clients::daemon::{Kind, Listed};
+use daemon_clients::frozen;
+use daemon_clients::probe::instance_status;
 use rustix::process::Signal;
 use tokio::time::Instant;
 
@@ -95,7 +95,7 @@ pub(super) async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
     let running = process(&agent.borrow(), &resolved).with_context(|| not_running(&resolved))?;
     let layout = agent.borrow().layout.clone();
     // The receiver of a secondary region has no server, so its instance process is killed.
-    if name == "writer" && cluster_config::global::other_primary(&layout)?.is_none() {
+    if name == "writer" && cluster_records::global::other_primary(&layout)?.is_none() {
         let status = instance_status(&layout, &resolved).await.with_context(
             || error!(Unavailable, "{resolved} does not answer"; "`borealis logs {resolved}` shows why"),
         )?;

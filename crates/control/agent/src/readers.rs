@@ -1,11 +1,12 @@
 //! Changes the readers and the endpoints. A request that is refused, or cannot be stored, changes nothing.
 
 use anyhow::{Context, Result};
-use cluster_config::identity::Identity;
-use cluster_config::layout::{EndpointEntry, Selection};
-use cluster_config::network::AllowList;
 use cluster_config::setup::{self, ports};
-use cluster_config::{autoscaling, engines, validation};
+use cluster_config::{autoscaling, engines};
+use cluster_records::identity::Identity;
+use cluster_records::layout::{EndpointEntry, Selection};
+use cluster_records::network::AllowList;
+use cluster_records::validation;
 use control_api::instances::EndpointKind;
 use control_api::require;
 use control_api::scaling::AutoscalingPolicy;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cluster_config::desired::shared::{View, Watcher};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::setup::additional;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout, Stage};
 use metadata_store::ControlError;
 
 use super::observation::look;

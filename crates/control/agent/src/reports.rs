@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::capacity::HostCapacity;
-use cluster_config::daemon::{Kind, Listed};
-use cluster_config::hosts::{self};
+use cluster_records::hosts::{self};
 use control_api::scaling::Acu;
+use daemon_clients::daemon::{Kind, Listed};
 use planner::reachability::SILENCE_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;

@@ -1,8 +1,8 @@
 //! Dispatches the requests that concern one cluster.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::AgentRequest;
-use cluster_config::auto_pause::refresh_proxy;
+use daemon_clients::agent_protocol::AgentRequest;
+use daemon_clients::auto_pause::refresh_proxy;
 use serde_json::Value;
 
 use super::processes::{down, kill, pause, start, stop, zone};

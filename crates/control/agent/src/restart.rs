@@ -3,9 +3,9 @@
 //! Invariant: nothing about a restart is stored. If the agent dies half-way, the next one starts the daemon like any other that is down.
 
 use anyhow::{Context, Result};
-use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::daemon::Kind;
 use cluster_config::maintenance::{self, Request};
+use daemon_clients::auto_pause::is_instance_paused;
+use daemon_clients::daemon::Kind;
 use planner::restart::Precondition;
 use planner::{Change, Observed, ProcessState, Refusal, Restart, StalePlan};
 

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, Envelope, ask_host, silent_host};
-use cluster_config::hosts;
+use cluster_records::hosts;
+use daemon_clients::agent_protocol::{AgentRequest, Envelope, ask_host, silent_host};
 use planner::reachability::{REPORT_INTERVAL, SILENCE_MAX};
 use serde_json::Value;
 
@@ -55,7 +55,7 @@ fn destination(first: &Shared, agent: &Shared, request: &AgentRequest) -> Result
         };
         match name {
             "writer" => writers_host(agent),
-            _ if cluster_config::daemon::serves_all_clusters(name) => find(first),
+            _ if daemon_clients::daemon::serves_all_clusters(name) => find(first),
             _ => find(agent),
         }
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::desired::settings;
-use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_records::layout::{Cluster, Layout, Stage};
 
 use super::auto_pause::Rounds;
 use super::blocking;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage};
-use cluster_config::probe::{ask_node_all, caller, descriptor};
-use cluster_config::{global, hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, Stage};
+use cluster_records::{global, hosts};
+use daemon_clients::probe::{ask_node_all, caller, descriptor};
 use planner::reachability::REPORT_INTERVAL;
 use planner::silence::{Examination, Verdict, is_suspect, unheard_for};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use cluster_config::events;
-use cluster_config::layout::Layout;
+use cluster_records::events;
+use cluster_records::layout::Layout;
 use compute::slots::SlotStatus;
 use control_api::clusters::Event;
 

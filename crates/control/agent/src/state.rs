@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use anyhow::Result;
-use cluster_config::auto_pause::refresh_proxy;
 use cluster_config::capacity::HostCapacity;
-use cluster_config::daemon::Kind;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::setup;
 use cluster_config::setup::ports::replace_taken;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, InstanceEntry, Layout};
 use control_api::clusters::Event;
 use control_api::require;
 use control_api::scaling::{Acu, AutoscalingStatus};
+use daemon_clients::auto_pause::refresh_proxy;
+use daemon_clients::daemon::Kind;
 use planner::Generation;
 use tokio::sync::Notify;
 

@@ -1,12 +1,12 @@
 //! Adds and removes storage nodes, as [`planner::storage`] decides.
 
 use anyhow::{Context, Result};
-use cluster_config::daemon::Kind;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::StorageEntry;
-use cluster_config::probe::{descriptor, kept_volumes};
 use cluster_config::setup;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::StorageEntry;
 use control_api::{Error, ErrorCode, error};
+use daemon_clients::daemon::Kind;
+use daemon_clients::probe::{descriptor, kept_volumes};
 use metadata_store::message::DesiredNodeState;
 use units::Zone;
 

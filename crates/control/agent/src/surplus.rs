@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
-use cluster_config::{global, regions};
+use cluster_records::layout::Layout;
+use cluster_records::{global, regions};
 use tokio::time::sleep;
 
 use super::state::{Shared, all};

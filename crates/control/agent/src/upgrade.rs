@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::upgrade::UpgradeRequest;
+use cluster_records::upgrade::UpgradeRequest;
 use control_api::require;
 use operations::upgrade::Inventory;
 use tokio::sync::Notify;

@@ -19,10 +19,10 @@ use super::planning::daemon_kind;
 use super::slots::InvalidSlots;
 use super::state::{Agent, all};
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::daemon::Kind;
-use cluster_config::frozen::{self, Frozen};
-use cluster_config::layout::Layout;
-use cluster_config::probe::{ProbeError, instance_status_without_timeout};
+use cluster_records::layout::Layout;
+use daemon_clients::daemon::Kind;
+use daemon_clients::frozen::{self, Frozen};
+use daemon_clients::probe::{ProbeError, instance_status_without_timeout};
 
 /// How often the daemons of a paused cluster are examined while none of them is frozen.
 const PAUSED_INTERVAL: Duration = Duration::from_secs(5);

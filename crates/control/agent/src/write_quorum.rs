@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{ask_node, caller, descriptor, volumes};
+use cluster_records::layout::{Cluster, Layout};
 use compute::fleet::storage_node;
+use daemon_clients::probe::{ask_node, caller, descriptor, volumes};
 use planner::failover::{STORE_RETRY_PAUSE, STORE_TIMEOUT};
 use planner::{Desired, QuorumSurvey, Refusal};
 use tokio::task::JoinSet;

@@ -1,8 +1,8 @@
 //! Discards the volumes that a cluster's writers no longer need. The writers themselves change their group.
 
 use anyhow::Result;
-use cluster_config::layout::{Stage, WriterMode};
-use cluster_config::writer_slots;
+use cluster_records::layout::{Stage, WriterMode};
+use cluster_records::writer_slots;
 
 use super::state::Shared;
 

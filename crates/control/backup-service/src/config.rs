@@ -14,12 +14,12 @@ use object_store::Location;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use cluster_config::backup::BackupSettings;
-use cluster_config::files::remove_file;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::place::Place;
 use cluster_config::setup::write_secret;
 use cluster_config::shared_files::{self, BACKUP_SETTINGS, BACKUP_TOKENS};
+use cluster_records::backup::BackupSettings;
+use cluster_records::files::remove_file;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::place::Place;
 
 /// A value, and the directory that it was written in.
 #[derive(Serialize, Deserialize)]

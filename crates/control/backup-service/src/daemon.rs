@@ -20,11 +20,11 @@ use super::jobs::Job;
 use super::protocol::{MESSAGE_BYTES_MAX, Reply, Request};
 use super::worker::{PAUSED_INTERVAL, Told, Worker, WriterState};
 use super::{NAME, config, metrics};
-use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::instance_status;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::Report;
 use control_api::time::Time;
+use daemon_clients::auto_pause::is_instance_paused;
+use daemon_clients::probe::instance_status;
 
 /// Between two looks at the writer.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ async fn settings_change(layout: &Layout, in_use: &[u8], desk: &Desk) -> Result<
 async fn watch_writer(layout: &Layout, note: watch::Sender<WriterState>) {
     let ask = async || {
         let cluster = Cluster::load(layout).ok()?;
-        let status = instance_status(layout, &cluster_config::writers::leading(layout, &cluster).await?)
+        let status = instance_status(layout, &daemon_clients::writers::leading(layout, &cluster).await?)
             .await
             .ok()?;
         Some(WriterState {

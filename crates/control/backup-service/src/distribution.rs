@@ -18,7 +18,7 @@ use volume::placement::DISK_FREE_BYTES_MIN;
 use wire_format::versions::{Outline, Run};
 use wire_format::{Member, Request, Response};
 
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 
 /// Requests, and bytes of versions in them, that are sent together, about.
 const REQUESTS_MAX: usize = 256;
@@ -137,7 +137,7 @@ impl<'a> Distributor<'a> {
 
     /// A restore ends before it fills a disk: other clusters commit there.
     async fn require_room(&self) -> Result<()> {
-        for node in cluster_config::probe::roster(&self.layout.control()).await?.nodes {
+        for node in daemon_clients::probe::roster(&self.layout.control()).await?.nodes {
             let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
             let is_filled = self.copies.values().flatten().any(|copy| copy.node == node.name);
             let needed = DISK_FREE_BYTES_MIN + self.lacking.get(&node.name).unwrap_or(&0);

@@ -14,9 +14,9 @@ use object_store::Store;
 use super::config::{read_secret, write_durably};
 use super::explain;
 use super::restore_files::RestoreFile;
-use cluster_config::backup::BackupSource;
-use cluster_config::files::remove_file;
-use cluster_config::layout::Layout;
+use cluster_records::backup::BackupSource;
+use cluster_records::files::remove_file;
+use cluster_records::layout::Layout;
 
 /// Between two looks at the files.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use cluster_config::backup::BackupSource;
-use cluster_config::layout::Layout;
+use cluster_records::backup::BackupSource;
+use cluster_records::layout::Layout;
 use object_store::Location;
 
 use super::config::{self, read_secret, write_durably};

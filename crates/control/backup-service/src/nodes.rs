@@ -18,17 +18,17 @@ use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
 use super::{config, envelopes, metrics, sources, volumes};
-use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::keys::{self, KeyState};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::links::Role;
-use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
 use cluster_config::settings_bundle::Purpose;
 use cluster_config::shared_files;
-use cluster_config::writers::set_backup_hold;
+use cluster_records::backup::BackupSettings;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::links::Role;
 use control_api::backups::OmittedFile;
+use daemon_clients::keys::{self, KeyState};
+use daemon_clients::probe::{ask_node, ask_node_within, caller_as, descriptor};
+use daemon_clients::writers::set_backup_hold;
 
 /// Bytes of versions that are asked for at once.
 const PART_BYTES_MAX: u32 = 4 << 20;
@@ -110,7 +110,7 @@ impl Nodes {
     pub(super) fn silent(&self) -> Vec<String> {
         let roster = self
             .runtime
-            .block_on(cluster_config::probe::roster(&self.layout.control()));
+            .block_on(daemon_clients::probe::roster(&self.layout.control()));
         let (Ok(roster), Ok(cluster)) = (roster, Cluster::load(&self.layout.home())) else {
             return Vec::new();
         };

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::backups::Report;
 use control_api::{Error, ErrorCode};
 use local_requests::Limits;

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use anyhow::Result;
 use archive::{ArchiveError, Ownership};
-use cluster_config::backup::BackupSettings;
-use cluster_config::layout::Layout;
+use cluster_records::backup::BackupSettings;
+use cluster_records::layout::Layout;
 use control_api::{Error, ErrorCode, require};
 use object_store::{Location, Store};
 

@@ -24,9 +24,9 @@ use wire_format::versions::Outline;
 
 use super::distribution::Distributor;
 use super::{explain, sources};
-use cluster_config::engine_name::Series;
 use cluster_config::engines::{self, Files};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::engine_name::Series;
+use cluster_records::layout::{Cluster, Layout};
 
 /// How long the storage nodes may take to be heard of: they may be starting.
 const NODES_LIMIT: Duration = Duration::from_secs(10);

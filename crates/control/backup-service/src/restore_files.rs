@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 
 /// Each is named by the number by which layers know the archive.
 #[derive(Clone, Copy)]

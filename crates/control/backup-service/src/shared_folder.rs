@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::AgentRequest;
-use cluster_config::broadcast;
-use cluster_config::files::remove_file;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
+use cluster_records::files::remove_file;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
 use control_api::membership::HostRole;
 use control_api::require;
+use daemon_clients::agent_protocol::AgentRequest;
+use daemon_clients::broadcast;
 use object_store::Location;
 
 use super::random;

@@ -19,9 +19,9 @@ use wire_format::versions::Origin;
 use super::config::{read_secret, write_durably};
 use super::restore_files::RestoreFile;
 use super::{explain, leases};
-use cluster_config::backup::{BackupSource, RestoreSource};
-use cluster_config::files::remove_file;
-use cluster_config::layout::Layout;
+use cluster_records::backup::{BackupSource, RestoreSource};
+use cluster_records::files::remove_file;
+use cluster_records::layout::Layout;
 
 /// Stores a source, if this user can read the object that it names and the store accepts a lease. A share link needs no lease.
 pub fn keep(

@@ -2,14 +2,14 @@
 
 use anyhow::{Result, bail, ensure};
 use archive::Left;
-use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::instance_status;
-use cluster_config::writers::Source;
-use cluster_config::{global, writer_slots};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{global, writer_slots};
 use compute::async_commits::NOT_DURABLE;
 use compute::pin::Pin;
 use compute::status::InstanceState;
+use daemon_clients::auto_pause::is_instance_paused;
+use daemon_clients::probe::instance_status;
+use daemon_clients::writers::Source;
 use metadata_store::message::{AbandonedVolume, Histories};
 use units::{Lsn, VolumeId};
 use volume::VolumeDescriptor;

@@ -18,7 +18,7 @@ use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
 use super::protocol::Request;
 use super::{explain, metrics, report};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::backups::{DeferredCleanup, Failure, Report};
 use control_api::time::Time;
 

@@ -4,12 +4,12 @@
 //! beside their own port: a numbered address on the port of the cluster endpoint.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::net::SocketAddr;
 
-use proxy::Admission;
-
-use crate::layout::{Cluster, ENDPOINTS_MAX};
-use crate::network::{Alias, Network};
+use cluster_records::layout::{Cluster, ENDPOINTS_MAX};
+use cluster_records::network::{Alias, Network};
+use proxy::{Access, Admission, ListenError};
 
 const _: () = assert!(ENDPOINTS_MAX < Alias::COUNT as usize);
 
@@ -30,6 +30,20 @@ pub fn of(network: &Network, cluster: &Cluster) -> Admission {
         allow: cluster.allow.applied_to(network).allow,
         aliases,
     }
+}
+
+/// Where to listen. It admits only loopback clients until it gets a cluster's admission.
+pub fn access(network: &Network) -> Access {
+    Access {
+        listen: network.listen.clone(),
+        allows_plaintext: !network.require_tls,
+        ..Access::default()
+    }
+}
+
+/// Fails unless an endpoint could listen on this port. Port 0 checks the addresses alone.
+pub fn check_port(network: &Network, port: u16) -> Result<(), ListenError> {
+    access(network).bind((Ipv4Addr::LOCALHOST, port).into()).map(drop)
 }
 
 #[cfg(test)]

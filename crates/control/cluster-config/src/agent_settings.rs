@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::Result;
 use audit_log::Retention;
 use audit_log::config::{LOG_BYTES_DEFAULT, LOG_BYTES_MIN, RETENTION_DEFAULT};
+use cluster_records::layout::Layout;
+use cluster_records::links::to_io;
 use compute::config::{TRANSFER_BYTES_PER_SECOND_DEFAULT, TransferRate};
 use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
-use crate::layout::Layout;
-use crate::links::to_io;
 use crate::setup::configuration;
 
 const NAME: &str = "agent";

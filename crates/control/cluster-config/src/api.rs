@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use cluster_records::layout::{Layout, write_atomically};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
 
-use crate::layout::{Layout, write_atomically};
 use crate::setup::configuration::HostSettings;
 
 /// The daemon's name.

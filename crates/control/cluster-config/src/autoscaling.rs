@@ -1,11 +1,11 @@
 //! Reader autoscaling in a cluster's desired state.
 
 use anyhow::Result;
+use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
 use control_api::instances::EndpointKind;
 use control_api::require;
 use control_api::scaling::{AUTOSCALING_TAG, AutoscalingPolicy, READERS_MAX};
 
-use crate::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
 use crate::setup::{configuration, ports};
 
 const _: () = assert!(READERS_MAX as usize == compute::config::READERS_MAX);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use cluster_records::layout::Layout;
 use compute::capacity::CapacityFile;
 use compute::memory::Room;
 use compute::status::InstanceStatus;
 use control_api::scaling::{Acu, InstanceCapacity};
+use daemon_clients::agent_protocol::{self, AgentRequest};
 use serde::{Deserialize, Serialize};
 
-use crate::agent_protocol::{self, AgentRequest};
-use crate::layout::Layout;
 use crate::setup::configuration::HostSettings;
 
 /// `DIR/config/capacity.json`, which is optional and belongs to one host.

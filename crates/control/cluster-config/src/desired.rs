@@ -15,6 +15,14 @@ mod tests;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
+use cluster_records::crash_points::{MIGRATION, crash_point};
+use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::identity::Identity;
+use cluster_records::layout::{
+    Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry, WriterMode,
+};
+use cluster_records::network::AllowList;
+use cluster_records::records;
 use control_api::engine::EngineName;
 use control_api::require;
 use control_api::scaling::ScalingSettings;
@@ -22,12 +30,6 @@ use metadata_store::{Entry, RedbStore, Store, Transaction};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
 
-use crate::crash_points::{MIGRATION, crash_point};
-use crate::engine_name::{Major, stored_major};
-use crate::identity::Identity;
-use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry, WriterMode};
-use crate::network::AllowList;
-use crate::records;
 pub use shared::update;
 
 const PREFIX: &str = "desired/";
@@ -102,7 +104,7 @@ pub fn read(store: &dyn Store, id: &str) -> Result<Option<Desired>> {
 /// Deletes all records of a cluster that was removed.
 pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
     settings::forget(store, id)?;
-    crate::iam::forget(store, id)?;
+    cluster_records::iam::forget(store, id)?;
     let entries = records::read(store, &prefix_of(id))?;
     records::delete(store, &Vec::from_iter(entries.into_iter().map(|entry| entry.key)))
 }
@@ -115,7 +117,7 @@ pub fn adopt(home: &Layout) -> Result<()> {
     crash_point(begin);
     // One that has outlived its agent has migrated the store. If it is paused, the agent synchronizes with it later.
     let control = Process::from_file(&home.pid_file("control"), home.directory());
-    if control.is_none() && crate::hosts::Hosts::load(home)?.is_none() {
+    if control.is_none() && cluster_records::hosts::Hosts::load(home)?.is_none() {
         RedbStore::open(&home.metadata_file()).context("open the metadata store")?;
     }
     crash_point(migrated);

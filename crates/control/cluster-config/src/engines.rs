@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_records::engine_name::{EngineName, Series};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::Network;
 use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
 use control_api::audit::SqlClass;
@@ -22,10 +25,7 @@ use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
 
-use crate::engine_name::{EngineName, Series};
 pub use crate::installed::Libraries;
-use crate::layout::{Cluster, Layout};
-use crate::network::Network;
 pub use crate::settings_bundle::Files;
 use crate::settings_bundle::syntax::{DATA_DIRECTORY, Roots};
 use crate::settings_bundle::{Bundle, Purpose};
@@ -143,7 +143,7 @@ pub trait Maintenance: Send {
     fn restore_account(&mut self, password: &str) -> Result<()>;
 
     /// Fails unless this host can run another major version with the cluster's settings.
-    fn check_version(&mut self, _: crate::engine_name::Major) -> Result<()> {
+    fn check_version(&mut self, _: cluster_records::engine_name::Major) -> Result<()> {
         fail!(Unsupported, "{ONE_VERSION}")
     }
 

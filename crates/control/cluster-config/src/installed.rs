@@ -4,12 +4,12 @@ mod builds;
 mod folders;
 
 use anyhow::{Context, Result};
+use cluster_records::engine_name::{Major, Series, stored_major};
+use cluster_records::layout::Layout;
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::regions::ListedDatabase;
 use control_api::{Error, ErrorCode, error, fail, require};
 
-use crate::engine_name::{Major, Series, stored_major};
-use crate::layout::Layout;
 pub use folders::{postgresql_bin, postgresql_folders, remember, remember_at_start};
 
 /// The libraries that the servers preload. They travel inside the program, so that neither meets another version of the other.
@@ -47,10 +47,15 @@ pub fn require(home: &Layout, series: Series) -> Result<()> {
     Installed::in_directory(home)?.require(series)
 }
 
-impl compute_postgresql::config::FindPrograms for Layout {
+/// Finds the programs of any version that a directory can run.
+#[derive(Debug)]
+pub(crate) struct ProgramFinder(pub(crate) Layout);
+
+impl compute_postgresql::config::FindPrograms for ProgramFinder {
     fn folder_of(&self, major: Major) -> std::io::Result<std::path::PathBuf> {
-        require(&self.home(), Series::Postgresql(major)).map_err(|error| std::io::Error::other(Error::from(error)))?;
-        Ok(postgresql_bin(self, major))
+        require(&self.0.home(), Series::Postgresql(major))
+            .map_err(|error| std::io::Error::other(Error::from(error)))?;
+        Ok(postgresql_bin(&self.0, major))
     }
 }
 

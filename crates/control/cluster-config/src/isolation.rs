@@ -14,14 +14,14 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use cluster_records::layout::{CLUSTERS_MAX, Cluster, Layout};
 use control_api::require;
+use daemon_clients::daemon::{Kind, living};
 use rustix::fs::Mode;
 use server_user::namespace::{self, CapabilitySet};
 use server_user::{CLUSTERS_PER_DIRECTORY, Isolation, ServerUser, acl, ownership};
 
 use crate::agent_settings::AgentConfig;
-use crate::daemon::{Kind, living};
-use crate::layout::{CLUSTERS_MAX, Cluster, Layout};
 
 /// Root sets this variable to the path of an inherited descriptor of the namespace.
 pub const NAMESPACE_VARIABLE: &str = "BOREALIS_USER_NAMESPACE";

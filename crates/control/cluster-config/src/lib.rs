@@ -1,62 +1,23 @@
-//! A cluster's directory: its layout, its configuration, and how its daemons are reached.
+//! Sets up a cluster's directory, and configures its daemons and engines.
 
-pub mod access_keys;
 pub mod admission;
-pub mod agent_protocol;
 pub mod agent_settings;
 pub mod api;
-pub mod audit;
-pub mod authority;
-pub mod auto_pause;
 pub mod autoscaling;
-pub mod backup;
-pub mod broadcast;
 pub mod capacity;
-pub mod cluster_cache;
-pub mod crash_points;
-pub mod daemon;
 pub mod desired;
-pub mod engine_name;
 pub mod engines;
-pub mod events;
-pub mod files;
-pub mod frozen;
-pub mod global;
-pub mod host_queries;
-pub mod hosts;
-pub mod iam;
-pub mod identity;
 pub mod installed;
 pub mod isolation;
-pub mod keys;
-pub mod layout;
-pub mod links;
-pub mod locations;
-pub mod log_files;
 pub mod maintenance;
-pub mod metadata;
 pub mod metadata_key;
-pub mod network;
 pub mod parameters;
 pub mod passwords;
-pub mod place;
-pub mod previous_volumes;
-pub mod primary_settings;
-pub mod probe;
-pub mod programs;
-pub mod records;
-pub mod region_files;
-pub mod regions;
-pub mod resume;
-pub mod scrape;
 pub mod settings_bundle;
 pub mod setup;
 pub mod shared_files;
 mod shared_volumes;
-pub mod software;
-pub mod upgrade;
-mod urls;
-pub mod validation;
-mod wrapped_keys;
-pub mod writer_slots;
-pub mod writers;
+pub mod this_host;
+
+#[cfg(test)]
+mod tests;

@@ -13,20 +13,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::global;
+use cluster_records::layout::Layout;
 use compute_postgresql::settings_files::AUTO_SETTINGS;
 use control_api::instances::{RotateMasterPassword, SetMasterUser};
 use control_api::{Error, ErrorCode, error};
+use daemon_clients::resume::resume;
+use daemon_clients::{broadcast, probe};
 use local_requests::Limits;
 use local_requests::blocking::{self, Connection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
 
-use crate::engine_name::{Major, stored_major};
 use crate::engines::Maintenance;
-use crate::layout::Layout;
-use crate::resume::resume;
-use crate::{broadcast, global, probe, shared_files};
+use crate::shared_files;
 
 /// A request may hold two versions of a settings file, as arrays of numbers.
 pub(crate) const REQUEST_LIMITS: Limits = Limits::new(10 << 20, Duration::from_secs(5));

@@ -13,16 +13,17 @@ mod record;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::Layout;
+use cluster_records::records::{self, explain};
 use control_api::encryption::EncryptionPart;
 use control_api::{error, require};
+use daemon_clients::keys;
 use encryption::KeyId;
 use metadata_store::secrets::{self, Inventory};
 use metadata_store::{StoreError, Transaction};
 
-use crate::hosts::{FIRST_HOST, Hosts};
-use crate::layout::Layout;
-use crate::records::{self, explain};
-use crate::{keys, shared_files};
+use crate::shared_files;
 pub use maintenance::maintain;
 use record::{HostReport, RECORD, Record};
 

@@ -5,29 +5,19 @@ mod schedule;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result};
+use cluster_records::layout::Layout;
+use cluster_records::primary_settings::Credentials;
 use control_api::error;
 use control_api::instances::PREVIOUS_PASSWORDS_MAX;
 
-use crate::layout::{Cluster, Layout};
-use crate::primary_settings::Credentials;
 use crate::setup::write_secret;
-use crate::shared_files::{self, ADMINISTRATOR, CREDENTIALS, PASSWORD_ROTATION};
+use crate::shared_files::{self, CREDENTIALS, PASSWORD_ROTATION};
 pub use schedule::{PendingRotation, Schedule};
 
 const _: () = {
     assert!(PREVIOUS_PASSWORDS_MAX == compute_postgresql::maintenance::rotation::PREVIOUS_PASSWORDS_MAX);
     assert!(PREVIOUS_PASSWORDS_MAX == compute_mariadb::maintenance::rotation::PREVIOUS_PASSWORDS_MAX);
 };
-
-impl Layout {
-    /// The account that has the stored password. The database decides its name, and the agent records an unusual one.
-    pub fn administrator(&self) -> Result<String> {
-        match read(self, ADMINISTRATOR)? {
-            Some(name) => Ok(name.trim().to_owned()),
-            None => Ok(Cluster::load(self)?.engine.administrator().to_owned()),
-        }
-    }
-}
 
 /// The cluster's rotation schedule.
 pub fn schedule(layout: &Layout) -> Result<Schedule> {

@@ -18,8 +18,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use cluster_records::files::make_folder;
 
-use crate::files::make_folder;
 pub(crate) use relocation::is_free;
 
 /// In a backup, the entry of this name holds the path of the cluster's directory.

@@ -15,24 +15,24 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use cluster_records::engine_name::{EngineName, Series, stored_major};
+use cluster_records::files::{make_folder, remove_file, remove_folder};
+use cluster_records::hosts::Hosts;
+use cluster_records::identity::Identity;
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{
+    Additional, Cluster, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry,
+};
+use cluster_records::place::Place;
+use cluster_records::validation;
 use compute_postgresql::config::InstanceConfig;
+use daemon_clients::keys::{KeyFile, KeyVersion};
 use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::engine_name::{EngineName, Series, stored_major};
 use crate::engines;
-use crate::files::{make_folder, remove_file, remove_folder};
-use crate::hosts::Hosts;
-use crate::identity::Identity;
-use crate::layout::{
-    Additional, Cluster, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry,
-};
-use crate::place::Place;
-use crate::validation;
-use crate::wrapped_keys::file::KeyFile;
-use crate::wrapped_keys::record::KeyVersion;
 
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
 /// What may be in a directory that is not a cluster yet.
@@ -53,13 +53,6 @@ const FOLDERS: [&str; 8] = [
 /// A new password for the administrator's account.
 pub fn random_password() -> Result<String> {
     random_hex(12)
-}
-
-/// This many random bytes, as hexadecimal digits.
-pub fn random_hex(bytes: usize) -> Result<String> {
-    let mut random = vec![0; bytes];
-    getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("random bytes: {error}"))?;
-    Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Chooses where a daemon tells its metrics, if nobody did yet. Whether one was chosen: then the cluster has to be stored.
@@ -264,7 +257,7 @@ pub fn add_storage(
         name: format!("storage-{}", last + 1),
         zone: zone.to_string(),
         port: ports::next(cluster)?,
-        host: crate::hosts::Hosts::load(layout)?.map(|hosts| hosts.own),
+        host: cluster_records::hosts::Hosts::load(layout)?.map(|hosts| hosts.own),
         disk: disk.map(|disk| Path::new(disk).components().as_path().display().to_string()),
     };
     if let Some(disk) = disk.map(Path::new) {

@@ -20,16 +20,15 @@ use std::fs::{File, TryLockError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::records;
 use control_api::{error, fail, require};
 use metadata_store::{Connection, Store};
 
-use crate::hosts::{FIRST_HOST, Hosts};
-use crate::layout::{Cluster, Layout, Stage};
-use crate::records;
 use exchange::{Exchange, Synchronized};
 pub use local::{
-    ADMINISTRATOR, BACKUP_SETTINGS, BACKUP_TOKENS, CREDENTIALS, INTEGRATIONS, PASSWORD, PASSWORD_ROTATION,
-    PENDING_PASSWORD,
+    BACKUP_SETTINGS, BACKUP_TOKENS, CREDENTIALS, INTEGRATIONS, PASSWORD, PASSWORD_ROTATION, PENDING_PASSWORD,
 };
 use local::{HOSTS_SCOPE, LocalFiles};
 use record::Index;

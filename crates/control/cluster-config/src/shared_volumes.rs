@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
+use cluster_records::global;
+use cluster_records::layout::Layout;
+use cluster_records::links::to_io;
 use storage_node::{Sharing, SharingAnswer};
 use units::VolumeId;
 use volume::VolumeDescriptor;
-
-use crate::global;
-use crate::layout::Layout;
-use crate::links::to_io;
 
 /// Finds memberships in this host's files, and each member's volume in the metadata store.
 #[derive(Debug)]

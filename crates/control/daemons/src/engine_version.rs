@@ -5,9 +5,9 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::crash_points::crash_point;
-use cluster_config::layout::Layout;
+use cluster_records::crash_points::crash_point;
+use cluster_records::layout::Layout;
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 
 /// The process keeps its ID, so the agent sees no exit and begins no failover.
 pub(crate) fn start_again(layout: &Layout) -> Result<Infallible> {

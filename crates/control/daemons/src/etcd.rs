@@ -7,8 +7,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use cluster_config::layout::Layout;
-use cluster_config::metadata;
+use cluster_records::layout::Layout;
+use cluster_records::metadata;
 use control_api::error;
 use metadata_store::{Files, LocalMember, etcd_program};
 use rustix::process::Signal;

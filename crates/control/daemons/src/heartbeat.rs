@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cluster_config::layout::Layout;
-use cluster_config::locations;
+use cluster_records::layout::Layout;
+use cluster_records::locations;
 use metadata_store::message::{Heartbeat, VolumeEncryption};
 use storage_node::load::{LOAD, SyncTimes};
 use storage_node::reencryption::{self, EncryptionProgress};

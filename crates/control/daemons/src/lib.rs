@@ -30,11 +30,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use backup_service::sources::NodeArchives;
-use cluster_config::daemon::Kind;
 use cluster_config::engines;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance;
 use cluster_config::setup::configuration;
+use cluster_records::layout::{Cluster, Layout};
+use daemon_clients::daemon::Kind;
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
@@ -138,7 +138,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
     let cluster = Cluster::load(layout)?;
     cluster_config::isolation::prepare_daemon(layout, &cluster, kind, name)?;
     let subject = matches!(kind, Kind::Instance | Kind::Proxy | Kind::Backup).then(|| layout.name());
-    audit_log::start(cluster_config::audit::log(layout), name, subject).context("start the audit log")?;
+    audit_log::start(daemon_clients::audit::log(layout), name, subject).context("start the audit log")?;
 
     // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -150,7 +150,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
             Kind::Storage => {
                 // A stopped copy is repaired, a wrong one spreads.
                 telemetry::end_on_panic();
-                cluster_config::crash_points::crash_point("storage-start");
+                cluster_records::crash_points::crash_point("storage-start");
                 let config = configuration::of_storage(layout, &cluster, name)?;
                 tokio::task::spawn_local(heartbeat::run(layout.clone(), config.clone()));
                 let archives = NodeArchives::new(layout.home(), config.directory.clone());
@@ -159,7 +159,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                     engines::redo(),
                     scanners,
                     Box::new(archives),
-                    cluster_config::keys::keyring(layout)?,
+                    daemon_clients::keys::keyring(layout)?,
                     metrics,
                     stop,
                 ))
@@ -169,7 +169,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                 let config = configuration::of_control(layout, &cluster)?;
                 peer_proxies::keep_clients_during_upgrade(layout)?;
                 metadata_store::run(
-                    cluster_config::metadata::site(layout),
+                    cluster_records::metadata::site(layout),
                     &layout.control_socket(),
                     config,
                     metrics,

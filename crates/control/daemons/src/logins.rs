@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use audit_log::{Entry, Kind};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::certificates;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
 use compute::metrics::{IAM_STALE_CHECKS, IAM_TOKENS};
 use control_api::time::Time;
 use local_requests::blocking::{self, Connection};

@@ -15,11 +15,11 @@ use crate::primary_region::PrimaryRegion;
 use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
 use cluster_config::admission;
-use cluster_config::auto_pause::{REFRESH_SIGNAL, is_paused_here};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::network::Network;
-use cluster_config::probe::instance_status;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout};
+use cluster_records::network::Network;
+use daemon_clients::auto_pause::{REFRESH_SIGNAL, is_paused_here};
+use daemon_clients::probe::instance_status;
 
 /// Between two looks at a cluster that is changing.
 pub const PAUSE: Duration = Duration::from_millis(100);

@@ -16,8 +16,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_config::layout::Layout;
 use cluster_config::shared_files::INTEGRATIONS;
+use cluster_records::layout::Layout;
 use compute::metrics;
 use model_gateway::config::{Config, IDLE_TIMEOUT};
 use model_gateway::{CallReport, Report};

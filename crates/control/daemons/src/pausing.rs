@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::parameters;
+use cluster_records::layout::{Cluster, Layout, Stage};
 use compute::config::{PausePolicy, PauseSettings};
 use compute::pausing::protocol::request_resume;
 use tokio::sync::Notify;

@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::links::direct_socket;
-use cluster_config::programs::Programs;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
+use cluster_records::links::direct_socket;
+use cluster_records::programs::Programs;
 use host_link::{Role, Service, split_host};
 use proxy::{Dialling, Incoming, Network, Regions, Topology};
 use rustix::net::sockopt;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::global;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::global;
+use cluster_records::layout::{Cluster, Layout};
 use compute::task::Task;
 use global_state::protocol::{Reply, Request};
 use local_requests::Limits;

@@ -1,6 +1,6 @@
 //! Decides which of the available instances serve one endpoint, and between which of them its sessions move.
 
-use cluster_config::layout::{Cluster, InstanceEntry};
+use cluster_records::layout::{Cluster, InstanceEntry};
 use compute::status::InstanceStatus;
 use metadata_store::message::Instance;
 use proxy::Rebalancing;

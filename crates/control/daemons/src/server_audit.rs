@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use audit_report::{DATAGRAM_BYTES_MAX, Report, SOCKET};
-use cluster_config::files::{make_folder, remove_file};
+use cluster_records::files::{make_folder, remove_file};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

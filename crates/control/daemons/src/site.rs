@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use cluster_config::hosts::{self, FIRST_HOST, Hosts};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::links::to_io;
-use cluster_config::{crash_points, global};
+use cluster_records::hosts::{self, FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::links::to_io;
+use cluster_records::{crash_points, global};
 use compute::config::Site;
 use host_link::{HostLink, Role};
 

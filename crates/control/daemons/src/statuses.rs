@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_config::layout::Layout;
-use cluster_config::probe::instance_status;
+use cluster_records::layout::Layout;
 use compute::status::InstanceStatus;
+use daemon_clients::probe::instance_status;
 use proxy::Polling;
 use tokio::sync::watch;
 

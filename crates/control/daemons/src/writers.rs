@@ -14,13 +14,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_config::engines::{self, Running};
-use cluster_config::layout::{Cluster, Layout, WriterMode};
 use cluster_config::setup::configuration::InstanceConfig;
-use cluster_config::{writer_slots, writers};
+use cluster_records::layout::{Cluster, Layout, WriterMode};
+use cluster_records::writer_slots;
 use compute::Ended;
 use compute::status::SharedStatus;
 use compute::task::Task;
 use compute::writer_group::{Step, WriterGroup};
+use daemon_clients::writers;
 use metadata_store::Client;
 use planner::writers::policy::Phase;
 use planner::writers::steps::{Assignment, Effects};

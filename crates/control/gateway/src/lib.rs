@@ -24,8 +24,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::rc::Rc;
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
-use cluster_config::links::{gateway_address, join_socket};
+use cluster_config::admission;
+use cluster_records::layout::Layout;
+use cluster_records::links::{gateway_address, join_socket};
 use host_link::Role;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -44,7 +45,7 @@ pub async fn run(layout: &Layout, metrics_address: Option<SocketAddr>, mut stop:
         .mode(0o700)
         .create(&etcd)
         .with_context(|| format!("create {}", etcd.display()))?;
-    for listener in layout.network()?.access().bind(gateway_address(layout)?)? {
+    for listener in admission::access(&layout.network()?).bind(gateway_address(layout)?)? {
         tracing::info!(address = %listener.local_addr()?, "gateway.listen");
         tokio::task::spawn_local(incoming::serve(gateway.clone(), TcpListener::from_std(listener)?));
     }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use cluster_config::global;
-use cluster_config::host_queries::Topic;
-use cluster_config::hosts::{self, Hosts, remote_socket};
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::links::{direct_socket, region_socket};
+use cluster_records::global;
+use cluster_records::hosts::{self, Hosts, remote_socket};
+use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::links::{direct_socket, region_socket};
 use compute_postgresql::config::ENDPOINT_SOCKET;
+use daemon_clients::host_queries::Topic;
 use global_state::protocol::SOCKET_EXTENSION;
 use host_link::Service;
 use serde::{Deserialize, Serialize};
@@ -94,7 +94,7 @@ impl Routes {
                 "maintenance",
                 "pause",
                 SOCKET_EXTENSION,
-                cluster_config::writers::SOCKET_EXTENSION,
+                daemon_clients::writers::SOCKET_EXTENSION,
             ] {
                 let path = layout.status_socket(&instance.name).with_extension(kind);
                 self.add(

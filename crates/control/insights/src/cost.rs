@@ -1,7 +1,7 @@
 //! The report on the cost of clusters and their queries.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::insights::{ClusterCost, CostReport, GetCost, QueryCost, StorageType, Usage};
 
 use crate::config::{DAY, HOUR};

@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_config::files::{make_folder, remove_file, remove_folder};
-use cluster_config::layout::{InstanceEntry, Layout};
+use cluster_records::files::{make_folder, remove_file, remove_folder};
+use cluster_records::layout::{InstanceEntry, Layout};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,7 +1,7 @@
 //! The report on a cluster's load.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::engine::EngineName;
 use control_api::insights::{Dimension, GetLoad, Load, LoadGroup, LoadOrder, QueryStatistics};
 use control_api::require;

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use cluster_config::layout::{Layout, write_atomically};
+use cluster_records::layout::{Layout, write_atomically};
 use control_api::error;
 use control_api::insights::{Cost, Usage};
 use control_api::parameters::InstanceClass;

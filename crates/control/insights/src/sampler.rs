@@ -6,13 +6,13 @@ use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::auto_pause::is_instance_paused;
 use cluster_config::capacity;
 use cluster_config::isolation;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::parameters;
-use cluster_config::scrape::PendingScrape;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::time::Time;
+use daemon_clients::auto_pause::is_instance_paused;
+use daemon_clients::scrape::PendingScrape;
 use load_sample::{Counters, Sample};
 use server_user::ServerUser;
 use supervision::Process;
@@ -138,7 +138,7 @@ impl Sampler {
             ..Reading::default()
         });
         let is_writer = cluster.writer().is_some_and(|writer| writer.name == *name);
-        let is_receiver = is_writer && cluster_config::global::other_primary(&self.layout)?.is_some();
+        let is_receiver = is_writer && cluster_records::global::other_primary(&self.layout)?.is_some();
         let (reading, class) = match self.read_meter(&cluster, at, before.volume_bytes) {
             Some(reading) => {
                 let class = parameters::read(&self.layout, cluster.engine, Some(name))?.class;

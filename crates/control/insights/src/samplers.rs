@@ -6,11 +6,11 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::cluster_cache::ClusterCache;
-use cluster_config::files::remove_folder;
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::Layout;
+use cluster_records::cluster_cache::ClusterCache;
+use cluster_records::files::remove_folder;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::Layout;
+use daemon_clients::auto_pause::is_instance_paused;
 use load_sample::Counters;
 
 use crate::history::{self, History};

@@ -4,10 +4,10 @@
 //! that memory does not grow with the product of groups and points.
 
 use anyhow::Result;
-use cluster_config::host_queries::{self, Topic};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::insights::Dimension;
 use control_api::require;
+use daemon_clients::host_queries::{self, Topic};
 
 use crate::config::GROUPS_MAX;
 use crate::history::History;

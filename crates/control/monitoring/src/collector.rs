@@ -9,14 +9,14 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::auto_pause::is_instance_paused;
-use cluster_config::cluster_cache::ClusterCache;
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::scrape::{PendingScrape, Scrape};
+use cluster_records::cluster_cache::ClusterCache;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout};
 use control_api::monitoring::Metric;
 use control_api::scaling::{Acu, CapacityRange};
 use control_api::time::Time;
+use daemon_clients::auto_pause::is_instance_paused;
+use daemon_clients::scrape::{PendingScrape, Scrape};
 use insights::Samplers;
 use supervision::Process;
 

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_config::files::{remove_file, remove_folder};
-use cluster_config::layout::Layout;
+use cluster_records::files::{remove_file, remove_folder};
+use cluster_records::layout::Layout;
 use control_api::monitoring::{MetricQuery, Scope, Subject};
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};

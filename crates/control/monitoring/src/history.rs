@@ -1,7 +1,7 @@
 //! Answers queries of the metric history.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::monitoring::{
     GetMetrics, MetricHistory, MetricQuery, POINTS_MAX, QUERIES_MAX, Series, Statistic, Subject, Unit,
 };

@@ -1,8 +1,8 @@
 //! Combines what this host has with what the other hosts answer.
 
 use anyhow::Result;
-use cluster_config::host_queries::{self, Topic};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
+use daemon_clients::host_queries::{self, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, Periods, Selection};

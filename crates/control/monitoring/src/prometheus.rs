@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::daemon::serves_all_clusters;
-use cluster_config::hosts::{self, FIRST_HOST, Hosts};
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::scrape::PendingScrape;
+use cluster_records::hosts::{self, FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout, Stage};
 use control_api::monitoring::{Metric, Scope, Statistic};
 use control_api::time::Time;
 use control_api::word;
+use daemon_clients::daemon::serves_all_clusters;
+use daemon_clients::scrape::PendingScrape;
 use serde::{Deserialize, Serialize};
 
 use crate::config::CONCURRENT_SCRAPES_MAX;

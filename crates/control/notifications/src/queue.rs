@@ -1,8 +1,8 @@
 //! The notifications that have yet to be delivered.
 
 use anyhow::Result;
-use cluster_config::identity::new_id;
-use cluster_config::records;
+use cluster_records::identity::new_id;
+use cluster_records::records;
 use control_api::time::Time;
 use metadata_store::{Store, Transaction};
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use cluster_config::records;
+use cluster_records::records;
 use control_api::notifications::redacted;
 use control_api::time::Time;
 use metadata_store::{Connection, Entry, Store};

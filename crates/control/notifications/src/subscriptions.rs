@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use cluster_config::{events, records};
+use cluster_records::{events, records};
 use control_api::clusters::Event;
 use control_api::notifications::Subscription;
 use metadata_store::{Store, Transaction};

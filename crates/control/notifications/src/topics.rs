@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use cluster_config::records;
+use cluster_records::records;
 use metadata_store::Store;
 use serde::{Deserialize, Serialize};
 

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::access_keys::{self, AccessKey, KEYS_MAX};
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::layout::Layout;
+use cluster_config::api;
 use cluster_config::setup::certificates::AUTHORITY_FILE;
-use cluster_config::{api, daemon};
+use cluster_records::access_keys::{self, AccessKey, KEYS_MAX};
+use cluster_records::layout::Layout;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::access::{
     AccessRequest, AddAccessKey, ApiCredentials, CreateSignInLink, IssueCredentials, KeyLimits, KeyWithSecret,
     ListAccessKeys, ListedKey, RemoveAccessKey, SignInLink,
 };
 use control_api::{Plan, error, require};
+use daemon_clients::daemon;
 use serde_json::Value;
 
 use crate::context::{Change, Context, Query};

@@ -5,10 +5,10 @@
 use anyhow::{Context as _, Result};
 use archive::{Catalog, Keys, WrappedKeys};
 use backup_service::envelopes;
-use cluster_config::keys::{self, KeyFile, KeySource};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::encryption::MasterKeyOptions;
 use control_api::{Error, ErrorCode, error, require};
+use daemon_clients::keys::{self, KeyFile, KeySource};
 use encryption::{DataKey, KeySet};
 use key_service::{KeyAccess, KeyEnvelope, MasterKey};
 use serde::{Deserialize, Serialize};

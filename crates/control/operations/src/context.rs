@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use cluster_config::engines::Libraries;
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
-use cluster_config::{audit, installed};
+use cluster_config::installed;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
 use control_api::{Notice, Observer, Operation, Plan, require};
+use daemon_clients::audit;
 use serde_json::Value;
 
 /// The surroundings of one call.

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::keys::{self, KeyFile, KeySource};
-use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_records::layout::{Cluster, Layout, Stage};
 use control_api::encryption::{EnableEncryption, Encryption, EncryptionRequest, EncryptionState, RotateKey};
 use control_api::{Plan, error, require};
+use daemon_clients::keys::{self, KeyFile, KeySource};
 use serde_json::Value;
 
 use crate::context::{Change, Context};
@@ -47,7 +47,7 @@ impl Change for EnableEncryption {
         context.warn_all(keys::inherit(&layout, &source, &[])?);
         // A concurrent request may have named another master key.
         require_no_other_key(&layout, &source)?;
-        if cluster_config::global::load(&layout)?.is_some() {
+        if cluster_records::global::load(&layout)?.is_some() {
             context.warn("this encrypts only this region; run the command in every region of the global database");
         }
         conclude(context, &layout, self.wait)

@@ -4,8 +4,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::Result;
-use cluster_config::keys::{self, KeySource};
 use control_api::encryption::MasterKeyOptions;
+use daemon_clients::keys::{self, KeySource};
 use key_service::MasterKey;
 
 use crate::context::Context;

@@ -33,7 +33,7 @@ mod wait;
 use std::path::PathBuf;
 
 use cluster_config::engines::Libraries;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::audit::AuditRequest;
 use control_api::{Call, Error, Observer, Request, Service};
 use serde_json::Value;

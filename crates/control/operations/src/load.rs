@@ -1,7 +1,7 @@
 //! Operations on database load and its cost.
 
 use anyhow::Result;
-use cluster_config::layout::Cluster;
+use cluster_records::layout::Cluster;
 use control_api::insights::{CostReport, GetCost, GetLoad, GetQueryText, InsightRequest, Load};
 use serde_json::Value;
 

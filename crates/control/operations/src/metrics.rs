@@ -1,7 +1,7 @@
 //! Operations on metric history and alarms.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, FIRST_NAME};
+use cluster_records::layout::{Cluster, FIRST_NAME};
 use control_api::monitoring::{
     Alarm, EnableAlarmActions, GetMetrics, ListAlarms, MetricHistory, MonitoringRequest, RemoveAlarms, RevealAlarms,
     Scope, SetAlarm, SetAlarmState, SetDefaultAlarmTargets, TagAlarm,

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask_host};
-use cluster_config::engine_name::Series;
 use cluster_config::installed::Installed;
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
-use cluster_config::resume::resume;
-use cluster_config::upgrade::UpgradeRequest;
-use cluster_config::{hosts, installed, maintenance, parameters, software, validation};
+use cluster_config::this_host;
+use cluster_config::{installed, maintenance, parameters};
+use cluster_records::engine_name::Series;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_records::upgrade::UpgradeRequest;
+use cluster_records::{hosts, validation};
 use compute_postgresql::config::Managed;
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::instances::{ReloadSettings, Reloaded, State};
@@ -24,6 +24,8 @@ use control_api::parameters::{
 use control_api::scaling::SERVERLESS_CLASS;
 use control_api::status::Instance;
 use control_api::{Error, ErrorCode, Plan, error, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask_host};
+use daemon_clients::resume::resume;
 use serde_json::Value;
 
 use crate::context::{Change, Context, Query, block_on};
@@ -132,7 +134,7 @@ impl Query for ListPendingRestarts {
 impl Query for GetEngineVersion {
     fn run(self, context: &Context<'_>) -> Result<Option<String>> {
         match Installed::in_directory(context.home)?.choose(self.engine, self.engine_version) {
-            Ok(series) => software::engine_version(context.home, series),
+            Ok(series) => this_host::engine_version(context.home, series),
             Err(_) => Ok(None),
         }
     }

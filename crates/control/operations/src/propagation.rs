@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{broadcast, shared_files};
+use cluster_config::shared_files;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::Error;
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::broadcast;
 
 use crate::context::Context;
 

@@ -3,8 +3,9 @@
 //! Invariant: a key is recorded before its change begins, so no change is made twice for one key.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
-use cluster_config::{desired, events, records};
+use cluster_config::desired;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_records::{events, records};
 use control_api::clusters::Event;
 use control_api::hosts::HostRequest;
 use control_api::time::Time;
@@ -58,7 +59,7 @@ pub(crate) fn carry_out(
         // A job records its own events.
         // One of several hosts does not reach the store after it has stopped.
         if effect == Effect::Change
-            && !(is_stop && cluster_config::hosts::Hosts::load(context.home)?.is_some())
+            && !(is_stop && cluster_records::hosts::Hosts::load(context.home)?.is_some())
             && let Err(error) = record_change(context, operation, &encoded, is_of_host)
         {
             let error = control_api::Error::from(error).message;

@@ -10,12 +10,11 @@ mod survey;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask_host};
+use cluster_config::api;
 use cluster_config::desired::settings;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry};
-use cluster_config::probe::{self, ProbeError};
-use cluster_config::{api, daemon, global};
+use cluster_records::global;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry};
 use compute::slots::SlotStatus;
 use compute::status::InstanceStatus;
 use control_api::instances::State;
@@ -25,6 +24,9 @@ use control_api::status::{
     Role, SegmentKinds, SegmentMove, SlotState, Status, StatusRequest, Topology, Volume,
 };
 use control_api::{Error, ErrorCode};
+use daemon_clients::agent_protocol::{AgentRequest, ask_host};
+use daemon_clients::daemon;
+use daemon_clients::probe::{self, ProbeError};
 use metadata_store::ControlError;
 use serde_json::Value;
 use units::Lsn;
@@ -203,7 +205,7 @@ async fn descriptor(survey: &Survey) -> Result<Option<VolumeDescriptor>> {
         match &survey.cluster {
             Some(cluster) => {
                 // The states of several writers show why none of them is the source.
-                let source = cluster_config::writers::Source::of(&survey.layout, cluster).await;
+                let source = daemon_clients::writers::Source::of(&survey.layout, cluster).await;
                 probe::descriptor(&source.map_or(control.clone(), |source| source.layout.control())).await
             }
             None => Ok(control.storage().await.map(|_| None)?),

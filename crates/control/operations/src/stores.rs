@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 
 use anyhow::Result;
 use backup_service::{config, explain};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 pub(crate) use control_api::backups::RESOLVED_ACCESS;
 use control_api::backups::{SourceKind, StoreOptions};
 use control_api::{error, require};

@@ -1,7 +1,7 @@
 //! Operations on event subscriptions.
 
 use anyhow::{Context as _, Result};
-use cluster_config::records;
+use cluster_records::records;
 use control_api::instances::Named;
 use control_api::notifications::{
     AddSubscription, ChangeSubscription, EventFilter, ListSubscriptions, NotificationRequest, RemoveSubscription,

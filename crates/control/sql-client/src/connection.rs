@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use cluster_config::daemon;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::engine::EngineName;
 use control_api::require;
+use daemon_clients::daemon;
 
 use crate::driver::{Canceller, Driver, Login, Result, ResultOptions, SqlError};
 use crate::values::{Parameter, ResultSet};

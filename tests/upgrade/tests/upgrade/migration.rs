@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_config::crash_points::MIGRATION;
+use cluster_records::crash_points::MIGRATION;
 use harness::{Cluster, random_below};
 use test_support::scaled;
 

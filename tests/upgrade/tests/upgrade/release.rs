@@ -105,7 +105,7 @@ pub fn sql_on(cluster: &Cluster, name: &str, statements: &str) -> Result<String>
 /// Checks that a started cluster has the present format and everything that the release stored.
 pub fn check_contents(cluster: &Cluster) -> Result<()> {
     let file: Value = serde_json::from_slice(&fs::read(cluster.directory().join("cluster.json"))?)?;
-    assert_eq!(file["format_version"], cluster_config::layout::FORMAT_VERSION);
+    assert_eq!(file["format_version"], cluster_records::layout::FORMAT_VERSION);
 
     cluster.wait_for("both clusters", SOON, |cluster| {
         let clusters = json(cluster, &["cluster", "list"])?;

@@ -19,7 +19,7 @@ const AREAS: &[Area] = &[
     Area::new("chaos", "chaos differential"),
     Area::new(
         "control",
-        "agent cluster-config control-api daemons local-requests operations planner",
+        "agent cluster-config cluster-records control-api daemon-clients daemons local-requests operations planner",
     ),
     Area::new("encryption", "encryption key-service"),
     Area::new("failover", "compute metadata-store node-link supervision"),

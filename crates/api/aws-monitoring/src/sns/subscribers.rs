@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Access, Action, ApiError, Call, Input, listing, refuse};
-use cluster_config::identity::new_id;
+use cluster_records::identity::new_id;
 use control_api::notifications::redacted;
 use notifications::config::SUBSCRIBERS_MAX;
 use notifications::topics::Subscriber;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Action, ApiError, Call, Host, Input, listing, refuse, tagging};
-use cluster_config::records;
+use cluster_records::records;
 use notifications::config::TOPICS_MAX;
 use notifications::topics::{self, Topic};
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_service::listing::{Filters, page};
 use api_service::{Action, ApiError, Call, Host, refuse};
-use cluster_config::backup::repository_name;
+use cluster_records::backup::repository_name;
 use control_api::backups::BackUpNow;
 use control_api::require;
 use control_api::time::Time;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use api_service::errors::Recode;
 use api_service::listing::{Filters, page};
 use api_service::{Action, ApiError, Call, Host, refuse};
-use cluster_config::identity::new_id;
+use cluster_records::identity::new_id;
 use control_api::clusters::{Backtrack, DescribeBacktrackWindow};
 use control_api::hosts::{ResetConfig, SettingKey};
 use control_api::storage::{GetRetention, SetRetention};

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use api_service::listing::{Filters, page};
 use api_service::{Action, ApiError, Call, Host, Input, refuse};
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::identity::new_id;
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::identity::new_id;
 use control_api::backups::{ExportFormat, ExportSnapshot, StoreOptions};
 use control_api::clusters::{JobState, ListJobs, RemoveCluster, StopCluster};
 use control_api::time::Time;

@@ -8,7 +8,7 @@ use api_service::{Host, refuse};
 use backup_service::config;
 use backup_service::protocol::{Request, ask};
 use backup_service::repository::inspect;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::ErrorCode;
 use control_api::backups::{DescribeStores, ListSnapshots, Report, Snapshot, Span, StoreOptions};
 

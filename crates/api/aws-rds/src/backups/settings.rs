@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::identity::new_id;
+use cluster_records::identity::new_id;
 use control_api::backups::{BackUpToDefaultStore, DescribeStores, KEEP_SECONDS_MAX};
 use control_api::hosts::RETENTION_SECONDS_MAX;
 use jiff::civil;

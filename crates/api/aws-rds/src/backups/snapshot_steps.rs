@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use api_service::Host;
 use api_service::errors::code_of;
-use cluster_config::events;
+use cluster_records::events;
 use control_api::backups::{
     CopySnapshot, CreateSnapshot, PruneRepository, RememberStore, RemoveSnapshot, StoreOptions,
 };

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use api_service::listing::{Filters, page};
 use api_service::{Action, Call, Host, refuse, tagging};
-use cluster_config::backup::repository_name;
-use cluster_config::identity::new_id;
-use cluster_config::records;
+use cluster_records::backup::repository_name;
+use cluster_records::identity::new_id;
+use cluster_records::records;
 use metadata_store::Transaction;
 use serde_json::{Value, json};
 

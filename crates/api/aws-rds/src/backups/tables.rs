@@ -2,11 +2,12 @@
 
 use anyhow::Result;
 use api_service::{Host, refuse};
-use cluster_config::{keys, place};
+use cluster_records::place;
 use control_api::backups::{Snapshot, Span};
 use control_api::encryption::MasterKeyOptions;
 use control_api::engine::EngineName;
 use control_api::time::Time;
+use daemon_clients::keys;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

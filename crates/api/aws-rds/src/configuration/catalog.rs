@@ -3,8 +3,8 @@
 use anyhow::Result;
 use api_service::listing::{Filters, page_after};
 use api_service::{Action, Call, Input};
-use cluster_config::engine_name::Series;
-use cluster_config::layout::CLUSTERS_MAX;
+use cluster_records::engine_name::Series;
+use cluster_records::layout::CLUSTERS_MAX;
 use compute::config::READERS_MAX;
 use control_api::engine::EngineName;
 use control_api::parameters::InstanceClass;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
-use cluster_config::engine_name::{Major, Series};
 use cluster_config::installed;
+use cluster_records::engine_name::{Major, Series};
 use control_api::Error;
 use control_api::engine::EngineName;
 use control_api::parameters::GetEngineVersion;

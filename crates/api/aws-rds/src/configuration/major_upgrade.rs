@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use api_service::{Call, Host, refuse};
-use cluster_config::engine_name::Series;
+use cluster_records::engine_name::Series;
 use control_api::clusters::UpgradeEngine;
 use serde_json::{Value, json};
 

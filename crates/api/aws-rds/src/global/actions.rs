@@ -8,9 +8,9 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, Host, refuse};
-use cluster_config::identity::new_id;
-use cluster_config::layout::CLUSTERS_MAX;
-use cluster_config::records;
+use cluster_records::identity::new_id;
+use cluster_records::layout::CLUSTERS_MAX;
+use cluster_records::records;
 use control_api::ErrorCode;
 use control_api::global::{
     FailOverToRegion, ProtectGlobalDatabase, RemoveRegion, RenameGlobalDatabase, SwitchOverToRegion,

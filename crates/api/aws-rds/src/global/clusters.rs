@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use api_service::{Account, ApiError, Host, tagging};
-use cluster_config::keys::KeyFile;
 use control_api::engine::EngineName;
 use control_api::global::{DescribeGlobalDatabase, GlobalDatabase, Region, RegionRole, RegionState};
+use daemon_clients::keys::KeyFile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::engine_name::Series;
 use cluster_config::installed;
+use cluster_records::engine_name::Series;
 use control_api::engine::EngineName;
 use control_api::global::ProtectGlobalDatabase;
 use control_api::regions::{AttachCluster, CreateGlobalDatabase, ListPeers};

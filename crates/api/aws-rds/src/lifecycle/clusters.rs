@@ -6,7 +6,8 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, Input, refuse};
-use cluster_config::{autoscaling, validation};
+use cluster_config::autoscaling;
+use cluster_records::validation;
 use control_api::ErrorCode;
 use serde_json::{Value, json};
 

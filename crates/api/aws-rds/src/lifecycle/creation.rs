@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::engine_name::{EngineName, Series};
-use cluster_config::identity::new_id;
-use cluster_config::layout::{CLUSTERS_MAX, FIRST_NAME};
 use cluster_config::setup::additional;
+use cluster_records::engine_name::{EngineName, Series};
+use cluster_records::identity::new_id;
+use cluster_records::layout::{CLUSTERS_MAX, FIRST_NAME};
 use control_api::time::Time;
 use serde_json::Value;
 

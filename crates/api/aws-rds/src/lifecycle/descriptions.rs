@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use api_service::{Host, tagging};
-use cluster_config::hosts::Hosts;
+use cluster_records::hosts::Hosts;
 use serde_json::{Value, json};
 
 use crate::lifecycle::aspects;

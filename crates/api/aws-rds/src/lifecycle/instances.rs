@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, refuse};
-use cluster_config::identity::new_id;
+use cluster_records::identity::new_id;
 use compute::config::READERS_MAX;
 use control_api::time::Time;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! What a cluster's record and queue hold for backups, restores and backtracks.
 
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::time::{RecoveryTarget, Time};
 use object_store::Location;
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use api_service::listing::Filters;
 use api_service::{ApiError, Call, refuse};
-use cluster_config::engine_name::{Series, stored_major};
-use cluster_config::identity::new_id;
-use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
+use cluster_records::engine_name::{Series, stored_major};
+use cluster_records::identity::new_id;
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
 use control_api::clusters::{ClusterOptions, Resource};
 use control_api::scaling::ScalingSettings;
 use global_state::Record;

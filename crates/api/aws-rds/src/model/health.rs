@@ -1,9 +1,9 @@
 //! The statuses that clients see. A resource is `available` only while its server says so, or is paused.
 
-use cluster_config::keys::{self, KeyState};
-use cluster_config::layout::InstanceEntry;
-use cluster_config::probe::instance_status_blocking;
+use cluster_records::layout::InstanceEntry;
 use compute::status::Quorum;
+use daemon_clients::keys::{self, KeyState};
+use daemon_clients::probe::instance_status_blocking;
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::records::InstanceRecord;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_service::{Host, refuse};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::{global, records as stored};
+use cluster_records::{global, records as stored};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 use global_state::Record;
 use metadata_store::{Entry, Transaction};
 

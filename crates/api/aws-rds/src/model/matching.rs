@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_config::autoscaling;
-use cluster_config::layout::{Cluster, InstanceEntry};
+use cluster_records::layout::{Cluster, InstanceEntry};
 use global_state::Record;
 
 use crate::model::db_cluster::DbCluster;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
-use cluster_config::engine_name::Series;
+use cluster_records::engine_name::Series;
 use control_api::engine::EngineName;
 
 const IDENTIFIER_BYTES_MAX: usize = 63;

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use anyhow::Result;
 use api_service::Host;
-use cluster_config::records;
+use cluster_records::records;
 use metadata_store::Transaction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

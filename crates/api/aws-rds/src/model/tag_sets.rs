@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::{Host, Input, refuse};
-use cluster_config::identity::Identity;
+use cluster_records::identity::Identity;
 use control_api::ErrorCode;
 use control_api::clusters::{ChangeTags, Resource};
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::InstanceEntry;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::InstanceEntry;
 use control_api::membership::HostRole;
 
 use crate::model::db_cluster::DbCluster;
@@ -44,7 +44,7 @@ pub(crate) fn choose_host(call: &Call<'_>, cluster: &DbCluster) -> Result<Option
         Some(hosts) if cluster.lasting_instances().next().is_none() && !cluster.is_secondary() => of_instance(
             host,
             Some(&hosts),
-            cluster_config::validation::writer(cluster.require_actual()?)?,
+            cluster_records::validation::writer(cluster.require_actual()?)?,
         ),
         Some(hosts) => {
             let mut eligible = hosts

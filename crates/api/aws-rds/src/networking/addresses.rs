@@ -7,9 +7,9 @@ use std::net::Ipv4Addr;
 
 use anyhow::Result;
 use api_service::Host;
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry};
-use cluster_config::network::{Alias, Network};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry};
+use cluster_records::network::{Alias, Network};
 use control_api::instances::EndpointKind;
 use control_api::membership::HostRole;
 use serde_json::{Value, json};

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use api_service::{Call, Host, Input, refuse};
 use aws_ec2::{DEFAULT_GROUP_ID, attachments};
-use cluster_config::layout::Cluster;
-use cluster_config::network::Alias;
+use cluster_records::layout::Cluster;
+use cluster_records::network::Alias;
 use control_api::instances::{AddEndpoint, EndpointKind};
 use serde_json::{Value, json};
 

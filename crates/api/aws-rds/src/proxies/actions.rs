@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Action, Call, Host, listing, refuse};
-use cluster_config::identity::new_id;
+use cluster_records::identity::new_id;
 use control_api::engine::EngineName;
 use control_api::time::Time;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use api_service::{Action, Call, Host, listing, refuse};
 use aws_ec2::vpc;
-use cluster_config::identity::new_id;
-use cluster_config::network::Alias;
+use cluster_records::identity::new_id;
+use cluster_records::network::Alias;
 use control_api::time::Time;
 use serde_json::{Value, json};
 

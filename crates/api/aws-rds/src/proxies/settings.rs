@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use api_service::{ApiError, Call, Host, Input, refuse};
 use aws_ec2::attachments;
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::setup::configuration;
+use cluster_records::engine_name::{EngineFacts, Feature};
 use control_api::engine::EngineName;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use api_service::errors::code_of;
-use cluster_config::layout::{InstanceEntry, USUAL_TIER};
+use cluster_records::layout::{InstanceEntry, USUAL_TIER};
 use control_api::clusters::{CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster};
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
 use control_api::scaling::{SetAutoscaling, SetCapacity};

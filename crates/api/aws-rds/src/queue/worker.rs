@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use api_service::{Host, errors};
-use cluster_config::events;
+use cluster_records::events;
 use control_api::clusters::StopCluster;
 use control_api::{ErrorCode, require};
 

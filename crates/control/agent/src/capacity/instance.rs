@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::capacity::Share;
-use cluster_config::layout::{InstanceEntry, USUAL_TIER};
 use cluster_config::parameters;
-use cluster_config::probe::{ProbeError, instance_status};
+use cluster_records::layout::{InstanceEntry, USUAL_TIER};
 use compute::capacity::CapacityFile;
 use compute::status::{InstanceStatus, MemoryStatus};
 use compute_postgresql::config::Managed;
 use control_api::scaling::Acu;
+use daemon_clients::probe::{ProbeError, instance_status};
 use monitoring::CpuMeter;
 use scaling::budget::{Claim, FOLLOWING_TIER_MAX};
 use tokio::task::{JoinHandle, spawn_local};

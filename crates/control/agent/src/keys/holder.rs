@@ -5,11 +5,11 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::identity::new_id;
-use cluster_config::keys::protocol::{FOLLOW_TIMEOUT, ViewId};
-use cluster_config::keys::{HeldKeys, KeyFile, KeyState, KeyVersion, Scope, View};
-use cluster_config::layout::Layout;
+use cluster_records::identity::new_id;
+use cluster_records::layout::Layout;
 use control_api::{Error, ErrorCode, fail};
+use daemon_clients::keys::protocol::{FOLLOW_TIMEOUT, ViewId};
+use daemon_clients::keys::{HeldKeys, KeyFile, KeyState, KeyVersion, Scope, View};
 use metadata_store::volumes::VolumeLister;
 use supervision::Process;
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::keys::protocol::{self, KeyRequest};
-use cluster_config::keys::{self, HeldKeys};
 use control_api::Error;
+use daemon_clients::keys::protocol::{self, KeyRequest};
+use daemon_clients::keys::{self, HeldKeys};
 use local_requests::Limits;
 use local_requests::blocking::{self, Connection};
 use serde_json::{Value, to_value};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::keys::store;
+use daemon_clients::keys::store;
 use metadata_store::{Connection, Store};
 
 use super::holder::Holder;

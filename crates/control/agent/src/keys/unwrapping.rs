@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::events;
-use cluster_config::keys::{self, HeldKeys, KeyFile, KeyVersion};
+use cluster_records::events;
 use control_api::Error;
 use control_api::clusters::Event;
+use daemon_clients::keys::{self, HeldKeys, KeyFile, KeyVersion};
 
 use super::holder::{Holder, State};
 use crate::metrics::KEY_UNWRAPS;

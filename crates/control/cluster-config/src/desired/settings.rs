@@ -9,16 +9,17 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::records;
 use control_api::clusters::BackupPolicy;
 use metadata_store::{Store, StoreError, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::prefix_of;
-use crate::hosts::Hosts;
-use crate::layout::{Cluster, Layout};
+use crate::engines;
 use crate::shared_files::{self, BACKUP_SETTINGS};
 pub use crate::shared_files::{differences, follow, forget, is_complete, synchronize};
-use crate::{engines, records};
 
 /// A longer file is recorded without its text.
 const TEXT_BYTES_MAX: usize = 256 << 10;

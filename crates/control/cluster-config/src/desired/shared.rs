@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_records::hosts::{self, Host};
+use cluster_records::layout::{Additional, Cluster, FIRST_NAME, InstanceEntry, Layout, Stage, StorageEntry};
+use cluster_records::records::{self, explain};
 use control_api::{Error, ErrorCode, require};
 use metadata_store::{MAIN_CLUSTER, Snapshot, Store, Transaction, writers};
 
 use super::{Desired, PREFIX, Stored, prefix_of};
-use crate::hosts::{self, Host};
-use crate::layout::{Additional, Cluster, FIRST_NAME, InstanceEntry, Layout, Stage, StorageEntry};
-use crate::records::{self, explain};
 
 /// The id of a removed cluster follows.
 const REMOVED: &str = "hosts/removed-clusters/";

@@ -10,6 +10,8 @@ use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 
 use anyhow::Result;
+use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::network::Network;
 use compute::InstanceError;
 use compute_mariadb::config::Config;
 use compute_mariadb::programs;
@@ -21,8 +23,6 @@ use tokio::sync::watch;
 use units::Lsn;
 
 use super::{Engine, Files, GREETING_LIMIT, Maintenance, NO_SERVER, Running, environment_text, variables};
-use crate::layout::{Cluster, Layout, Stage};
-use crate::network::Network;
 use crate::settings_bundle::{Bundle, Purpose};
 use references::ROOTS;
 

@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use cluster_records::engine_name::Major;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::Network;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
 use control_api::hosts::{ClientCommand, CredentialsPath};
@@ -20,10 +23,7 @@ use tokio::sync::watch;
 use units::Lsn;
 
 use super::{Engine, Files, Maintenance, NO_SERVER, Running};
-use crate::engine_name::Major;
 use crate::installed;
-use crate::layout::{Cluster, Layout};
-use crate::network::Network;
 use crate::settings_bundle::{Bundle, Purpose};
 pub use inheritance::inherited_hba;
 

@@ -10,11 +10,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use cluster_records::engine_name::Series;
+use cluster_records::files;
+use cluster_records::layout::{Layout, write_atomically};
 use pg_programs::{Folders, Major};
-
-use crate::engine_name::Series;
-use crate::files;
-use crate::layout::{Layout, write_atomically};
 
 /// The folder of one version's programs. It is Debian's if that version is missing, so that errors name a plausible path.
 pub fn postgresql_bin(layout: &Layout, major: Major) -> PathBuf {

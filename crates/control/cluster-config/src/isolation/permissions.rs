@@ -6,6 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use cluster_records::files::make_folder;
+use cluster_records::layout::{Cluster, Layout};
 use compute_mariadb::settings::QUERY_LOGS;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::engine::EngineName;
@@ -14,8 +16,6 @@ use server_user::library::UNMAPPED_ID;
 use server_user::{ServerUser, ownership};
 
 use crate::engines;
-use crate::files::make_folder;
-use crate::layout::{Cluster, Layout};
 use crate::settings_bundle::{Purpose, is_free};
 use crate::setup::configuration;
 

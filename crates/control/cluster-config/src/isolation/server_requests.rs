@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
+use cluster_records::layout::Layout;
 use compute_postgresql::settings_files::{AUTO_SETTINGS, has_include};
 use control_api::engine::EngineName;
 use local_requests::blocking::{self, Connection};
@@ -13,7 +14,6 @@ use rustix::process::{Signal, getpid, kill_process};
 use server_user::acl::Permission;
 use server_user::requests::{Reply, Request};
 
-use crate::layout::Layout;
 use crate::maintenance::{self, REQUEST_LIMITS};
 use crate::settings_bundle::tls_files;
 

@@ -6,16 +6,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use cluster_records::crash_points::crash_point;
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::{FIRST_NAME, Layout};
+use cluster_records::{events, records};
 use control_api::clusters::Event;
+use daemon_clients::keys;
 use encryption::KeySet;
 use metadata_store::secrets::{self, Inventory};
 use metadata_store::{Connection, Store, StoreError, Transaction};
 
 use super::record::{Clusters, HostReport, RECORD, Record, Rewritten};
-use crate::crash_points::crash_point;
-use crate::hosts::{FIRST_HOST, Hosts};
-use crate::layout::{FIRST_NAME, Layout};
-use crate::{events, keys, records};
 
 /// The clusters' keys and the metadata key are below it.
 const WATCHED: &str = "keys/";

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use daemon_clients::keys::{KeySource, KeyVersion};
 use encryption::KeyId;
 use key_service::KeyEnvelope;
 use serde::{Deserialize, Serialize};
-
-use crate::keys::{KeySource, KeyVersion};
 
 pub(super) const RECORD: &str = "keys/metadata/envelopes";
 

@@ -1,8 +1,12 @@
 //! Creates the folder of a cluster beside the others of a directory, and empties that of `main`.
 
 use anyhow::{Context, Result};
+use cluster_records::files::{make_folder, remove_file, remove_folder, write_unsynced};
+use cluster_records::identity::Identity;
+use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use compute_postgresql::config::{CERTIFICATES_FOLDER, InstanceConfig};
 use control_api::{fail, require};
+use daemon_clients::agent_protocol::{NewCluster, Template};
 use proxy::ProxyConfig;
 use serde_json::to_vec_pretty;
 
@@ -10,11 +14,7 @@ use super::{
     NewVolume, add_instance, choose_metrics_address, configuration, configure_proxy, next_instance, ports,
     random_password, remove_daemon, without_daemons, write_secret,
 };
-use crate::agent_protocol::{NewCluster, Template};
 use crate::engines;
-use crate::files::{make_folder, remove_file, remove_folder, write_unsynced};
-use crate::identity::Identity;
-use crate::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 
 /// As long as a label in a host's name.
 const NAME_BYTES_MAX: usize = 63;

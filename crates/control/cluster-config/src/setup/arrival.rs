@@ -11,12 +11,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_records::place::{Place, copied_while_running, mark, shared, unmark};
 use supervision::Process;
 
-use super::{FOLDERS, additional, configuration, make_folder, ports, random_hex, write_secret};
-use crate::hosts::{self, Hosts};
-use crate::layout::{Cluster, FORMAT_VERSION, Layout};
-use crate::place::{Place, copied_while_running, mark, shared, unmark};
+use super::{FOLDERS, additional, configuration, make_folder, ports, write_secret};
 
 /// Since the cluster was started last, the directory …
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

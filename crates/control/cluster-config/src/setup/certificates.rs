@@ -5,6 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use cluster_records::hosts::Hosts;
+use cluster_records::identity::random_hex;
+use cluster_records::layout::Layout;
+use cluster_records::network::{Alias, Network};
+use cluster_records::regions::Regions;
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -13,11 +18,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
-use super::{make_folder, random_hex, write_secret};
-use crate::hosts::Hosts;
-use crate::layout::Layout;
-use crate::network::{Alias, Network};
-use crate::regions::Regions;
+use super::{make_folder, write_secret};
 
 /// The certificate of the authority, which clients trust.
 pub const AUTHORITY_FILE: &str = "ca.crt";

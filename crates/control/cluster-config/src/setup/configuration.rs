@@ -10,24 +10,25 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::engine_name::{EngineFacts, Major};
+use crate::admission;
 use crate::installed;
 use crate::shared_volumes::SharedVolumes;
 use anyhow::{Context, Result};
+use cluster_records::engine_name::EngineName;
+use cluster_records::engine_name::Major;
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, StorageEntry, write_atomically};
+use cluster_records::links::{Role, direct_socket};
 use compute::capacity::RangeMax;
 use compute::config::Readers;
 use compute::config::StorageAddress;
 pub use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use metadata_store::ControlConfig;
-use proxy::{ConnectionIds, ProxyConfig};
+use proxy::{ConnectionIds, Protocol, ProxyConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use storage_node::StorageConfig;
-
-use crate::layout::{Cluster, InstanceEntry, Layout, StorageEntry, write_atomically};
-use crate::links::{Role, direct_socket};
 
 /// Storage nodes of a new volume in each zone.
 const NODES_PER_ZONE: usize = 2;
@@ -114,9 +115,9 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         cluster_key: layout.key(),
         is_remote: layout.network()?.is_remote(),
         is_keeper: cluster.is_stopped,
-        is_being_created: cluster.is_created_empty() && cluster.stage() == crate::layout::Stage::Newborn,
+        is_being_created: cluster.is_created_empty() && cluster.stage() == cluster_records::layout::Stage::Newborn,
         major: cluster.major,
-        other_programs: Some(Arc::new(layout.clone())),
+        other_programs: Some(Arc::new(crate::installed::ProgramFinder(layout.clone()))),
         postgresql_bin: postgresql_bin(layout, cluster.major, settings.postgresql_bin),
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(Role::Instance),
@@ -141,10 +142,10 @@ fn range_max(layout: Layout) -> RangeMax {
 
 fn local_readers(layout: Layout) -> Readers {
     let names = move || -> Result<Vec<String>> {
-        let (cluster, hosts) = (Cluster::load(&layout)?, crate::hosts::Hosts::load(&layout)?);
+        let (cluster, hosts) = (Cluster::load(&layout)?, cluster_records::hosts::Hosts::load(&layout)?);
         let local = cluster
             .readers()
-            .filter(|reader| crate::hosts::is_local(hosts.as_ref(), &reader.host));
+            .filter(|reader| cluster_records::hosts::is_local(hosts.as_ref(), &reader.host));
         Ok(local.map(|reader| reader.name.clone()).collect())
     };
     Readers::known_to(move || names().map_err(|error| std::io::Error::other(format!("{error:#}"))))
@@ -186,10 +187,10 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let settings: ProxyConfig = read(layout, "proxy")?;
     let within = |path: Option<PathBuf>| path.map(|path| layout.directory().join(path));
     let network = layout.network()?;
-    let access = network.access();
+    let access = admission::access(&network);
     access.admission.send_replace(crate::admission::of(&network, cluster));
     let host_number =
-        crate::hosts::Hosts::load(layout)?.and_then(|hosts| hosts.own.strip_prefix("host-")?.parse().ok());
+        cluster_records::hosts::Hosts::load(layout)?.and_then(|hosts| hosts.own.strip_prefix("host-")?.parse().ok());
     let connection_ids = ConnectionIds::new(layout.directory().join("run/connection-ids"), host_number.unwrap_or(1));
     Ok(ProxyConfig {
         connection_ids: connection_ids.into(),
@@ -198,7 +199,10 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),
-        protocol: cluster.engine.facts().protocol,
+        protocol: match cluster.engine {
+            EngineName::Postgresql => Protocol::Postgresql,
+            EngineName::Mariadb => Protocol::Mysql,
+        },
         leading_writer: cluster.has_several_writers().then(Default::default),
         writer_file: within(settings.writer_file),
         handover_socket: within(settings.handover_socket),

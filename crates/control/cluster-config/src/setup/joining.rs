@@ -8,12 +8,13 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, Result};
+use cluster_records::files::{make_folder, remove_file};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{Cluster, Layout, Ports};
+use cluster_records::place::Place;
 
-use super::{FOLDERS, UNFINISHED, configure_proxy, configure_storage, ports, random_hex, refuse_others, write_secret};
-use crate::files::{make_folder, remove_file};
-use crate::hosts::{self, Hosts};
-use crate::layout::{Cluster, Layout, Ports};
-use crate::place::Place;
+use super::{FOLDERS, UNFINISHED, configure_proxy, configure_storage, ports, refuse_others, write_secret};
 
 const ATTEMPT_SECRET: &str = "join-attempt";
 

@@ -5,9 +5,10 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context, Result};
+use cluster_records::layout::{Cluster, Layout, Ports};
+use cluster_records::network::Network;
 
-use crate::layout::{Cluster, Layout, Ports};
-use crate::network::Network;
+use crate::admission;
 
 /// Lowest port given to a daemon where nobody says which ones are.
 pub const PORT_MIN: u16 = 15_000;
@@ -81,9 +82,7 @@ fn network_of(cluster: &Cluster) -> Result<Network> {
 /// An address that the host has lost does not count: a failover must still find a port on loopback.
 fn is_free(network: &Network, port: u16) -> bool {
     TcpListener::bind(("127.0.0.1", port)).is_ok()
-        && !network
-            .check_port(port)
-            .is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse)
+        && !admission::check_port(network, port).is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse)
 }
 
 /// Ports that belong to any cluster of the directory.

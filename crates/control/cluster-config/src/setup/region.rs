@@ -8,24 +8,26 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use cluster_records::crash_points::crash_point;
+use cluster_records::engine_name::Series;
+use cluster_records::hosts::{FIRST_HOST, Host, Hosts, MEMBERS};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{Cluster, Layout, Ports, write_atomically};
+use cluster_records::network::{self, Network};
+use cluster_records::place::Place;
+use cluster_records::primary_settings::PrimarySettings;
+use cluster_records::regions::Regions;
+use cluster_records::{authority, files, global, records};
+use daemon_clients::keys::KeyVersion;
 use global_state::Record;
 use host_link::Authority;
 use metadata_store::{EPOCH_COUNTER, RedbStore, Transaction};
 use serde::{Deserialize, Serialize};
 
-use super::{NewVolume, certificates, random_hex, write_secret};
-use crate::crash_points::crash_point;
-use crate::engine_name::Series;
-use crate::hosts::{FIRST_HOST, Host, Hosts, MEMBERS};
-use crate::layout::{Cluster, Layout, Ports, write_atomically};
-use crate::network::{self, Network};
-use crate::place::Place;
-use crate::primary_settings::PrimarySettings;
-use crate::regions::Regions;
+use super::{NewVolume, certificates, write_secret};
 use crate::settings_bundle::Bundle;
 use crate::shared_files::CREDENTIALS;
-use crate::wrapped_keys::record::KeyVersion;
-use crate::{authority, desired, engines, files, global, records};
+use crate::{desired, engines};
 
 /// The file in `secrets` with the hash of the token with which the directory has joined.
 const TOKEN_HASH: &str = "region-token";

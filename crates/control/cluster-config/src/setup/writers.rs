@@ -1,6 +1,9 @@
 //! Changes the number of a cluster's writers.
 
 use anyhow::Result;
+use cluster_records::identity::Identity;
+use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection, WriterMode};
+use cluster_records::{global, validation};
 use compute_mariadb::galera;
 use compute_mariadb::settings::{self, Settings};
 use control_api::engine::EngineName;
@@ -8,9 +11,6 @@ use control_api::instances::{EndpointKind, WRITERS_MAX};
 use control_api::{Error, ErrorCode, require};
 
 use super::{configure_like, next_instance, ports};
-use crate::identity::Identity;
-use crate::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection, WriterMode};
-use crate::{global, validation};
 
 /// Refuses a number of writers that no cluster of this engine, with this number of readers, can have on this host.
 pub fn check_count(engine: EngineName, count: usize, readers_count: Option<usize>) -> Result<()> {

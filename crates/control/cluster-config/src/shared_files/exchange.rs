@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result};
+use cluster_records::{events, records};
 use control_api::clusters::Event;
 use control_api::{Error, error, require};
 use metadata_store::{Store, Transaction};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::local::{self, LocalFiles, RESTORE_PREFIX, is_of_instance, path_of};
 use super::record::{self, CONTENTS_BYTES_MAX, Contents, Index};
 use super::version::{Action, Digest, Version, decide};
-use crate::{events, records};
 
 /// How often an exchange begins again because another host has committed meanwhile.
 const ATTEMPTS_MAX: usize = 16;

@@ -9,15 +9,15 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use cluster_records::files::{make_folder, remove_file};
+use cluster_records::layout::{ADMINISTRATOR, Cluster, Layout};
+use cluster_records::network::{self, Network};
+use cluster_records::place::Place;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use serde_json::{Map, Value, json};
 
 use super::record::CONTENTS_BYTES_MAX;
 use crate::engines;
-use crate::files::{make_folder, remove_file};
-use crate::layout::{Cluster, Layout};
-use crate::network::{self, Network};
-use crate::place::Place;
 use crate::settings_bundle::{Purpose, is_free};
 
 /// The name of a backup's settings. Their shared form is the JSON value alone, without the identity of the directory.
@@ -28,8 +28,6 @@ pub const BACKUP_TOKENS: &str = "secrets/backup-tokens.json";
 pub const PASSWORD: &str = "secrets/password";
 /// The name of the schedule by which that is rotated.
 pub const PASSWORD_ROTATION: &str = "secrets/password-rotation.json";
-/// The file that names the administrator's account, unless that is the engine's usual one.
-pub const ADMINISTRATOR: &str = "secrets/administrator";
 /// The name of the password that a reset is applying.
 pub const PENDING_PASSWORD: &str = "secrets/password.pending";
 /// The name of the models, functions and buckets that SQL may use, with their credentials.

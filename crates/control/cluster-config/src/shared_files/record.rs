@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use cluster_records::records;
 use metadata_store::{Store, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::version::Version;
-use crate::records;
 
 /// The encoded size of a set's contents, which leaves room for the index in one transaction.
 pub(super) const CONTENTS_BYTES_MAX: usize = 1 << 20;

@@ -3,13 +3,13 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use cluster_records::events;
+use cluster_records::network::Network;
+use cluster_records::place::Place;
 use metadata_store::{MemoryStore, Transaction};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::events;
-use crate::network::Network;
-use crate::place::Place;
 
 const SETTINGS: &str = "postgresql.conf";
 

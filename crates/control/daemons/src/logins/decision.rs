@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use cluster_config::access_keys::AccessKey;
+use cluster_records::access_keys::AccessKey;
 use control_api::time::Time;
 use login_messages::{TOKEN_BYTES_MAX, TokenLogin};
 use sigv4::token::{TokenError, UncheckedToken};

@@ -9,8 +9,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
-use cluster_config::{access_keys, iam};
+use cluster_records::layout::Layout;
+use cluster_records::{access_keys, iam};
 use metadata_store::{Connection, Store, StoreError};
 
 use super::decision::Rules;

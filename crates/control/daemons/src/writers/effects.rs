@@ -1,8 +1,8 @@
 //! The steps of the planner's procedures, on the metadata store and the storage nodes.
 
 use anyhow::{Result, anyhow};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::writer_slots;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::writer_slots;
 use compute::config::Limits;
 use compute::fork::{Forking, ForkingError};
 use compute::metrics::GROUP_FENCES;

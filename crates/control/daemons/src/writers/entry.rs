@@ -4,15 +4,15 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Cluster;
 use cluster_config::setup::ports;
-use cluster_config::writers::{self, Request};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Cluster;
 use compute::Ended;
 use compute::metrics::{GROUP_JOINS, GROUP_RECOVERIES};
 use compute::pin::Pin;
 use compute::status::SharedStatus;
 use compute_mariadb::galera::{Address, Credential, Donor, Start};
+use daemon_clients::writers::{self, Request};
 use metadata_store::Client;
 use planner::writers::policy::{Entry, Phase};
 use planner::writers::steps::{Assignment, State};

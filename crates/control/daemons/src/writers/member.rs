@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::writers::{self, REPLY_TIMEOUT, Request};
-use cluster_config::{events, writer_slots};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{events, writer_slots};
 use compute::config::Instance;
 use compute_mariadb::galera::{NextStart, Server};
 use control_api::clusters::Event;
+use daemon_clients::writers::{self, REPLY_TIMEOUT, Request};
 use planner::writers::policy::{Phase, Report, View};
 use planner::writers::steps::{Assignment, Writer};
 use tokio::task::JoinSet;

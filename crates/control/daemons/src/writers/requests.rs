@@ -4,9 +4,9 @@ use std::io;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use cluster_config::writers::{REPLY_TIMEOUT, Request};
 use compute::pin::Pin;
 use compute_mariadb::galera::{Credential, Donor};
+use daemon_clients::writers::{REPLY_TIMEOUT, Request};
 use local_requests::Limits;
 use planner::writers::Point;
 use planner::writers::policy::Phase;

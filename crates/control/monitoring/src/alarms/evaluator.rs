@@ -1,7 +1,7 @@
 //! Evaluates the alarms that are due, and commits their changes of state.
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::monitoring::{Alarm, AlarmState, Series};
 use control_api::time::Time;
 use metadata_store::Connection;

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use cluster_config::identity::Identity;
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout, Stage};
-use cluster_config::{events, records};
+use cluster_records::identity::Identity;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout, Stage};
+use cluster_records::{events, records};
 use control_api::clusters::{ChangeTags, Event, Resource};
 use control_api::monitoring::{
     Alarm, AlarmDefinition, AlarmState, AlarmTargets, Scope, SetAlarm, TagAlarm, Transition,

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::scrape::PendingScrape;
 use cluster_config::setup::configuration;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::monitoring::Metric;
+use daemon_clients::scrape::PendingScrape;
 
 use crate::ring::Sample;
 

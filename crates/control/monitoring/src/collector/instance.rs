@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use cluster_config::scrape::Scrape;
 use control_api::monitoring::{Metric, Unit};
+use daemon_clients::scrape::Scrape;
 use insights::{Counters, billable_writes};
 
 use crate::ring::Sample;

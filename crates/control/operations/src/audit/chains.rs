@@ -2,14 +2,14 @@
 
 use anyhow::{Context as _, Result};
 use audit_log::{Head, Problem};
-use cluster_config::audit::anchor::{self, Anchor};
-use cluster_config::audit::{self, queries};
-use cluster_config::hosts::{FIRST_HOST, Hosts};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::audit::{
     ArchiveAuditLog, AuditArchive, AuditChain, AuditEntries, ChainState, ENTRIES_MAX, ListAuditEntries, VerifyAuditLog,
 };
 use control_api::{Error, Plan, error, require};
+use daemon_clients::audit::anchor::{self, Anchor};
+use daemon_clients::audit::{self, queries};
 
 use crate::context::{Change, Context, Query};
 

@@ -3,12 +3,12 @@
 //! Invariant: an entry has the names in a request and the code of its error. Other fields and the error's message may contain a secret.
 
 use anyhow::Result;
-use cluster_config::audit::{self, anchor};
-use cluster_config::hosts::FIRST_HOST;
-use cluster_config::layout::Layout;
+use cluster_records::hosts::FIRST_HOST;
+use cluster_records::layout::Layout;
 use control_api::hosts::{HostRequest, STARTED_BY_ROOT};
 use control_api::monitoring::MonitoringRequest;
 use control_api::{Effect, Error, Request};
+use daemon_clients::audit::{self, anchor};
 use serde_json::Value;
 
 use crate::context::Context;

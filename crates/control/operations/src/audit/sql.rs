@@ -1,8 +1,8 @@
 //! Switches SQL auditing on or off, through the managed parameters of the engine's audit extension.
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::Cluster;
 use cluster_config::{engines, parameters};
+use cluster_records::layout::Cluster;
 use control_api::Plan;
 use control_api::audit::{SetSqlAudit, SqlAudit};
 use control_api::engine::EngineName;

@@ -6,16 +6,16 @@ use anyhow::{Context as _, Result};
 use archive::Catalog;
 use backup_service::protocol::{Request, ask};
 use backup_service::{NAME, config, explain, report, repository, shared_folder};
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::backup::BackupSettings;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe;
+use cluster_records::backup::BackupSettings;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::{
     BACKLOG_BYTES_MIN, BackUpNow, Backup, BackupConfigured, BackupDisabled, ConfigureBackup, DescribeBackup,
     DisableBackup, EVERY_SECONDS_MAX, KEEP_SECONDS_MAX, Report,
 };
 use control_api::time::Time;
 use control_api::{Plan, error, fail, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::probe;
 use jiff::SignedDuration;
 use serde_json::Value;
 use supervision::Process;

@@ -3,15 +3,15 @@
 use anyhow::{Context as _, Result};
 use archive::ArchiveError;
 use backup_service::{config, explain, random, shared_folder};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::backup::{BackupSettings, repository_name};
-use cluster_config::identity::new_id;
-use cluster_config::layout::Cluster;
+use cluster_records::backup::{BackupSettings, repository_name};
+use cluster_records::identity::new_id;
+use cluster_records::layout::Cluster;
 use control_api::backups::{
     BackUpToDefaultStore, BackupConfigured, ConfigureBackup, DescribeStores, ForgetStore, RememberStore,
     SetDefaultStore, StoreOptions, Stores,
 };
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 use object_store::{Access, Location, Store};
 
 use super::repository::backed_up;

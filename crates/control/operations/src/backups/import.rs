@@ -4,8 +4,8 @@ mod loader;
 mod source;
 
 use anyhow::Result;
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::{DumpFinding, DumpReport, ImportDump, InspectDump};
 use control_api::{Error, ErrorCode, Plan};
 use sql_dump::config::STATEMENT_BYTES_MAX;

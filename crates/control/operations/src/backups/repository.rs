@@ -5,9 +5,9 @@ use std::path::Path;
 use anyhow::Result;
 use archive::{ArchiveError, Catalog, Plan, Wanted};
 use backup_service::{config, explain};
-use cluster_config::backup::BackupSettings;
-use cluster_config::files::make_folder;
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_records::backup::BackupSettings;
+use cluster_records::files::make_folder;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
 use control_api::backups::{SourceKind, StoreOptions};
 use object_store::{Access, Location, Store};
 

@@ -3,11 +3,11 @@
 use anyhow::Result;
 use backup_service::explain;
 use backup_service::restore::VolumeRestore;
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::keys;
-use cluster_config::layout::Cluster;
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::layout::Cluster;
 use control_api::backups::{ExportFormat, ExportSnapshot, ExportedTable, SnapshotExported};
 use control_api::{Plan, require, word};
+use daemon_clients::keys;
 use export::{Extraction, Table};
 use object_store::Store;
 use units::ByteCount;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use archive::{ArchiveError, Catalog, Fault};
 use backup_service::protocol::{Request, ask};
 use backup_service::{config, explain, report};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::backups::{Rollback, Verification, VerifyBackup};
 use control_api::{Error, Plan, error};
 use object_store::Location;

@@ -4,13 +4,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe;
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::layout::{Cluster, Layout};
 use compute::log::LogError;
 use compute_postgresql::log_export::{ExportError, FilesError, export};
 use control_api::backups::{ExportWal, WalExported};
 use control_api::{Error, ErrorCode, Plan, error, require};
+use daemon_clients::probe;
 use units::Lsn;
 use volume::VolumeDescriptor;
 

@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::passwords;
-use cluster_config::previous_volumes::is_previous;
-use cluster_config::probe::instance_status;
-use cluster_config::writers::Source;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::previous_volumes::is_previous;
 use compute::pin::Pin;
 use compute::status::{InstanceState, InstanceStatus};
 use control_api::clusters::{
@@ -17,6 +14,9 @@ use control_api::clusters::{
 use control_api::engine::EngineName;
 use control_api::time::Time;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::probe::instance_status;
+use daemon_clients::writers::Source;
 use jiff::Timestamp;
 use metadata_store::{ControlError, message};
 use serde::{Deserialize, Serialize};

@@ -5,14 +5,11 @@ mod fresh;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
-use cluster_config::engine_name::{EngineFacts, Major, Series, stored_major};
-use cluster_config::identity::new_id;
 use cluster_config::installed;
-use cluster_config::keys::{self, ClusterKeys, KeySource};
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
-use cluster_config::probe::caller;
 use cluster_config::setup::additional;
+use cluster_records::engine_name::{EngineFacts, Major, Series, stored_major};
+use cluster_records::identity::new_id;
+use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
 use compute::fork::Forking;
 use control_api::clusters::{
     CloneCluster, ClusterOptions, CreatedCluster, Imported, JobKind, JobProgress, JobStep, RestoreCluster,
@@ -20,6 +17,9 @@ use control_api::clusters::{
 use control_api::engine::EngineName;
 use control_api::regions::AttachCluster;
 use control_api::{Plan, error, require};
+use daemon_clients::agent_protocol::{AgentRequest, NewCluster, Template, ask};
+use daemon_clients::keys::{self, ClusterKeys, KeySource};
+use daemon_clients::probe::caller;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use units::Epoch;

@@ -4,14 +4,15 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::{EngineFacts, Feature, Series};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{installed, keys};
+use cluster_config::installed;
+use cluster_records::engine_name::{EngineFacts, Feature, Series};
+use cluster_records::layout::{Cluster, Layout};
 use compute::pin::Pin;
 use compute::volume_reader::VolumeReader;
 use compute_postgresql::export;
 use control_api::clusters::{DataDirectoryExported, ExportDataDirectory};
 use control_api::{Plan, error};
+use daemon_clients::keys;
 use server_user::ServerUser;
 use units::PAGE_BYTES;
 

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::engine_name::Series;
-use cluster_config::identity::Identity;
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::instance_status;
-use cluster_config::{desired, events};
+use cluster_config::desired;
+use cluster_records::engine_name::Series;
+use cluster_records::events;
+use cluster_records::identity::Identity;
+use cluster_records::layout::{Cluster, Layout, Stage};
 use compute::status::{InstanceState, InstanceStatus, Quorum};
 use control_api::clusters::{
     ChangeTags, ClusterDescription, ClusterState, DescribeCluster, Described, Event, Job, ListClusters, ListEvents,
     ListJobs, ListTags, ListedCluster,
 };
 use control_api::{Plan, error};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::probe::instance_status;
 
 use super::jobs;
 use crate::context::{Change, Context, Query, block_on};
@@ -124,7 +125,7 @@ pub(crate) async fn listed(layout: &Layout) -> Result<Vec<ListedCluster>> {
 }
 
 async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
-    let writer = &cluster_config::writers::leading(&layout, &cluster)
+    let writer = &daemon_clients::writers::leading(&layout, &cluster)
         .await
         .unwrap_or_default();
     // `status` of that cluster says why its writer does not answer.

@@ -9,13 +9,14 @@ mod request;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::crash_points::crash_point;
-use cluster_config::engine_name::{Major, Series, stored_major};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{maintenance, validation};
+use cluster_config::maintenance;
+use cluster_records::crash_points::crash_point;
+use cluster_records::engine_name::{Major, Series, stored_major};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use control_api::clusters::{CloneCluster, ClusterOptions, EngineUpgraded, JobKind, JobStep, UpgradeEngine};
 use control_api::{Plan, error};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 use serde::{Deserialize, Serialize};
 
 use super::creation::prepare_clone;

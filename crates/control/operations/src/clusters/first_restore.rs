@@ -5,15 +5,16 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::engine_name::{EngineFacts, Series};
-use cluster_config::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
-use cluster_config::probe::caller;
-use cluster_config::{engines, keys, setup};
+use cluster_config::{engines, setup};
+use cluster_records::engine_name::{EngineFacts, Series};
+use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use compute::fork::Forking;
 use control_api::clusters::RestoreSource;
 use control_api::fail;
 use control_api::hosts::StartHost;
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::keys;
+use daemon_clients::probe::caller;
 use units::{ByteCount, Epoch};
 
 use super::backup_state::{self, BackupState};

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::instance_status;
-use cluster_config::writer_slots::{self, Conflict, Group, Point};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::writer_slots::{self, Conflict, Group, Point};
 use compute::status::{InstanceState, InstanceStatus};
 use control_api::{error, fail, require};
+use daemon_clients::probe::instance_status;
 
 use super::timelines::ForkPoint;
 use crate::wait::Wait;

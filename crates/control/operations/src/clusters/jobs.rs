@@ -13,11 +13,11 @@ mod record;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::crash_points::crash_point;
-use cluster_config::layout::Layout;
+use cluster_records::crash_points::crash_point;
+use cluster_records::layout::Layout;
 use control_api::clusters::{JobKind, JobStep};
 use control_api::{Error, Notice, Observer, error, fail, word};
+use daemon_clients::agent_protocol::{self, AgentRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use supervision::Process;

@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::instance_status_blocking;
-use cluster_config::{daemon, keys};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout, Stage};
 use compute::status::InstanceState;
 use control_api::clusters::{
     ClusterName, ClusterState, DeletionProtection, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster,
@@ -15,6 +12,9 @@ use control_api::clusters::{
 };
 use control_api::membership::HostRole;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::probe::instance_status_blocking;
+use daemon_clients::{daemon, keys};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
 

@@ -5,8 +5,8 @@
 //! - A request is fulfilled only when its clone has a volume, and no job can roll that back.
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
-use cluster_config::{events, global, records};
+use cluster_records::layout::Layout;
+use cluster_records::{events, global, records};
 use control_api::clusters::{CloneCluster, ClusterOptions, Event, Job, JobState};
 use control_api::fail;
 use control_api::time::RecoveryTarget;

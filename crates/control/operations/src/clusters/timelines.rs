@@ -1,15 +1,15 @@
 //! From a recovery target to the position at which a fork leaves one of a cluster's volumes.
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::caller;
-use cluster_config::writers::Source;
-use cluster_config::{global, writer_slots};
+use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::{global, writer_slots};
 use compute::pin::Pin;
 use compute::target_search::{Flush, TargetError, TargetSearch};
 use control_api::storage::describe_retention;
 use control_api::time::{RecoveryTarget, Time};
 use control_api::{Error, error, fail};
+use daemon_clients::probe::caller;
+use daemon_clients::writers::Source;
 use jiff::{SignedDuration, Timestamp};
 use metadata_store::message::Abandonment;
 use node_link::Caller;

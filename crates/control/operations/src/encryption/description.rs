@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::AgentRequest;
-use cluster_config::hosts::{FIRST_HOST, Hosts};
-use cluster_config::keys::protocol::{HostReport, HostRequest};
-use cluster_config::keys::{self, KeyFile};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{broadcast, probe};
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::Error;
 use control_api::encryption::{DescribeEncryption, Encryption};
 use control_api::engine::EngineName;
+use daemon_clients::agent_protocol::AgentRequest;
+use daemon_clients::keys::protocol::{HostReport, HostRequest};
+use daemon_clients::keys::{self, KeyFile};
+use daemon_clients::{broadcast, probe};
 
 use super::progress;
 use crate::context::{Context, Query, block_on};

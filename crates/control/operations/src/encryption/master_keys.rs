@@ -6,13 +6,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use cluster_config::keys::{self, store};
-use cluster_config::setup::random_hex;
+use cluster_records::identity::random_hex;
 use control_api::encryption::{
     DefaultMasterKey, GenerateMasterKey, GeneratedMasterKey, GetDefaultMasterKey, MasterKeyOptions, RelocateMasterKey,
     RelocatedMasterKey, SetDefaultMasterKey,
 };
 use control_api::{Plan, error, require};
+use daemon_clients::keys::{self, store};
 use key_service::MasterKey;
 
 use crate::context::{Change, Context, Query};

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::keys::{self, KeyFile, KeyVersion};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::clusters::Event;
 use control_api::encryption::{Encryption, EncryptionPart, EncryptionState};
+use daemon_clients::keys::{self, KeyFile, KeyVersion};
 use metadata_store::message::VolumeEncryption;
 
 use crate::context::block_on;

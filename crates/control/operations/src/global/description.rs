@@ -1,8 +1,8 @@
 //! Describes a global database as this region sees it.
 
 use anyhow::Result;
-use cluster_config::global;
-use cluster_config::layout::Layout;
+use cluster_records::global;
+use cluster_records::layout::Layout;
 use control_api::global::{
     DescribeGlobalDatabase, GlobalDatabase, GlobalMembership, PendingChange, Region, RegionRole, RegionState, Surplus,
     Transfer,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::ProbeError;
-use cluster_config::{daemon, global};
+use cluster_records::global;
+use cluster_records::layout::{Cluster, Layout};
 use control_api::{Error, ErrorCode, error, fail};
+use daemon_clients::daemon;
+use daemon_clients::probe::ProbeError;
 use global_state::protocol::{Order, Reply, Request};
 use global_state::report::View;
 use global_state::{Record, Refusal};

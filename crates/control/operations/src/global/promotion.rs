@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::global::{CancelSwitchover, FailOverToRegion, GlobalDatabase, NewPrimary, SwitchOverToRegion};
 use control_api::time::shown;
 use control_api::{Plan, fail, require};

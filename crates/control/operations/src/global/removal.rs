@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{global, probe, validation};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{global, validation};
 use control_api::global::{GlobalDatabase, Region, RegionState, RemoveRegion, RemovedRegion};
 use control_api::{Plan, require};
+use daemon_clients::probe;
 use global_state::Refusal;
 use global_state::protocol::Order;
 

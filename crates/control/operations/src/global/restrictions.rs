@@ -1,9 +1,9 @@
 //! What the members of a global database cannot do.
 
 use anyhow::Result;
-use cluster_config::layout::Layout;
-use cluster_config::probe;
+use cluster_records::layout::Layout;
 use control_api::{Error, error};
+use daemon_clients::probe;
 use global_state::Record;
 
 use super::instance;

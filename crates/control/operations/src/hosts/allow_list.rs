@@ -1,13 +1,13 @@
 //! The setting `endpoint-allow`: a cluster's own allow list, which changes while the cluster runs.
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::network::{ALLOWED_NETWORKS_MAX, AllowList};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::{ALLOWED_NETWORKS_MAX, AllowList};
 use control_api::engine::EngineName;
 use control_api::hosts::INHERIT;
 use control_api::instances::ReloadSettings;
 use control_api::require;
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 
 use super::network;
 use crate::context::{Change, Context};

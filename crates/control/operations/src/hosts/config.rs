@@ -9,17 +9,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
-use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;
 use cluster_config::capacity::CapacityConfig;
-use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::network::{AllowList, Network};
 use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::{self, configuration};
-use cluster_config::{daemon, iam, probe, validation};
+use cluster_records::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::{AllowList, Network};
+use cluster_records::{iam, validation};
 use compute::config::TRANSFER_BYTES_PER_SECOND_MIN;
 use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{
@@ -27,6 +26,8 @@ use control_api::hosts::{
     SettingKey,
 };
 use control_api::{Plan, error, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask, ask_host};
+use daemon_clients::{daemon, probe};
 use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use serde::de::IgnoredAny;

@@ -1,16 +1,16 @@
 //! Connection strings, and the engine's own client.
 
 use anyhow::Result;
-use cluster_config::daemon::refuse_unknown_listener;
-use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::engines::{self, RemoteEndpoint};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::certificates::AUTHORITY_FILE;
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::fail;
 use control_api::hosts::{ClientCommand, ConnectionString, DiagnoseClient, GetClientCommand, GetConnectionString};
 use control_api::membership::HostRole;
+use daemon_clients::daemon::refuse_unknown_listener;
 
 use crate::context::{Context, Query, block_on};
 use crate::membership::listing;

@@ -3,12 +3,13 @@
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::log_files::{self, LogQuery};
-use cluster_config::{daemon, validation};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use control_api::hosts::{FindLog, ListLogFiles, LogFile, LogFileStatus, LogPortion, ReadLog};
 use control_api::{fail, require};
+use daemon_clients::daemon;
+use daemon_clients::log_files::{self, LogQuery};
 
 use crate::context::{Context, Query};
 

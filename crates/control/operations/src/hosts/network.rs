@@ -6,13 +6,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 
 use anyhow::{Context as _, Result};
+use cluster_config::admission;
 use cluster_config::desired::settings;
 use cluster_config::engines;
-use cluster_config::files::remove_file;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Layout, write_atomically};
-use cluster_config::network::{Alias, FILE, Network, PENDING_FILE};
 use cluster_config::setup::certificates;
+use cluster_records::files::remove_file;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Layout, write_atomically};
+use cluster_records::network::{Alias, FILE, Network, PENDING_FILE};
 use control_api::hosts::{Setting, StartHost};
 use control_api::membership::HostRole;
 use control_api::storage::ZONES;
@@ -61,7 +62,7 @@ pub(super) fn with_host_options(mut network: Network, request: &StartHost) -> Re
 /// Refuses addresses that this host does not have, or that would belong to two endpoints.
 pub(super) fn check_addresses(network: &Network) -> Result<()> {
     check_aliases(network)?;
-    network.check_port(0).map_err(|failed| {
+    admission::check_port(network, 0).map_err(|failed| {
         let address = failed.address.trim_end_matches(":0");
         let error = error!(InvalidArgument, "cannot listen on {address}: {}", failed.error;
             "--listen takes an address of this host, or none");

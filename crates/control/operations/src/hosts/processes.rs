@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::daemon::living;
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::require;
+use daemon_clients::daemon::living;
 use rustix::process::Signal;
 use supervision::Process;
 

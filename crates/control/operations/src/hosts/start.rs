@@ -21,13 +21,13 @@ mod writers;
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::files::remove_file;
-use cluster_config::hosts::Hosts;
 use cluster_config::isolation::OBSTACLE_VARIABLE;
-use cluster_config::layout::Cluster;
-use cluster_config::network::{Network, PENDING_FILE};
 use cluster_config::{desired, engines, installed, setup};
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::files::remove_file;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Cluster;
+use cluster_records::network::{Network, PENDING_FILE};
 use control_api::Plan;
 use control_api::hosts::{
     AdditionalCluster, HostStart, PrepareAccount, RunningHost, Scope, ServiceAccount, Setting, StartHost,

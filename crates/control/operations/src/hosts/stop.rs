@@ -4,15 +4,15 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, FailedOver, ask};
-use cluster_config::daemon::Kind;
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
-use cluster_config::probe;
 use cluster_config::setup::arrival::mark_at_rest;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use compute::status::Role;
 use control_api::hosts::{HostStopped, StopHost};
 use control_api::{Plan, require, word};
+use daemon_clients::agent_protocol::{AgentRequest, FailedOver, ask};
+use daemon_clients::daemon::Kind;
+use daemon_clients::probe;
 use rustix::process::Signal;
 use serde::de::IgnoredAny;
 use supervision::Process;
@@ -49,7 +49,7 @@ impl Change for StopHost {
 pub(super) fn require_whole_host(context: &Context<'_>) -> Result<()> {
     let Some(name) = context
         .cluster
-        .filter(|name| *name != cluster_config::layout::FIRST_NAME)
+        .filter(|name| *name != cluster_records::layout::FIRST_NAME)
     else {
         return Ok(());
     };

@@ -7,15 +7,16 @@ pub mod local;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
-use cluster_config::hosts::{FIRST_HOST, Hosts};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::upgrade::{Program, UpgradeRequest};
-use cluster_config::{daemon, maintenance};
+use cluster_config::maintenance;
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::upgrade::{Program, UpgradeRequest};
 use control_api::hosts::{Upgrade, Upgraded};
 use control_api::instances::State;
 use control_api::status::GetStatus;
 use control_api::{Error, ErrorCode, Plan, error, fail, require, word};
+use daemon_clients::agent_protocol::{AgentRequest, ask, ask_host};
+use daemon_clients::daemon;
 use planner::upgrade::{self, DaemonId, Direction, Host, Next, Role, Step};
 use serde::de::IgnoredAny;
 

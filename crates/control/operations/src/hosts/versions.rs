@@ -9,7 +9,7 @@ impl Query for GetVersions {
     fn run(self, _: &Context<'_>) -> Result<Versions> {
         Ok(Versions {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            directory_format: cluster_config::layout::FORMAT_VERSION.into(),
+            directory_format: cluster_records::layout::FORMAT_VERSION.into(),
             metadata_store_format: metadata_store::FORMAT_VERSION,
             archive_format: archive::FORMAT_VERSION.into(),
             storage_protocol: wire_format::frame::PROTOCOL_VERSION.into(),

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::hosts::{Hosts, remote_socket};
-use cluster_config::layout::Cluster;
 use cluster_config::setup::configuration;
+use cluster_records::hosts::{Hosts, remote_socket};
+use cluster_records::layout::Cluster;
 use control_api::instances::{Client, ListClients, TerminateClients, Termination};
 use control_api::{Plan, error, require};
 use local_requests::Limits;

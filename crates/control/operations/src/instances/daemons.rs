@@ -1,15 +1,15 @@
 //! Kills, stops, starts and pauses daemons, and whole zones of storage nodes.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::daemon::{self, Listed};
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::validation;
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use control_api::instances::{
     FailZone, KillDaemon, Killed, Named, PauseDaemon, RestoreZone, StartDaemon, Started, StopDaemon, ZoneChanged,
 };
 use control_api::{Plan, error, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::daemon::{self, Listed};
 
 use crate::context::{Change, Context};
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
-use cluster_config::{daemon, validation, writers};
+use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
+use cluster_records::validation;
 use control_api::Plan;
 use control_api::instances::{AddEndpoint, ChangeEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::{daemon, writers};
 
 use super::waiting::PROXY_DELAY;
 use crate::context::{Change, Context, Query, block_on};
@@ -20,7 +21,7 @@ impl Query for ListEndpoints {
         if cluster.has_several_writers() {
             endpoints[0].instances = block_on(async { Ok(Vec::from_iter(writers::leading(&layout, &cluster).await)) })?;
         }
-        if let Some(primary) = cluster_config::global::other_primary(&layout)? {
+        if let Some(primary) = cluster_records::global::other_primary(&layout)? {
             endpoints[0].instances = vec![format!("{primary}/writer")];
         }
         if let Some(port) = cluster.reader_port {

@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::writers::Source;
-use cluster_config::{daemon, probe, validation};
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use compute::status::{InstanceState, Role};
 use control_api::instances::{FailOver, FailedOver};
 use control_api::{Plan, error, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::writers::Source;
+use daemon_clients::{daemon, probe};
 
 use super::waiting::wait_for;
 use crate::context::{Change, Context, block_on};

@@ -1,9 +1,9 @@
 //! Sets and rotates the passwords of the administrator and of master users.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, global, maintenance, passwords, probe, setup, validation};
+use cluster_config::{maintenance, passwords, setup};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{global, validation};
 use control_api::hosts::ConnectionString;
 use control_api::instances::{
     GetPasswordSchedule, MasterPrivileges, Named, NewPassword, PasswordRotated, PasswordSchedule, ResetPassword,
@@ -11,6 +11,8 @@ use control_api::instances::{
 };
 use control_api::time::Time;
 use control_api::{Plan, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::{daemon, probe};
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;

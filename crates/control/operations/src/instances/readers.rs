@@ -1,16 +1,17 @@
 //! Lists, adds and removes readers.
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::hosts::{self, FIRST_HOST, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
-use cluster_config::{daemon, probe, validation};
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::hosts::{self, FIRST_HOST, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
+use cluster_records::validation;
 use control_api::instances::{
     AddReader, ListReaders, Named, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
 };
 use control_api::membership::HostRole;
 use control_api::{Plan, error, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::{daemon, probe};
 
 use super::waiting::wait_for_readers;
 use crate::context::{Change, Context, Query};

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use backup_service::protocol;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::daemon::{self, Kind, Listed};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_config::api;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration::{self, HostSettings};
-use cluster_config::{api, probe, validation};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons, Restarted};
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::daemon::{self, Kind, Listed};
+use daemon_clients::probe;
 
 use super::daemons::owner;
 use super::waiting::{PROXY_DELAY, start_failure};
@@ -240,9 +242,9 @@ pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<
         }
         Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
         Kind::Api => api::url(layout)?.is_some(),
-        Kind::Etcd => cluster_config::metadata::files(layout).is_member_ready().await,
+        Kind::Etcd => cluster_records::metadata::files(layout).is_member_ready().await,
         Kind::Control => layout.control().storage().await.is_ok(),
-        Kind::Gateway => cluster_config::links::is_gateway_listening(layout)?,
+        Kind::Gateway => cluster_records::links::is_gateway_listening(layout)?,
         Kind::Backup => protocol::ask(layout, &protocol::Request::Report).is_ok(),
     })
 }

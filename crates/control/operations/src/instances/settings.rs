@@ -7,10 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe;
 use cluster_config::{installed, isolation, maintenance};
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::layout::{Cluster, Layout};
 use compute_postgresql::config::Programs;
 use compute_postgresql::settings_check::{self, Depth, SettingsError};
 use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
@@ -20,6 +19,7 @@ use control_api::instances::{
     CheckSettings, RestoreSettings, RestoredFile, SettingChange, SettingsReport, SettingsRestored,
 };
 use control_api::{Error, ErrorCode, Plan, error, require};
+use daemon_clients::probe;
 
 use crate::context::{Change, Context, Query, block_on};
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::instance_status_blocking;
-use cluster_config::{engines, global};
+use cluster_config::engines;
+use cluster_records::global;
+use cluster_records::layout::{Cluster, Layout};
 use compute::status::Role;
 use control_api::{Error, ErrorCode, error, fail};
+use daemon_clients::probe::instance_status_blocking;
 use daemons::members;
 use supervision::Listener;
 

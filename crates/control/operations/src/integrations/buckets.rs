@@ -1,11 +1,11 @@
 //! Operations on the buckets that SQL imports from and exports to.
 
 use anyhow::Result;
-use cluster_config::audit::as_owner;
 use control_api::engine::EngineName;
 use control_api::instances::Named;
 use control_api::integrations::{AddBucket, CredentialKind, ListBuckets, RegisteredBucket, RemoveBucket};
 use control_api::{Plan, error, require};
+use daemon_clients::audit::as_owner;
 use model_gateway::registry::{Bucket, Registry};
 use object_store::{Access, Credentials, Location};
 
@@ -41,7 +41,7 @@ impl Change for RemoveBucket {
 }
 
 fn add(context: &Context<'_>, request: &AddBucket) -> Result<RegisteredBucket> {
-    require!(cluster_config::layout::Cluster::load(&context.layout()?)?.engine == EngineName::Postgresql, Unsupported,
+    require!(cluster_records::layout::Cluster::load(&context.layout()?)?.engine == EngineName::Postgresql, Unsupported,
         "only PostgreSQL imports from and exports to buckets"; "download the file, and use LOAD DATA LOCAL INFILE");
     let bucket = Bucket {
         location: location(&request.url)?,

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use anyhow::Result;
-use cluster_config::hosts::Hosts;
+use cluster_records::hosts::Hosts;
 use control_api::integrations::{PullModel, PulledModel};
 use control_api::membership::HostRole;
 use control_api::{ErrorCode, Plan, fail, require};

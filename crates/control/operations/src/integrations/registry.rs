@@ -1,11 +1,11 @@
 //! Reads and changes a cluster's registrations, which are one of its secret files.
 
 use anyhow::{Context as _, Result};
-use cluster_config::audit::as_owner;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::shared_files::{self, INTEGRATIONS};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::integrations::CredentialKind;
 use control_api::{Error, Plan, error, require};
+use daemon_clients::audit::as_owner;
 use model_gateway::config::REGISTRATIONS_MAX;
 use model_gateway::registry::Registry;
 use object_store::{Access, CredentialSource};

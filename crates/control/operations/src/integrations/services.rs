@@ -1,9 +1,9 @@
 //! Turns the options of a model or a function into its stored settings.
 
 use anyhow::{Context as _, Result};
-use cluster_config::audit::as_owner;
 use control_api::integrations::{API_KEY_BYTES_MAX, CredentialKind, RegisteredService, ServiceOptions};
 use control_api::{error, require};
+use daemon_clients::audit::as_owner;
 use model_gateway::config::{
     BODY_BYTES_MAX, CONCURRENCY_DEFAULT, CONCURRENCY_MAX, NAME_BYTES_MAX, TIMEOUT_SECONDS_DEFAULT, TIMEOUT_SECONDS_MAX,
 };

@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use cluster_config::engine_name::Series;
-use cluster_config::hosts::{self, ADMISSIONS, Host, Hosts};
-use cluster_config::layout::{FIRST_NAME, FORMAT_VERSION, Layout, StorageEntry};
+use cluster_config::desired;
 use cluster_config::setup::{certificates, ports};
-use cluster_config::software::Software;
-use cluster_config::{authority, desired, events, records};
+use cluster_records::engine_name::Series;
+use cluster_records::hosts::{self, ADMISSIONS, Host, Hosts};
+use cluster_records::layout::{FIRST_NAME, FORMAT_VERSION, Layout, StorageEntry};
+use cluster_records::software::Software;
+use cluster_records::{authority, events, records};
 use control_api::clusters::Event;
 use control_api::membership::HostRole;
 use control_api::storage::ZONES;

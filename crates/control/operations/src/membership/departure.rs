@@ -7,14 +7,15 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::hosts::{self, Hosts, MEMBERS};
-use cluster_config::layout::{Cluster, Layout, StorageEntry};
-use cluster_config::{daemon, probe, records};
+use cluster_records::hosts::{self, Hosts, MEMBERS};
+use cluster_records::layout::{Cluster, Layout, StorageEntry};
+use cluster_records::records;
 use control_api::membership::{
     ChangedHost, DrainHost, DrainState, HostDrain, HostRole, KeepHost, ListedHost, RemoveHost,
 };
 use control_api::{Plan, error, fail, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::{daemon, probe};
 use metadata_store::Transaction;
 use metadata_store::message::DesiredNodeState;
 use volume::{VolumeDescriptor, tolerance};
@@ -173,7 +174,7 @@ impl Subject {
             require!(remaining.read, InvalidState, "a read quorum needs {name}, so its segments could not be rebuilt";
                 "start it or the other unreachable hosts, or else restore a backup");
         }
-        cluster_config::metadata::check_removal(home, name)?;
+        cluster_records::metadata::check_removal(home, name)?;
         let voters = block_on(listing::voters(home))?;
         if let Some(lack) = survival::lack_without(&self.all, &voters, |host| host.name == *name) {
             fail!(InvalidState, "without {name}, {lack}"; "start the other hosts, or join another one first");
@@ -195,7 +196,7 @@ impl Subject {
             .flat_map(VolumeDescriptor::listed)
             .map(|member| member.segment);
         let lost: BTreeSet<_> = listed.filter(|segment| !intact.contains(segment)).collect();
-        let nodes = cluster_config::locations::storage_nodes(&top, hosts.as_ref());
+        let nodes = cluster_records::locations::storage_nodes(&top, hosts.as_ref());
         Ok(tolerance::without_hosts(
             &self.volumes,
             &nodes,

@@ -4,12 +4,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::hosts::{self, DEFAULT_PORT, FIRST_HOST, Host, Hosts};
-use cluster_config::layout::Layout;
-use cluster_config::{authority, daemon, records, setup};
+use cluster_config::admission;
+use cluster_config::this_host;
+use cluster_records::hosts::{self, DEFAULT_PORT, FIRST_HOST, Host, Hosts};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::Layout;
+use cluster_records::{authority, records};
 use control_api::membership::{HostRole, Invitation, InviteHost, RevokeTokens, TokensRevoked};
 use control_api::time::Time;
 use control_api::{Plan, error, require};
+use daemon_clients::daemon;
 use metadata_store::{Store, Transaction};
 
 use super::record;
@@ -46,7 +50,7 @@ impl Change for InviteHost {
             );
         }
         let port = network.gateway_port.unwrap_or(DEFAULT_PORT);
-        network.check_port(port).map_err(|failed| {
+        admission::check_port(&network, port).map_err(|failed| {
             error!(AlreadyExists, "the gateway cannot listen on {}: {}", failed.address, failed.error;
                 "run `borealis down`, then `borealis up --gateway-port PORT`")
         })?;
@@ -84,7 +88,7 @@ pub(crate) fn issue(context: &Context<'_>, request: &InviteHost, grant: Option<R
         region: grant.as_ref().map(|grant| grant.region.clone()),
         cluster: context.host()?.cluster.chars().take(token::CLUSTER_DIGITS).collect(),
         fingerprint: authority::ensure(home, &store)?,
-        secret: setup::random_hex(token::SECRET_BYTES)?,
+        secret: random_hex(token::SECRET_BYTES)?,
     };
     let hosts = Hosts::load(home)?.map_or_else(|| become_first_host(home, &store), Ok)?;
     let own = hosts
@@ -126,7 +130,7 @@ pub(crate) fn issue(context: &Context<'_>, request: &InviteHost, grant: Option<R
 }
 
 fn become_first_host(home: &Layout, store: &dyn Store) -> Result<Hosts> {
-    let host = Host::local(home, &home.network()?, HostRole::ALL.into())?;
+    let host = this_host::record(home, &home.network()?, HostRole::ALL.into())?;
     let earlier = records::get::<Host>(store, &record::key_of(FIRST_HOST))?;
     records::commit(
         store,

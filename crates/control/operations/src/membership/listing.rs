@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::AgentRequest;
-use cluster_config::hosts::{self, FIRST_HOST, Host, Hosts};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_config::this_host;
+use cluster_records::hosts::{self, FIRST_HOST, Host, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::membership::{HostRole, ListHosts, ListedHost};
+use daemon_clients::agent_protocol::AgentRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
@@ -25,7 +26,7 @@ impl Query for ListHosts {
                 own: FIRST_HOST.to_owned(),
                 members: [(
                     FIRST_HOST.to_owned(),
-                    Host::local(context.home, &context.home.network()?, HostRole::ALL.into())?,
+                    this_host::record(context.home, &context.home.network()?, HostRole::ALL.into())?,
                 )]
                 .into(),
             },
@@ -80,7 +81,7 @@ pub(crate) async fn reachable(home: &Layout, hosts: &Hosts) -> Result<BTreeSet<S
 /// The hosts that have a vote in the metadata store.
 pub(crate) async fn voters(home: &Layout) -> Result<Voters> {
     let home = home.clone();
-    let status = tokio::task::spawn_blocking(move || cluster_config::metadata::describe(&home)).await??;
+    let status = tokio::task::spawn_blocking(move || cluster_records::metadata::describe(&home)).await??;
     let voters = status.members.into_iter().filter(|member| member.is_voter);
     Ok(voters.map(|member| (member.host, member.is_reachable)).collect())
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_config::hosts::{Host, Hosts};
-use cluster_config::layout::Cluster;
-use cluster_config::network::Network;
+use cluster_records::hosts::{Host, Hosts};
+use cluster_records::layout::Cluster;
+use cluster_records::network::Network;
 use host_link::{Certificates, PublicKeys};
 use serde::{Deserialize, Serialize};
 

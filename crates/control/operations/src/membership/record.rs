@@ -1,8 +1,8 @@
 //! Changing a host's record in the metadata store.
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::{Host, MEMBERS};
-use cluster_config::records;
+use cluster_records::hosts::{Host, MEMBERS};
+use cluster_records::records;
 use control_api::{Error, error, fail};
 use metadata_store::{Store, Transaction};
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::authority::{self, Phase};
-use cluster_config::{daemon, hosts};
+use cluster_records::authority::{self, Phase};
+use cluster_records::hosts;
 use control_api::membership::{AuthorityRotated, RotateAuthority};
 use control_api::{Plan, require};
+use daemon_clients::daemon;
 
 use crate::context::{Change, Context};
 use crate::wait::Wait;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The prefix of the records' keys.
-pub(super) const PREFIX: &str = cluster_config::hosts::TOKENS;
+pub(super) const PREFIX: &str = cluster_records::hosts::TOKENS;
 pub(super) const SECRET_BYTES: usize = 16;
 /// The digits of the cluster's identity that a token repeats.
 pub(super) const CLUSTER_DIGITS: usize = 8;

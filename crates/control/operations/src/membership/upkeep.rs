@@ -1,12 +1,14 @@
 //! What an agent keeps in agreement with the set of hosts. Every function blocks, and can be repeated on any host.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::hosts::{self, Host, Hosts};
-use cluster_config::layout::{Cluster, Layout, StorageEntry};
 use cluster_config::setup::certificates;
-use cluster_config::{desired, maintenance, probe};
+use cluster_config::this_host;
+use cluster_config::{desired, maintenance};
+use cluster_records::hosts::{self, Host, Hosts};
+use cluster_records::layout::{Cluster, Layout, StorageEntry};
 use compute::status::{InstanceState, InstanceStatus};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::probe;
 use metadata_store::message::DesiredNodeState;
 
 use super::admission::NODES_PER_ZONE;
@@ -23,7 +25,7 @@ pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
         names,
         software,
         ..
-    } = Host::local(home, &home.network()?, stored.roles.clone())?;
+    } = this_host::record(home, &home.network()?, stored.roles.clone())?;
     if (&address, &names, &software) == (&stored.address, &stored.names, &stored.software) {
         return Ok(());
     }

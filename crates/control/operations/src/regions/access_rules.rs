@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::{engines, global, shared_files};
+use cluster_config::{engines, shared_files};
+use cluster_records::global;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
 use control_api::membership::HostRole;
 use ipnet::IpNet;
 

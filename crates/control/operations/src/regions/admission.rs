@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
-use cluster_config::crash_points::crash_point;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{FIRST_NAME, Layout};
-use cluster_config::regions::{Own, Peer, Regions};
 use cluster_config::setup::certificates;
 use cluster_config::setup::region::Admitted;
-use cluster_config::{authority, events, global, records, region_files};
+use cluster_records::crash_points::crash_point;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{FIRST_NAME, Layout};
+use cluster_records::regions::{Own, Peer, Regions};
+use cluster_records::{authority, events, global, records, region_files};
 use control_api::clusters::Event;
 use control_api::time::Time;
 use control_api::{error, require};

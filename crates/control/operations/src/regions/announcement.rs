@@ -9,10 +9,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::regions::{Own, PEERS, Peer, Regions};
-use cluster_config::{authority, global, passwords, records, shared_files};
+use cluster_config::{passwords, shared_files};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::regions::{Own, PEERS, Peer, Regions};
+use cluster_records::{authority, global, records};
 use control_api::{Error, require};
 use metadata_store::Store;
 

@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use cluster_config::installed::{self, Installed};
-use cluster_config::layout::{FORMAT_VERSION, Layout};
-use cluster_config::primary_settings::PrimarySettings;
-use cluster_config::{global, hosts, records, region_files, setup};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{FORMAT_VERSION, Layout};
+use cluster_records::primary_settings::PrimarySettings;
+use cluster_records::{global, hosts, records, region_files};
 use control_api::membership::HostRole;
 use control_api::regions::{AttachCluster, ListPeers, ListedDatabase};
 use control_api::{Error, error, fail, require};
@@ -51,7 +52,7 @@ impl Attachment {
             "use the ID that `borealis global peers --json` shows");
         let attachment = Attachment {
             database: database.clone(),
-            member: setup::random_hex(16)?,
+            member: random_hex(16)?,
             cluster: request.options.name.clone(),
             has_master_key: request.options.encryption.is_some(),
         };

@@ -1,14 +1,16 @@
 //! This region's clusters that belong to global databases, and what they demand of a new secondary.
 
 use anyhow::{Context, Result};
-use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
-use cluster_config::primary_settings::PrimarySettings;
 use cluster_config::settings_bundle::Purpose;
 use cluster_config::setup::configuration;
-use cluster_config::{engines, global, hosts, keys, passwords, records, shared_files, validation};
+use cluster_config::{engines, passwords, shared_files};
+use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_records::primary_settings::PrimarySettings;
+use cluster_records::{global, hosts, records, validation};
 use compute_postgresql::config::InstanceConfig;
 use control_api::regions::ListedDatabase;
 use control_api::{Error, error, fail, require};
+use daemon_clients::keys;
 use global_state::Record;
 use metadata_store::Store;
 

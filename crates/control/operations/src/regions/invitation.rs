@@ -2,14 +2,16 @@
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::layout::{Cluster, FIRST_NAME};
-use cluster_config::programs::Programs;
-use cluster_config::regions::{Own, Regions};
-use cluster_config::resume::resume;
-use cluster_config::{daemon, global, records, region_files, setup};
+use cluster_records::identity::random_hex;
+use cluster_records::layout::{Cluster, FIRST_NAME};
+use cluster_records::programs::Programs;
+use cluster_records::regions::{Own, Regions};
+use cluster_records::{global, records, region_files};
 use control_api::membership::{Invitation, InviteHost};
 use control_api::regions::{CreateGlobalDatabase, InviteRegion, ListedDatabase};
 use control_api::{Plan, require};
+use daemon_clients::daemon;
+use daemon_clients::resume::resume;
 use global_state::{History, Member, Record, Settings, Shared};
 
 use super::databases::Database;
@@ -135,9 +137,9 @@ fn prepare(context: &Context<'_>, request: &CreateGlobalDatabase) -> Result<Data
 
 fn first_record(context: &Context<'_>, region: String, cluster: &str, name: &str) -> Result<Record> {
     crate::global::settings::check_name(context, name)?;
-    let id = setup::random_hex(ID_BYTES)?;
+    let id = random_hex(ID_BYTES)?;
     let shared = Shared {
-        id: setup::random_hex(ID_BYTES)?,
+        id: random_hex(ID_BYTES)?,
         history: History::new(region.clone()),
         members: [(id.clone(), member(&region, cluster))].into(),
         settings: Settings {

@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::Layout;
-use cluster_config::network::bracketed;
-use cluster_config::regions::{OWN, Own, PEERS, Peer, Regions, SHARES_COUNT};
-use cluster_config::{records, region_files};
+use cluster_records::layout::Layout;
+use cluster_records::network::bracketed;
+use cluster_records::regions::{OWN, Own, PEERS, Peer, Regions, SHARES_COUNT};
+use cluster_records::{records, region_files};
 use control_api::regions::{ForgetRegion, ForgottenRegion, ListPeers, ListedPeer};
 use control_api::{Error, Plan, error, fail, require};
 use metadata_store::{Store, Transaction};

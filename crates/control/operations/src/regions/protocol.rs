@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_config::engine_name::{EngineName, Major, Series, stored_major};
-use cluster_config::layout::Layout;
-use cluster_config::primary_settings::Credentials;
-use cluster_config::regions::Peer;
-use cluster_config::software::Software;
+use cluster_records::engine_name::{EngineName, Major, Series, stored_major};
+use cluster_records::layout::Layout;
+use cluster_records::primary_settings::Credentials;
+use cluster_records::regions::Peer;
+use cluster_records::software::Software;
 use control_api::regions::ListedDatabase;
 use control_api::{Error, error};
 use host_link::{Role, Service};

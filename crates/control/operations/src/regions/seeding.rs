@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, global, probe, validation};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{global, validation};
 use control_api::require;
+use daemon_clients::{daemon, probe};
 use global_state::report::State;
 
 use crate::context::Context;

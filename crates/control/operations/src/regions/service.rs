@@ -1,11 +1,11 @@
 //! Answers the requests of peers, which the gateway has authenticated.
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
-use cluster_config::probe::descriptor;
-use cluster_config::regions::Peer;
-use cluster_config::{global, records, region_files};
+use cluster_records::layout::Layout;
+use cluster_records::regions::Peer;
+use cluster_records::{global, records, region_files};
 use control_api::{error, require};
+use daemon_clients::probe::descriptor;
 use global_state::{Record, Shared};
 use metadata_store::Store;
 use serde_json::{Value, to_value};

@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::capacity::Reports;
-use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::resume::resume;
-use cluster_config::{parameters, probe};
+use cluster_config::parameters;
+use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout};
 use compute::status::InstanceStatus;
 use control_api::instances::ListClients;
 use control_api::membership::HostRole;
 use control_api::scaling::{Capacity, CapacityRange, GetCapacity, InstanceCapacity, SERVERLESS_CLASS, SetCapacity};
 use control_api::{Error, Plan, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::probe;
+use daemon_clients::resume::resume;
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::global::restrictions::require_standalone;

@@ -1,13 +1,14 @@
 //! Reports and sets the reader autoscaling.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::autoscaling;
 use cluster_config::capacity::Reports;
-use cluster_config::layout::{Cluster, InstanceEntry, Layout};
-use cluster_config::{autoscaling, events};
+use cluster_records::events;
+use cluster_records::layout::{Cluster, InstanceEntry, Layout};
 use control_api::clusters::Event;
 use control_api::scaling::{Activity, Autoscaling, AutoscalingStatus, GetAutoscaling, SetAutoscaling};
 use control_api::{Error, Plan, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
 
 use crate::context::{Change, Context, Query};
 

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_config::capacity::Reports;
-use cluster_config::daemon::{self, Listed};
-use cluster_config::layout::{Layout, USUAL_TIER};
-use cluster_config::{hosts, maintenance, probe};
+use cluster_config::maintenance;
+use cluster_records::hosts;
+use cluster_records::layout::{Layout, USUAL_TIER};
 use compute::status::{self, InstanceStatus};
 use control_api::global::GlobalDatabase;
 use control_api::instances::State;
 use control_api::status::{Cache, Instance, Isolation, ParallelQuery, Role};
+use daemon_clients::daemon::{self, Listed};
+use daemon_clients::probe;
 use supervision::Process;
 
 use super::survey::Survey;

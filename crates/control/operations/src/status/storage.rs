@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use cluster_config::daemon::{self, Listed};
-use cluster_config::probe::{self, ProbeError};
-use cluster_config::{hosts, keys, locations};
+use cluster_records::{hosts, locations};
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{Quorum, Quorums, Scrub, Segment, Storage};
+use daemon_clients::daemon::{self, Listed};
+use daemon_clients::keys;
+use daemon_clients::probe::{self, ProbeError};
 use units::{Lsn, SegmentId, SegmentKind, VolumeId};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;

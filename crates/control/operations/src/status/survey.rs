@@ -1,9 +1,9 @@
 //! What is known about a cluster before its daemons are asked for their states.
 
-use cluster_config::daemon::{Listed, Observed};
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::layout::{Cluster, Layout};
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::global::GlobalDatabase;
+use daemon_clients::daemon::{Listed, Observed};
 
 pub(super) struct Survey {
     /// The cluster's layout, or the host's if there is no cluster.

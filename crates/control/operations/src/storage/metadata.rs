@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use cluster_config::desired::shared;
-use cluster_config::hosts::{self, ADMISSIONS, Hosts, TOKENS};
-use cluster_config::layout::{Layout, Stage};
-use cluster_config::metadata;
 use cluster_config::metadata_key::UnreadableSecrets;
-use cluster_config::records::{self, explain};
-use cluster_config::region_files;
+use cluster_records::hosts::{self, ADMISSIONS, Hosts, TOKENS};
+use cluster_records::layout::{Layout, Stage};
+use cluster_records::metadata;
+use cluster_records::records::{self, explain};
+use cluster_records::region_files;
 use control_api::storage::{
     DescribeMetadata, DiscardSecrets, DiscardedSecrets, MetadataMember, MetadataRecovery, MetadataStore,
     RecoverMetadata,

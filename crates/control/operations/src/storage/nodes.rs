@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::hosts::{FIRST_HOST, Hosts, address_of, host_of};
-use cluster_config::layout::{Cluster, Layout, StorageEntry};
-use cluster_config::{daemon, probe};
+use cluster_records::hosts::{FIRST_HOST, Hosts, address_of, host_of};
+use cluster_records::layout::{Cluster, Layout, StorageEntry};
 use control_api::instances::State;
 use control_api::membership::HostRole;
 use control_api::storage::{
@@ -14,6 +12,8 @@ use control_api::storage::{
     StorageNode, ZONES,
 };
 use control_api::{Plan, error, fail, require};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::{daemon, probe};
 use metadata_store::message::{DesiredNodeState, Roster};
 use units::SegmentId;
 use wire_format::Request;

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Layout, StorageEntry};
-use cluster_config::{daemon, probe};
+use cluster_records::layout::{Layout, StorageEntry};
 use compute::status::ChangeStatus;
 use control_api::storage::{
     DrainStorageNode, KeepStorageNode, Relocation, RelocationState, ReplaceStorageNode, StorageNode,
 };
 use control_api::{Plan, fail, require};
+use daemon_clients::{daemon, probe};
 use metadata_store::message::DesiredNodeState;
 use units::SegmentId;
 use volume::placement::has_other_node;

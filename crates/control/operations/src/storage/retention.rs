@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{probe, writer_slots, writers};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::writer_slots;
 use compute::pin::Pin;
 use compute::status::Role;
 use control_api::storage::{GetRetention, Retention, SetRetention, describe_retention};
 use control_api::{Plan, error, require};
+use daemon_clients::{probe, writers};
 use volume::retention::WINDOW_MAX;
 
 use super::nodes::control_unavailable;

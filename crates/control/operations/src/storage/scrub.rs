@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Cluster, StorageEntry};
-use cluster_config::{daemon, probe};
+use cluster_records::layout::{Cluster, StorageEntry};
 use control_api::storage::{ScrubOutcome, ScrubReport, ScrubStorage, ScrubbedNode, UnreachableNode};
 use control_api::{Plan, error, require};
+use daemon_clients::{daemon, probe};
 use node_link::Caller;
 use wire_format::Request;
 use wire_format::message::{NodeStatus, ScrubStatus};

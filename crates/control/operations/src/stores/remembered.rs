@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use backup_service::config;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::Layout;
-use cluster_config::records;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::Layout;
+use cluster_records::records;
 use control_api::backups::{REMEMBERED_STORES_MAX, Stores};
 use control_api::{error, require};
 use metadata_store::Transaction;

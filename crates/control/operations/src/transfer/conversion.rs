@@ -7,8 +7,8 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{installed, isolation};
+use cluster_records::layout::{Cluster, Layout};
 use compute::volume_reader::VolumeReader;
 use compute_postgresql::data_files::{listing, read_control};
 use compute_postgresql::export::add_unlogged;

@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_config::crash_points::crash_point;
-use cluster_config::files::{make_folder, remove_file, remove_folder, write_unsynced};
+use cluster_records::crash_points::crash_point;
+use cluster_records::files::{make_folder, remove_file, remove_folder, write_unsynced};
 use compute_postgresql::data_files::listing;
 use control_api::{error, require};
 use units::ByteCount;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use anyhow::Result;
-use cluster_config::engine_name::Major;
+use cluster_records::engine_name::Major;
 use compute_postgresql::data_files::{listing, read_control};
 use control_api::{Error, error, fail, require};
 use pg_datadir::fate::{self, Fate};

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::files::{remove_file, remove_folder};
+use cluster_records::files::{remove_file, remove_folder};
 use compute::files::{at, make};
 use compute_postgresql::data_files::{DataFiles, listing};
 use compute_postgresql::settings_files::AUTO_SETTINGS;

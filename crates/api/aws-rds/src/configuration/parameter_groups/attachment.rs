@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::engine_name::Series;
+use cluster_records::engine_name::Series;
 use control_api::engine::EngineName;
 use control_api::global::SetRpo;
 use control_api::parameters::{CLUSTER_WIDE, ChangeParameters, GetParameters, ListPendingRestarts, Parameters};

@@ -6,7 +6,7 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{Filters, page};
 use api_service::{Call, Host, Input, refuse};
-use cluster_config::engine_name::Series;
+use cluster_records::engine_name::Series;
 use control_api::ErrorCode;
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::{CheckParameters, DataType, Definition, ListEngineParameters};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
-use cluster_config::engine_name::{Series, stored_major};
+use cluster_records::engine_name::{Series, stored_major};
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::Parameters;

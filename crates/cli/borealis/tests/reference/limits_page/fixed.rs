@@ -1,6 +1,6 @@
 //! The limits that nothing sets, or only the command line.
 
-use cluster_config::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
+use cluster_records::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
 use compute::config::READERS_MAX;
 use global_state::config as global;
 use storage_node::StorageConfig;
@@ -262,7 +262,7 @@ fn regions() -> Vec<Row> {
         ),
         (
             "Regions that are peers of each other",
-            cluster_config::regions::SHARES_COUNT.to_string(),
+            cluster_records::regions::SHARES_COUNT.to_string(),
             "The join is refused.",
         ),
     ]
@@ -290,7 +290,7 @@ fn credentials() -> Vec<Row> {
         ),
         (
             "Access keys",
-            cluster_config::access_keys::KEYS_MAX.to_string(),
+            cluster_records::access_keys::KEYS_MAX.to_string(),
             "The request is refused.",
         ),
         (

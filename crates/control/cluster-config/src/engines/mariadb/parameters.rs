@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use cluster_records::layout::Layout;
 use compute::capacity::CapacityFile;
 use compute::memory::Room;
 use compute_mariadb::config::MemorySource;
@@ -23,7 +24,6 @@ use control_api::{fail, require};
 
 use super::audit;
 use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
-use crate::layout::Layout;
 
 /// A bootstrap run crashes if it reads the variables of replication. The second pattern lists those that have an option, although
 /// the table shows none.

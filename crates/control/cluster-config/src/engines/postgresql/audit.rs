@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
+use cluster_records::layout::Layout;
 use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
 use control_api::audit::SqlClass;
 use control_api::parameters::Parameters;
 use control_api::{require, word};
-
-use crate::layout::Layout;
 
 pub(super) const LIBRARY: &str = "pgaudit";
 pub(super) const PRELOAD: &str = "shared_preload_libraries";

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use cluster_records::layout::Layout;
 use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, INHERITED_HBA, SettingsFiles};
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
 
 use super::references::ROOTS;
 use crate::engines::{Files, data_directory_alias};
-use crate::layout::Layout;
 use crate::settings_bundle::{Bundle, Purpose};
 
 /// Until the superuser has its new password, nobody gets in but through the socket of the directory's owner.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_records::engine_name::Major;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::maintenance::{self, PendingRestart, account, master_user, rotation, trial_start};
 use compute_postgresql::settings_check::SettingsError;
@@ -11,7 +12,6 @@ use control_api::error;
 use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
 use postgres_protocol::password::scram_sha_256;
 
-use crate::engine_name::Major;
 use crate::engines::Maintenance;
 
 pub(super) struct Instance {

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use cluster_records::engine_name::Major;
+use cluster_records::files::make_folder;
+use cluster_records::layout::{Layout, write_atomically};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::{async_commit, batching, logical_replication, parallel_query, refusal};
@@ -16,11 +19,8 @@ use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
 use super::audit::{self, PRELOAD};
-use crate::engine_name::Major;
 use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
-use crate::files::make_folder;
 use crate::installed;
-use crate::layout::{Layout, write_atomically};
 
 /// These modules come with PostgreSQL, and define their parameters only when they are loaded.
 const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];

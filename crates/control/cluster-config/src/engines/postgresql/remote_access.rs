@@ -6,14 +6,14 @@ use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context, Result};
+use cluster_records::global;
+use cluster_records::layout::{Layout, write_atomically};
+use cluster_records::network::Network;
 use compute_postgresql::settings_files::SettingsFiles;
 use control_api::{fail, require};
 use proxy::ProxyConfig;
 
 use super::inheritance::inherited_hba;
-use crate::global;
-use crate::layout::{Layout, write_atomically};
-use crate::network::Network;
 
 const BEGIN: &str = "# BEGIN borealis up --allow: this block is regenerated; put your own rules above it.";
 const END: &str = "# END borealis up --allow";

@@ -1,7 +1,7 @@
 //! Runs a dump's statements on the writer, and knows how far it has come.
 
 use anyhow::{Context, Result};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use control_api::{Error, error, require};
 use sql_client::{Outcome, ScriptError, ScriptSession};
 use sql_dump::{Action, INITIAL_SETTINGS, Report, Step, Syntax};

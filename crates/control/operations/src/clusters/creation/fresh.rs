@@ -1,10 +1,10 @@
 //! `cluster create`: a cluster that is empty, or that imports a stock PostgreSQL.
 
 use anyhow::Result;
-use cluster_config::engine_name::{EngineFacts, Series};
 use cluster_config::installed;
-use cluster_config::layout::Layout;
 use cluster_config::setup::{additional, writers};
+use cluster_records::engine_name::{EngineFacts, Series};
+use cluster_records::layout::Layout;
 use compute::config::READERS_MAX;
 use control_api::clusters::{CreateCluster, CreatedCluster};
 use control_api::{Plan, fail, require};

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::crash_points::permits_upgrade_to_same_major;
-use cluster_config::engine_name::{EngineName, Series};
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration;
-use cluster_config::{installed, parameters, validation};
+use cluster_config::{installed, parameters};
+use cluster_records::crash_points::permits_upgrade_to_same_major;
+use cluster_records::engine_name::{EngineName, Series};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use control_api::clusters::{Job, JobState};
 use control_api::engine::EngineVersion;
 use control_api::{fail, require, word};

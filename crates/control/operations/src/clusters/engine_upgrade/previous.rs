@@ -1,17 +1,17 @@
 //! Lists the volumes from before a cluster's upgrades, returns to one, or discards them.
 
 use anyhow::{Context as _, Result};
-use cluster_config::engine_name::Series;
 use cluster_config::installed::{self, Installed};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::previous_volumes::is_previous;
-use cluster_config::probe::instance_status;
+use cluster_records::engine_name::Series;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::previous_volumes::is_previous;
 use control_api::clusters::{
     Backtracked, DescribeEngineUpgrades, DiscardPreviousVolumes, EngineUpgrades, JobStep, PreviousVolume,
     RollBackEngineUpgrade,
 };
 use control_api::time::Time;
 use control_api::{Plan, error, require};
+use daemon_clients::probe::instance_status;
 use volume::VolumeDescriptor;
 
 use super::checks;

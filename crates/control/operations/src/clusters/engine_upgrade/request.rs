@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::engine_name::{Major, stored_major};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::instance_status;
-use cluster_config::validation;
+use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use compute::config::UPGRADE_TIME_MAX;
 use control_api::{Error, ErrorCode, fail, require};
+use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::probe::instance_status;
 use metadata_store::ControlError;
 use metadata_store::message::{Backtrack, Histories};
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! The process that carries out a job, or a request with an idempotency key.
 
 use anyhow::{Context, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask_host};
-use cluster_config::hosts::{FIRST_HOST, Hosts};
-use cluster_config::layout::Layout;
+use cluster_records::hosts::{FIRST_HOST, Hosts};
+use cluster_records::layout::Layout;
+use daemon_clients::agent_protocol::{AgentRequest, ask_host};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
 

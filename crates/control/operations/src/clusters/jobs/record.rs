@@ -1,9 +1,9 @@
 //! A job's record in the metadata store, and its ownership.
 
 use anyhow::{Context, Result};
-use cluster_config::identity::new_id;
-use cluster_config::layout::Layout;
-use cluster_config::{events, records};
+use cluster_records::identity::new_id;
+use cluster_records::layout::Layout;
+use cluster_records::{events, records};
 use control_api::clusters::{Event, Job, JobProgress, JobState, JobStep};
 use control_api::time::Time;
 use control_api::{Error, error, fail, word};

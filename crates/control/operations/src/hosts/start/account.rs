@@ -10,8 +10,8 @@ use control_api::{error, require};
 use server_user::namespace::SETPRIV;
 
 use super::installation;
-use cluster_config::layout::Layout;
 use cluster_config::setup;
+use cluster_records::layout::Layout;
 
 /// For every engine: it is the one that the package depends on.
 pub(super) const USER: &str = "postgres";

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{caller, descriptor};
-use cluster_config::{global, validation};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::{global, validation};
 use compute::fork::Forking;
 use control_api::hosts::StartHost;
 use control_api::require;
+use daemon_clients::probe::{caller, descriptor};
 use global_state::{Record, Shared};
 use units::Epoch;
 use volume::VolumeDescriptor;

@@ -3,17 +3,18 @@
 use std::io::ErrorKind;
 
 use anyhow::Result;
-use cluster_config::engine_name::{EngineFacts, EngineName, Feature, Series};
-use cluster_config::hosts::Hosts;
+use cluster_config::engines;
 use cluster_config::installed::{self, Installed};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::network::Network;
 use cluster_config::setup::region;
-use cluster_config::{engines, probe};
+use cluster_records::engine_name::{EngineFacts, EngineName, Feature, Series};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::network::Network;
 use compute::config::READERS_MAX;
 use control_api::hosts::{PORTS_COUNT_MIN, PortRange, Scope, StartHost};
 use control_api::membership::HostRole;
 use control_api::{error, fail, require};
+use daemon_clients::probe;
 
 use super::{installation, joining};
 use crate::clusters::first_restore;

@@ -4,16 +4,17 @@ use std::fs::File;
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
-use cluster_config::daemon;
-use cluster_config::engine_name::{EngineFacts, Series};
-use cluster_config::files::remove_file;
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Additional, Cluster, Layout, Ports};
-use cluster_config::network::Network;
+use cluster_config::admission;
 use cluster_config::setup::arrival::{self, Arrival};
 use cluster_config::setup::{self, NewVolume, ports};
+use cluster_records::engine_name::{EngineFacts, Series};
+use cluster_records::files::remove_file;
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Additional, Cluster, Layout, Ports};
+use cluster_records::network::Network;
 use control_api::hosts::{CreationOptions, PortRange, StartHost};
 use control_api::{fail, require};
+use daemon_clients::daemon;
 use volume::SegmentKinds;
 
 use crate::context::Context;
@@ -136,7 +137,7 @@ fn assign_endpoint_ports(
 }
 
 fn check_port(network: &Network, port: u16) -> Result<()> {
-    match network.check_port(port).map_err(|failed| failed.error) {
+    match admission::check_port(network, port).map_err(|failed| failed.error) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             fail!(AlreadyExists, "port {port} is in use by another program"; "choose another with --port")
         }

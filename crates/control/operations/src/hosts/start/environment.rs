@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-use cluster_config::layout::{Layout, write_atomically};
+use cluster_records::layout::{Layout, write_atomically};
 
 /// Writes the settings into the file that is named with them, if there are any. Root leaves that to the user whom the cluster belongs to, so that
 /// no link planted in its directory leads root anywhere.

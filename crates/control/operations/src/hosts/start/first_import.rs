@@ -3,14 +3,14 @@
 //! Invariant: after a refusal the directory holds no cluster, and any `up` can use it.
 
 use anyhow::Result;
-use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::files::{remove_file, remove_folder};
-use cluster_config::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use cluster_config::{engines, setup};
+use cluster_records::files::{remove_file, remove_folder};
+use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use control_api::clusters::Imported;
 use control_api::engine::EngineName;
 use control_api::hosts::StartHost;
 use control_api::require;
+use daemon_clients::agent_protocol::{AgentRequest, ask};
 
 use super::{checks, launch};
 use crate::context::{Context, block_on};

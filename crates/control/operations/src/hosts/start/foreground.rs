@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cluster_config::layout::Cluster;
+use cluster_records::layout::Cluster;
 use control_api::hosts::HostStopped;
 
 use super::launch::{self};

@@ -10,11 +10,11 @@ use anyhow::{Context, Result};
 use control_api::require;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
-use cluster_config::engine_name::Series;
-use cluster_config::files::{make_folder, remove_file};
 use cluster_config::installed::{Installed, Libraries, has_library, library_path};
-use cluster_config::layout::{Layout, write_atomically};
-use cluster_config::programs::Programs;
+use cluster_records::engine_name::Series;
+use cluster_records::files::{make_folder, remove_file};
+use cluster_records::layout::{Layout, write_atomically};
+use cluster_records::programs::Programs;
 
 /// In a cluster's directory.
 const PROGRAM: &str = "bin/borealis";

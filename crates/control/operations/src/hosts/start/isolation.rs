@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use cluster_config::isolation::{self, NAMESPACE_VARIABLE, OBSTACLE_VARIABLE};
-use cluster_config::layout::Layout;
+use cluster_records::layout::Layout;
 use rustix::io::{FdFlags, fcntl_setfd};
 use server_user::{GROUP_ID, ServerUser, acl, namespace};
 

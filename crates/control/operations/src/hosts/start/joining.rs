@@ -12,12 +12,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use cluster_config::authority;
-use cluster_config::files::make_folder;
-use cluster_config::hosts::{DEFAULT_PORT, Host, Hosts};
-use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout, Ports, write_atomically};
-use cluster_config::network::{self, Network, bracketed};
+use cluster_config::admission;
 use cluster_config::setup::{self, certificates, joining};
+use cluster_config::this_host;
+use cluster_records::authority;
+use cluster_records::files::make_folder;
+use cluster_records::hosts::{DEFAULT_PORT, Hosts};
+use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout, Ports, write_atomically};
+use cluster_records::network::{self, Network, bracketed};
 use control_api::membership::{HostRole, JoinOptions, TOKEN_VARIABLE};
 use control_api::{error, require};
 use host_link::{Keys, PublicKeys};
@@ -65,7 +67,7 @@ pub(super) fn check_new(home: &Layout, options: &JoinOptions, network: &Network)
         .into_iter()
         .chain([network.gateway_port.unwrap_or(DEFAULT_PORT)])
     {
-        network.check_port(port).map_err(|failed| {
+        admission::check_port(network, port).map_err(|failed| {
             error!(AlreadyExists, "cannot listen on {}: {}", failed.address, failed.error;
                 "every host serves the endpoints on the same ports; --gateway-port changes that of the gateway")
         })?;
@@ -168,7 +170,7 @@ fn ask(
         attempt,
         format_version: FORMAT_VERSION,
         supports_encryption: true,
-        host: Host::local(home, network, options.roles.clone())?,
+        host: this_host::record(home, network, options.roles.clone())?,
         disks: options.disks.iter().map(|disk| disk.display().to_string()).collect(),
         keys,
     };

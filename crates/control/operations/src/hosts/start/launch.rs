@@ -7,14 +7,15 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::daemon::{self, Listed};
-use cluster_config::hosts::Hosts;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{probe, validation};
+use cluster_records::hosts::Hosts;
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::validation;
 use compute::status::InstanceState;
 use control_api::membership::TOKEN_VARIABLE;
 use control_api::storage::describe_retention;
 use control_api::{Error, ErrorCode, require};
+use daemon_clients::daemon::{self, Listed};
+use daemon_clients::probe;
 use supervision::Process;
 
 use super::{installation, master_key, member, systemd};
@@ -73,7 +74,7 @@ pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
 
 /// The agent of an earlier release takes none. If a cluster needs them, it reports that they are missing.
 pub(super) fn pass_credentials(home: &Layout) {
-    if let Err(error) = cluster_config::keys::pass_credentials(home) {
+    if let Err(error) = daemon_clients::keys::pass_credentials(home) {
         tracing::warn!("keys.credentials: {error:#}");
     }
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::keys::{self, KeyFile, KeySource, KeyState, KeyVersion};
-use cluster_config::layout::Cluster;
+use cluster_records::layout::Cluster;
 use control_api::hosts::StartHost;
 use control_api::require;
+use daemon_clients::keys::{self, KeyFile, KeySource, KeyState, KeyVersion};
 
 use super::systemd;
 use crate::context::Context;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::desired::settings;
-use cluster_config::hosts::{self, Hosts};
-use cluster_config::keys::{self, KeyState};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::{daemon, global, probe};
+use cluster_records::global;
+use cluster_records::hosts::{self, Hosts};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::hosts::{AdditionalCluster, RunningHost};
 use control_api::membership::HostRole;
+use daemon_clients::keys::{self, KeyState};
+use daemon_clients::{daemon, probe};
 
 use super::systemd;
 use crate::context::{Context, block_on};

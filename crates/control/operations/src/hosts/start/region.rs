@@ -3,15 +3,17 @@
 //! Invariant: whatever can be checked is checked before the directory is written to, and before the token is used up.
 
 use anyhow::Result;
+use cluster_config::admission;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::crash_points::crash_point;
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::hosts::{FIRST_HOST, Host};
-use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
-use cluster_config::network::Network;
-use cluster_config::regions::Peer;
 use cluster_config::setup::region::{Admitted, Attempt, Choices};
+use cluster_config::this_host;
 use cluster_config::{engines, setup};
+use cluster_records::crash_points::crash_point;
+use cluster_records::engine_name::EngineFacts;
+use cluster_records::hosts::{FIRST_HOST, Host};
+use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_records::network::Network;
+use cluster_records::regions::Peer;
 use control_api::hosts::{SettingKey, StartHost};
 use control_api::membership::HostRole;
 use control_api::regions::RegionJoinOptions;
@@ -46,7 +48,7 @@ impl<'a> Join<'a> {
         if home.directory().exists() {
             setup::refuse_others(home.directory())?;
         }
-        let host = Host::local(home, network, HostRole::ALL.into())?;
+        let host = this_host::record(home, network, HostRole::ALL.into())?;
         Ok(Some(Join {
             request,
             address,
@@ -67,7 +69,7 @@ impl<'a> Join<'a> {
             InvalidArgument,
             "--port and --gateway-port must differ"
         );
-        network.check_port(self.host.port).map_err(|failed| {
+        admission::check_port(network, self.host.port).map_err(|failed| {
             error!(AlreadyExists, "the gateway cannot listen on {}: {}", failed.address, failed.error;
                 "choose another port with --gateway-port")
         })?;

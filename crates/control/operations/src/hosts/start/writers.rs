@@ -1,9 +1,9 @@
 //! `up --writers`.
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::{self, writers};
 use cluster_config::{desired, engines};
+use cluster_records::layout::{Cluster, Layout};
 use control_api::hosts::StartHost;
 use control_api::require;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{self, ask_node, ask_node_within};
+use cluster_records::layout::{Cluster, Layout};
+use daemon_clients::probe::{self, ask_node, ask_node_within};
 use node_link::Caller;
 use timeline::Path;
 use units::{Epoch, GroupId, Position, VolumeId};
