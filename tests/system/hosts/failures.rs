@@ -199,3 +199,22 @@ fn a_host_that_returns_after_it_was_replaced_changes_nothing() -> Result<()> {
         ledger.settle(network)
     })
 }
+
+#[test]
+#[ignore = "needs four hosts"]
+fn a_writer_without_a_quorum_is_replaced_although_another_host_is_lost() -> Result<()> {
+    hosts::isolated(|network| {
+        let [a, b, _] = network.three_hosts(&["--readers", "2"])?;
+        let lost = network.add_host("c")?;
+        lost.join(&a, &[])?;
+        network.wait_until_redundant()?;
+        let ledger = Ledger::start(network, 4)?;
+        // The writer keeps three segments, and only two of the others can report its silence.
+        lost.kill()?;
+        network.partition(&a, &b)?;
+        network.wait_for("a failover", || Ok(network.writer_host()?.address() != a.address()))?;
+        ledger.wait_for_more(20)?;
+        network.heal()?;
+        ledger.settle(network)
+    })
+}

@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use cluster_records::layout::{Cluster, InstanceEntry, Layout, Stage};
 use cluster_records::{global, hosts};
-use daemon_clients::probe::{ask_node_all, caller, descriptor};
+use compute::status::Quorum;
+use daemon_clients::probe::{ask_node_all, caller, descriptor, instance_status};
 use planner::reachability::REPORT_INTERVAL;
-use planner::silence::{Examination, Verdict, is_suspect, unheard_for};
+use planner::silence::{Examination, Verdict, is_suspect, presumed_silence, unheard_for};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::sleep;
 use volume::VolumeDescriptor;
@@ -69,7 +70,7 @@ async fn examine(agent: Shared, writer: InstanceEntry) {
 async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, examination: &mut Examination) -> Result<Duration> {
     let (layout, so_far) = (agent.borrow().layout.clone(), std::mem::take(examination));
     let unheard = match descriptor(&layout.control()).await? {
-        Some(volume) => survey(&layout, writer, &volume).await?,
+        Some(volume) => survey(agent, &layout, writer, &volume).await?,
         // A receiver that is seeding has no lease, and its successor continues the copy.
         None if global::other_primary(&layout)?.is_some() => agent.borrow().silence_of(hosts::name_of(&writer.host)),
         None => bail!("its volume is being created"),
@@ -102,20 +103,26 @@ async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, examination: &mu
 }
 
 /// For how long no write quorum has heard the writer. It waits for no node once that is a lease term.
-async fn survey(layout: &Layout, writer: &InstanceEntry, volume: &VolumeDescriptor) -> Result<Duration> {
+async fn survey(
+    agent: &Shared,
+    layout: &Layout,
+    writer: &InstanceEntry,
+    volume: &VolumeDescriptor,
+) -> Result<Duration> {
     let (group, caller, mut answers) = (&volume.groups[0], caller(layout)?, JoinSet::new());
     for node in Cluster::load(&layout.home())?.storage {
         let is_member = group.all_members().iter().any(|member| member.node == node.name);
         if is_member && hosts::name_of(&node.host) != hosts::name_of(&writer.host) {
             let (caller, requests) = (caller.clone(), [Request::LeaseStatus { volume: volume.volume }]);
-            answers.spawn(async move { ask_node_all(&caller, &node.name, &requests).await });
+            answers.spawn(async move { (ask_node_all(&caller, &node.name, &requests).await, node) });
         }
     }
     let mut silences = BTreeMap::new();
     while unheard_for(group, &silences) < LEASE_TERM
         && let Some(answer) = answers.join_next().await
     {
-        match answer?.as_deref() {
+        let (answer, node) = answer?;
+        match answer.as_deref() {
             Ok([Response::LeaseStatus(segments)]) => {
                 silences.extend(
                     segments
@@ -123,10 +130,37 @@ async fn survey(layout: &Layout, writer: &InstanceEntry, volume: &VolumeDescript
                         .map(|one| (one.segment, Duration::from_millis(one.silent_ms))),
                 );
             }
-            other => tracing::debug!(?other, "writer.silent: a storage node gave no answer"),
+            other => {
+                tracing::debug!(?other, "writer.silent: a storage node gave no answer");
+                let [writer_host, node_host] = [&writer.host, &node.host].map(hosts::name_of);
+                let presume = |claims_quorum| {
+                    presumed_silence(
+                        &agent.borrow().peers.reachability(),
+                        writer_host,
+                        node_host,
+                        claims_quorum,
+                        peers::now(),
+                    )
+                };
+                // The writer is asked only if its answer matters, which it never does if its host is lost.
+                let presumed = match presume(false) {
+                    Some(_) => presume(claims_quorum(layout, writer).await),
+                    None => None,
+                };
+                let members = group
+                    .all_members()
+                    .into_iter()
+                    .filter(|member| member.node == node.name);
+                silences.extend(members.filter_map(|member| Some((member.segment, presumed?))));
+            }
         }
     }
     Ok(unheard_for(group, &silences))
+}
+
+async fn claims_quorum(layout: &Layout, writer: &InstanceEntry) -> bool {
+    let status = instance_status(layout, &writer.name).await;
+    status.is_ok_and(|status| status.quorum.write == Quorum::Ok)
 }
 
 impl Agent {

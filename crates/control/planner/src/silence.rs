@@ -6,7 +6,8 @@
 //! Invariants:
 //! - A silent agent is only a reason to ask. The storage nodes decide: those that have not heard the writer for a lease term must
 //!   leave it no write quorum.
-//! - A storage node that does not answer is assumed to hear the writer.
+//! - A storage node that does not answer is assumed to hear the writer, unless the writer's host cannot reach its host either,
+//!   and the writer claims no write quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +18,7 @@ use wire_format::lease::LEASE_TERM;
 
 use crate::failover::Cause;
 use crate::hosts::Placement;
-use crate::reachability::{REPORT_INTERVAL, Reachability};
+use crate::reachability::{REPORT_INTERVAL, Reachability, SILENCE_MAX};
 
 /// How long a newly named writer has to reach the storage nodes, which have not heard any writer until then.
 const NAMING_GRACE: Duration = Duration::from_secs(5);
@@ -64,6 +65,19 @@ pub fn is_suspect(
 ) -> bool {
     NAMING_GRACE <= named_for
         && (SUSPECT_AFTER <= hosts.silence_of(host, now) || (hosts.is_partitioned(host, now) && is_meant_to_run()))
+}
+
+/// The silence that is presumed of a storage node on `node_host` that does not answer. Without it, a lost host would count for a
+/// writer that some of the other hosts still hear, and that writer would never be replaced.
+pub fn presumed_silence(
+    hosts: &Reachability,
+    writer_host: &str,
+    node_host: &str,
+    claims_quorum: bool,
+    now: Duration,
+) -> Option<Duration> {
+    // The report may only mean that the agent of that host has died.
+    (hosts.reported_by(writer_host, now)?.contains(node_host) && !claims_quorum).then_some(SILENCE_MAX)
 }
 
 /// For how long the writer has certainly had no write quorum, given how long ago some segments of the first group heard it.

@@ -233,7 +233,9 @@ impl Agent {
             Verdict::Wait(pause) => return Ok(pause),
             Verdict::TakeOver(cause) => cause,
         };
+        // The failover of a host without a write quorum ends at its first step.
         if file.writer == site.store.writer
+            && self.confirm_quorum(site).is_ok()
             && site
                 .committing_since
                 .is_some_and(|since| since + HEALTHY_AFTER < site.now)
@@ -253,11 +255,13 @@ impl Agent {
 
     fn survey(&self, writer_host: &str, site: &Site) -> Duration {
         let group = &site.volume.groups[0];
-        let answering = group
-            .members
-            .iter()
-            .filter(|member| member.node != writer_host && site.connects(&self.host, &member.node));
-        let silences = answering.map(|member| (member.segment, site.now - site.hosts[&member.node].heard_at));
+        let claims_quorum = site.committing_since.is_some() && site.connects(&self.host, writer_host);
+        let silence_of = |host: &str| match site.connects(&self.host, host) {
+            true => Some(site.now - site.hosts[host].heard_at),
+            false => silence::presumed_silence(&self.reachability, writer_host, host, claims_quorum, self.now(site)),
+        };
+        let asked = group.members.iter().filter(|member| member.node != writer_host);
+        let silences = asked.filter_map(|member| Some((member.segment, silence_of(&member.node)?)));
         silence::unheard_for(group, &silences.collect())
     }
 
