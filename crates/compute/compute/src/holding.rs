@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId};
-use volume::holder::{Abdication, Holder, HolderEffect, Notice, RunningChange, WriterStanding};
+use volume::holder::{Abdication, Holder, HolderEffect, Notice, Placement, RunningChange, WriterStanding};
 use volume::rebalancing::RebalancingReason;
 use volume::stripes::Stripes;
 
@@ -20,6 +20,7 @@ use crate::status::{ChangeStatus, InstanceStatus};
 enum Outcome {
     Created(SegmentId),
     Swapped(bool),
+    Planned(Placement),
 }
 
 /// When the volume gets another group.
@@ -67,6 +68,7 @@ impl Holding {
             let fleet = self.watch.fleet.borrow();
             match outcome {
                 Outcome::Created(segment) => self.holder.created(segment, &fleet, &mut effects),
+                Outcome::Planned(placement) => self.holder.planned(self.watch.now(), placement, &fleet, &mut effects),
                 Outcome::Swapped(is_swapped) => {
                     is_amended |= is_swapped;
                     self.holder.swapped(is_swapped, &fleet, &mut effects);
@@ -127,6 +129,9 @@ impl Holding {
             HolderEffect::Swap(next) => {
                 let metadata = self.metadata.clone();
                 tokio::task::spawn_local(async move { report(Outcome::Swapped(metadata.swap(&next).await)) });
+            }
+            HolderEffect::Plan(inputs) => {
+                tokio::task::spawn_blocking(move || report(Outcome::Planned(inputs.plan())));
             }
             HolderEffect::Count {
                 group,

@@ -10,9 +10,11 @@
 
 mod effect;
 mod growing;
+mod planning;
 mod replacing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use units::{Epoch, GroupId, SegmentId};
@@ -25,7 +27,8 @@ use crate::rebalancing::Rebalancer;
 use crate::shipper::CopyStanding;
 pub use effect::{Abdication, HolderEffect, Notice};
 use growing::Growth;
-pub use replacing::{CHANGES_MAX, RunningChange};
+pub use planning::{CHANGES_MAX, Placement, PlacementInputs};
+pub use replacing::RunningChange;
 
 /// What the holder has to know of the writer.
 pub struct WriterStanding<'a> {
@@ -71,11 +74,16 @@ pub struct Holder {
     pace: Pace,
     identities: Identities,
     /// As the metadata store has it.
-    descriptor: VolumeDescriptor,
+    descriptor: Arc<VolumeDescriptor>,
     has_started: bool,
     /// The oldest is on its way to the metadata store.
     amendments: VecDeque<Amendment>,
     changes: BTreeMap<GroupId, RunningChange>,
+    /// The last one that was planned. It stays valid until its inputs change.
+    placement: Option<Placement>,
+    is_planning: bool,
+    /// The groups that had no write quorum at the last look.
+    hopeless: BTreeSet<GroupId>,
     without_spare: BTreeSet<String>,
     heat: Rebalancer,
     /// Looks in a row that found a group which only an opening can help.
@@ -94,7 +102,10 @@ impl Holder {
             epoch,
             pace,
             identities,
-            descriptor,
+            descriptor: Arc::new(descriptor),
+            placement: None,
+            is_planning: false,
+            hopeless: BTreeSet::new(),
             has_started: false,
             amendments: VecDeque::new(),
             changes: BTreeMap::new(),
@@ -161,7 +172,7 @@ impl Holder {
             return;
         }
         let amendment = self.amendments.pop_front().expect("a swap was asked for");
-        self.descriptor = amendment.applied_to(&self.descriptor);
+        self.descriptor = Arc::new(amendment.applied_to(&self.descriptor));
         self.swap_next(effects);
         match amendment {
             Amendment::Members(entry) => {
@@ -171,6 +182,14 @@ impl Holder {
             Amendment::NewGroup(entry) => self.new_group_recorded(&entry, effects),
             Amendment::Retention { .. } | Amendment::FirstStartDone => {}
         }
+        self.check();
+    }
+
+    /// The outcome of the last [`HolderEffect::Plan`]. It is planned again if the descriptor or the nodes have changed meanwhile.
+    pub fn planned(&mut self, now: Duration, placement: Placement, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
+        let lost = placement.inputs.lost.clone();
+        (self.placement, self.is_planning) = (Some(placement), false);
+        self.place(now, fleet, lost, effects);
         self.check();
     }
 

@@ -9,7 +9,7 @@ use segment::Segment;
 use units::{Epoch, GroupId, Lsn, SegmentId, SegmentKind};
 use volume::descriptor::MemberDescriptor;
 use volume::fleet::{ControlReport, Fleet, Identities, Pace, SegmentReport};
-use volume::holder::{Holder, HolderEffect, Notice, WriterStanding};
+use volume::holder::{Holder, HolderEffect, Notice, PlacementInputs, WriterStanding};
 use volume::membership::Outcome;
 use volume::placement::StorageNode;
 use volume::rescue::Rescue;
@@ -39,6 +39,8 @@ const LOOK_WITHOUT_SPARES: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(crate) struct Holding {
     pub(crate) holder: Holder,
+    /// The placement that another thread would be planning. It arrives after the next tick.
+    planning: Option<PlacementInputs>,
     /// The copies of each group that can be asked for pages: full ones.
     pub(crate) copies: BTreeMap<GroupId, Vec<SegmentId>>,
 }
@@ -78,7 +80,11 @@ impl World {
         }
         let identities = Identities::from_seed(self.new_identity().bytes());
         let holder = Holder::new(epoch, descriptor, self.pace(), identities);
-        Box::new(Holding { holder, copies })
+        Box::new(Holding {
+            holder,
+            planning: None,
+            copies,
+        })
     }
 
     /// For an opening that has just begun.
@@ -192,6 +198,11 @@ impl World {
         };
         let mut effects = Vec::new();
         holding.holder.tick(self.now, &mut self.fleet, &standing, &mut effects);
+        if let Some(inputs) = holding.planning.take() {
+            holding
+                .holder
+                .planned(self.now, inputs.plan(), &self.fleet, &mut effects);
+        }
         self.ticks += u64::from(!effects.is_empty());
         effects
             .into_iter()
@@ -249,6 +260,7 @@ impl World {
                 }
                 self.ask_to_swap(at, descriptor);
             }
+            HolderEffect::Plan(inputs) => holding.planning = Some(inputs),
             HolderEffect::Count {
                 group,
                 mut membership,

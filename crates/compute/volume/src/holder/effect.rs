@@ -6,6 +6,7 @@ use quorum::Membership;
 use units::{GroupId, Zone};
 use wire_format::{Member, Request};
 
+use super::planning::PlacementInputs;
 use crate::descriptor::VolumeDescriptor;
 use crate::membership::{ChangeProgress, Outcome};
 use crate::placement::DesiredState;
@@ -25,6 +26,8 @@ pub enum HolderEffect {
     /// Make this the descriptor, and report the outcome to [`Holder::swapped`](super::Holder::swapped). If the metadata store does not
     /// tell the outcome, the shell reads the descriptor again until it knows.
     Swap(VolumeDescriptor),
+    /// Run [`PlacementInputs::plan`] on another thread, and give its result to [`Holder::planned`](super::Holder::planned).
+    Plan(PlacementInputs),
     /// Have the shipper count so from now on.
     Count {
         /// In this group.

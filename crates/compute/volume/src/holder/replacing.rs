@@ -6,6 +6,7 @@ use std::time::Duration;
 use units::{GroupId, SegmentId, SegmentKind};
 
 use super::effect::{Abdication, HolderEffect, Notice};
+use super::planning::{CHANGES_MAX, Placement, PlacementInputs};
 use super::{Amendment, Holder, WriterStanding};
 use crate::creation;
 use crate::descriptor::MemberDescriptor;
@@ -15,10 +16,7 @@ use crate::nodes::NodeIndex;
 use crate::outright::{outright, short_groups};
 use crate::placement::{self, DesiredState, Lost, Replacement, StorageNode, is_wished_away};
 use crate::shipper::CopyStanding;
-use crate::spreading;
 
-/// Copies that are being made at once.
-pub const CHANGES_MAX: usize = 4;
 /// So many looks in a row must find a group hopeless before the reign ends over it.
 const HOPELESS_LOOKS_MIN: u32 = 3;
 /// Spreading pauses for so many looks after a change was undone.
@@ -93,28 +91,61 @@ impl Holder {
         // What was reported long ago is no reason to move anything.
         let Some(nodes) = fleet.nodes(now) else { return };
         self.withdraw_fulfilled_wishes(nodes, effects);
-        let hopeless = self.find_hopeless_groups(nodes, &lost, standing, effects);
-        let plan = placement::plan(&self.descriptor, nodes, &lost);
-        let known = std::mem::take(&mut self.without_spare);
-        for (group, node, zone) in plan.without_spare {
-            self.without_spare.insert(node.clone());
-            if !known.contains(&node) {
-                effects.push(HolderEffect::Notice(Notice::WithoutSpare(group, node, zone)));
-            }
-        }
-        let needs_repair = !plan.replacements.is_empty();
-        for replacement in plan.replacements {
-            // Where a write quorum is lost, a change would never come to an end.
-            let is_possible = !self.changes.contains_key(&replacement.group) && !hopeless.contains(&replacement.group);
-            if self.changes.len() < CHANGES_MAX && is_possible {
-                self.begin_change(replacement, Cause::Repair, &index, effects);
-            }
-        }
-        if needs_repair {
+        self.hopeless = self.find_hopeless_groups(nodes, &lost, standing, effects);
+        self.place(now, fleet, lost, effects);
+    }
+
+    /// Begins the changes that the placement calls for, or asks for a new one if its inputs have changed.
+    pub(super) fn place(&mut self, now: Duration, fleet: &Fleet, lost: Lost, effects: &mut Vec<HolderEffect>) {
+        let Some(nodes) = fleet.nodes(now).filter(|_| !self.is_planning) else {
             return;
+        };
+        let inputs = PlacementInputs {
+            descriptor: self.descriptor.clone(),
+            nodes: nodes.to_vec(),
+            reached: fleet.segments.keys().cloned().collect(),
+            lost,
+        };
+        let Some(placement) = self
+            .placement
+            .take()
+            .filter(|last| last.inputs.is_equivalent_to(&inputs))
+        else {
+            self.is_planning = true;
+            return effects.push(HolderEffect::Plan(inputs));
+        };
+        let index = NodeIndex::new(nodes);
+        self.repair(&placement.repairs, &index, effects);
+        if placement.repairs.replacements.is_empty() {
+            self.spread(&placement, &index, effects);
+            self.rebalance(now, fleet, &inputs, effects);
         }
-        self.spread(fleet, nodes, &lost, effects);
-        let Some(limits) = report.heat.as_ref().filter(|_| self.changes.is_empty()) else {
+        self.placement = Some(placement);
+    }
+
+    fn repair(&mut self, plan: &placement::Plan, index: &NodeIndex<'_>, effects: &mut Vec<HolderEffect>) {
+        let known = std::mem::take(&mut self.without_spare);
+        for (group, node, zone) in &plan.without_spare {
+            self.without_spare.insert(node.clone());
+            if !known.contains(node) {
+                effects.push(HolderEffect::Notice(Notice::WithoutSpare(*group, node.clone(), *zone)));
+            }
+        }
+        for replacement in &plan.replacements {
+            // Where a write quorum is lost, a change would never come to an end.
+            let is_possible =
+                !self.changes.contains_key(&replacement.group) && !self.hopeless.contains(&replacement.group);
+            if self.changes.len() < CHANGES_MAX && is_possible {
+                self.begin_change(replacement.clone(), Cause::Repair, index, effects);
+            }
+        }
+    }
+
+    /// Moves one segment away from a full or slow disk, if nothing else moves.
+    fn rebalance(&mut self, now: Duration, fleet: &Fleet, inputs: &PlacementInputs, effects: &mut Vec<HolderEffect>) {
+        let PlacementInputs { nodes, lost, .. } = inputs;
+        let limits = fleet.control.as_ref().and_then(|report| report.heat.as_ref());
+        let Some(limits) = limits.filter(|_| self.changes.is_empty()) else {
             return;
         };
         let segments = fleet.segments_of(self.descriptor.volume);
@@ -132,39 +163,25 @@ impl Holder {
                 to: chosen.to,
                 is_reversible: false,
             };
-            self.begin_change(replacement, Cause::Rebalancing { why: chosen.why }, &index, effects);
+            self.begin_change(
+                replacement,
+                Cause::Rebalancing { why: chosen.why },
+                &NodeIndex::new(nodes),
+                effects,
+            );
         }
     }
 
     /// Begins changes that spread groups over zones, hosts and disks. One slot stays free for repairs.
-    fn spread(&mut self, fleet: &Fleet, nodes: &[StorageNode], lost: &Lost, effects: &mut Vec<HolderEffect>) {
+    fn spread(&mut self, placement: &Placement, index: &NodeIndex<'_>, effects: &mut Vec<HolderEffect>) {
         if 0 < self.spreading_pause_looks {
             self.spreading_pause_looks -= 1;
             return;
         }
-        // The control process may hear a node that this instance has not reached. It is no target, and its disk does not count yet.
-        let mut nodes = nodes.to_vec();
-        nodes.retain(|node| !node.is_alive || fleet.segments.contains_key(&node.name));
-        let moves: Vec<_> = spreading::moves(&self.descriptor, &nodes, &lost.copies)
-            .filter(|chosen| !self.changes.contains_key(&chosen.group))
-            .take((CHANGES_MAX - 1).saturating_sub(self.changes.len()))
-            .collect();
-        let index = NodeIndex::new(&nodes);
-        for spreading::SpreadingMove {
-            group,
-            leaving,
-            to,
-            kind,
-            why,
-        } in moves
-        {
-            let replacement = Replacement {
-                group,
-                leaving,
-                to: to.clone(),
-                is_reversible: false,
-            };
-            self.begin_change(replacement, Cause::Spreading { why, kind }, &index, effects);
+        for &(ref replacement, kind, why) in &placement.spreading {
+            if self.changes.len() < CHANGES_MAX - 1 && !self.changes.contains_key(&replacement.group) {
+                self.begin_change(replacement.clone(), Cause::Spreading { why, kind }, index, effects);
+            }
         }
     }
 

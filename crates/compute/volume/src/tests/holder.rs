@@ -42,6 +42,7 @@ fn tick(holder: &mut Holder, fleet: &mut Fleet, seconds: u64) -> Vec<HolderEffec
         Vec::new(),
     );
     holder.tick(Duration::from_secs(seconds), fleet, &standing, &mut effects);
+    effects.retain(|effect| !matches!(effect, HolderEffect::Plan(_)));
     effects
 }
 

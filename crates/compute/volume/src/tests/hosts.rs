@@ -9,7 +9,7 @@ use units::{EngineId, Lsn, SegmentKind, VolumeId, Zone};
 use crate::descriptor::MemberDescriptor;
 use crate::fleet::{ControlReport, Fleet, Identities, Pace, SegmentReport};
 use crate::growth::GroupPlacer;
-use crate::holder::{Holder, HolderEffect, WriterStanding};
+use crate::holder::{Holder, HolderEffect, Placement, WriterStanding};
 use crate::placement::{DesiredState, Location, Lost, StorageNode, plan};
 use crate::rebalancing::{Rebalancer, RebalancingLimits};
 use crate::rescue::can_recover;
@@ -158,7 +158,12 @@ fn words(survives: Survives) -> String {
     survived.join(" ")
 }
 
-fn tick(holder: &mut Holder, fleet: &mut Fleet, now_ms: u64, copies: &[CopyStanding]) -> Vec<HolderEffect> {
+fn tick_without_planning(
+    holder: &mut Holder,
+    fleet: &mut Fleet,
+    now_ms: u64,
+    copies: &[CopyStanding],
+) -> Vec<HolderEffect> {
     let standing = WriterStanding {
         copies_of: &|_| copies.to_vec(),
         wants_group: false,
@@ -166,6 +171,43 @@ fn tick(holder: &mut Holder, fleet: &mut Fleet, now_ms: u64, copies: &[CopyStand
     let mut effects = Vec::new();
     holder.tick(Duration::from_millis(now_ms), fleet, &standing, &mut effects);
     effects
+}
+
+fn take_plan(effects: &mut Vec<HolderEffect>) -> Option<Placement> {
+    match effects.pop_if(|effect| matches!(effect, HolderEffect::Plan(_)))? {
+        HolderEffect::Plan(inputs) => Some(inputs.plan()),
+        _ => None,
+    }
+}
+
+fn tick(holder: &mut Holder, fleet: &mut Fleet, now_ms: u64, copies: &[CopyStanding]) -> Vec<HolderEffect> {
+    let mut effects = tick_without_planning(holder, fleet, now_ms, copies);
+    if let Some(placement) = take_plan(&mut effects) {
+        holder.planned(Duration::from_millis(now_ms), placement, fleet, &mut effects);
+    }
+    effects
+}
+
+#[test]
+fn placement_is_planned_when_its_inputs_change_and_an_outdated_plan_moves_nothing() {
+    let mut deployment = Deployment::of_hosts(3);
+    let mut holder = deployment.holder();
+    tick(&mut holder, &mut deployment.fleet(), 0, &[]);
+    deployment.nodes[0].held_bytes += 1;
+    assert!(tick_without_planning(&mut holder, &mut deployment.fleet(), 1000, &[]).is_empty());
+
+    deployment.join(Zone::A, 1);
+    let mut effects = tick_without_planning(&mut holder, &mut deployment.fleet(), 2000, &[]);
+    deployment.change_hosts(&["host-4"], |node| node.wish = DesiredState::Drain);
+    for _ in ["outdated", "current"] {
+        let placement = take_plan(&mut effects).expect("the nodes have changed");
+        holder.planned(Duration::from_secs(2), placement, &deployment.fleet(), &mut effects);
+    }
+    assert!(effects.is_empty(), "{effects:?}");
+
+    deployment.change_hosts(&["host-4"], |node| node.wish = DesiredState::Keep);
+    tick(&mut holder, &mut deployment.fleet(), 3000, &[]);
+    assert_eq!(holder.changes().len(), 1);
 }
 
 #[test]
