@@ -17,6 +17,8 @@ use crate::polling::Polling;
 
 /// How often the control process is asked who the writer is, while no client is held.
 const WRITER_PAUSE: Duration = Duration::from_millis(50);
+/// The same while a watch reports changes, so that polling only has to notice the loss of the store.
+const WATCHED_WRITER_PAUSE: Duration = Duration::from_millis(500);
 /// With several hosts, the instances' own reports count if the metadata store takes longer than this.
 const STORE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -83,6 +85,7 @@ pub(crate) async fn follow_writer(
     polling: Polling,
 ) {
     let mut known_epoch = 0;
+    let mut change = Box::pin(next_change(&control, 0));
     loop {
         // Even with several writers, a host needs to know whether the store answers.
         let named = if leading.is_none() || peers.exist() {
@@ -107,11 +110,23 @@ pub(crate) async fn follow_writer(
                 tracing::debug!(%error, "proxy.route");
             }
         }
+        // On one host the agent signals a change instead.
+        let is_watched = leading.is_none() && peers.exist() && peers.store_answers.load(Ordering::Relaxed);
         tokio::select! {
-            () = polling.wait(WRITER_PAUSE) => {}
+            () = polling.wait(if is_watched { WATCHED_WRITER_PAUSE } else { WRITER_PAUSE }) => {}
+            revision = &mut change, if is_watched => change.set(next_change(&control, revision)),
             () = asking.notified() => polling.speed_up(),
         }
     }
+}
+
+/// Ends with a later revision when the writer may have changed. A watch that fails acts as a poll.
+async fn next_change(control: &Client, after: u64) -> u64 {
+    tokio::time::sleep(WRITER_PAUSE).await;
+    let changed = control.clone().recent().wait_for_writer_change(after).await;
+    changed
+        .inspect_err(|error| tracing::debug!(%error, "proxy.watch"))
+        .unwrap_or(after)
 }
 
 async fn ask(control: &Client, peers: &Peers, known_epoch: &mut u64) -> Result<Option<Instance>, String> {

@@ -9,9 +9,10 @@ use std::time::Duration;
 use local_requests::Limits;
 
 use crate::error::StoreError;
+use crate::keys;
 use crate::message::{
     Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
-    Histories, Instance, LINE_BYTES_MAX, NodesEncryption, Roster, StoredVolume,
+    Histories, Instance, LINE_BYTES_MAX, NodesEncryption, Roster, StoredVolume, WAIT_MAX,
 };
 use crate::parts::Parts;
 
@@ -223,6 +224,22 @@ impl Client {
     pub async fn writer(&self) -> Result<Option<Instance>, ControlError> {
         match self.ask(&ControlRequest::Writer).await? {
             ControlAnswer::Writer(writer) => Ok(writer),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// Waits a few seconds for a change of the cluster's epoch or writer after this revision. Returns the revision for the next call.
+    pub async fn wait_for_writer_change(&self, after: u64) -> Result<u64, ControlError> {
+        let prefix = keys::cluster_state(self.cluster.as_deref().unwrap_or(keys::MAIN_CLUSTER));
+        let wait = ControlRequest::Wait {
+            prefix: prefix.clone(),
+            after,
+            timeout: WAIT_MAX,
+        };
+        self.ask(&wait).await?;
+        // Read in any case, because the revisions start again when the store is recovered.
+        match self.ask(&ControlRequest::ReadPrefix { prefix }).await? {
+            ControlAnswer::Snapshot(snapshot) => Ok(snapshot.revision),
             other => Err(other_answer(&other)),
         }
     }
