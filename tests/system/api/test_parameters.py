@@ -65,6 +65,24 @@ def failure(borealis, *arguments):
     return done.stderr
 
 
+def test_a_group_is_applied_although_the_password_of_the_same_request_is_refused(borealis, rds):
+    named = {"DBClusterIdentifier": "strict"}
+    with group(rds, "DBCluster", "strict", POSTGRESQL) as shared:
+        shared.set(work_mem="8192")
+        rds.create_db_cluster(**named, Engine="aurora-postgresql", MasterUsername="app", MasterUserPassword="first-one")
+        rds.create_db_instance(
+            **named, Engine="aurora-postgresql", DBInstanceIdentifier="strict-1", DBInstanceClass="db.t3.medium"
+        )
+        instance(borealis, "strict-1")
+        borealis.psql("strict", "alter role rds_superuser rename to other")
+        rds.modify_db_cluster(**named, **shared.name, MasterUserPassword="second-one", ApplyImmediately=True)
+        assert settled(borealis, "strict") == ["in-sync"]
+        until("the server has reloaded", lambda: borealis.psql("strict", "show work_mem") == "8MB")
+        (problem,) = rds.describe_db_clusters(**named)["DBClusters"][0]["StatusInfos"]
+        assert "rds_superuser" in problem["Message"]
+        remove(borealis, "strict")
+
+
 def test_a_group_fits_only_the_major_version_of_its_family(rds):
     group = {"DBClusterParameterGroupName": "default.aurora-postgresql18"}
     (described,) = rds.describe_db_cluster_parameter_groups(**group)["DBClusterParameterGroups"]

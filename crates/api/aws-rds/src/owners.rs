@@ -49,7 +49,9 @@ pub fn of_backup(host: &Host, resource_id: &str) -> Result<String> {
 
 /// For a `ResourceId` of Application Auto Scaling.
 pub fn of_scalable_resource(host: &Host, id: &str) -> Result<String> {
-    Ok(resource::by_id(host, &Inventory::load(host)?, id)?.name.clone())
+    Ok(resource::by_id(host, &resource::inventory_of(host, id)?, id)?
+        .name
+        .clone())
 }
 
 /// For the ARN of a scalable target.

@@ -22,6 +22,11 @@ const RESULTS_MAX: usize = 50;
 /// How long an answer waits for its change, which may be queued behind other actions.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// An inventory for the cluster with this `ResourceId`.
+pub(crate) fn inventory_of(host: &Host, id: &str) -> Result<Inventory> {
+    Inventory::of_cluster(host, id.strip_prefix(&Kind::Cluster.resource("")).unwrap_or(id))
+}
+
 /// The cluster with this `ResourceId`.
 pub(crate) fn by_id<'a>(host: &Host, inventory: &'a Inventory, id: &str) -> Result<&'a DbCluster> {
     let Some(name) = id.strip_prefix(&Kind::Cluster.resource("")) else {
@@ -65,8 +70,10 @@ pub(super) fn change(
     change: impl Fn(&mut DbCluster) -> Result<Option<AutoscalingPolicy>>,
 ) -> Result<DbCluster> {
     check_dimension(call.input)?;
-    let changed = inventory::commit(call.host, |inventory, _| {
-        let mut cluster = by_id(call.host, inventory, call.input.required("ResourceId")?)?.clone();
+    let id = call.input.required("ResourceId")?;
+    let load = || inventory_of(call.host, id);
+    let changed = inventory::commit_to(call.host, load, |inventory, _| {
+        let mut cluster = by_id(call.host, inventory, id)?.clone();
         let policy = change(&mut cluster)?;
         if policy == cluster.scaling().readers {
             return Ok(cluster);

@@ -44,8 +44,10 @@ pub(crate) const ACTIONS: &[Action] = &[
 fn create(call: &Call<'_>) -> Result<Value> {
     let (host, input, id) = (call.host, call.input, new_id()?);
     let (identifier, mut tags) = (names::identifier(input, IDENTIFIER)?, tag_sets::parse(input)?);
-    let cluster = inventory::commit(host, |inventory, transaction| {
-        let mut cluster = inventory.cluster(host, input.required("DBClusterIdentifier")?)?.clone();
+    let reference = input.required("DBClusterIdentifier")?;
+    let load = || inventory::Inventory::of_cluster(host, reference);
+    let cluster = inventory::commit_to(host, load, |inventory, transaction| {
+        let mut cluster = inventory.cluster(host, reference)?.clone();
         cluster.require_active()?;
         repository::require_store(host, &cluster)?;
         if tags.is_empty() && cluster.record.copies_tags {

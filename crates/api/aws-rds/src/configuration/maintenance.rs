@@ -287,7 +287,7 @@ fn opt_in(call: &Call<'_>) -> Result<Value> {
 /// The cluster that an ARN names, or that of the instance that it names.
 fn cluster_of(host: &Host, arn: &str) -> Result<DbCluster> {
     parse_arn(host, arn)?;
-    let inventory = Inventory::load(host)?;
+    let inventory = Inventory::of_cluster(host, arn)?;
     match (inventory.cluster(host, arn), inventory.instance(host, arn)) {
         (Ok(cluster), _) | (_, Ok((cluster, _))) => Ok(cluster.clone()),
         _ => refuse!("ResourceNotFoundFault", "The resource {arn} was not found."),

@@ -75,7 +75,8 @@ fn create(call: &Call<'_>) -> Result<Value> {
     let Some(source) = source else {
         return transact(host, record).and_then(|()| result(host, &name));
     };
-    let queued = inventory::commit(host, |inventory, transaction| {
+    let load = || inventory::Inventory::of_cluster(host, source);
+    let queued = inventory::commit_to(host, load, |inventory, transaction| {
         record(transaction)?;
         let mut cluster = inventory.cluster(host, source)?.clone();
         cluster.require_active().and(cluster.require_standalone())?;

@@ -218,8 +218,10 @@ fn stop(call: &Call<'_>) -> Result<Value> {
 }
 
 fn fail_over(call: &Call<'_>) -> Result<Value> {
-    let changed = inventory::commit(call.host, |inventory, _| {
-        let mut cluster = inventory.cluster(call.host, call.input.required(IDENTIFIER)?)?.clone();
+    let reference = call.input.required(IDENTIFIER)?;
+    let load = || Inventory::of_cluster(call.host, reference);
+    let changed = inventory::commit_to(call.host, load, |inventory, _| {
+        let mut cluster = inventory.cluster(call.host, reference)?.clone();
         require_instances(&cluster)?;
         if cluster.is_secondary() {
             refuse!(
@@ -238,7 +240,8 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
         let mut to = None;
         if let Some(reference) = call.input.text("TargetDBInstanceIdentifier") {
             cluster.require_single_writer("fails over to the writer that has served longest, and takes no target")?;
-            let (owner, target) = inventory.instance(call.host, reference)?;
+            let of_target = Inventory::of_instance(call.host, reference)?;
+            let (owner, target) = of_target.instance(call.host, reference)?;
             if owner.name != cluster.name || !cluster.require_entry(target)?.reader {
                 refuse!(
                     "InvalidDBInstanceState",
@@ -267,7 +270,8 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
 
 fn set_http_endpoint(call: &Call<'_>, is_enabled: bool) -> Result<Value> {
     let arn = call.input.required("ResourceArn")?;
-    let changed = inventory::commit(call.host, |inventory, _| {
+    let load = || Inventory::of_cluster(call.host, arn);
+    let changed = inventory::commit_to(call.host, load, |inventory, _| {
         let Ok(mut cluster) = inventory.cluster(call.host, arn).cloned() else {
             refuse!("ResourceNotFoundFault", "DBCluster {arn} not found.");
         };

@@ -205,7 +205,11 @@ fn change(
     change: impl Fn(&DbCluster, &mut InstanceRecord) -> Result<Vec<Task>>,
 ) -> Result<Value> {
     let mut resource_id = String::new();
-    let changed = inventory::commit(call.host, |inventory, _| {
+    let load = || match call.input.text("NewDBInstanceIdentifier") {
+        Some(_) => Inventory::load(call.host),
+        None => Inventory::of_instance(call.host, call.input.required(IDENTIFIER)?),
+    };
+    let changed = inventory::commit_to(call.host, load, |inventory, _| {
         let (cluster, instance) = inventory.instance(call.host, call.input.required(IDENTIFIER)?)?;
         resource_id.clone_from(&instance.resource_id);
         let mut changed = cluster.clone();

@@ -253,7 +253,8 @@ pub(crate) fn commit(
     commit_to(host, || Inventory::load(host), prepare)
 }
 
-fn commit_to(
+/// The same with the inventory that `load` returns, which must have all clusters if an identifier is added.
+pub(crate) fn commit_to(
     host: &Host,
     load: impl Fn() -> Result<Inventory>,
     mut prepare: impl FnMut(&Inventory, &mut Transaction) -> Result<DbCluster>,
