@@ -12,6 +12,7 @@ use super::repository::{self, DAY_SECONDS, Repository};
 use super::{backtracks, snapshot_list, tables};
 use crate::model::aspect::{Aspect, Occasion, Step, extend};
 use crate::model::db_cluster::DbCluster;
+use crate::model::health;
 use crate::model::names::{self, Kind};
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::Task;
@@ -103,13 +104,17 @@ impl Aspect for Backups {
 
     fn describe_clusters(&self, host: &Host, clusters: &mut [(&DbCluster, Value)]) -> Result<()> {
         let is_single = clusters.len() == 1;
-        for (cluster, description) in clusters {
+        let backups = health::of_each(clusters, |(cluster, _)| {
             let repository = Repository::of(cluster)?;
             let window = repository
                 .as_ref()
                 .and_then(|repository| repository::window(&repository.report()));
+            anyhow::Ok((retention_days(cluster, repository), window))
+        });
+        for ((cluster, description), backup) in clusters.iter_mut().zip(backups) {
+            let (days, window) = backup?;
             let members = json!({
-                "BackupRetentionPeriod": retention_days(cluster, repository),
+                "BackupRetentionPeriod": days,
                 "CopyTagsToSnapshot": cluster.record.copies_tags,
                 "EarliestRestorableTime": window.map(|window| window.from),
                 "LatestRestorableTime": window.map(|window| window.until),

@@ -34,7 +34,7 @@ pub(crate) fn of_instance(cluster: &DbCluster, instance: &InstanceRecord) -> Sta
 }
 
 /// The statuses of several resources, in their order.
-pub(crate) fn of_each<T: Sync>(resources: &[T], status_of: impl Fn(&T) -> Status + Sync) -> Vec<Status> {
+pub(crate) fn of_each<T: Sync, S: Send>(resources: &[T], status_of: impl Fn(&T) -> S + Sync) -> Vec<S> {
     std::thread::scope(|scope| {
         let shares = resources.chunks(resources.len().div_ceil(THREADS_MAX).max(1));
         let threads = Vec::from_iter(shares.map(|share| scope.spawn(|| Vec::from_iter(share.iter().map(&status_of)))));
