@@ -21,7 +21,7 @@ pub(crate) const CONSOLE_BODY_BYTES_MAX: usize = 64 << 10;
 pub(crate) const DISCARDED_BYTES_MAX: usize = 32 << 20;
 
 /// The memory of all requests in progress. Further ones wait.
-pub const MEMORY_BYTES: usize = 56 << 20;
+pub const MEMORY_BYTES: usize = 44 << 20;
 /// The part of it for decoded inputs, and so the limit of one. The rest is for the bodies that have not been decoded.
 pub const INPUTS_BYTES: usize = MEMORY_BYTES - 3 * BODY_BYTES_MAX;
 /// How long a request waits for memory.

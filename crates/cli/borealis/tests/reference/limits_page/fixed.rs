@@ -399,7 +399,7 @@ fn requests() -> Vec<Row> {
         (
             "Decoded parameters of an API request",
             size(api_server::config::INPUTS_BYTES as u64),
-            "The request is refused. That is about 600,000 values.",
+            "The request is refused. That is about 400,000 values.",
         ),
         (
             "Body of an API request",
