@@ -299,4 +299,6 @@ def test_large_requests_share_one_memory_budget(borealis, postgresql):
     with refused("RequestEntityTooLarge", "too many values"):
         database.call("execute_statement", sql="SELECT 1", parameters=parameters(a=1) * 40_000)
     status = Path(f"/proc/{borealis.json('status')['api']['pid']}/status").read_text()
-    assert int(status.split("VmHWM:")[1].split()[0]) < 96 * 1024
+    # All daemons share the pages of the program, and the kernel decides how many of them it maps.
+    peak_kib, program_kib = (int(status.split(name)[1].split()[0]) for name in ["VmHWM:", "RssFile:"])
+    assert peak_kib - program_kib < 60 * 1024
