@@ -207,6 +207,10 @@ fn a_writer_without_a_quorum_is_replaced_although_another_host_is_lost() -> Resu
         let [a, b, _] = network.three_hosts(&["--readers", "2"])?;
         let lost = network.add_host("c")?;
         lost.join(&a, &[])?;
+        // Four segments have moved to the second and the third host before.
+        network.wait_for("a segment on the fourth host", || {
+            Ok(4 < a.log("instance-1")?.matches("outcome=Replaced").count())
+        })?;
         network.wait_until_redundant()?;
         let ledger = Ledger::start(network, 4)?;
         // The writer keeps three segments, and only two of the others can report its silence.
