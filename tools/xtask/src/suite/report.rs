@@ -125,16 +125,15 @@ pub fn conclude(outcomes: &[Outcome], long_only_count: usize, command: &str, all
         total.failed += counts.failed;
         total.skipped += counts.skipped;
     }
-    // A log that is cut to its end still has the reasons.
-    for outcome in outcomes.iter().filter(|outcome| outcome.failure.is_some()) {
-        println!("failed: {}: {:.300}", outcome.name, first_error(&outcome.output));
-    }
     if 0 < long_only_count {
         println!("skipped: {long_only_count} tests that only `make test-long` runs");
         total.skipped += long_only_count;
     }
     println!("{total}");
-    ensure!(total.failed == 0, "the tests failed");
+    // A log that is cut to its last error still has the names and the reasons.
+    let failed = outcomes.iter().filter(|outcome| outcome.failure.is_some());
+    let reasons = Vec::from_iter(failed.map(|one| format!("{}: {:.400}", one.name, first_error(&one.output))));
+    ensure!(reasons.is_empty(), "these jobs failed:\n{}", reasons.join("\n"));
     ensure!(
         allows_skips || !has_skips,
         "some tests could not run on this machine, and CI is set"
