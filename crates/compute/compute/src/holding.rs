@@ -65,10 +65,13 @@ impl Holding {
         self.lease.check()?;
         let (mut effects, mut is_amended) = (Vec::new(), false);
         while let Ok(outcome) = self.outcomes.try_recv() {
-            let fleet = self.watch.fleet.borrow();
+            let mut fleet = self.watch.fleet.borrow_mut();
             match outcome {
                 Outcome::Created(segment) => self.holder.created(segment, &fleet, &mut effects),
-                Outcome::Planned(placement) => self.holder.planned(self.watch.now(), placement, &fleet, &mut effects),
+                Outcome::Planned(placement) => {
+                    self.holder
+                        .planned(self.watch.now(), placement, &mut fleet, &mut effects)
+                }
                 Outcome::Swapped(is_swapped) => {
                     is_amended |= is_swapped;
                     self.holder.swapped(is_swapped, &fleet, &mut effects);

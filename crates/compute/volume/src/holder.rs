@@ -27,6 +27,7 @@ use crate::rebalancing::Rebalancer;
 use crate::shipper::CopyStanding;
 pub use effect::{Abdication, HolderEffect, Notice};
 use growing::Growth;
+use planning::Planning;
 pub use planning::{CHANGES_MAX, Placement, PlacementInputs};
 pub use replacing::RunningChange;
 
@@ -79,9 +80,7 @@ pub struct Holder {
     /// The oldest is on its way to the metadata store.
     amendments: VecDeque<Amendment>,
     changes: BTreeMap<GroupId, RunningChange>,
-    /// The last one that was planned. It stays valid until its inputs change.
-    placement: Option<Placement>,
-    is_planning: bool,
+    planning: Planning,
     /// The groups that had no write quorum at the last look.
     hopeless: BTreeSet<GroupId>,
     without_spare: BTreeSet<String>,
@@ -103,8 +102,7 @@ impl Holder {
             pace,
             identities,
             descriptor: Arc::new(descriptor),
-            placement: None,
-            is_planning: false,
+            planning: Planning::NotBegun,
             hopeless: BTreeSet::new(),
             has_started: false,
             amendments: VecDeque::new(),
@@ -185,10 +183,10 @@ impl Holder {
         self.check();
     }
 
-    /// The outcome of the last [`HolderEffect::Plan`]. It is planned again if the descriptor or the nodes have changed meanwhile.
-    pub fn planned(&mut self, now: Duration, placement: Placement, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
-        let lost = placement.inputs.lost.clone();
-        (self.placement, self.is_planning) = (Some(placement), false);
+    /// The outcome of the last [`HolderEffect::Plan`]. It is planned again if its inputs have changed meanwhile.
+    pub fn planned(&mut self, now: Duration, placement: Placement, fleet: &mut Fleet, effects: &mut Vec<HolderEffect>) {
+        self.planning = Planning::Done(Box::new(placement));
+        let lost = fleet.find_lost(now, &self.descriptor);
         self.place(now, fleet, lost, effects);
         self.check();
     }

@@ -201,7 +201,7 @@ impl World {
         if let Some(inputs) = holding.planning.take() {
             holding
                 .holder
-                .planned(self.now, inputs.plan(), &self.fleet, &mut effects);
+                .planned(self.now, inputs.plan(), &mut self.fleet, &mut effects);
         }
         self.ticks += u64::from(!effects.is_empty());
         effects

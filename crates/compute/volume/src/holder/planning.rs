@@ -31,6 +31,15 @@ pub struct Placement {
     pub(super) spreading: Vec<(Replacement, SegmentKind, &'static str)>,
 }
 
+/// How far the latest placement has got.
+#[derive(Debug)]
+pub(super) enum Planning {
+    NotBegun,
+    Running,
+    /// The placement stays valid until its inputs change.
+    Done(Box<Placement>),
+}
+
 impl PlacementInputs {
     /// Computes the placement, in time proportional to groups times nodes.
     pub fn plan(self) -> Placement {

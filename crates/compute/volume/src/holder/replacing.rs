@@ -6,7 +6,7 @@ use std::time::Duration;
 use units::{GroupId, SegmentId, SegmentKind};
 
 use super::effect::{Abdication, HolderEffect, Notice};
-use super::planning::{CHANGES_MAX, Placement, PlacementInputs};
+use super::planning::{CHANGES_MAX, Placement, PlacementInputs, Planning};
 use super::{Amendment, Holder, WriterStanding};
 use crate::creation;
 use crate::descriptor::MemberDescriptor;
@@ -97,7 +97,7 @@ impl Holder {
 
     /// Begins the changes that the placement calls for, or asks for a new one if its inputs have changed.
     pub(super) fn place(&mut self, now: Duration, fleet: &Fleet, lost: Lost, effects: &mut Vec<HolderEffect>) {
-        let Some(nodes) = fleet.nodes(now).filter(|_| !self.is_planning) else {
+        let Some(nodes) = fleet.nodes(now) else {
             return;
         };
         let inputs = PlacementInputs {
@@ -106,21 +106,18 @@ impl Holder {
             reached: fleet.segments.keys().cloned().collect(),
             lost,
         };
-        let Some(placement) = self
-            .placement
-            .take()
-            .filter(|last| last.inputs.is_equivalent_to(&inputs))
-        else {
-            self.is_planning = true;
-            return effects.push(HolderEffect::Plan(inputs));
+        let placement = match std::mem::replace(&mut self.planning, Planning::Running) {
+            Planning::Done(last) if last.inputs.is_equivalent_to(&inputs) => last,
+            Planning::Done(_) | Planning::NotBegun => return effects.push(HolderEffect::Plan(inputs)),
+            Planning::Running => return,
         };
         let index = NodeIndex::new(nodes);
         self.repair(&placement.repairs, &index, effects);
         if placement.repairs.replacements.is_empty() {
             self.spread(&placement, &index, effects);
-            self.rebalance(now, fleet, &inputs, effects);
+            self.rebalance(now, fleet, &inputs, &index, effects);
         }
-        self.placement = Some(placement);
+        self.planning = Planning::Done(placement);
     }
 
     fn repair(&mut self, plan: &placement::Plan, index: &NodeIndex<'_>, effects: &mut Vec<HolderEffect>) {
@@ -142,7 +139,14 @@ impl Holder {
     }
 
     /// Moves one segment away from a full or slow disk, if nothing else moves.
-    fn rebalance(&mut self, now: Duration, fleet: &Fleet, inputs: &PlacementInputs, effects: &mut Vec<HolderEffect>) {
+    fn rebalance(
+        &mut self,
+        now: Duration,
+        fleet: &Fleet,
+        inputs: &PlacementInputs,
+        index: &NodeIndex<'_>,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         let PlacementInputs { nodes, lost, .. } = inputs;
         let limits = fleet.control.as_ref().and_then(|report| report.heat.as_ref());
         let Some(limits) = limits.filter(|_| self.changes.is_empty()) else {
@@ -163,12 +167,7 @@ impl Holder {
                 to: chosen.to,
                 is_reversible: false,
             };
-            self.begin_change(
-                replacement,
-                Cause::Rebalancing { why: chosen.why },
-                &NodeIndex::new(nodes),
-                effects,
-            );
+            self.begin_change(replacement, Cause::Rebalancing { why: chosen.why }, index, effects);
         }
     }
 

@@ -201,7 +201,7 @@ fn placement_is_planned_when_its_inputs_change_and_an_outdated_plan_moves_nothin
     deployment.change_hosts(&["host-4"], |node| node.wish = DesiredState::Drain);
     for _ in ["outdated", "current"] {
         let placement = take_plan(&mut effects).expect("the nodes have changed");
-        holder.planned(Duration::from_secs(2), placement, &deployment.fleet(), &mut effects);
+        holder.planned(Duration::from_secs(2), placement, &mut deployment.fleet(), &mut effects);
     }
     assert!(effects.is_empty(), "{effects:?}");
 
