@@ -16,6 +16,11 @@ use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
 impl PageStore {
+    /// Calls `listener` whenever damage is found. It must not use the store, because locks are held.
+    pub fn on_damage(&mut self, listener: impl Fn() + Send + Sync + 'static) {
+        self.damage_listener = Box::new(listener);
+    }
+
     /// If a layer could not be read since a part of it is lost, it costs the segment its vote, as it does at a start.
     /// Answers whether it was so.
     pub(crate) fn note_loss(&self, segment: &SegmentStore, layers: &[Arc<Layer>], error: &ReadError) -> bool {
@@ -118,6 +123,7 @@ impl PageStore {
             note(damage);
             damage.noted += 1;
         });
+        (self.damage_listener)();
         let segment = segment.id;
         tracing::error!(%segment, %error, "segment.lost: something is lost, the segment has no vote and gives no pages");
         manifest.segments.entry(segment).or_default().loss = loss;

@@ -101,6 +101,7 @@ impl PageStore {
             fetched_arrivals: AtomicU64::new(0),
             unmeasured_bytes: 0.into(),
             damage_saved: AtomicBool::new(damage_saved),
+            damage_listener: Box::new(|| ()),
             counters: Counters::default(),
             writing: Ranked::new(Rank::Writing, ()),
             compaction: Ranked::new(Rank::Compaction, ()),

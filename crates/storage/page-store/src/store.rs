@@ -99,6 +99,7 @@ pub struct PageStore {
     pub(crate) fetched_arrivals: AtomicU64,
     /// Whether the manifest on the disk knows of everything that was found lost.
     pub(crate) damage_saved: AtomicBool,
+    pub(crate) damage_listener: Box<dyn Fn() + Send + Sync>,
     pub(crate) counters: Counters,
     /// Held while a memtable is written out, by any thread: one at a time.
     pub(crate) writing: Ranked<()>,

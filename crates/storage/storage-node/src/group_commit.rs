@@ -271,6 +271,9 @@ fn journal(node: &Node, group_commit: &GroupCommit) -> Result<(), AppendError> {
         .and_then(|()| node.store.sync());
     let took = began.elapsed();
     LOAD.sync_ended(took);
+    if let Some(upkeep) = node.upkeep.get() {
+        upkeep.unpark();
+    }
     match &synced {
         Ok(()) => SYNC_SECONDS.observe_duration(took),
         Err(_) => SYNCS_FAILED.increment(),

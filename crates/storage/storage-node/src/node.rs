@@ -1,7 +1,8 @@
 //! The segments and the store, shared by all threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::Thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use node_core::{Engines, Segments};
@@ -50,6 +51,8 @@ pub(crate) struct Node {
     pub(crate) fetching: Fetching,
     /// Wakes the repair thread while a segment is damaged.
     pub(crate) damage: Notify,
+    /// The upkeep thread, which parks while nothing is journaled and no damage is found.
+    pub(crate) upkeep: Arc<OnceLock<Thread>>,
     pub(crate) sharing: Option<Arc<dyn Sharing>>,
     pub(crate) subscribers: Subscribers,
 }
@@ -57,7 +60,7 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn new(
         config: &StorageConfig,
-        opened: Opened,
+        mut opened: Opened,
         engines: Engines,
         archives: Box<dyn Archives>,
     ) -> Result<Node, StorageError> {
@@ -68,6 +71,9 @@ impl Node {
         let segments = Segments::recover(opened.segments, engines);
         let segments = segments.map_err(|(segment, error)| StorageError::State { segment, error })?;
         let waiting_log_bytes = config.waiting_log_bytes();
+        let upkeep = Arc::<OnceLock<Thread>>::default();
+        let woken = upkeep.clone();
+        opened.store.on_damage(move || woken.get().map_or((), Thread::unpark));
         let node = Node {
             store: opened.store,
             segments: Mutex::new(segments),
@@ -84,6 +90,7 @@ impl Node {
             scrub: Passes::default(),
             fetching: Fetching::new(archives),
             damage: Notify::new(),
+            upkeep,
             sharing: config.sharing.clone(),
             subscribers: Subscribers::default(),
         };

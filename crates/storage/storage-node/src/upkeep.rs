@@ -15,6 +15,7 @@ use crate::metrics::UPKEEP_FAILED;
 use crate::node::Node;
 use crate::reencryption::Reencryption;
 
+/// The pause between two searches for work while the journal grows.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// A burst can fill a journal file within [`IDLE_PAUSE`].
 const BURST_PAUSE: Duration = Duration::from_millis(25);
@@ -54,6 +55,7 @@ fn give_way() -> bool {
 /// Runs until the node stops.
 pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
     yield_to_others();
+    node.upkeep.get_or_init(std::thread::current);
     let bursts = RefCell::new(Bursts::new(node.now(), node.store.journal_offset()));
     let observe = || {
         let mut bursts = bursts.borrow_mut();
@@ -103,7 +105,7 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         match step {
             Ok(Progress::Idle) if has_reencrypted => {}
             Ok(Progress::Idle) if bursts.borrow().is_running() => std::thread::sleep(BURST_PAUSE),
-            Ok(Progress::Idle) => wait_for_work(node, journal_offset, stop),
+            Ok(Progress::Idle) => wait_for_work(node, journal_offset),
             Ok(progress) => tracing::debug!(?progress, "store.maintain"),
             Err(error) => {
                 UPKEEP_FAILED.increment();
@@ -115,13 +117,13 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
 }
 
 /// Nothing was to be done when the journal ended at `offset`.
-fn wait_for_work(node: &Node, offset: u64, stop: &watch::Receiver<bool>) {
-    let began = Instant::now();
-    loop {
-        std::thread::sleep(IDLE_PAUSE);
-        if offset != node.store.journal_offset() || QUIET_PAUSE <= began.elapsed() || *stop.borrow() {
-            return;
-        }
-        node.note_damage();
+fn wait_for_work(node: &Node, offset: u64) {
+    let has_grown = || offset != node.store.journal_offset();
+    if !has_grown() {
+        std::thread::park_timeout(QUIET_PAUSE);
     }
+    if has_grown() {
+        std::thread::sleep(IDLE_PAUSE);
+    }
+    node.note_damage();
 }
