@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// How often the directory's files are checked for changes.
-pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the directory's files are read if the kernel cannot report their changes, or while they cannot be applied.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often they are read otherwise, because an edit in place is not reported.
+pub(crate) const RESCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// Changes within this time are applied together.
+pub(crate) const CHANGE_DELAY: Duration = Duration::from_millis(25);
 /// Connections that are not yet routed or authenticated.
 pub const HANDSHAKES_MAX: usize = 1024;
 

@@ -8,6 +8,7 @@
 //! - Another host can reach only the sockets in the routing table. No path is built from what a peer sends.
 //! - A forwarded connection is never forwarded again. Another region cannot open a tunnel.
 
+mod changes;
 pub mod config;
 mod foreign;
 mod forward;
@@ -18,6 +19,7 @@ mod routes;
 mod state;
 mod tunnel;
 
+use std::fmt::Display;
 use std::fs::DirBuilder;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
@@ -31,7 +33,8 @@ use host_link::Role;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use config::FOLLOW_INTERVAL;
+use changes::Changes;
+use config::{POLL_INTERVAL, RESCAN_INTERVAL};
 use metrics::{GATEWAY, HOST_REACHABLE};
 use routes::Sources;
 use state::Gateway;
@@ -65,7 +68,10 @@ pub async fn run(layout: &Layout, metrics_address: Option<SocketAddr>, mut stop:
 /// Applies changes of the directory's files. While they cannot be read, the last routes stay in effect.
 async fn follow(layout: &Layout, gateway: &Gateway) {
     let (mut sources, mut last_failure) = (Sources::default(), None);
+    let warn = |error: &dyn Display| tracing::warn!(%error, "gateway.watch: the files are polled instead");
+    let mut changes = Changes::new().inspect_err(|error| warn(error)).ok();
     loop {
+        changes.take_if(|changes| changes.watch(layout).inspect_err(|error| warn(error)).is_err());
         let applied = sources.reload(layout).and_then(|routes| {
             if let Some(routes) = routes {
                 gateway.set_routes(routes);
@@ -77,7 +83,15 @@ async fn follow(layout: &Layout, gateway: &Gateway) {
             tracing::error!("gateway.configure: {reason}");
         }
         last_failure = failure;
-        tokio::time::sleep(FOLLOW_INTERVAL).await;
+        match &changes {
+            Some(watched) if last_failure.is_none() => {
+                if let Ok(Err(error)) = tokio::time::timeout(RESCAN_INTERVAL, watched.next()).await {
+                    warn(&error);
+                    changes = None;
+                }
+            }
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
+        }
     }
 }
 
