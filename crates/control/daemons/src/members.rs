@@ -99,27 +99,30 @@ fn activity(layout: &Layout, cluster: &Cluster, hosts: Option<&Hosts>, answers: 
     match hosts {
         Some(_) if answers.iter().any(is_paused_writer) => Activity::Paused(PAUSED_INTERVAL_WITH_HOSTS),
         None if is_paused_here(layout, cluster, None) => Activity::Paused(PAUSED_INTERVAL),
-        None if cluster.is_stopped || are_all_healthy(cluster, answers) => Activity::Steady,
+        // The agent does not signal the steps of a switchover between regions.
+        Some(_) if cluster_records::global::file(layout).exists() => Activity::Changing,
+        _ if cluster.is_stopped || are_all_healthy(polled(cluster, hosts).count(), answers) => Activity::Steady,
         _ => Activity::Changing,
     }
 }
 
-fn are_all_healthy(cluster: &Cluster, answers: &[Answer<'_>]) -> bool {
+fn are_all_healthy(polled_count: usize, answers: &[Answer<'_>]) -> bool {
     let is_healthy = |(_, status): &Answer<'_>| {
         status.state == InstanceState::Available
             && status.hears_writer != Some(false)
+            && status.holds_lease != Some(false)
             && status.lag_ms <= Some(LAG_MS_MAX)
     };
-    answers.len() == polled(cluster).count() && answers.iter().all(is_healthy)
+    answers.len() == polled_count && answers.iter().all(is_healthy)
 }
 
-/// The instances whose status the proxy of a single host needs.
-fn polled(cluster: &Cluster) -> impl Iterator<Item = &InstanceEntry> {
+/// The instances whose status the proxy needs.
+fn polled<'a>(cluster: &'a Cluster, hosts: Option<&Hosts>) -> impl Iterator<Item = &'a InstanceEntry> + Clone {
     let has_members = cluster.reader_port.is_some() || !cluster.endpoints.is_empty() || cluster.has_several_writers();
     cluster
         .instances
         .iter()
-        .filter(move |entry| has_members && !entry.retired)
+        .filter(move |entry| (has_members || hosts.is_some()) && !entry.retired)
 }
 
 /// What the files say, before any instance has answered.
@@ -164,7 +167,7 @@ fn latest_answers<'a>(
     hosts: &Hosts,
     statuses: &mut Statuses,
 ) -> Vec<Answer<'a>> {
-    let entries = cluster.instances.iter().filter(|entry| !entry.retired);
+    let entries = polled(cluster, Some(hosts));
     let wanted = entries
         .clone()
         .map(|entry| match hosts::is_local(Some(hosts), &entry.host) {
@@ -181,7 +184,7 @@ async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
         let (layout, name) = (layout.clone(), entry.name.clone());
         tokio::spawn(async move { instance_status(&layout, &name).await })
     };
-    let asked: Vec<_> = polled(cluster).map(|entry| (entry, ask(entry))).collect();
+    let asked: Vec<_> = polled(cluster, None).map(|entry| (entry, ask(entry))).collect();
     let mut answers = Vec::new();
     for (entry, answer) in asked {
         if let Ok(Ok(status)) = answer.await {

@@ -45,7 +45,15 @@ async fn poll(
     polling: Polling,
     latest: watch::Sender<Option<InstanceStatus>>,
 ) {
-    while latest.send(instance_status(&layout, &name).await.ok()).is_ok() {
+    let routed_by = |status: &InstanceStatus| {
+        let health = (status.holds_lease, status.hears_writer, status.quorum.write);
+        (status.state, status.role, status.epoch, health)
+    };
+    while !latest.is_closed() {
+        let status = instance_status(&layout, &name).await.ok();
+        if status.as_ref().map(routed_by) != latest.send_replace(status).as_ref().map(routed_by) {
+            polling.speed_up();
+        }
         polling.wait(pause).await;
     }
 }
