@@ -1,7 +1,7 @@
 //! Chooses the API's port, and listens on it.
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_config::admission;
@@ -10,10 +10,10 @@ use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::ports;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::{Network, bracketed};
+use daemon_clients::wait::Wait;
 
 /// How long the threads of a killed predecessor may keep its port.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-const RELEASE_POLL: Duration = Duration::from_millis(20);
 
 /// The listening sockets.
 pub(crate) struct Sockets {
@@ -57,10 +57,8 @@ fn choose_port(home: &Layout) -> Result<u16> {
             .is_none_or(|range| (range.first..=range.last).contains(port))
     };
     let previous = Address::load(home)?.map(|address| address.port);
-    let deadline = Instant::now() + RELEASE_TIMEOUT;
-    while previous.is_some_and(ports::is_taken) && Instant::now() < deadline {
-        std::thread::sleep(RELEASE_POLL);
-    }
+    let wait = Wait::up_to(RELEASE_TIMEOUT);
+    while previous.is_some_and(ports::is_taken) && wait.pause() {}
     let mut preferred = previous.into_iter().chain([USUAL_PORT]).filter(is_permitted);
     let free = preferred.find(|port| ports::require_free(&cluster, *port).is_ok());
     free.map_or_else(|| ports::next(&cluster), Ok)

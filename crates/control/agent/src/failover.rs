@@ -13,6 +13,7 @@ use daemon_clients::agent_protocol::FailedOver;
 use daemon_clients::frozen;
 use daemon_clients::probe::instance_status;
 use daemon_clients::resume::resume;
+use daemon_clients::wait::Wait;
 use metadata_store::ControlError;
 use planner::failover::{Cause, Input, ServingReader, Step};
 use planner::{Assigned, Change, Failover, StalePlan, Unfitness};
@@ -30,7 +31,6 @@ use super::write_quorum;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 const SHUTDOWN_POLL: Duration = Duration::from_millis(10);
 const READER_START_TIMEOUT: Duration = Duration::from_secs(30);
-const READER_START_POLL: Duration = Duration::from_millis(200);
 
 /// `borealis failover`.
 pub(super) async fn on_request(agent: &Shared, target: Option<String>) -> Result<FailedOver> {
@@ -51,15 +51,13 @@ pub(super) async fn on_request(agent: &Shared, target: Option<String>) -> Result
 /// Hands the writer of a draining host over. Readers that have just left that host get the time to start.
 pub(super) async fn off_draining_host(agent: &Shared) -> Result<()> {
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
-    let deadline = Instant::now() + READER_START_TIMEOUT;
+    let wait = Wait::up_to(READER_START_TIMEOUT).with_costly_probes();
     for reader in cluster.readers().filter(|_| cluster.serves()) {
         let is_available = async || {
             let status = instance_status(&layout, &reader.name).await;
             status.is_ok_and(|status| status.accepts_clients())
         };
-        while Instant::now() < deadline && !is_available().await {
-            tokio::time::sleep(READER_START_POLL).await;
-        }
+        while !is_available().await && wait.pause_async().await {}
     }
     if agent.borrow().has_local_writer() {
         on_request(agent, None).await?;

@@ -10,6 +10,7 @@ use daemon_clients::agent_protocol::{Killed, Started};
 use daemon_clients::daemon::{Kind, Listed};
 use daemon_clients::frozen;
 use daemon_clients::probe::instance_status;
+use daemon_clients::wait::Wait;
 use rustix::process::Signal;
 use tokio::time::Instant;
 
@@ -24,11 +25,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 const INSTANCE_STOP_LIMIT: Duration = Duration::from_secs(30);
 /// How long a killed process may take to be gone: one in the middle of a disk operation finishes it first.
 const KILL_LIMIT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(20);
 /// How long a daemon may take to stand still: one in the middle of a disk operation finishes it first.
 const PAUSE_LIMIT: Duration = Duration::from_secs(30);
-/// How soon it is looked again whether a paused daemon stands still.
-const PAUSE_POLL: Duration = Duration::from_millis(1);
 
 /// The daemons of this host, and unless `is_local` those of the others.
 pub(super) fn list(agent: &Agent, is_local: bool) -> Vec<Listed> {
@@ -129,18 +127,14 @@ pub(super) async fn kill(agent: &Shared, name: &str) -> Result<Killed> {
 pub(super) async fn end(process: Process, limit: Duration) -> Result<()> {
     let below = supervision::descendants(process.pid())?;
     process.signal(Signal::TERM)?;
-    let deadline = Instant::now() + limit;
-    while process.is_alive() && Instant::now() < deadline {
-        tokio::time::sleep(POLL).await;
-    }
+    let wait = Wait::up_to(limit);
+    while process.is_alive() && wait.pause_async().await {}
     if process.is_alive() {
         tracing::warn!(pid = process.pid(), "process.kill: it did not end in time");
         process.signal_tree(Signal::KILL)?;
         below.iter().try_for_each(|process| process.signal(Signal::KILL))?;
-        let deadline = Instant::now() + KILL_LIMIT;
-        while process.is_alive() && Instant::now() < deadline {
-            tokio::time::sleep(POLL).await;
-        }
+        let wait = Wait::up_to(KILL_LIMIT);
+        while process.is_alive() && wait.pause_async().await {}
     }
     Ok(())
 }
@@ -185,20 +179,19 @@ pub(super) async fn pause(agent: &Shared, name: &str) -> Result<String> {
     let name = resolve(&agent.borrow(), name)?;
     let running = process(&agent.borrow(), &name).with_context(|| not_running(&name))?;
     set_paused(&mut agent.borrow_mut(), &name, true);
-    let deadline = Instant::now() + PAUSE_LIMIT;
+    let wait = Wait::up_to(PAUSE_LIMIT);
     while !running.tree_is_stopped()? {
         if !running.is_alive() || !is_paused(&agent.borrow(), &name) {
             fail!(InvalidState, "{name} was ended or resumed while it was being paused");
         }
-        if Instant::now() >= deadline {
+        running.signal_tree(Signal::STOP)?;
+        if !wait.pause_async().await {
             fail!(
                 Timeout,
                 "{name} (pid {}) is not paused yet, because it waits for a disk",
                 running.pid()
             );
         }
-        running.signal_tree(Signal::STOP)?;
-        tokio::time::sleep(PAUSE_POLL).await;
     }
     Ok(name)
 }

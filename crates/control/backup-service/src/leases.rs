@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use archive::{ArchiveError, LEASE_DAYS, Lease};
+use daemon_clients::wait::Wait;
 use object_store::Store;
 
 use super::config::{read_secret, write_durably};
@@ -24,7 +25,6 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
 /// How long a store may take to list a new lease.
 const LISTING_LIMIT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(200);
 
 /// A copy of the directory has a lease of its own: it may need the objects for longer than its original.
 fn lease(home: &Layout, archive: u64) -> Result<Lease> {
@@ -38,10 +38,10 @@ fn now_us() -> u64 {
 /// Takes the lease of a restore whose source is kept.
 pub(super) fn take(home: &Layout, archive: u64, source: &BackupSource, store: &dyn Store) -> Result<()> {
     write_durably(&RestoreFile::Lease.path(home, archive), source)?;
-    let (lease, began) = (lease(home, archive)?, Instant::now());
+    let (lease, wait) = (lease(home, archive)?, Wait::up_to(LISTING_LIMIT).with_costly_probes());
     loop {
         match lease.renew(store, now_us()) {
-            Err(ArchiveError::Unlisted(_)) if began.elapsed() < LISTING_LIMIT => std::thread::sleep(POLL),
+            Err(ArchiveError::Unlisted(_)) if wait.pause() => {}
             taken => {
                 let consequence = "the store accepts no lease, so its backup may delete data that is not fetched yet";
                 return taken.map_err(explain).context(consequence);

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_records::layout::Layout;
 use control_api::backups::Report;
 use control_api::{Error, ErrorCode};
+use daemon_clients::wait::Wait;
 use local_requests::Limits;
 use local_requests::blocking::Connection;
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,6 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 /// A request for work waits this long for a process that is starting.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-const START_POLL: Duration = Duration::from_millis(20);
 /// Of a request, which may name a million lost objects.
 pub(crate) const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 
@@ -55,22 +55,17 @@ enum ReceivedError {
 
 /// Sends a request, and returns the state after it.
 pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
-    let (timeout, deadline) = match request {
-        Request::Report => (REPORT_TIMEOUT, Instant::now()),
-        _ => (WORK_TIMEOUT, Instant::now() + START_TIMEOUT),
+    let (timeout, wait) = match request {
+        Request::Report => (REPORT_TIMEOUT, Wait::up_to(Duration::ZERO)),
+        _ => (WORK_TIMEOUT, Wait::up_to(START_TIMEOUT)),
     };
     // The socket of another host's process accepts connections before that process has started.
-    while Instant::now() < deadline && layout.hosts_file().try_exists()? && ask(layout, &Request::Report).is_err() {
-        std::thread::sleep(START_POLL);
+    if !matches!(request, Request::Report) && layout.hosts_file().try_exists()? {
+        while ask(layout, &Request::Report).is_err() && wait.pause() {}
     }
-    let connect = || loop {
-        match Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout)) {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL),
-            connected => return connected,
-        }
-    };
+    let connect = || Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout));
     let exchange = || -> Result<Reply> {
-        let mut connection = connect()?;
+        let mut connection = wait.retry(connect)?;
         connection.send(request)?;
         decode(str::from_utf8(&connection.receive_line()?)?)
     };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use archive::{
@@ -12,6 +12,7 @@ use archive::{
 };
 use compute::fork::Forking;
 use control_api::error;
+use daemon_clients::wait::Wait;
 use encryption::DataKey;
 use object_store::Store;
 use tokio::sync::mpsc;
@@ -30,7 +31,6 @@ use cluster_records::layout::{Cluster, Layout};
 
 /// How long the storage nodes may take to be heard of: they may be starting.
 const NODES_LIMIT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(50);
 /// An object up to this length is fetched at once: it takes no longer than its head, and small ones make one layer together.
 const SMALL_OBJECT_BYTES: u64 = 1 << 20;
 /// So are this many bytes of the newest increments: every read looks into every increment.
@@ -210,13 +210,12 @@ fn staying(objects: &[ObjectName]) -> BTreeSet<String> {
 
 /// The storage nodes, once the control process has heard of all of them, or of those that it does in time.
 async fn nodes(layout: &Layout) -> Result<Vec<StorageNode>> {
-    let (count, began) = (Cluster::load(&layout.home())?.storage.len(), Instant::now());
+    let (count, wait) = (Cluster::load(&layout.home())?.storage.len(), Wait::up_to(NODES_LIMIT));
     loop {
         let roster = layout.control().storage().await?;
-        if count <= roster.nodes.len() || NODES_LIMIT < began.elapsed() {
+        if count <= roster.nodes.len() || !wait.pause_async().await {
             return Ok(roster.nodes.iter().filter_map(compute::fleet::storage_node).collect());
         }
-        tokio::time::sleep(POLL).await;
     }
 }
 

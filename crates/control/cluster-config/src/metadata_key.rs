@@ -10,7 +10,7 @@
 mod maintenance;
 mod record;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_records::hosts::{FIRST_HOST, Hosts};
@@ -19,6 +19,7 @@ use cluster_records::records::{self, explain};
 use control_api::encryption::EncryptionPart;
 use control_api::{error, require};
 use daemon_clients::keys;
+use daemon_clients::wait::Wait;
 use encryption::KeyId;
 use metadata_store::secrets::{self, Inventory};
 use metadata_store::{StoreError, Transaction};
@@ -29,7 +30,6 @@ use record::{HostReport, RECORD, Record};
 
 const PART_NAME: &str = "metadata store";
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How far the store has followed the cluster whose active data key is `active`.
 pub fn progress(home: &Layout, active: KeyId) -> EncryptionPart {
@@ -42,18 +42,17 @@ pub fn progress(home: &Layout, active: KeyId) -> EncryptionPart {
 
 /// Waits until the secrets no longer depend on the master key of a removed cluster, which its operator may destroy next.
 pub fn wait_for_release(home: &Layout) -> Result<()> {
-    let (store, began) = (home.store()?, Instant::now());
+    let (store, wait) = (home.store()?, Wait::up_to(RELEASE_TIMEOUT));
     while let Some((record, _)) = records::get::<Record>(&store, RECORD)? {
         let clusters = keys::store::of_existing_clusters(&store)?;
         if !record.is_decrypting() && clusters.values().any(|cluster| record.has_envelope(&cluster.source())) {
             break;
         }
         require!(
-            began.elapsed() < RELEASE_TIMEOUT,
+            wait.pause(),
             Timeout,
             "the secrets in the metadata store still need a former master key"
         );
-        std::thread::sleep(RELEASE_POLL_INTERVAL);
     }
     Ok(())
 }

@@ -17,13 +17,14 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_records::hosts::{FIRST_HOST, Hosts};
 use cluster_records::layout::{Cluster, Layout, Stage};
 use cluster_records::records;
 use control_api::{error, fail, require};
+use daemon_clients::wait::Wait;
 use metadata_store::{Connection, Store};
 
 use exchange::{Exchange, Synchronized};
@@ -35,7 +36,6 @@ use record::Index;
 
 /// The holder of the lock may be waiting for a store that does not answer.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
-const LOCK_POLL: Duration = Duration::from_millis(2);
 
 /// Publishes the files that were changed on this host, and writes those that other hosts have changed. For the top directory this
 /// includes the files that belong to no cluster. Returns whether this host has the cluster's complete files.
@@ -155,11 +155,11 @@ pub(crate) fn with_index(key: &str) -> Vec<String> {
 fn lock(layout: &Layout) -> Result<File> {
     let path = layout.directory().join("run/settings.lock");
     let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
-    let began = Instant::now();
+    let wait = Wait::up_to(LOCK_TIMEOUT);
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_TIMEOUT => std::thread::sleep(LOCK_POLL),
+            Err(TryLockError::WouldBlock) if wait.pause() => {}
             Err(TryLockError::WouldBlock) => {
                 fail!(Unavailable, "an earlier synchronization of the settings is waiting for the metadata store";
                     "`borealis status` shows whether the store is available")

@@ -14,5 +14,6 @@ pub mod log_files;
 pub mod probe;
 pub mod resume;
 pub mod scrape;
+pub mod wait;
 mod wrapped_keys;
 pub mod writers;

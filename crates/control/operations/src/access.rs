@@ -15,10 +15,10 @@ use control_api::access::{
 };
 use control_api::{Plan, error, require};
 use daemon_clients::daemon;
+use daemon_clients::wait::Wait;
 use serde_json::Value;
 
 use crate::context::{Change, Context, Query};
-use crate::wait::Wait;
 
 /// The key of a request that names none.
 const DEFAULT_KEY: &str = "admin";

@@ -12,12 +12,12 @@ use cluster_records::layout::{Cluster, Layout, Stage};
 use control_api::encryption::{EnableEncryption, Encryption, EncryptionRequest, EncryptionState, RotateKey};
 use control_api::{Plan, error, require};
 use daemon_clients::keys::{self, KeyFile, KeySource};
+use daemon_clients::wait::Wait;
 use serde_json::Value;
 
 use crate::context::{Change, Context};
 use crate::hosts::processes;
 use crate::key_options;
-use crate::wait::Wait;
 
 /// What a part waits for is reported once nothing has advanced for this long.
 const STALL_TIME: Duration = Duration::from_secs(10);

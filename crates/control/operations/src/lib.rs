@@ -28,7 +28,6 @@ mod stores;
 mod subscriptions;
 mod times;
 mod transfer;
-mod wait;
 
 use std::path::PathBuf;
 

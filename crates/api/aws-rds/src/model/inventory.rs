@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::thread::Thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use api_service::{Host, refuse};
 use cluster_records::{global, records as stored};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::wait::Wait;
 use global_state::Record;
 use metadata_store::{Entry, Transaction};
 
@@ -22,7 +23,6 @@ use crate::model::store::transact;
 
 /// The name of an empty entry among the records. A change that adds a cluster or an identifier rewrites it, so two of them conflict.
 const GUARD: &str = "";
-const POLL: Duration = Duration::from_millis(25);
 
 /// The thread that is woken when work is queued on this host.
 #[derive(Default)]
@@ -286,9 +286,8 @@ pub(crate) fn wait(
     timeout: Duration,
     condition: impl Fn(&DbCluster) -> bool,
 ) -> Result<DbCluster> {
-    let began = Instant::now();
-    while !condition(&cluster) && !cluster.record.queue.is_empty() && began.elapsed() < timeout {
-        std::thread::sleep(POLL.max(began.elapsed() / 8));
+    let wait = Wait::up_to(timeout);
+    while !condition(&cluster) && !cluster.record.queue.is_empty() && wait.pause() {
         cluster = find(host, &cluster.record.resource_id)?;
     }
     Ok(cluster)

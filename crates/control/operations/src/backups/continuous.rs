@@ -16,13 +16,13 @@ use control_api::time::Time;
 use control_api::{Plan, error, fail, require};
 use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::probe;
+use daemon_clients::wait::Wait;
 use jiff::SignedDuration;
 use serde_json::Value;
 use supervision::Process;
 
 use super::repository::backed_up;
 use crate::context::{Change, Context, Query, block_on};
-use crate::wait::Wait;
 use crate::{propagation, stores};
 
 const KEEP_SECONDS_DEFAULT: u64 = 7 * 86_400;

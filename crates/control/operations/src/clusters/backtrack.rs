@@ -16,6 +16,7 @@ use control_api::time::Time;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 use daemon_clients::probe::instance_status;
+use daemon_clients::wait::Wait;
 use daemon_clients::writers::Source;
 use jiff::Timestamp;
 use metadata_store::{ControlError, message};
@@ -30,7 +31,6 @@ use super::timelines::{ForkPoint, Target, Timelines, explain};
 use crate::context::{Change, Context, Query, block_on};
 use crate::global::restrictions::require_standalone;
 use crate::times::{age, of_micros, shown};
-use crate::wait::Wait;
 
 /// How long the job waits for the writer. The request stays in force after that.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(90);

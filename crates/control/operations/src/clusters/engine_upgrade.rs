@@ -17,13 +17,13 @@ use cluster_records::validation;
 use control_api::clusters::{CloneCluster, ClusterOptions, EngineUpgraded, JobKind, JobStep, UpgradeEngine};
 use control_api::{Plan, error};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
+use daemon_clients::wait::Wait;
 use serde::{Deserialize, Serialize};
 
 use super::creation::prepare_clone;
 use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal};
 use crate::context::{Change, Context, WithoutSteps, block_on};
-use crate::wait::Wait;
 use request::Request;
 
 /// How long the statistics wait for a writer that does not answer.

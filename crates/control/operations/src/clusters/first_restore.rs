@@ -15,13 +15,13 @@ use control_api::hosts::StartHost;
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 use daemon_clients::keys;
 use daemon_clients::probe::caller;
+use daemon_clients::wait::Wait;
 use units::{ByteCount, Epoch};
 
 use super::backup_state::{self, BackupState};
 use crate::context::{Context, block_on};
 use crate::key_options;
 use crate::stores::{RESOLVED_ACCESS, report_outages};
-use crate::wait::Wait;
 
 /// How long the control process may take to start.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,9 +8,9 @@ use cluster_records::writer_slots::{self, Conflict, Group, Point};
 use compute::status::{InstanceState, InstanceStatus};
 use control_api::{error, fail, require};
 use daemon_clients::probe::instance_status;
+use daemon_clients::wait::Wait;
 
 use super::timelines::ForkPoint;
-use crate::wait::Wait;
 
 /// How long the job waits for the writers. The request stays in force after that.
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -14,6 +14,7 @@ use control_api::membership::HostRole;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 use daemon_clients::probe::instance_status_blocking;
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, keys};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
@@ -23,7 +24,6 @@ use crate::context::{Change, Context, block_on};
 use crate::global::restrictions::require_dispensable;
 use crate::instances::wait_for_readers;
 use crate::instances::waiting::is_endpoint_ready;
-use crate::wait::Wait;
 
 /// How long an operation waits for a cluster. The agent goes on trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

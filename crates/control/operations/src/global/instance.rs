@@ -9,13 +9,12 @@ use cluster_records::layout::{Cluster, Layout};
 use control_api::{Error, ErrorCode, error, fail};
 use daemon_clients::daemon;
 use daemon_clients::probe::ProbeError;
+use daemon_clients::wait::Wait;
 use global_state::protocol::{Order, Reply, Request};
 use global_state::report::View;
 use global_state::{Record, Refusal};
 use local_requests::Limits;
 use local_requests::blocking::{self};
-
-use crate::wait::Wait;
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(30);

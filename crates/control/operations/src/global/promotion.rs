@@ -7,6 +7,7 @@ use cluster_records::layout::Layout;
 use control_api::global::{CancelSwitchover, FailOverToRegion, GlobalDatabase, NewPrimary, SwitchOverToRegion};
 use control_api::time::shown;
 use control_api::{Plan, fail, require};
+use daemon_clients::wait::Wait;
 use global_state::Refusal;
 use global_state::protocol::Order;
 use global_state::report::{State, View};
@@ -16,7 +17,6 @@ use super::description::{describe, position};
 use super::instance::{self, explain};
 use super::standing::{Promotion, Standing, report};
 use crate::context::{Change, Context};
-use crate::wait::Wait;
 
 /// Limits the whole wait, which a flapping link would otherwise keep extending.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(300);

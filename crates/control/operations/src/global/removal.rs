@@ -8,13 +8,13 @@ use cluster_records::{global, validation};
 use control_api::global::{GlobalDatabase, Region, RegionState, RemoveRegion, RemovedRegion};
 use control_api::{Plan, require};
 use daemon_clients::probe;
+use daemon_clients::wait::Wait;
 use global_state::Refusal;
 use global_state::protocol::Order;
 
 use super::description::describe;
 use super::instance::{self, explain};
 use crate::context::{Change, Context};
-use crate::wait::Wait;
 
 /// A streaming region with less lag than this is removed without a warning.
 const USUAL_LAG_MS_MAX: u64 = 1000;

@@ -27,6 +27,7 @@ use control_api::hosts::{
 };
 use control_api::{Plan, error, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask, ask_host};
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
@@ -36,7 +37,6 @@ use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
 use super::{allow_list, network, processes};
 use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;
-use crate::wait::Wait;
 
 const _: () = assert!(RETENTION_SECONDS_MAX == WINDOW_MAX.as_secs());
 /// The largest value that the library accepts (`pg_settings::library::CACHE_DISK_MIB`).

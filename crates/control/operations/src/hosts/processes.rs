@@ -6,10 +6,9 @@ use anyhow::Result;
 use cluster_records::layout::Layout;
 use control_api::require;
 use daemon_clients::daemon::living;
+use daemon_clients::wait::Wait;
 use rustix::process::Signal;
 use supervision::Process;
-
-use crate::wait::Wait;
 
 /// How long a killed process may take to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -17,12 +17,12 @@ use control_api::status::GetStatus;
 use control_api::{Error, ErrorCode, Plan, error, fail, require, word};
 use daemon_clients::agent_protocol::{AgentRequest, ask, ask_host};
 use daemon_clients::daemon;
+use daemon_clients::wait::Wait;
 use planner::upgrade::{self, DaemonId, Direction, Host, Next, Role, Step};
 use serde::de::IgnoredAny;
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::instances::waiting::PROXY_DELAY;
-use crate::wait::Wait;
 use local::Inventory;
 
 /// How long the daemons may take to become ready after a step.

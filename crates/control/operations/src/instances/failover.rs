@@ -10,12 +10,12 @@ use compute::status::{InstanceState, Role};
 use control_api::instances::{FailOver, FailedOver};
 use control_api::{Plan, error, require};
 use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::wait::Wait;
 use daemon_clients::writers::Source;
 use daemon_clients::{daemon, probe};
 
 use super::waiting::wait_for;
 use crate::context::{Change, Context, block_on};
-use crate::wait::Wait;
 
 /// How long the operation waits for the old writer to return as a reader.
 const FOLLOWING_TIMEOUT: Duration = Duration::from_secs(5);

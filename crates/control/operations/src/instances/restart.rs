@@ -16,12 +16,12 @@ use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::daemon::{self, Kind, Listed};
 use daemon_clients::probe;
+use daemon_clients::wait::Wait;
 
 use super::daemons::owner;
 use super::waiting::{PROXY_DELAY, start_failure};
 use crate::context::{Change, Context, block_on};
 use crate::propagation;
-use crate::wait::Wait;
 
 /// How long the operation waits for a daemon. The daemon itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,10 +9,9 @@ use cluster_records::layout::{Cluster, Layout};
 use compute::status::Role;
 use control_api::{Error, ErrorCode, error, fail};
 use daemon_clients::probe::instance_status_blocking;
+use daemon_clients::wait::Wait;
 use daemons::members;
 use supervision::Listener;
-
-use crate::wait::Wait;
 
 /// How long an operation waits for an instance. The instance itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

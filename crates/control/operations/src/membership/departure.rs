@@ -15,6 +15,7 @@ use control_api::membership::{
 };
 use control_api::{Plan, error, fail, require};
 use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 use metadata_store::Transaction;
 use metadata_store::message::DesiredNodeState;
@@ -25,7 +26,6 @@ use super::upkeep::set_desired_states;
 use super::{listing, record, survival};
 use crate::context::{Change, Context, block_on};
 use crate::storage::{intact_segments, segments};
-use crate::wait::Wait;
 
 /// A host among the others, as the store has them now.
 struct Subject {

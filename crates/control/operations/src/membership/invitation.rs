@@ -14,12 +14,12 @@ use control_api::membership::{HostRole, Invitation, InviteHost, RevokeTokens, To
 use control_api::time::Time;
 use control_api::{Plan, error, require};
 use daemon_clients::daemon;
+use daemon_clients::wait::Wait;
 use metadata_store::{Store, Transaction};
 
 use super::record;
 use super::token::{self, RegionGrant, Token, TokenRecord};
 use crate::context::{Change, Context};
-use crate::wait::Wait;
 
 /// The tokens that the store keeps. Used and expired ones stay, so that a refusal can name its reason.
 const TOKENS_MAX: usize = 1000;

@@ -8,9 +8,9 @@ use cluster_records::hosts;
 use control_api::membership::{AuthorityRotated, RotateAuthority};
 use control_api::{Plan, require};
 use daemon_clients::daemon;
+use daemon_clients::wait::Wait;
 
 use crate::context::{Change, Context};
-use crate::wait::Wait;
 
 /// How long the operation waits for the hosts to install one phase. The rotation continues after that.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);

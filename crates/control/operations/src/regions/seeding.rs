@@ -6,12 +6,12 @@ use anyhow::Result;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::{global, validation};
 use control_api::require;
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 use global_state::report::State;
 
 use crate::context::Context;
 use crate::global::instance;
-use crate::wait::Wait;
 
 /// How long the caller waits while nothing is copied. The receiver keeps trying.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);

@@ -16,11 +16,11 @@ use control_api::{Error, Plan, require};
 use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::probe;
 use daemon_clients::resume::resume;
+use daemon_clients::wait::Wait;
 
 use crate::context::{Change, Context, Query, block_on};
 use crate::global::restrictions::require_standalone;
 use crate::load::acu_seconds_today;
-use crate::wait::Wait;
 
 /// How long a change waits for the agents to apply it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use control_api::storage::{
     DrainStorageNode, KeepStorageNode, Relocation, RelocationState, ReplaceStorageNode, StorageNode,
 };
 use control_api::{Plan, fail, require};
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 use metadata_store::message::DesiredNodeState;
 use units::SegmentId;
@@ -20,7 +21,6 @@ use wire_format::Request;
 
 use super::nodes::{control_unavailable, describe, find, roster, segments};
 use crate::context::{Change, Context, block_on};
-use crate::wait::Wait;
 
 /// How long a relocation may show no progress before the operation reports that.
 const IDLE_REPORT_DELAY: Duration = Duration::from_secs(10);

@@ -9,12 +9,12 @@ use compute::pin::Pin;
 use compute::status::Role;
 use control_api::storage::{GetRetention, Retention, SetRetention, describe_retention};
 use control_api::{Plan, error, require};
+use daemon_clients::wait::Wait;
 use daemon_clients::{probe, writers};
 use volume::retention::WINDOW_MAX;
 
 use super::nodes::control_unavailable;
 use crate::context::{Change, Context, Query, block_on};
-use crate::wait::Wait;
 
 /// How long the writer may take to apply a new period. It polls the control process every second.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

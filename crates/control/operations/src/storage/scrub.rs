@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use cluster_records::layout::{Cluster, StorageEntry};
 use control_api::storage::{ScrubOutcome, ScrubReport, ScrubStorage, ScrubbedNode, UnreachableNode};
 use control_api::{Plan, error, require};
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 use node_link::Caller;
 use wire_format::Request;
@@ -13,7 +14,6 @@ use wire_format::message::{NodeStatus, ScrubStatus};
 
 use super::nodes::find;
 use crate::context::{Change, Context, block_on};
-use crate::wait::Wait;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node may be unreachable during its scrub.

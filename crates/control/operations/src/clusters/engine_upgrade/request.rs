@@ -10,13 +10,13 @@ use compute::config::UPGRADE_TIME_MAX;
 use control_api::{Error, ErrorCode, fail, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 use daemon_clients::probe::instance_status;
+use daemon_clients::wait::Wait;
 use metadata_store::ControlError;
 use metadata_store::message::{Backtrack, Histories};
 use serde::{Deserialize, Serialize};
 use volume::VolumeDescriptor;
 
 use crate::clusters::backtrack::{present_volume, wait_for_instances};
-use crate::wait::Wait;
 
 /// How long the writer may take to restart and to fork the volume.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);

@@ -11,6 +11,7 @@ use compute::fork::Forking;
 use control_api::hosts::StartHost;
 use control_api::require;
 use daemon_clients::probe::{caller, descriptor};
+use daemon_clients::wait::Wait;
 use global_state::{Record, Shared};
 use units::Epoch;
 use volume::VolumeDescriptor;
@@ -20,7 +21,6 @@ use crate::context::{Context, block_on};
 use crate::regions::databases;
 use crate::regions::protocol::{PeerRequest, ask};
 use crate::stores::report_outages;
-use crate::wait::Wait;
 
 /// How long the region's daemons may take to start, and the primary's gateway to learn of the region.
 const START_TIMEOUT: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use control_api::storage::describe_retention;
 use control_api::{Error, ErrorCode, require};
 use daemon_clients::daemon::{self, Listed};
 use daemon_clients::probe;
+use daemon_clients::wait::Wait;
 use supervision::Process;
 
 use super::{installation, master_key, member, systemd};
@@ -23,7 +24,6 @@ use crate::context::Context;
 use crate::hosts::processes;
 use crate::instances::waiting::is_endpoint_ready;
 use crate::stores::SECRET_VARIABLES;
-use crate::wait::Wait;
 
 /// How long the agent may take to listen.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,11 +7,11 @@ use cluster_records::layout::Cluster;
 use control_api::hosts::StartHost;
 use control_api::require;
 use daemon_clients::keys::{self, KeyFile, KeySource, KeyState, KeyVersion};
+use daemon_clients::wait::Wait;
 
 use super::systemd;
 use crate::context::Context;
 use crate::key_options;
-use crate::wait::Wait;
 
 /// How long a start in the background waits. The agent keeps trying after that.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,13 +12,13 @@ use cluster_records::layout::{Cluster, Layout};
 use control_api::hosts::{AdditionalCluster, RunningHost};
 use control_api::membership::HostRole;
 use daemon_clients::keys::{self, KeyState};
+use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
 
 use super::systemd;
 use crate::context::{Context, block_on};
 use crate::instances::waiting::is_endpoint_ready;
 use crate::membership::listing;
-use crate::wait::Wait;
 
 /// How long the start waits while a majority of the hosts answers.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! The one way in which an operation waits for something that it can only poll.
+//! The one way in which the control plane waits for something that it can only poll.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,15 @@ const BACKOFF_DIVISOR: u32 = 32;
 
 /// A deadline, and growing pauses until then.
 #[derive(Clone, Copy)]
-pub(crate) struct Wait {
+pub struct Wait {
     began: Instant,
     timeout: Duration,
     pause_min: Duration,
 }
 
 impl Wait {
-    pub(crate) fn up_to(timeout: Duration) -> Wait {
+    /// Begins a wait that ends after `timeout`.
+    pub fn up_to(timeout: Duration) -> Wait {
         Wait {
             began: Instant::now(),
             timeout,
@@ -27,11 +28,12 @@ impl Wait {
     }
 
     /// For work whose duration depends on the amount of data.
-    pub(crate) fn indefinitely() -> Wait {
+    pub fn indefinitely() -> Wait {
         Wait::up_to(Duration::MAX)
     }
 
-    pub(crate) fn with_costly_probes(self) -> Wait {
+    /// For probes that ask many processes, or an outside service.
+    pub fn with_costly_probes(self) -> Wait {
         Wait {
             pause_min: COSTLY_PAUSE_MIN,
             ..self
@@ -39,22 +41,22 @@ impl Wait {
     }
 
     /// Restarts the timeout and the backoff.
-    pub(crate) fn note_progress(&mut self) {
+    pub fn note_progress(&mut self) {
         self.began = Instant::now();
     }
 
     /// The time since the beginning or the last progress.
-    pub(crate) fn elapsed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 
     /// Sleeps until the next probe. Returns false instead once the deadline has passed.
-    pub(crate) fn pause(&self) -> bool {
+    pub fn pause(&self) -> bool {
         self.pause_after(self.elapsed()).map(std::thread::sleep).is_some()
     }
 
     /// The same in asynchronous code.
-    pub(crate) async fn pause_async(&self) -> bool {
+    pub async fn pause_async(&self) -> bool {
         let Some(pause) = self.pause_after(self.elapsed()) else {
             return false;
         };
@@ -63,7 +65,7 @@ impl Wait {
     }
 
     /// Probes until an observation is final, and returns the last one.
-    pub(crate) fn observe<T>(self, mut probe: impl FnMut() -> T, is_final: impl Fn(&T) -> bool) -> T {
+    pub fn observe<T>(self, mut probe: impl FnMut() -> T, is_final: impl Fn(&T) -> bool) -> T {
         loop {
             let observation = probe();
             if is_final(&observation) || !self.pause() {
@@ -73,13 +75,13 @@ impl Wait {
     }
 
     /// Repeats an attempt until it succeeds. At the deadline it fails with the last error.
-    pub(crate) fn retry<T, E>(self, attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    pub fn retry<T, E>(self, attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
         self.observe(attempt, Result::is_ok)
     }
 
     /// Whether the condition has held by the deadline.
     #[must_use]
-    pub(crate) fn until(self, condition: impl FnMut() -> bool) -> bool {
+    pub fn until(self, condition: impl FnMut() -> bool) -> bool {
         self.observe(condition, |holds| *holds)
     }
 
