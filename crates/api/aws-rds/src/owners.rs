@@ -56,7 +56,9 @@ pub fn of_scalable_resource(host: &Host, id: &str) -> Result<String> {
 
 /// For the ARN of a scalable target.
 pub fn of_scalable_target(host: &Host, arn: &str) -> Result<String> {
-    Ok(resource::by_arn(host, &Inventory::load(host)?, arn)?.name.clone())
+    Ok(resource::by_arn(host, &resource::inventory_of(host, arn)?, arn)?
+        .name
+        .clone())
 }
 
 /// For any ARN of RDS. A resource that clusters share has none.

@@ -81,7 +81,7 @@ fn rotate(call: &Call<'_>) -> Result<Value> {
     if call.input.flag("RotateImmediately") == Some(false) {
         return secret.request(call);
     }
-    let inventory = Inventory::load(call.host)?;
+    let inventory = Inventory::of_secret(call.host, secret.arn())?;
     let Some(cluster) = active_cluster(&inventory, &secret) else {
         refuse!("InvalidRequestException", "The secret's DB cluster is not available.");
     };

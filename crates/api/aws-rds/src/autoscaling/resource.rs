@@ -22,9 +22,9 @@ const RESULTS_MAX: usize = 50;
 /// How long an answer waits for its change, which may be queued behind other actions.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An inventory for the cluster with this `ResourceId`.
+/// An inventory for the cluster with this `ResourceId`, or of the scalable target with this ARN.
 pub(crate) fn inventory_of(host: &Host, id: &str) -> Result<Inventory> {
-    Inventory::of_cluster(host, id.strip_prefix(&Kind::Cluster.resource("")).unwrap_or(id))
+    Inventory::of_cluster(host, id.rsplit([':', '/']).next().unwrap_or(id))
 }
 
 /// The cluster with this `ResourceId`.
@@ -105,7 +105,10 @@ pub(super) fn selected(call: &Call<'_>) -> Result<Vec<DbCluster>> {
     check_dimension(call.input)?;
     let mut ids = call.input.texts("ResourceIds");
     ids.extend(call.input.text("ResourceId"));
-    let mut clusters = Inventory::load(call.host)?.clusters;
+    let mut clusters = match ids[..] {
+        [id] => inventory_of(call.host, id)?.clusters,
+        _ => Inventory::load(call.host)?.clusters,
+    };
     clusters.retain(|cluster| {
         let is_named = ids.is_empty() || ids.iter().any(|one| one.eq_ignore_ascii_case(&id(cluster)));
         is_named && call.limits.permits_cluster(&cluster.name)

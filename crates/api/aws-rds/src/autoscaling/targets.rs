@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::autoscaling::resource::{self, INVALID, NOT_FOUND};
 use crate::model::db_cluster::DbCluster;
-use crate::model::inventory::{self, Inventory};
+use crate::model::inventory;
 use crate::model::scalable_target::TargetRecord;
 use crate::model::tag_sets::{TagChange, Tags};
 
@@ -113,8 +113,10 @@ fn describe(call: &Call<'_>) -> Result<Value> {
 
 fn change_tags(call: &Call<'_>) -> Result<Value> {
     let change = tag_change(call.input)?;
-    inventory::commit(call.host, |inventory, _| {
-        let mut cluster = resource::by_arn(call.host, inventory, call.input.required("ResourceARN")?)?.clone();
+    let arn = call.input.required("ResourceARN")?;
+    let load = || resource::inventory_of(call.host, arn);
+    inventory::commit_to(call.host, load, |inventory, _| {
+        let mut cluster = resource::by_arn(call.host, inventory, arn)?.clone();
         let tags = &mut cluster.record.scalable_target.tags;
         *tags = change.applied_to(tags.clone())?;
         Ok(cluster)
@@ -123,8 +125,9 @@ fn change_tags(call: &Call<'_>) -> Result<Value> {
 }
 
 fn list_tags(call: &Call<'_>) -> Result<Value> {
-    let inventory = Inventory::load(call.host)?;
-    let cluster = resource::by_arn(call.host, &inventory, call.input.required("ResourceARN")?)?;
+    let arn = call.input.required("ResourceARN")?;
+    let inventory = resource::inventory_of(call.host, arn)?;
+    let cluster = resource::by_arn(call.host, &inventory, arn)?;
     Ok(json!({"Tags": cluster.record.scalable_target.tags}))
 }
 

@@ -122,7 +122,9 @@ fn current(host: &Host, cluster: &DbCluster, repository: Repository<'_>) -> Resu
 fn list(call: &Call<'_>) -> Result<Value> {
     let (host, input) = (call.host, call.input);
     let filters = Filters::of(input, &["status", "db-cluster-id", "db-cluster-resource-id"])?;
-    let (inventory, mut retained, mut backups) = (Inventory::load(host)?, RETAINED.list(host)?, Vec::new());
+    let (resource_id, name) = (input.text("DbClusterResourceId"), input.text("DBClusterIdentifier"));
+    let inventory = Inventory::of_list(host, resource_id.or(name))?;
+    let (mut retained, mut backups) = (RETAINED.list(host)?, Vec::new());
     for cluster in &inventory.clusters {
         if let Some(repository) = Repository::of(cluster)? {
             retained.remove(&cluster.record.resource_id);
@@ -135,7 +137,6 @@ fn list(call: &Call<'_>) -> Result<Value> {
             .filter(|backup| !backup.has_expired())
             .map(|backup| (backup, BackupStatus::Retained)),
     );
-    let (resource_id, name) = (input.text("DbClusterResourceId"), input.text("DBClusterIdentifier"));
     backups.retain(|(AutomatedBackup { origin, .. }, _)| {
         call.limits.permits_cluster(&origin.cluster)
             && resource_id.is_none_or(|id| id == origin.resource_id)

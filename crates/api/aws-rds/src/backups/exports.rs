@@ -112,7 +112,7 @@ pub(super) fn run(host: &Host, identifier: &str, export: &Export) -> Result<()> 
 
 /// Makes a running export fail, by stopping the cluster from which it reads.
 pub(super) fn interrupt(host: &Host, export: &Export) -> Result<()> {
-    let has_cluster = Inventory::load(host)?
+    let has_cluster = Inventory::of_cluster(host, &export.temporary_cluster)?
         .clusters
         .iter()
         .any(|one| one.name == export.temporary_cluster && one.serves());
@@ -144,7 +144,7 @@ fn remove_cluster(host: &Host, export: &Export) -> Result<()> {
 /// Returns whether the temporary cluster exists.
 fn stop_cluster(host: &Host, export: &Export) -> Result<bool> {
     let name = export.temporary_cluster.clone();
-    let exists = Inventory::load(host)?
+    let exists = Inventory::of_cluster(host, &name)?
         .clusters
         .iter()
         .any(|cluster| cluster.name == name);

@@ -141,7 +141,8 @@ impl Aspect for Backups {
     }
 
     fn has_resource(&self, host: &Host, kind: Kind, name: &str) -> Result<bool> {
-        Ok(kind == Kind::Snapshot && snapshot_list::load(host, Some(name))?.contains_key(name))
+        Ok(kind == Kind::Snapshot
+            && snapshot_list::load(host, snapshot_list::Scope::Snapshot(name))?.contains_key(name))
     }
 }
 

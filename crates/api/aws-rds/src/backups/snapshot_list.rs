@@ -25,9 +25,18 @@ const SNAPSHOTS_MAX: usize = 1000;
 /// Snapshots by their identifiers.
 pub(super) type Snapshots = BTreeMap<String, SnapshotRecord>;
 
-/// All snapshots, or only the one with this identifier.
-pub(super) fn load(host: &Host, only: Option<&str>) -> Result<Snapshots> {
-    let mut snapshots = with_removed(host, only, |repository| repository.snapshots_if_reachable(host))?;
+/// The snapshots that a request needs.
+#[derive(Clone, Copy)]
+pub(super) enum Scope<'a> {
+    All,
+    /// At least those of the cluster with this name.
+    Cluster(&'a str),
+    /// Only the one with this identifier.
+    Snapshot(&'a str),
+}
+
+pub(super) fn load(host: &Host, scope: Scope<'_>) -> Result<Snapshots> {
+    let mut snapshots = with_removed(host, scope, |repository| repository.snapshots_if_reachable(host))?;
     snapshots.retain(|_, snapshot| snapshot.status != SnapshotStatus::Deleted);
     Ok(snapshots)
 }
@@ -40,7 +49,7 @@ pub(crate) fn find(host: &Host, reference: &str) -> Result<(String, SnapshotReco
     } else {
         name.to_ascii_lowercase()
     };
-    load(host, Some(&identifier))?
+    load(host, Scope::Snapshot(&identifier))?
         .pop_first()
         .ok_or_else(|| Kind::Snapshot.not_found(name))
 }
@@ -70,7 +79,7 @@ pub(super) fn already_exists(identifier: &str) -> anyhow::Error {
 
 /// Refuses an identifier that a new snapshot cannot have.
 pub(super) fn require_room(host: &Host, identifier: &str) -> Result<()> {
-    match with_removed(host, Some(identifier), |repository| {
+    match with_removed(host, Scope::Snapshot(identifier), |repository| {
         repository.snapshots_if_reachable(host)
     })?
     .get(identifier)
@@ -90,7 +99,7 @@ pub(super) fn require_room(host: &Host, identifier: &str) -> Result<()> {
 
 /// Makes the records agree with a cluster's repository, because they alone describe it once the cluster is removed.
 pub(super) fn record_all(host: &Host, url: &StoredUrl, owner: Owner) -> Result<()> {
-    let mut snapshots = with_removed(host, None, |one| {
+    let mut snapshots = with_removed(host, Scope::All, |one| {
         (one.url == *url).then(|| one.snapshots_or_warn(host)).flatten()
     })?;
     snapshots.retain(|_, snapshot| snapshot.place.as_ref().is_some_and(|place| place.url == *url));
@@ -122,18 +131,23 @@ fn forget(host: &Host, identifier: &str, removed: &SnapshotRecord) -> Result<()>
 /// A recorded snapshot that its repository lacks has the status `Deleted`. If `list` returns `None`, the records stand.
 fn with_removed(
     host: &Host,
-    only: Option<&str>,
+    scope: Scope<'_>,
     list: impl Fn(&Repository<'_>) -> Option<Vec<Snapshot>>,
 ) -> Result<Snapshots> {
-    let inventory = Inventory::load(host)?;
+    let (only, owner) = match scope {
+        Scope::All => (None, None),
+        Scope::Cluster(name) => (None, Some(name.to_owned())),
+        Scope::Snapshot(identifier) => {
+            let recorded = SNAPSHOTS.get(host, identifier)?.map(|snapshot| snapshot.origin.cluster);
+            let prefix = identifier.split_once(':').map(|(cluster, _)| cluster.to_owned());
+            (Some(identifier), recorded.or(prefix))
+        }
+    };
+    let inventory = Inventory::of_list(host, owner.as_deref())?;
     let (mut snapshots, disposals) = (SNAPSHOTS.list(host)?, DISPOSALS.list(host)?);
     merge_queues(host, &mut snapshots, &inventory)?;
-    let owner = only.map(|identifier| match snapshots.get(identifier) {
-        Some(snapshot) => Some(snapshot.origin.cluster.clone()),
-        None => identifier.split_once(':').map(|(cluster, _)| cluster.to_owned()),
-    });
     for cluster in &inventory.clusters {
-        if owner.as_ref().is_none_or(|owner| owner.as_ref() == Some(&cluster.name))
+        if (only.is_none() || owner.as_ref() == Some(&cluster.name))
             && let Some(repository) = Repository::of(cluster)?
             && let Some(mut listed) = list(&repository)
         {
@@ -150,7 +164,9 @@ fn with_removed(
             );
         }
     }
-    snapshots.retain(|identifier, _| only.is_none_or(|only| only == identifier));
+    snapshots.retain(|identifier, snapshot| {
+        only.is_none_or(|only| only == identifier) && inventory.covers(&snapshot.origin.cluster)
+    });
     Ok(snapshots)
 }
 

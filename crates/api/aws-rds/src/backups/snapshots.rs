@@ -9,7 +9,7 @@ use cluster_records::records;
 use metadata_store::Transaction;
 use serde_json::{Value, json};
 
-use super::snapshot_list::{self, Snapshots};
+use super::snapshot_list::{self, Scope, Snapshots};
 use super::tables::{DISPOSALS, Origin, Owner, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
 use super::{repository, snapshot_steps, wakeup};
 use crate::encryption;
@@ -171,13 +171,13 @@ fn list(call: &Call<'_>) -> Result<Value> {
         Some("automated" | "awsbackup" | "public" | "shared") => false,
         Some(other) => refuse!("InvalidParameterValue", "Invalid snapshot type: {other}"),
     };
-    let mut snapshots = match input.text(IDENTIFIER) {
-        Some(reference) => Snapshots::from([snapshot_list::find(host, reference)?]),
-        None => snapshot_list::load(host, None)?,
-    };
     let cluster = input
         .text("DBClusterIdentifier")
         .map(|reference| Kind::Cluster.name_in(host, reference));
+    let mut snapshots = match input.text(IDENTIFIER) {
+        Some(reference) => Snapshots::from([snapshot_list::find(host, reference)?]),
+        None => snapshot_list::load(host, cluster.map_or(Scope::All, Scope::Cluster))?,
+    };
     snapshots.retain(|identifier, SnapshotRecord { origin, .. }| {
         wants_manual
             && call.limits.permits_cluster(&origin.cluster)

@@ -286,8 +286,10 @@ fn opt_in(call: &Call<'_>) -> Result<Value> {
 
 /// The cluster that an ARN names, or that of the instance that it names.
 fn cluster_of(host: &Host, arn: &str) -> Result<DbCluster> {
-    parse_arn(host, arn)?;
-    let inventory = Inventory::of_cluster(host, arn)?;
+    let inventory = match parse_arn(host, arn)? {
+        (Kind::Instance, _) => Inventory::of_instance(host, arn)?,
+        _ => Inventory::of_cluster(host, arn)?,
+    };
     match (inventory.cluster(host, arn), inventory.instance(host, arn)) {
         (Ok(cluster), _) | (_, Ok((cluster, _))) => Ok(cluster.clone()),
         _ => refuse!("ResourceNotFoundFault", "The resource {arn} was not found."),

@@ -105,10 +105,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         &["db-cluster-id", "db-cluster-resource-id", "engine", "domain"],
     )?;
     let reference = call.input.text(IDENTIFIER).filter(|text| !text.is_empty());
-    let inventory = match reference {
-        Some(reference) => Inventory::of_cluster(call.host, reference)?,
-        None => Inventory::load(call.host)?,
-    };
+    let inventory = Inventory::of_list(call.host, reference)?;
     let mut clusters = match reference {
         Some(reference) => vec![inventory.cluster(call.host, reference)?],
         None => inventory.clusters.iter().collect(),
@@ -218,11 +215,8 @@ fn stop(call: &Call<'_>) -> Result<Value> {
 }
 
 fn fail_over(call: &Call<'_>) -> Result<Value> {
-    let reference = call.input.required(IDENTIFIER)?;
-    let load = || Inventory::of_cluster(call.host, reference);
-    let changed = inventory::commit_to(call.host, load, |inventory, _| {
-        let mut cluster = inventory.cluster(call.host, reference)?.clone();
-        require_instances(&cluster)?;
+    change(call, |cluster| {
+        require_instances(cluster)?;
         if cluster.is_secondary() {
             refuse!(
                 INVALID_STATE,
@@ -250,7 +244,7 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
                     cluster.name
                 );
             }
-            if health::of_instance(&cluster, target) != Status::Available {
+            if health::of_instance(cluster, target) != Status::Available {
                 refuse!(
                     "InvalidDBInstanceState",
                     "{} is not in the available state.",
@@ -261,11 +255,8 @@ fn fail_over(call: &Call<'_>) -> Result<Value> {
         }
         let writer = validation::writer(cluster.require_actual()?).recode(ErrorCode::InvalidState, INVALID_STATE)?;
         let from = writer.identity.id.clone();
-        cluster
-            .enqueue(Status::FailingOver, vec![Task::FailOver { from, to }])
-            .map(|()| cluster)
-    })?;
-    descriptions::cluster_result(call.host, &changed)
+        cluster.enqueue(Status::FailingOver, vec![Task::FailOver { from, to }])
+    })
 }
 
 fn set_http_endpoint(call: &Call<'_>, is_enabled: bool) -> Result<Value> {

@@ -83,12 +83,14 @@ fn from_snapshot(call: &Call<'_>) -> Result<Value> {
 }
 
 fn to_point_in_time(call: &Call<'_>) -> Result<Value> {
-    let (host, input, inventory) = (call.host, call.input, Inventory::load(call.host)?);
+    let (host, input) = (call.host, call.input);
     let (restore_type, at) = parse_target(input)?;
-    let original = match (
+    let (identifier, resource_id) = (
         input.text("SourceDBClusterIdentifier"),
         input.text("SourceDbClusterResourceId"),
-    ) {
+    );
+    let inventory = Inventory::of_list(host, identifier.or(resource_id))?;
+    let original = match (identifier, resource_id) {
         (Some(reference), None) => inventory.cluster(host, reference)?,
         (None, Some(id)) if restore_type != Some(RestoreType::CopyOnWrite) && inventory.cluster(host, id).is_err() => {
             let backup = automated::find_retained(host, id)?;

@@ -28,7 +28,8 @@ const GUARD: &str = "";
 #[derive(Default)]
 pub(crate) struct Dispatcher(pub(crate) OnceLock<Thread>);
 
-/// All DB clusters or a single one, as one read has found them.
+/// All DB clusters, a single one or none, as one read has found them.
+#[derive(Default)]
 pub(crate) struct Inventory {
     /// In the order of their names.
     pub(crate) clusters: Vec<DbCluster>,
@@ -50,6 +51,15 @@ impl Stored {
                 .map(|entry| (entry.key[prefix.len()..].to_owned(), entry))
                 .collect(),
         ))
+    }
+
+    /// Also lets the agent update the clusters' files, which another host's task may have outdated.
+    fn read_before_files(host: &Host) -> Result<Stored> {
+        let stored = Stored::read(host)?;
+        if stored.0.keys().any(|name| name != GUARD) && host.home.hosts_file().exists() {
+            ask::<()>(&host.home, AgentRequest::Refresh)?;
+        }
+        Ok(stored)
     }
 
     fn records(&self, only: Option<&str>) -> Result<BTreeMap<String, ClusterRecord>> {
@@ -74,12 +84,12 @@ impl Stored {
 
 impl Inventory {
     pub(crate) fn load(host: &Host) -> Result<Inventory> {
-        Inventory::combine(host, &Stored::read(host)?, None)
+        Inventory::combine(host, &Stored::read_before_files(host)?, None)
     }
 
     /// An inventory for the cluster with this identifier, ARN or resource ID. It usually has no other.
     pub(crate) fn of_cluster(host: &Host, reference: &str) -> Result<Inventory> {
-        let (stored, name) = (Stored::read(host)?, Kind::Cluster.name_in(host, reference));
+        let (stored, name) = (Stored::read_before_files(host)?, Kind::Cluster.name_in(host, reference));
         let by_id = name.starts_with("cluster-").then(|| stored.mentioning(name).next());
         Inventory::likely(host, &stored, by_id.flatten().unwrap_or(name), |one| {
             one.name == name || one.record.resource_id == name
@@ -88,7 +98,10 @@ impl Inventory {
 
     /// The same for the cluster of an instance.
     pub(crate) fn of_instance(host: &Host, reference: &str) -> Result<Inventory> {
-        let (stored, name) = (Stored::read(host)?, Kind::Instance.name_in(host, reference));
+        let (stored, name) = (
+            Stored::read_before_files(host)?,
+            Kind::Instance.name_in(host, reference),
+        );
         // An instance without a record is named like `shop-reader-1`.
         let owner = stored.mentioning(name).next().or(name.rsplitn(3, '-').nth(2));
         Inventory::likely(host, &stored, owner.unwrap_or(name), |one| {
@@ -97,6 +110,27 @@ impl Inventory {
                 .iter()
                 .any(|one| one.identifier == name || one.resource_id == name)
         })
+    }
+
+    /// The same for the cluster whose master secret has this ARN.
+    pub(crate) fn of_secret(host: &Host, arn: &str) -> Result<Inventory> {
+        let stored = Stored::read_before_files(host)?;
+        Inventory::likely(host, &stored, stored.mentioning(arn).next().unwrap_or(GUARD), |one| {
+            one.record.master_secret.as_deref() == Some(arn)
+        })
+    }
+
+    /// An inventory for a list, which a request may restrict to one cluster.
+    pub(crate) fn of_list(host: &Host, only: Option<&str>) -> Result<Inventory> {
+        only.map_or_else(
+            || Inventory::load(host),
+            |reference| Inventory::of_cluster(host, reference),
+        )
+    }
+
+    /// Whether a cluster of this name would be in the inventory if it existed.
+    pub(crate) fn covers(&self, name: &str) -> bool {
+        self.has_all || self.clusters.iter().any(|one| one.name == name)
     }
 
     /// Loads the cluster of this name, or all clusters if that is not the wanted one.
@@ -113,9 +147,6 @@ impl Inventory {
 
     fn combine(host: &Host, stored: &Stored, only: Option<&str>) -> Result<Inventory> {
         let mut records = stored.records(only)?;
-        if stored.0.keys().any(|name| name != GUARD) && host.home.hosts_file().exists() {
-            ask::<()>(&host.home, AgentRequest::Refresh)?;
-        }
         let mut members = BTreeMap::new();
         for entry in stored::read(&host.home.store()?, global::PREFIX)? {
             let record: Record = stored::parse(&entry)?;

@@ -69,7 +69,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
 
 fn describe(call: &Call<'_>) -> Result<Value> {
     let (proxies, marker) = listing::page(call.input, records::selected(call)?, |proxy| proxy.name.clone())?;
-    let inventory = Inventory::load(call.host)?;
+    let inventory = records::inventory(call.host, &proxies)?;
     let described = proxies.iter().map(|proxy| description(call.host, &inventory, proxy));
     Ok(json!({"DBProxies": described.collect::<Result<Value>>()?, "Marker": marker}))
 }
@@ -82,7 +82,7 @@ fn modify(call: &Call<'_>) -> Result<Value> {
             require_unique(proxies, &proxy)?;
         }
         settings::configure(call, &mut proxy)?;
-        let inventory = Inventory::load(call.host)?;
+        let inventory = records::inventory(call.host, [&proxy])?;
         let (groups, target) = (call.input.texts("SecurityGroups"), proxy.cluster(&inventory));
         settings::set_groups(call.host, &mut proxy.default_endpoint, &groups, target)?;
         proxy.updated_at = Some(Time::now());
@@ -119,7 +119,7 @@ fn family_of(engine: EngineName) -> &'static str {
 }
 
 fn result(host: &Host, proxy: &Proxy) -> Result<Value> {
-    Ok(json!({"DBProxy": description(host, &Inventory::load(host)?, proxy)?}))
+    Ok(json!({"DBProxy": description(host, &records::inventory(host, [proxy])?, proxy)?}))
 }
 
 fn description(host: &Host, inventory: &Inventory, proxy: &Proxy) -> Result<Value> {

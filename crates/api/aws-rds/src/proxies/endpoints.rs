@@ -91,7 +91,8 @@ pub(super) fn shared_members(host: &Host, inventory: &Inventory, proxy: &Proxy, 
 fn create(call: &Call<'_>) -> Result<Value> {
     let (name, tags) = (names::identifier(call.input, NAME)?, tag_sets::parse(call.input)?);
     let (id, description) = records::update(call.host, |proxies| {
-        let (index, inventory) = (records::position(call, proxies)?, Inventory::load(call.host)?);
+        let index = records::position(call, proxies)?;
+        let inventory = records::inventory(call.host, [&proxies[index]])?;
         require_unused(proxies, &name)?;
         let proxy = &mut proxies[index];
         if PROXY_ENDPOINTS_MAX <= proxy.endpoints.len() {
@@ -110,7 +111,8 @@ fn create(call: &Call<'_>) -> Result<Value> {
 }
 
 fn describe(call: &Call<'_>) -> Result<Value> {
-    let (proxies, inventory) = (records::selected(call)?, Inventory::load(call.host)?);
+    let proxies = records::selected(call)?;
+    let inventory = records::inventory(call.host, &proxies)?;
     let all = proxies
         .iter()
         .flat_map(|proxy| proxy.all_endpoints().map(move |endpoint| (proxy, endpoint)));
@@ -135,7 +137,8 @@ fn modify(call: &Call<'_>) -> Result<Value> {
             endpoint.name = names::identifier(call.input, "NewDBProxyEndpointName")?;
             require_unused(proxies, &endpoint.name)?;
         }
-        let (proxy, inventory) = (&mut proxies[index], Inventory::load(call.host)?);
+        let proxy = &mut proxies[index];
+        let inventory = records::inventory(call.host, [&*proxy])?;
         let groups = call.input.texts("VpcSecurityGroupIds");
         settings::set_groups(call.host, &mut endpoint, &groups, proxy.cluster(&inventory))?;
         proxy.endpoints.push(endpoint.clone());
@@ -146,7 +149,12 @@ fn modify(call: &Call<'_>) -> Result<Value> {
 fn delete(call: &Call<'_>) -> Result<Value> {
     let (id, mut description) = records::update(call.host, |proxies| {
         let (index, endpoint) = take(call, proxies)?;
-        let description = description(call.host, &Inventory::load(call.host)?, &proxies[index], &endpoint)?;
+        let description = description(
+            call.host,
+            &records::inventory(call.host, [&proxies[index]])?,
+            &proxies[index],
+            &endpoint,
+        )?;
         Ok((endpoint.id, description))
     })?;
     tag_sets::delete(call.host, Kind::ProxyEndpoint, &id)?;

@@ -91,6 +91,15 @@ pub(super) fn load(host: &Host) -> Result<Vec<Proxy>> {
     Ok(TABLE.get(host, RECORD)?.unwrap_or_default())
 }
 
+/// An inventory that has the targets of these proxies.
+pub(super) fn inventory<'a>(host: &Host, proxies: impl IntoIterator<Item = &'a Proxy>) -> Result<Inventory> {
+    match Vec::from_iter(proxies.into_iter().filter_map(|proxy| proxy.target.as_ref()))[..] {
+        [] => Ok(Inventory::default()),
+        [id] => Inventory::of_cluster(host, id),
+        _ => Inventory::load(host),
+    }
+}
+
 /// Changes the proxies atomically. `change` may be called several times.
 pub(super) fn update<R>(host: &Host, mut change: impl FnMut(&mut Vec<Proxy>) -> Result<R>) -> Result<R> {
     TABLE.update(host, RECORD, |stored| change(stored.get_or_insert_default()))

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::health;
-use crate::model::inventory::Inventory;
+use crate::model::inventory::{self, Inventory};
 use crate::model::names::Kind;
 use crate::model::tasks::Status;
 use crate::networking::addresses::Addresses;
@@ -35,7 +35,7 @@ pub(crate) const ACTIONS: &[Action] = &[
 fn describe_groups(call: &Call<'_>) -> Result<Value> {
     let proxy = records::find(call)?;
     check_group_name(call.input)?;
-    let group = group_description(call.host, &Inventory::load(call.host)?, &proxy)?;
+    let group = group_description(call.host, &records::inventory(call.host, [&proxy])?, &proxy)?;
     let (groups, marker) = listing::page(call.input, vec![group], |_| DEFAULT.to_owned())?;
     Ok(json!({"TargetGroups": groups, "Marker": marker}))
 }
@@ -51,7 +51,7 @@ fn modify_group(call: &Call<'_>) -> Result<Value> {
 
 fn register(call: &Call<'_>) -> Result<Value> {
     let cluster = change(call, |proxy, inventory| {
-        let cluster = inventory.cluster(call.host, cluster_identifier(call.input)?)?;
+        let cluster = inventory::find(call.host, cluster_identifier(call.input)?)?;
         if let Some(DbCluster { name, .. }) = proxy.cluster(inventory) {
             refuse!(
                 "DBProxyTargetAlreadyRegisteredFault",
@@ -59,9 +59,9 @@ fn register(call: &Call<'_>) -> Result<Value> {
             );
         }
         cluster.require_active()?;
-        settings::check_target(call.host, proxy, cluster)?;
+        settings::check_target(call.host, proxy, &cluster)?;
         proxy.target = Some(cluster.record.resource_id.clone());
-        Ok(cluster.clone())
+        Ok(cluster)
     })?;
     Ok(json!({"DBProxyTargets": targets(call.host, &cluster)?}))
 }
@@ -78,7 +78,8 @@ fn deregister(call: &Call<'_>) -> Result<Value> {
 }
 
 fn describe(call: &Call<'_>) -> Result<Value> {
-    let (proxy, inventory) = (records::find(call)?, Inventory::load(call.host)?);
+    let proxy = records::find(call)?;
+    let inventory = records::inventory(call.host, [&proxy])?;
     check_group_name(call.input)?;
     let all = proxy
         .cluster(&inventory)
@@ -92,7 +93,8 @@ fn change<R>(call: &Call<'_>, change: impl Fn(&mut Proxy, &Inventory) -> Result<
         let index = records::position(call, proxies)?;
         check_group_name(call.input)?;
         proxies[index].updated_at = Some(Time::now());
-        change(&mut proxies[index], &Inventory::load(call.host)?)
+        let inventory = records::inventory(call.host, [&proxies[index]])?;
+        change(&mut proxies[index], &inventory)
     })
 }
 
