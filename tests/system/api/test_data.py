@@ -298,6 +298,11 @@ def test_large_requests_share_one_memory_budget(borealis, postgresql):
         list(pool.map(lambda call: send(*call), calls))
     with refused("RequestEntityTooLarge", "too many values"):
         database.call("execute_statement", sql="SELECT 1", parameters=parameters(a=1) * 40_000)
+    # Without the budget, all of these results would be in memory while their last rows are computed.
+    sql = "SELECT repeat('x', 9000), pg_sleep(n / 400 * 0.5)::text FROM generate_series(1, 400) n"
+    with ThreadPoolExecutor(20) as pool:
+        results = pool.map(lambda _: database.call("execute_statement", sql=sql, formatRecordsAs="JSON"), range(20))
+        assert [result["formattedRecords"].count("x") for result in results] == [9000 * 400] * 20
     status = Path(f"/proc/{borealis.json('status')['api']['pid']}/status").read_text()
     # All daemons share the pages of the program, and the kernel decides how many of them it maps.
     peak_kib, program_kib = (int(status.split(name)[1].split()[0]) for name in ["VmHWM:", "RssFile:"])

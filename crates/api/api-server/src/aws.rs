@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_service::{Access, Call, Host, errors};
+use api_service::{Access, Call, Host, ResultMemory, errors};
 use aws_protocol::signature::Claim;
 use aws_protocol::{ApiError, Encoding, HttpRequest, HttpResponse, Input, Result, model};
 use axum::body::{Body, HttpBody};
@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 
 use crate::config::BODY_BYTES_MAX;
-use crate::memory::{self, Reservation};
+use crate::memory::{self, RequestMemory, Reservation};
 use crate::services::{self, Service};
 use crate::{audit, authorization, body, metrics};
 
@@ -139,22 +139,22 @@ impl Exchange<'_> {
             service.action(outline.operation.name),
             outline.strings,
         );
-        let authorize = |input: &Value| authorization::check(&self.call(key, input), service.model.name, &action);
+        let memory = Arc::<RequestMemory>::default();
+        let for_result = memory.for_result();
+        let authorize =
+            |input: &Value| authorization::check(&self.call(key, input, &for_result), service.model.name, &action);
         let admitted = authorize(&input).and_then(|()| {
-            let memory = memory::for_input(outline.decoded_bytes)?;
+            memory.reserve_input(outline.decoded_bytes)?;
             let authorized = std::mem::replace(&mut input, self.encoding.decode(&request)?.input);
             // A form can spell a parameter differently from its member.
             let mut members = input.as_object().into_iter().flatten();
             if members.any(|(name, value)| value.is_string() && authorized[name] != *value) {
                 authorize(&input)?;
             }
-            Ok(memory)
+            Ok(())
         });
         drop(body);
-        let result = admitted
-            .as_ref()
-            .map_err(ApiError::clone)
-            .and_then(|_| action.run(&self.call(key, &input)));
+        let result = admitted.and_then(|()| action.run(&self.call(key, &input, &for_result)));
         audit::record_action(self.client, &key.name, &action, Input(&input), result.as_ref().err());
         // The statements of the Data API would displace everything else in the log.
         if action.access == Access::Write && service.model.name != model::RDS_DATA.name {
@@ -170,13 +170,14 @@ impl Exchange<'_> {
         self.encoding.result(operation, result?, &self.id)
     }
 
-    fn call<'a>(&'a self, key: &'a AccessKey, input: &'a Value) -> Call<'a> {
+    fn call<'a>(&'a self, key: &'a AccessKey, input: &'a Value, memory: &'a ResultMemory) -> Call<'a> {
         Call {
             host: self.host,
             key_name: &key.name,
             access: if key.is_read_only { Access::Read } else { Access::Write },
             limits: &key.limits,
             input: Input(input),
+            memory,
         }
     }
 

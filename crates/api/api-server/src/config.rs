@@ -22,9 +22,9 @@ pub(crate) const DISCARDED_BYTES_MAX: usize = 32 << 20;
 
 /// The memory of all requests in progress. Further ones wait.
 pub const MEMORY_BYTES: usize = 44 << 20;
-/// The part of it for decoded inputs, and so the limit of one. The rest is for the bodies that have not been decoded.
+/// The part of it for decoded inputs and for results, and so the limit of one input. The rest is for the bodies that have not been decoded.
 pub const INPUTS_BYTES: usize = MEMORY_BYTES - 3 * BODY_BYTES_MAX;
 /// How long a request waits for memory.
 pub const MEMORY_TIMEOUT: Duration = Duration::from_secs(25);
-/// A body or an input up to this size belongs to its connection's memory, and never waits behind large ones.
+/// A body, an input or a result up to this size belongs to its connection's memory, and never waits behind large ones.
 pub(crate) const UNBUDGETED_BYTES_MAX: usize = 32 << 10;

@@ -1,7 +1,10 @@
 //! The memory budget that all requests share.
 //!
-//! Invariant: a request waits for an input's memory while it has its body's, but never the other way round, so there is no deadlock.
+//! Invariant: a request waits for an input's memory while it has its body's, and holds nothing during any other wait, so there is no deadlock.
 
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use api_service::ResultMemory;
 use aws_protocol::{ApiError, Result};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -11,6 +14,9 @@ use crate::config::{INPUTS_BYTES, MEMORY_BYTES, MEMORY_TIMEOUT, UNBUDGETED_BYTES
 static BODIES: Semaphore = Semaphore::const_new(MEMORY_BYTES - INPUTS_BYTES);
 static INPUTS: Semaphore = Semaphore::const_new(INPUTS_BYTES);
 
+/// A result exists as rows, as JSON values and as the response's body.
+const RESULT_COPIES: usize = 3;
+
 /// A part of the budget, until it is dropped.
 pub(crate) type Reservation = Option<SemaphorePermit<'static>>;
 
@@ -19,15 +25,46 @@ pub(crate) fn for_body(bytes: usize) -> Result<Reservation> {
     reserve(&BODIES, bytes)
 }
 
-/// Blocks until an input of this size may be decoded.
-pub(crate) fn for_input(bytes: usize) -> Result<Reservation> {
-    if INPUTS_BYTES < bytes {
-        let message = format!(
-            "The request has too many values: they would take {bytes} bytes of memory, and the limit is {INPUTS_BYTES}."
-        );
-        return Err(ApiError::new("RequestEntityTooLarge", message));
+/// The memory of one request's input and result, until it is dropped.
+#[derive(Default)]
+pub(crate) struct RequestMemory {
+    input: Mutex<Reservation>,
+    with_result: OnceLock<Reservation>,
+}
+
+impl RequestMemory {
+    /// Blocks until an input of this size may be decoded.
+    pub(crate) fn reserve_input(&self, bytes: usize) -> Result<()> {
+        if INPUTS_BYTES < bytes {
+            let message = format!(
+                "The request has too many values: they would take {bytes} bytes of memory, and the limit is {INPUTS_BYTES}."
+            );
+            return Err(ApiError::new("RequestEntityTooLarge", message));
+        }
+        *self.input.lock().unwrap_or_else(PoisonError::into_inner) = reserve(&INPUTS, bytes)?;
+        Ok(())
     }
-    reserve(&INPUTS, bytes)
+
+    /// Any thread can call the returned function. A statement that outlasts its request holds no part of the budget.
+    pub(crate) fn for_result(self: &Arc<Self>) -> ResultMemory {
+        let (request, runtime) = (Arc::downgrade(self), Handle::current());
+        Arc::new(move |bytes, bytes_max| {
+            if let Some(request) = request.upgrade().filter(|_| UNBUDGETED_BYTES_MAX < bytes) {
+                let _context = runtime.enter();
+                request.with_result.get_or_init(|| request.reserve_result(bytes_max));
+            }
+        })
+    }
+
+    fn reserve_result(&self, bytes_max: usize) -> Reservation {
+        let input = self.input.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let bytes = input.map_or(0, |input| input.num_permits()) + RESULT_COPIES * bytes_max;
+        // The statement may have taken effect, so the client must not get an error that it would retry.
+        reserve(&INPUTS, bytes.min(INPUTS_BYTES)).unwrap_or_else(|_| {
+            tracing::warn!("request.memory: a result has waited too long, and exceeds the budget");
+            None
+        })
+    }
 }
 
 fn reserve(budget: &'static Semaphore, bytes: usize) -> Result<Reservation> {

@@ -34,7 +34,12 @@ pub struct Call<'a> {
     pub limits: &'a KeyLimits,
     /// Its parameters.
     pub input: Input<'a>,
+    /// Its part of the memory budget.
+    pub memory: &'a ResultMemory,
 }
+
+/// Takes the size that a result has reached and its limit, and blocks until the result may grow further.
+pub type ResultMemory = Arc<dyn Fn(usize, usize) + Send + Sync>;
 
 /// One action of a service.
 #[derive(Clone, Copy)]

@@ -12,6 +12,6 @@ mod host;
 pub mod listing;
 pub mod tagging;
 
-pub use action::{Access, Action, Call, Handler};
+pub use action::{Access, Action, Call, Handler, ResultMemory};
 pub use aws_protocol::{ApiError, Input};
 pub use host::{Account, Host};

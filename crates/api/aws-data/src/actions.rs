@@ -1,7 +1,7 @@
 //! The actions on statements and transactions.
 
 use anyhow::Result;
-use api_service::{Action, Call, refuse};
+use api_service::{Action, Call, ResultMemory, refuse};
 use serde_json::{Value, json};
 use sql_client::{Connection, Parameter, ResultOptions, SqlError};
 
@@ -32,8 +32,8 @@ fn execute(call: &Call<'_>) -> Result<Value> {
         Some(true) => AfterTimeout::Continue,
         _ => AfterTimeout::Cancel,
     };
-    let (target, sessions) = (Target::of(call)?, call.host.state::<Sessions>());
-    let work = move |connection: &mut Connection| Ok(connection.run(&sql, &parameters, format.options())?);
+    let (target, sessions, memory) = (Target::of(call)?, call.host.state::<Sessions>(), call.memory.clone());
+    let work = move |connection: &mut Connection| format.run(connection, &sql, &parameters, &memory);
     let result = match transaction_id(call) {
         Some(id) => sessions.resume(&target, id, after_timeout, work),
         None => sessions.run(target, after_timeout, move |mut connection| work(&mut connection)),
@@ -55,14 +55,14 @@ fn execute_batch(call: &Call<'_>) -> Result<Value> {
         );
     }
     let sets = sets.collect::<Result<Vec<_>>>()?;
-    let (target, sessions) = (Target::of(call)?, call.host.state::<Sessions>());
+    let (target, sessions, memory) = (Target::of(call)?, call.host.state::<Sessions>(), call.memory.clone());
     match transaction_id(call) {
         Some(id) => sessions.resume(&target, id, AfterTimeout::Cancel, move |connection| {
-            run_batch(connection, &sql, &sets)
+            run_batch(connection, &sql, &sets, &memory)
         }),
         None => sessions.run(target, AfterTimeout::Cancel, move |mut connection| {
             connection.begin()?;
-            let response = run_batch(&mut connection, &sql, &sets)?;
+            let response = run_batch(&mut connection, &sql, &sets, &memory)?;
             connection.commit()?;
             Ok(response)
         }),
@@ -70,17 +70,16 @@ fn execute_batch(call: &Call<'_>) -> Result<Value> {
 }
 
 /// All results of a batch share one limit.
-fn run_batch(connection: &mut Connection, sql: &str, sets: &[Vec<Parameter>]) -> Result<Value> {
-    let (mut options, mut updates) = (
-        ResultOptions {
-            bytes_max: RESULT_BYTES_MAX,
-            has_tables: false,
-        },
-        Vec::new(),
-    );
+fn run_batch(connection: &mut Connection, sql: &str, sets: &[Vec<Parameter>], memory: &ResultMemory) -> Result<Value> {
+    let (mut used_bytes, mut updates) = (0, Vec::new());
     for parameters in sets {
+        let options = ResultOptions {
+            bytes_max: RESULT_BYTES_MAX - used_bytes,
+            has_tables: false,
+            on_row: &|bytes| memory(used_bytes + bytes, RESULT_BYTES_MAX),
+        };
         let result = connection.run(sql, parameters, options)?;
-        options.bytes_max -= result.bytes;
+        used_bytes += result.bytes;
         updates.push(json!({"generatedFields": Format::default().generated_fields(result)}).to_string());
     }
     Ok(Value::from_iter([("updateResults", updates)]))

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use api_service::{Input, refuse};
+use api_service::{Input, ResultMemory, refuse};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value as Json, json};
-use sql_client::{Column, ResultOptions, ResultSet, SqlError, SqlType, Value};
+use sql_client::{Column, Connection, Parameter, ResultOptions, ResultSet, SqlError, SqlType, Value};
 
 use crate::config::{FORMATTED_BYTES_MAX, RESULT_BYTES_MAX};
 use crate::errors;
@@ -35,15 +35,25 @@ impl Format {
         })
     }
 
-    pub(crate) fn options(self) -> ResultOptions {
-        ResultOptions {
-            bytes_max: if self.is_json {
-                FORMATTED_BYTES_MAX
-            } else {
-                RESULT_BYTES_MAX
-            },
+    /// Runs a statement within this format's limit.
+    pub(crate) fn run(
+        self,
+        connection: &mut Connection,
+        sql: &str,
+        parameters: &[Parameter],
+        memory: &ResultMemory,
+    ) -> Result<ResultSet> {
+        let bytes_max = if self.is_json {
+            FORMATTED_BYTES_MAX
+        } else {
+            RESULT_BYTES_MAX
+        };
+        let options = ResultOptions {
+            bytes_max,
             has_tables: self.has_metadata,
-        }
+            on_row: &|bytes| memory(bytes, bytes_max),
+        };
+        Ok(connection.run(sql, parameters, options)?)
     }
 
     /// The response to `ExecuteStatement`.

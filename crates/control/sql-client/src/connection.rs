@@ -58,7 +58,7 @@ impl Connection {
     }
 
     /// Runs one statement, in which `:name` stands for a parameter.
-    pub fn run(&mut self, sql: &str, parameters: &[Parameter], options: ResultOptions) -> Result<ResultSet> {
+    pub fn run(&mut self, sql: &str, parameters: &[Parameter], options: ResultOptions<'_>) -> Result<ResultSet> {
         let (sql, bound) = placeholders::replace(self.engine, sql, parameters)?;
         self.call(|driver| driver.run(&sql, &bound, options))
     }

@@ -28,11 +28,13 @@ pub struct Login {
 
 /// What a caller wants of a result.
 #[derive(Clone, Copy)]
-pub struct ResultOptions {
+pub struct ResultOptions<'a> {
     /// The limit of [`ResultSet::bytes`].
     pub bytes_max: usize,
     /// Whether the columns' tables are needed, which costs PostgreSQL a second query.
     pub has_tables: bool,
+    /// Receives [`ResultSet::bytes`] after each row. While it blocks, no more rows are read.
+    pub on_row: &'a dyn Fn(usize),
 }
 
 /// Why a login or a statement has failed. A connection remains usable only after `Server` and `Invalid`.
@@ -62,7 +64,7 @@ pub enum SqlError {
 
 pub(crate) trait Driver: Send {
     /// Runs one statement, whose placeholders are the engine's own.
-    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions) -> Result<ResultSet>;
+    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions<'_>) -> Result<ResultSet>;
 
     fn begin(&mut self) -> Result<()>;
 
@@ -76,15 +78,7 @@ pub(crate) trait Driver: Send {
 
     /// Runs a statement that returns no rows.
     fn execute(&mut self, sql: &str) -> Result<()> {
-        self.run(
-            sql,
-            &[],
-            ResultOptions {
-                bytes_max: 0,
-                has_tables: false,
-            },
-        )
-        .map(drop)
+        self.run(sql, &[], ResultOptions::up_to(0)).map(drop)
     }
 }
 
@@ -93,11 +87,23 @@ impl SqlError {
     pub const UNKNOWN_DATABASE: &str = "3D000";
 }
 
-impl ResultOptions {
+impl ResultOptions<'_> {
+    pub(crate) fn up_to(bytes_max: usize) -> Self {
+        ResultOptions {
+            bytes_max,
+            has_tables: false,
+            on_row: &drop,
+        }
+    }
+
     pub(crate) fn add_row(self, result: &mut ResultSet, row: Vec<Value>) -> Result<()> {
         // PostgreSQL also has rows without columns.
         result.bytes += row.iter().map(Value::bytes).sum::<usize>().max(Value::OVERHEAD_BYTES);
         result.rows.push(row);
-        (result.bytes <= self.bytes_max).then_some(()).ok_or(SqlError::TooLarge)
+        if self.bytes_max < result.bytes {
+            return Err(SqlError::TooLarge);
+        }
+        (self.on_row)(result.bytes);
+        Ok(())
     }
 }

@@ -54,7 +54,7 @@ impl Session {
         })
     }
 
-    fn query(&mut self, sql: &str, parameters: Vec<mysql::Value>, options: ResultOptions) -> Result<ResultSet> {
+    fn query(&mut self, sql: &str, parameters: Vec<mysql::Value>, options: ResultOptions<'_>) -> Result<ResultSet> {
         let cancel = self.canceller();
         let mut results = self.connection.exec_iter(sql, parameters)?;
         let first = read(&mut results, options);
@@ -67,7 +67,7 @@ impl Session {
 }
 
 impl Driver for Session {
-    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions) -> Result<ResultSet> {
+    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions<'_>) -> Result<ResultSet> {
         let parameters = parameters
             .iter()
             .map(|parameter| encode(&parameter.value))
@@ -128,7 +128,7 @@ impl From<mysql::Error> for SqlError {
 }
 
 /// Returns the first result. A procedure can send more, and then fail.
-fn read(results: &mut QueryResult<'_, '_, '_, Binary>, options: ResultOptions) -> Result<ResultSet> {
+fn read(results: &mut QueryResult<'_, '_, '_, Binary>, options: ResultOptions<'_>) -> Result<ResultSet> {
     let mut first = ResultSet {
         columns: results.columns().as_ref().iter().map(column).collect(),
         updated_count: results.affected_rows(),

@@ -86,7 +86,7 @@ impl Session {
     }
 
     /// The values are still text, because the catalog may be needed to decode them.
-    fn receive(&mut self, options: ResultOptions) -> Result<(ResultSet, Vec<Origin>)> {
+    fn receive(&mut self, options: ResultOptions<'_>) -> Result<(ResultSet, Vec<Origin>)> {
         let (mut result, mut origins, mut failure) = (ResultSet::default(), Vec::new(), None);
         let unsupported_copy = || {
             Some(SqlError::Invalid(
@@ -133,10 +133,7 @@ impl Session {
             sql_type: SqlType::Other,
             value: Value::Array(origins.iter().map(|origin| Value::Integer(origin[index])).collect()),
         });
-        let options = ResultOptions {
-            bytes_max: MESSAGE_BYTES_MAX,
-            has_tables: false,
-        };
+        let options = ResultOptions::up_to(MESSAGE_BYTES_MAX);
         for (column, row) in columns
             .iter_mut()
             .zip(self.run(CATALOG_QUERY, &parameters.each_ref(), options)?.rows)
@@ -164,7 +161,7 @@ impl Session {
 }
 
 impl Driver for Session {
-    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions) -> Result<ResultSet> {
+    fn run(&mut self, sql: &str, parameters: &[&Parameter], options: ResultOptions<'_>) -> Result<ResultSet> {
         self.send(sql, parameters)?;
         let (mut result, origins) = self.receive(options)?;
         if result

@@ -389,12 +389,12 @@ fn requests() -> Vec<Row> {
         (
             "Memory of all API requests",
             size(api_server::config::MEMORY_BYTES as u64),
-            "Further large requests wait.",
+            "Further large requests and Data API results wait.",
         ),
         (
             "Wait of an API request for memory",
             time(api_server::config::MEMORY_TIMEOUT),
-            "It fails with `ServiceUnavailable`, which clients retry.",
+            "It fails with `ServiceUnavailable`, which clients retry. A statement that already runs exceeds the budget instead.",
         ),
         (
             "Decoded parameters of an API request",
