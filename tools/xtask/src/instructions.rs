@@ -1,7 +1,7 @@
 //! Instructions a record, counted by callgrind: `cargo xtask instructions`.
 //!
 //! Times differ from one run to the next, and more so on a busy machine; instructions hardly do. What decoding and redo of the
-//! committed sample take is compared with the committed numbers, in every `make test`.
+//! committed sample take is compared with the committed numbers, in `make test-long`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

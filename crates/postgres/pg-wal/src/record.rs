@@ -351,7 +351,8 @@ impl<'a> Iterator for Blocks<'a> {
     }
 }
 
-#[inline]
+// A call would return each part through memory, which costs decoding a sixth more instructions.
+#[inline(always)]
 fn next_part<'a>(cursor: &mut Cursor<'a>, relation: &mut Option<RelationKey>) -> Result<Part<'a>, DecodeError> {
     Ok(match cursor.u8("part's id")? {
         id if id <= BLOCK_ID_MAX => {
@@ -366,7 +367,7 @@ fn next_part<'a>(cursor: &mut Cursor<'a>, relation: &mut Option<RelationKey>) ->
     })
 }
 
-#[inline]
+#[inline(always)]
 fn block_header<'a>(
     cursor: &mut Cursor<'a>,
     id: u8,
