@@ -34,6 +34,8 @@ const SERVER_RESTARTS: [&str; 4] = [
     "writer.silent: it was replaced",
     "terminating any other active server processes",
 ];
+/// These follow when the proxy kills a backend of a replaced writer before the agent has ended that writer.
+const AFTER_BACKEND_KILL: [&str; 2] = ["terminating any other active server processes", "PostgreSQL ended"];
 /// A reader restarts for these reasons after an operator's command.
 const PLANNED_REOPENINGS: [&str; 5] = [
     "the cluster was backtracked",
@@ -54,6 +56,8 @@ pub enum Event {
     Kill { pid: String },
     /// A command has ended an instance or its server.
     InstanceEnded,
+    /// The proxy has killed a backend of a replaced writer.
+    BackendKilled,
 }
 
 /// The name under which the restarts of a daemon are declared.
@@ -80,6 +84,8 @@ impl Event {
             Some(Event::InstanceEnded)
         } else if has_any(&["process.kill: on request", "process.kill: it was replaced"]) {
             field(line, "pid").map(|pid| Event::Kill { pid: pid.to_owned() })
+        } else if line.contains("backend.kill: its writer was replaced") {
+            Some(Event::BackendKilled)
         } else if line.contains("process.end") {
             // A daemon that exits with an error logs the reason itself.
             signal.filter(|signal| *signal != SIGTERM).map(|_| restart(named()))
@@ -119,7 +125,7 @@ impl Declarations {
     /// The lines of the crashes and restarts that neither a declaration nor a command explains.
     pub fn unexplained(&self, events: &[(Event, String)]) -> Vec<String> {
         let has = |wanted: Event| events.iter().any(|(event, _)| *event == wanted);
-        let is_explained = |(event, _): &(Event, String)| match event {
+        let is_explained = |(event, line): &(Event, String)| match event {
             Event::Crash => false,
             Event::Restart { subject, pid } => {
                 self.restarts.iter().any(|declared| subject.starts_with(declared))
@@ -127,8 +133,9 @@ impl Declarations {
                         .clone()
                         .is_some_and(|pid| self.kills.contains(&pid) || has(Event::Kill { pid }))
                     || subject == INSTANCES && has(Event::InstanceEnded)
+                    || AFTER_BACKEND_KILL.iter().any(|text| line.contains(text)) && has(Event::BackendKilled)
             }
-            Event::Kill { .. } | Event::InstanceEnded => true,
+            Event::Kill { .. } | Event::InstanceEnded | Event::BackendKilled => true,
         };
         let unexplained = events.iter().filter(|event| !is_explained(event));
         unexplained.map(|(_, line)| line.clone()).collect()
@@ -160,6 +167,19 @@ mod tests {
         assert_eq!(
             findings_count(&[], "agent", &[REQUESTED, KILLED, &KILLED.replace("pid=7", "pid=8")]),
             1
+        );
+    }
+
+    #[test]
+    fn a_kill_by_the_proxy_explains_the_shutdown_but_not_the_failover() {
+        let lines = [
+            "LOG:  terminating any other active server processes",
+            "backend.kill: its writer was replaced pid=7",
+            "writer.silent: it was replaced",
+        ];
+        assert_eq!(
+            [1, 2, 3].map(|count| findings_count(&[], "instance-1", &lines[..count])),
+            [1, 0, 1]
         );
     }
 

@@ -186,7 +186,7 @@ impl Given {
         }
     }
 
-    /// Ends the backend at once, also one that is paused.
+    /// Ends the backend of a replaced writer at once, also one that is paused. Its server then shuts down.
     pub(crate) fn kill(&self) -> io::Result<()> {
         let pid = self.pid.ok_or(io::ErrorKind::Unsupported)?;
         let backend = Process::of(pid.cast_unsigned());
@@ -195,6 +195,7 @@ impl Given {
         let is_open = retry_on_intr(|| poll(&mut stream, Some(&Timespec::default())))? == 0;
         backend
             .filter(|_| is_open)
+            .inspect(|_| tracing::info!(pid, "backend.kill: its writer was replaced"))
             .map_or(Ok(()), |backend| backend.signal(Signal::KILL))
     }
 }
