@@ -196,12 +196,14 @@ fn the_failures_of_vault_are_told_apart_without_quoting_it() {
         (fixed(200, &"hush".repeat(20_000)), Invalid, "larger than"),
         (Mode::OtherKey, WrongKey, "returned another key"),
     ] {
-        let requests_count = vault.requests().len();
+        // The last retry can arrive after its caller has given up, so each case has its own server.
+        let vault = Vault::start();
         let is_transient = matches!(mode, Mode::Down | Mode::Fixed(503, _));
         vault.set(mode);
-        assert_fails(envelope.open(&access), kind, words);
-        assert_eq!(requests_count + 1 < vault.requests().len(), is_transient);
+        assert_fails(envelope.open(&folder.access(&vault, TOKEN)), kind, words);
+        assert_eq!(vault.requests().len().min(2), if is_transient { 2 } else { 1 });
     }
+    vault.set(Mode::OtherKey);
     assert_fails(wrap(), WrongKey, "returned another key");
 }
 
