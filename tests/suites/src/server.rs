@@ -50,8 +50,8 @@ pub(crate) fn make_folder(folder: &Path) -> Result<()> {
 pub enum Server {
     /// Stock PostgreSQL on files of its own.
     Stock(stock_postgresql::Server, Scratch),
-    /// The endpoint of a cluster.
-    Cluster(Box<Cluster>),
+    /// The endpoint of a cluster, and the epoch in which its writer has started.
+    Cluster(Box<Cluster>, u64),
 }
 
 impl Server {
@@ -93,14 +93,15 @@ impl Server {
         if has_reader {
             cluster.borealis(&["reader", "add"])?;
         }
-        Ok(Server::Cluster(Box::new(cluster)))
+        let epoch = cluster.epoch()?;
+        Ok(Server::Cluster(Box::new(cluster), epoch))
     }
 
     /// The word for it in tables and paths.
     pub fn name(&self) -> &'static str {
         match self {
             Server::Stock(..) => Server::STOCK,
-            Server::Cluster(_) => "borealis",
+            Server::Cluster(..) => "borealis",
         }
     }
 
@@ -110,7 +111,7 @@ impl Server {
             Server::Stock(server, _) => {
                 command.arg("--host").arg(server.data()).args(["--port", "5432"]);
             }
-            Server::Cluster(cluster) => {
+            Server::Cluster(cluster, _) => {
                 let password = std::fs::read_to_string(cluster.directory().join("secrets/password"))?;
                 command.env("PGPASSWORD", password.trim());
                 command.args(["--host", "127.0.0.1", "--port", &cluster.port().to_string()]);
@@ -124,7 +125,7 @@ impl Server {
     pub fn survives(&self) -> Result<()> {
         match self {
             Server::Stock(..) => Ok(()),
-            Server::Cluster(cluster) => survival::check(cluster),
+            Server::Cluster(cluster, _) => survival::check(cluster),
         }
     }
 
@@ -135,10 +136,10 @@ impl Server {
         {
             bail!("stock PostgreSQL has crashed, so give --source of its own minor release:{crash:.500}");
         }
-        if let Server::Cluster(cluster) = self {
+        if let Server::Cluster(cluster, first_epoch) = self {
             let epoch = cluster.epoch()?;
             ensure!(
-                epoch == FIRST_REIGN,
+                epoch == *first_epoch,
                 "the cluster's writer died: it is in epoch {epoch}; its directory is {}",
                 cluster.directory().display()
             );
@@ -146,6 +147,3 @@ impl Server {
         Ok(())
     }
 }
-
-/// Epoch 1 makes the volume; the first writer has the next.
-const FIRST_REIGN: u64 = 2;

@@ -65,7 +65,7 @@ fn main() -> Result<()> {
     let location = arguments.parallel_query.as_deref();
     println!("on a cluster:");
     let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader, location)?;
-    if let Server::Cluster(cluster) = &server {
+    if let Server::Cluster(cluster, _) = &server {
         // The suites' own library would pin the sessions that call it.
         cluster.script("ALTER SYSTEM SET borealis.poolable_libraries = 'regress'; SELECT pg_reload_conf();")?;
         let (backends, moves_always) = (arguments.backends, arguments.moves_always);
@@ -75,7 +75,7 @@ fn main() -> Result<()> {
         suites.iter_mut().for_each(|suite| suite.follow_sessions(&sources));
     }
     let mut cluster = run_all(&suites, &server, work)?;
-    if let (Server::Cluster(running), Some(location)) = (&server, location) {
+    if let (Server::Cluster(running, _), Some(location)) = (&server, location) {
         report_pages(running, location)?;
         stock
             .iter_mut()

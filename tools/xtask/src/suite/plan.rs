@@ -156,7 +156,7 @@ fn checks(tier: Tier, versions: &Versions) -> Vec<Job> {
         job(
             "rustdoc",
             "cargo",
-            "doc --release --workspace --no-deps --locked --quiet",
+            "doc --release --workspace --no-deps --keep-going --locked --quiet",
         ),
         job("doctests", "cargo", "test --release --workspace --locked --doc"),
         job("instructions", &xtask, "instructions --built"),
@@ -164,7 +164,15 @@ fn checks(tier: Tier, versions: &Versions) -> Vec<Job> {
         job("fuzz", &xtask, "fuzz --seconds 1"),
     ];
     for suite in ["regress", "isolation"] {
-        let job = job(&format!("postgresql_{suite}"), &steps::program("regression"), suite);
+        let job = |major| {
+            // These jobs can run at the same time.
+            let arguments = format!("{suite} --work /tmp/borealis-{suite}-{major}");
+            job(
+                &format!("postgresql_{suite}"),
+                &steps::program("regression"),
+                &arguments,
+            )
+        };
         let others = versions
             .others
             .iter()
@@ -173,7 +181,7 @@ fn checks(tier: Tier, versions: &Versions) -> Vec<Job> {
             [&versions.default]
                 .into_iter()
                 .chain(others)
-                .map(|major| on_version(job.clone(), *major, versions)),
+                .map(|major| on_version(job(major), *major, versions)),
         );
     }
     jobs
