@@ -259,7 +259,7 @@ fn the_server_belongs_to_its_instance_process() {
         NOT_STARTED,
     ];
     let cluster = Cluster::start("life", 6213, &settings);
-    let postgres = format!("/usr/lib/postgresql/15/bin/postgres -D {0}/data", cluster.dir.display());
+    let postgres = format!("{}/postgres -D {}/data", stock_postgresql::bin(), cluster.dir.display());
     let run = |pid: &str| {
         format!(
             "{postgres} -c borealis.instance_pid={pid} >> {}/log 2>&1 & wait",

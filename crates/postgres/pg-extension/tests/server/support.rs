@@ -43,6 +43,7 @@ impl Cluster {
         run(command("initdb")
             .arg("-D")
             .arg(dir.join("data"))
+            .args(stock_postgresql::without_checksums())
             .args(["-A", "trust", "-U", "postgres", "-N"]));
         let cluster = Cluster {
             dir,
