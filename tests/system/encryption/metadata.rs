@@ -143,6 +143,8 @@ fn secrets_leave_etcd_and_survive_a_recovery_and_a_join() -> Result<()> {
         };
         require_absent()?;
 
+        // The recovery fences the writer, which retries until its host has left the old store.
+        harness::expect_restart(harness::INSTANCES);
         c.borealis(&["metadata", "recover", "--force", "--yes"])?;
         network.wait_for("the move to etcd", || {
             Ok(c.borealis(&["metadata"])?.starts_with("etcd: available"))

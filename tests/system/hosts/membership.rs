@@ -107,6 +107,8 @@ fn a_stopping_host_hands_its_writer_over_and_hosts_start_in_any_order() -> Resul
         ensure!(stopped.contains("is the writer of main now"), "{stopped}");
         ensure!(a.borealis(&["status"])?.starts_with("stopped"));
         ensure!(b.borealis(&["status"])?.contains("host-1 is unreachable"));
+        // The last writer's host starts last, so the others replace that writer.
+        harness::expect_restart(harness::INSTANCES);
         for (host, command) in [(&b, "down"), (&c, "down"), (&b, "up"), (&a, "up"), (&c, "up")] {
             host.borealis(&[command])?;
         }

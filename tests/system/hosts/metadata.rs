@@ -89,6 +89,7 @@ fn a_member_with_a_full_or_lost_disk_is_bypassed_and_rebuilt() -> Result<()> {
         ))?;
         host.borealis(&["start", "etcd"])?;
         wait_for_three_voters(network, &host)?;
+        harness::expect_restart("etcd");
         host.shell(&format!("! cat /dev/zero > {DISK}/small/filler"))?;
         let mut changes_count = 0;
         network.wait_for("the member's failure", || {
@@ -145,6 +146,7 @@ fn a_lost_majority_is_recovered_and_its_members_rejoin() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn a_store_that_is_older_than_the_volume_is_corrected_from_the_segments() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     hosts::isolated(|network| {
         let hosts = network.three_hosts(&[])?;
         let ledger = Ledger::start(network, CLIENTS_COUNT)?;
