@@ -122,7 +122,7 @@ fn write_at(path: &Path, bytes: &[u8], offset: u64) -> io::Result<File> {
         .map_err(at(path))?)
 }
 
-/// Adds the rows of the unlogged relations to a directory that [`write`] has written. They exist only if one of the folders in `instances`
+/// Adds the rows of the unlogged relations to a directory that [`write()`] has written. They exist only if one of the folders in `instances`
 /// belongs to a writer that was shut down at the reader's position. Returns whether they do.
 pub fn add_unlogged(reader: &VolumeReader, volume: VolumeId, instances: &Path, data: &Path) -> io::Result<bool> {
     let unlogged_lsn = |old: &Path| inheritance::orderly_end(old, volume, reader.last);
