@@ -2,7 +2,7 @@
 //!
 //! Invariant: a request waits for an input's memory while it has its body's, and holds nothing during any other wait, so there is no deadlock.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use api_service::ResultMemory;
 use aws_protocol::{ApiError, Result};
@@ -28,8 +28,8 @@ pub(crate) fn for_body(bytes: usize) -> Result<Reservation> {
 /// The memory of one request's input and result, until it is dropped.
 #[derive(Default)]
 pub(crate) struct RequestMemory {
-    input: Mutex<Reservation>,
-    with_result: OnceLock<Reservation>,
+    input: OnceLock<Reservation>,
+    result: OnceLock<Reservation>,
 }
 
 impl RequestMemory {
@@ -41,7 +41,8 @@ impl RequestMemory {
             );
             return Err(ApiError::new("RequestEntityTooLarge", message));
         }
-        *self.input.lock().unwrap_or_else(PoisonError::into_inner) = reserve(&INPUTS, bytes)?;
+        let reservation = reserve(&INPUTS, bytes)?;
+        self.input.set(reservation).expect("a request has one input");
         Ok(())
     }
 
@@ -51,16 +52,19 @@ impl RequestMemory {
         Arc::new(move |bytes, bytes_max| {
             if let Some(request) = request.upgrade().filter(|_| UNBUDGETED_BYTES_MAX < bytes) {
                 let _context = runtime.enter();
-                request.with_result.get_or_init(|| request.reserve_result(bytes_max));
+                request.result.get_or_init(|| request.reserve_result(bytes_max));
             }
         })
     }
 
     fn reserve_result(&self, bytes_max: usize) -> Reservation {
-        let input = self.input.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let bytes = input.map_or(0, |input| input.num_permits()) + RESULT_COPIES * bytes_max;
+        let bytes = RESULT_COPIES * bytes_max;
+        // Others may be waiting for the memory of this request's input.
+        if self.input.get().is_some_and(Option::is_some) {
+            return INPUTS.try_acquire_many(bytes.try_into().ok()?).ok();
+        }
         // The statement may have taken effect, so the client must not get an error that it would retry.
-        reserve(&INPUTS, bytes.min(INPUTS_BYTES)).unwrap_or_else(|_| {
+        reserve(&INPUTS, bytes).unwrap_or_else(|_| {
             tracing::warn!("request.memory: a result has waited too long, and exceeds the budget");
             None
         })
