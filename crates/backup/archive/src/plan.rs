@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use object_store::Store;
 use timeline::{Doubt, Passage};
-use units::Lsn;
+use units::{Lsn, Position};
 
 use crate::ancestry::Ancestry;
 use crate::catalog::Catalog;
@@ -117,18 +117,19 @@ impl Catalog {
     }
 
     /// The increments around a time in which later cuts have higher positions. With one writer, those are all. The volume of another
-    /// writer, on which a backup has continued, may have a lower epoch.
+    /// writer, on which a backup has continued, may have a lower epoch, and its base may have any position.
     fn ordered_places(&self, at_us: u64) -> std::ops::Range<usize> {
         let (mut first, mut before) = (0, None::<&Increment>);
         for (place, next) in self.increments().iter().enumerate().filter(|(_, one)| !one.is_beside()) {
             let Some(before) = before.replace(next).filter(|before| before.volume != next.volume) else {
                 continue;
             };
-            let lowest = match next.begins_us == Some(before.until_us) {
+            let is_continuous = next.begins_us == Some(before.until_us);
+            let lowest = match is_continuous {
                 true => next.path.position_of(next.lowest.max(next.after.lsn.advanced_by(1))),
                 false => next.through.position,
             };
-            if lowest.epoch < before.through.position.epoch {
+            if lowest.epoch < before.through.position.epoch || (is_continuous && next.after == Position::ZERO) {
                 if at_us <= before.until_us {
                     return first..place;
                 }

@@ -54,9 +54,10 @@ impl Transfer {
     ) -> Result<Option<Transfer>, ArchiveError> {
         // A base has one cut, its end. The first flushes of a volume, its import, are no database.
         // The base of another writer's volume ends where that volume takes over, so that the next increment has the times since.
+        // That is below `beyond` if the writer has restarted since.
         let ends_at_us = parallel_since_us.filter(|_| after == Position::ZERO);
         let lowest = match after == Position::ZERO {
-            true if ends_at_us.is_some() => look.floor.max(beyond.advanced_by(1)),
+            true if ends_at_us.is_some() => look.floor,
             true => look.floor.max(source.log_needed_from(look.durable)),
             false => look.floor,
         };
@@ -91,7 +92,7 @@ impl Transfer {
                 return Transfer::begin(source, (look, seen_us), after, beyond, None, limits);
             }
         }
-        let Some(&(end, at_us)) = cuts.last().filter(|(end, _)| beyond < *end) else {
+        let Some(&(end, at_us)) = cuts.last().filter(|(end, _)| beyond < *end || ends_at_us.is_some()) else {
             return Ok(None);
         };
         if after.lsn < floor || after == Position::ZERO {

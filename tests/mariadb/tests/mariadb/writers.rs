@@ -265,6 +265,31 @@ fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> 
 }
 
 #[test]
+#[ignore = "restores three times"]
+fn the_backup_has_no_gap_if_the_next_leading_writer_restarts_before_an_upload() -> Result<()> {
+    let (cluster, writers) = start("m-writers-gap", 2, PATIENT_MS)?;
+    cluster.back_up_beside()?;
+    let on_first = insert(&writers[0].address, 2)?;
+    cluster.borealis(&["snapshot", "create", "before"])?;
+    cluster.borealis(&["stop", "backup"])?;
+    cluster.borealis(&["stop", "instance-1"])?;
+    let on_second = insert(&writers[1].address, 3)?;
+    cluster.borealis(&["kill", "instance-2"])?;
+    let after_restart = insert(&available(&cluster, 1)?[0].address, 4)?;
+    sql(&cluster, "INSERT INTO shop.t (n) VALUES (5)")?;
+    cluster.borealis(&["start", "backup"])?;
+    cluster.borealis(&["snapshot", "create", "after"])?;
+    for (name, at, rows) in [
+        ("a", on_first, "1,2"),
+        ("b", on_second, "1,2,3"),
+        ("c", after_restart, "1,2,3,4"),
+    ] {
+        assert_eq!(rows_of(&cluster, &["restore", name, "--at", &at])?, rows);
+    }
+    Ok(())
+}
+
+#[test]
 #[ignore = "needs three hosts"]
 fn writers_on_three_hosts_survive_partitions_and_a_lost_host() -> Result<()> {
     hosts::isolated(|network| {
