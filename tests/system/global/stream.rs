@@ -93,10 +93,26 @@ fn create_filler(rows_count: u32) -> String {
     )
 }
 
+/// Otherwise a secondary could show a lag of zero while it lacks an acknowledged commit.
+fn assert_that_commits_are_reported_at_once(primary: &Region) -> Result<()> {
+    let mut client = primary.host().connect(Duration::from_secs(60))?;
+    client.sql("CREATE TABLE marks (id int)")?;
+    for _ in 0..COMMITS_COUNT {
+        let inserted = client.sql("INSERT INTO marks VALUES (1) RETURNING pg_current_wal_insert_lsn() - '0/0'")?;
+        let reported = primary.report()?.durable.raw();
+        assert!(
+            inserted.parse::<u64>()? < reported,
+            "{reported} lacks the commit after {inserted}"
+        );
+    }
+    Ok(())
+}
+
 #[test]
 fn the_stream_survives_a_cut_link_and_a_paused_sender() -> Result<()> {
     hosts::isolated(|network| {
         let (regions, [us, eu]) = Regions::start(network, &["--readers", "0"], &[])?;
+        assert_that_commits_are_reported_at_once(&us)?;
         let load = Load::start(&us, &eu)?;
         regions.cut(&us, &eu)?;
         // Without a hold, the journals would keep less than this.

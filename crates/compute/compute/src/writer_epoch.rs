@@ -221,6 +221,7 @@ impl<D: Database> WriterEpoch<'_, D> {
 
     /// Releases the commits that are durable, as far as the global database permits.
     async fn acknowledge(&self, server: &mut D::Server) -> Result<(), Ended> {
+        self.process.mesh.note_shipped(&self.held.shipping);
         let permitted = self.process.mesh.acknowledge(
             self.held.source.durable(),
             self.held.feed.progress(),

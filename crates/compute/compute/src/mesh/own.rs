@@ -78,6 +78,13 @@ impl Mesh {
     pub(crate) fn note_volume(&self, descriptor: &VolumeDescriptor, is_amended: bool, shipping: &Shipping) {
         if self.is_member() {
             self.publish(descriptor, is_amended);
+        }
+        self.note_shipped(shipping);
+    }
+
+    /// A writer calls this before it acknowledges commits, so that no secondary's lag leaves one of them out.
+    pub(crate) fn note_shipped(&self, shipping: &Shipping) {
+        if self.is_member() {
             self.note_durable(
                 shipping.shipper.epoch(),
                 shipping.shipper.durable(),
