@@ -16,7 +16,7 @@
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack`, `upgrade` | a new volume: empty, of another's history, of the cluster's own, or of another major version |
 //! | `loading`, [`volume_reader`] | page images into a volume, and all pages out of it |
-//! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
+//! | [`target_search`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
 //! | `recovery`, `shipping`, `holding` | the state machines of `volume`, carried out |
 //! | `group_commit`, `cpu_idle` | when the next flush is cut |
 //! | `copies`, [`fleet`], `metadata` | connections to the copies, to all storage nodes, to the metadata store |
