@@ -78,12 +78,16 @@ fn stop_background_writer(server: &Server) {
     };
     let pid = about("pid");
     let signal = |name: &str| run(Command::new("kill").args([name, &pid]));
-    signal("-STOP");
-    while !about("wait_event").starts_with("BgWriter") {
+    for _ in 0..1000 {
+        signal("-STOP");
+        // PostgreSQL 17 has changed the capitalization of wait events.
+        if about("lower(wait_event)").starts_with("bgwriter") {
+            return;
+        }
         signal("-CONT");
         std::thread::sleep(Duration::from_millis(10));
-        signal("-STOP");
     }
+    panic!("the background writer is never idle");
 }
 
 fn write(
