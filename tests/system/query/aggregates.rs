@@ -5,7 +5,7 @@ use harness::{Cluster, Major, Session, postgresql_major};
 
 use super::answers::{Answer, Order, force, same_answer, same_rows};
 use super::pages::Pages;
-use super::server::parallel_mode;
+use super::server::{parallel_mode, skip_without_icu};
 
 /// Every type, with NULLs. The floats add up exactly in any order. `odd` makes some pages go back to the executor.
 const TABLES: &str = "
@@ -121,6 +121,9 @@ const FAILING_QUERIES: &[&str] = &[
 
 #[test]
 fn aggregates_give_the_answers_of_the_executor() -> Result<()> {
+    if skip_without_icu() {
+        return Ok(());
+    }
     let (_cluster, session) = start("query-aggregates")?;
     check_choice_by_cost(&session)?;
     force(&session, "local")?;
@@ -134,6 +137,9 @@ fn aggregates_give_the_answers_of_the_executor() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn aggregates_give_the_same_answers_with_every_plan() -> Result<()> {
+    if skip_without_icu() {
+        return Ok(());
+    }
     let (_cluster, session) = start("query-aggregate-plans")?;
     let variants = [
         "work_mem = '64kB'",

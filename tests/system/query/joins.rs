@@ -5,7 +5,7 @@ use harness::{Cluster, Major, Session, postgresql_major};
 
 use super::answers::{Answer, Order, force, same_answer, same_rows};
 use super::pages::Pages;
-use super::server::has_library;
+use super::server::{has_library, skip_without_icu};
 
 /// `few` has 1% of the rows of `facts`, and `some_facts` has 20%. Each column of a row derives from its number, which may be NULL.
 const TABLES: &str = "
@@ -52,6 +52,9 @@ fn storage_nodes_apply_the_filters() -> Result<()> {
 }
 
 fn check_all(location: &str) -> Result<()> {
+    if skip_without_icu() {
+        return Ok(());
+    }
     let cluster = Cluster::up_without_reader("query-joins", &["autovacuum=off"])?;
     cluster.sql(TABLES)?;
     let session = Session::open(cluster.url())?;

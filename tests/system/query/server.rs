@@ -8,6 +8,15 @@ use stock_postgresql::{command, folder, run};
 pub static HAS_LZ4: LazyLock<bool> =
     LazyLock::new(|| run(command("pg_config").arg("--configure")).contains("--with-lz4"));
 
+/// Reports a skip if the server was built without ICU, as conda-forge's PostgreSQL 16 is.
+pub fn skip_without_icu() -> bool {
+    let lacks_icu = run(command("pg_config").arg("--configure")).contains("--without-icu");
+    if lacks_icu {
+        test_support::skip("this build of PostgreSQL has no ICU");
+    }
+    lacks_icu
+}
+
 /// The assignment that makes a parallel worker run each query.
 pub fn parallel_mode() -> &'static str {
     match postgresql_major() {

@@ -21,11 +21,16 @@ use test_support::{SEED_VARIABLE, scaled, seed};
 use round::{Coverage, Round};
 use servers::Servers;
 
+use super::server::skip_without_icu;
+
 /// On a busy machine, storage may decline so many pages that the coverage takes more rounds.
 const EXTRA_ROUNDS_MAX: u64 = 5;
 
 #[test]
 fn answers_do_not_depend_on_parallel_query() -> Result<()> {
+    if skip_without_icu() {
+        return Ok(());
+    }
     let servers = Servers::start()?;
     let mut coverage = Coverage::default();
     let rounds_count = scaled(1, 8);
