@@ -114,8 +114,6 @@ fn instances_follow_their_connections_and_their_writer_within_the_hosts_budget()
 #[test]
 #[ignore = "loads 600 MB"]
 fn the_capacity_grows_with_the_working_set() -> Result<()> {
-    // After a stall, pgbench catches up with its rate, and that burst would raise the capacity for CPU.
-    test_support::require_idle_machine();
     let cluster = Cluster::up_without_reader("working-set", &[])?;
     cluster.pgbench(&["-i", "-s", "40"])?;
     cluster.borealis(&["capacity", "0.5"])?;
