@@ -5,12 +5,11 @@ use std::sync::LazyLock;
 use harness::{Major, postgresql_major};
 use stock_postgresql::{command, folder, run};
 
-pub static HAS_LZ4: LazyLock<bool> =
-    LazyLock::new(|| run(command("pg_config").arg("--configure")).contains("--with-lz4"));
+pub static HAS_LZ4: LazyLock<bool> = LazyLock::new(|| is_configured("--with-lz4"));
 
 /// Reports a skip if the server was built without ICU, as conda-forge's PostgreSQL 16 is.
 pub fn skip_without_icu() -> bool {
-    let lacks_icu = run(command("pg_config").arg("--configure")).contains("--without-icu");
+    let lacks_icu = is_configured("--without-icu");
     if lacks_icu {
         test_support::skip("this build of PostgreSQL has no ICU");
     }
@@ -28,4 +27,8 @@ pub fn parallel_mode() -> &'static str {
 /// conda-forge has neither `llvmjit` nor `pgaudit`.
 pub fn has_library(name: &str) -> bool {
     folder("--pkglibdir").join(format!("{name}.so")).exists()
+}
+
+fn is_configured(option: &str) -> bool {
+    run(command("pg_config").arg("--configure")).contains(option)
 }
