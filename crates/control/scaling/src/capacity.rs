@@ -23,7 +23,8 @@ pub const SCALE_DOWN_DELAY: Duration = Duration::from_secs(60);
 const SCALE_DOWN_INTERVAL: Duration = Duration::from_secs(15);
 /// A load that lasts for fewer samples is noise.
 const SUSTAINED_SAMPLES_COUNT: usize = 3;
-/// For this long after an increase, one sample justifies the next one.
+/// For this long after an increase, one sample justifies another increase for the same reason. Other reasons do not count,
+/// because resizing the caches takes CPU time itself.
 const BURST_PERIOD: Duration = Duration::from_secs(1);
 
 const CPU_UTILIZATION_TARGET: f64 = 0.7;
@@ -85,7 +86,8 @@ pub struct Scaler {
     /// The recent needs that no later one has reached, the greatest and oldest first.
     peaks: VecDeque<Peak>,
     working_set: Option<WorkingSet>,
-    burst_ends_at: Duration,
+    /// The reason for the last increase, and its time.
+    increase: Option<(Driver, Duration)>,
     next_decrease_at: Duration,
 }
 
@@ -113,7 +115,7 @@ impl Scaler {
             samples: VecDeque::new(),
             peaks: VecDeque::new(),
             working_set: None,
-            burst_ends_at: Duration::ZERO,
+            increase: None,
             next_decrease_at: Duration::ZERO,
         }
     }
@@ -169,7 +171,7 @@ impl Scaler {
 
         let peak = self.peaks[0].acu.clamp(self.range.min_acu, self.range.max_acu);
         if self.target < peak {
-            (self.target, self.burst_ends_at) = (peak, now + BURST_PERIOD);
+            (self.target, self.increase) = (peak, Some((self.peaks[0].driver, now)));
         } else if peak < self.target && self.next_decrease_at <= now {
             self.target = peak.max(Acu::from_steps(self.target.steps() * 3 / 4));
             self.next_decrease_at = now + SCALE_DOWN_INTERVAL;
@@ -178,27 +180,20 @@ impl Scaler {
     }
 
     fn need(&self, now: Duration) -> (Acu, Driver) {
-        let count = if now < self.burst_ends_at {
-            1
-        } else {
-            SUSTAINED_SAMPLES_COUNT
-        };
-        let sustained = |need: fn(&Load) -> Acu| {
-            self.samples
-                .iter()
-                .rev()
-                .take(count)
-                .map(need)
-                .min()
-                .unwrap_or_default()
+        let burst = self.increase.filter(|(_, at)| now < *at + BURST_PERIOD);
+        let sustained = |need: fn(&Load) -> Acu, driver| {
+            let is_burst = burst.is_some_and(|(reason, _)| reason == driver);
+            let count = if is_burst { 1 } else { SUSTAINED_SAMPLES_COUNT };
+            let needs = self.samples.iter().rev().take(count).map(need);
+            (needs.min().unwrap_or_default(), driver)
         };
         let is_busy = self
             .samples
             .iter()
             .all(|load| IDLE_CPUS_MAX < load.busy_cpus || load.lacks_cache());
         let working_set = self.working_set.filter(|set| is_busy && now < set.seen_at + set.hold);
-        (sustained(Load::need_for_cpu), Driver::Cpu)
-            .max((sustained(Load::need_for_backends), Driver::Connections))
+        sustained(Load::need_for_cpu, Driver::Cpu)
+            .max(sustained(Load::need_for_backends, Driver::Connections))
             .max((working_set.map_or(Acu::ZERO, WorkingSet::need), Driver::WorkingSet))
     }
 

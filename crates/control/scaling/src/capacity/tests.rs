@@ -99,6 +99,18 @@ fn spikes_and_dips_change_nothing() {
 }
 
 #[test]
+fn the_cpu_time_of_a_resize_does_not_cause_another() {
+    let mut server = Server::new(0.5, 8.0);
+    let using = |busy_cpus| Demand {
+        working_set_bytes: GIB / 3,
+        ..cpus(busy_cpus)
+    };
+    while server.run(0.25, using(0.1)) == 0.5 {}
+    assert_eq!(server.run(0.5, using(1.0)), 1.0);
+    assert_eq!(server.scaler.driver(), Driver::WorkingSet);
+}
+
+#[test]
 fn idle_backends_need_memory() {
     let mut server = Server::new(0.5, 8.0);
     assert_eq!(
