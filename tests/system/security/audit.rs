@@ -14,6 +14,14 @@ fn verified(cluster: &Cluster) -> Result<Value> {
     Ok(serde_json::from_str::<Value>(&cluster.borealis(&["audit", "verify", "--json"])?)?[0].take())
 }
 
+fn lacks_pgaudit() -> bool {
+    let is_missing = !crate::query::server::has_library("pgaudit");
+    if is_missing {
+        test_support::skip("this build of PostgreSQL has no pgaudit");
+    }
+    is_missing
+}
+
 fn wait_for_metric(cluster: &Cluster, name: &str) -> Result<()> {
     let file: Value = serde_json::from_slice(&fs::read(cluster.directory().join("cluster.json"))?)?;
     let address = file["metrics"]["agent"].as_str().context("the agent's address")?;
@@ -24,8 +32,7 @@ fn wait_for_metric(cluster: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn logins_and_statements_are_recorded_once_and_cannot_be_forged() -> Result<()> {
-    if !crate::query::server::has_library("pgaudit") {
-        test_support::skip("this build of PostgreSQL has no pgaudit");
+    if lacks_pgaudit() {
         return Ok(());
     }
     let cluster = Cluster::up_without_reader("audit-entries", &["shared_buffers=16MB"])?;
@@ -134,6 +141,9 @@ fn verification_survives_a_crash_and_finds_tampering() -> Result<()> {
 #[test]
 #[ignore = "waits for the agent several times"]
 fn neither_a_full_disk_nor_a_flood_loses_entries_unnoticed() -> Result<()> {
+    if lacks_pgaudit() {
+        return Ok(());
+    }
     let mut cluster = Cluster::up_without_reader("audit-limits", &["shared_buffers=16MB"])?;
     cluster.borealis(&["down"])?;
     cluster.borealis(&["audit", "sql", "read"])?;
@@ -183,6 +193,9 @@ fn neither_a_full_disk_nor_a_flood_loses_entries_unnoticed() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn any_host_lists_and_verifies_the_logs_of_all_hosts() -> Result<()> {
+    if lacks_pgaudit() {
+        return Ok(());
+    }
     hosts::isolated(|network| {
         let [a, b, c] = network.three_hosts(&[])?;
         b.borealis(&["audit", "sql", "ddl"])?;
