@@ -286,6 +286,7 @@ fn check_whole(cluster: &Cluster, rows: &str) -> Result<bool> {
 #[test]
 #[ignore = "takes minutes, and needs all major versions of PostgreSQL"]
 fn a_killed_writer_leaves_the_old_or_the_new_cluster() -> Result<()> {
+    harness::expect_restart(harness::INSTANCES);
     if !has_versions(&Major::ALL) {
         return Ok(());
     }
