@@ -2,6 +2,7 @@
 
 mod fixture;
 mod refusals;
+mod settings;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -67,7 +67,9 @@ fn check_structure(cluster: &Cluster) -> Result<()> {
 /// Upgrades, compares all rows on the writer and the readers, and changes the tables with the new version.
 fn upgrade(cluster: &Cluster, major: Major) -> Result<()> {
     let (rows, of_writer) = (cluster.sql(ROWS)?, cluster.sql(OF_WRITER)?);
+    cluster.sql("ALTER ROLE ALL SET geqo_effort = 7")?;
     let done = json(cluster, &["upgrade", "--engine-version", &major.to_string()])?;
+    assert_eq!(cluster.sql("SHOW geqo_effort")?, "7");
     ensure!(done["notices"] == serde_json::json!([]), "{done}");
     assert_eq!(version_of(cluster, "main")?, major.to_string());
     assert_eq!((&cluster.sql(ROWS)?, cluster.sql(OF_WRITER)?), (&rows, of_writer));

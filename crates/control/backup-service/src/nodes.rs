@@ -19,7 +19,6 @@ use wire_format::{Request, Response};
 
 use super::{config, envelopes, metrics, sources, volumes};
 use cluster_config::engines::{self, Engine};
-use cluster_config::settings_bundle::Purpose;
 use cluster_config::shared_files;
 use cluster_records::backup::BackupSettings;
 use cluster_records::hosts::{self, Hosts};
@@ -324,7 +323,7 @@ impl Nodes {
     }
 
     fn settings_files(&mut self) -> Result<Settings> {
-        let bundle = self.engine.settings_files(&self.layout, Purpose::Backup)?;
+        let bundle = cluster_config::parameters::portable_settings(&self.layout, self.engine)?;
         let omitted = bundle.omitted.iter().map(|(path, why)| OmittedFile {
             path: path.display().to_string(),
             why: why.clone(),

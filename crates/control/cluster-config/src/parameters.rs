@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use cluster_records::engine_name::Series;
 use cluster_records::files::{make_folder, remove_folder};
 use cluster_records::identity::random_hex;
-use cluster_records::layout::{Layout, write_atomically};
+use cluster_records::layout::{Cluster, Layout, write_atomically};
 use compute_postgresql::config::{InstanceConfig, Managed};
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings_files::assignment;
@@ -20,6 +20,7 @@ use control_api::parameters::{DataType, Definition, PARAMETERS_MAX, Parameters, 
 use control_api::{error, fail, require};
 
 use crate::engines;
+use crate::settings_bundle::{Bundle, Purpose};
 use crate::setup::configuration;
 use crate::this_host;
 
@@ -46,6 +47,22 @@ pub fn read(layout: &Layout, engine: EngineName, instance: Option<&str>) -> Resu
         parameters,
         ..Managed::default()
     })
+}
+
+/// The parameters that only the cluster's writer has.
+pub fn of_writer(layout: &Layout) -> Result<Parameters> {
+    let cluster = Cluster::load(layout)?;
+    let Some(writer) = cluster.instances.iter().find(|entry| !entry.reader && !entry.retired) else {
+        return Ok(Parameters::new());
+    };
+    Ok(read(layout, cluster.engine, Some(&writer.name))?.parameters)
+}
+
+/// The settings for a backup or another region. Their instances are new, so the writer's own parameters become the cluster's.
+pub fn portable_settings(layout: &Layout, engine: &dyn engines::Engine) -> Result<Bundle> {
+    let mut bundle = engine.settings_files(layout, Purpose::Backup)?;
+    bundle.add_parameters_of_writer(engine.parameters_file(), &lines(&of_writer(layout)?));
+    Ok(bundle)
 }
 
 /// Replaces what [`read`] returns, atomically.

@@ -24,6 +24,8 @@ pub(crate) use relocation::is_free;
 
 /// In a backup, the entry of this name holds the path of the cluster's directory.
 const ORIGIN_ENTRY: &str = "/";
+/// In the file of the managed parameters, the lines after this one were the writer's own.
+const OF_WRITER: &str = "# The source had these only on its writer.\n";
 
 /// Files by their names: relative inside a cluster's directory, and absolute outside of it.
 pub type Files = Vec<(String, Vec<u8>)>;
@@ -76,6 +78,16 @@ impl Bundle {
         }
     }
 
+    /// Appends lines to the file of the managed parameters.
+    pub(crate) fn add_parameters_of_writer(&mut self, file: &str, lines: &str) {
+        if !lines.is_empty() {
+            self.files
+                .entry(file.into())
+                .or_default()
+                .extend([OF_WRITER, lines].concat().bytes());
+        }
+    }
+
     /// The names of its files, as in [`Files`].
     pub(crate) fn names(&self) -> impl Iterator<Item = &Path> {
         self.files.keys().map(PathBuf::as_path)
@@ -101,11 +113,17 @@ impl Bundle {
 
 impl Relocated {
     /// Writes the files for their owner only, and returns the warnings for the user. The caller syncs the directory.
-    pub fn write(self, directory: &Path) -> Result<Vec<String>> {
+    pub fn write(mut self, directory: &Path) -> Result<Vec<String>> {
         self.folders
             .iter()
             .try_for_each(|name| make_folder(&directory.join(name)))?;
         for (name, text) in &self.files {
+            if let Some((_, lines)) = String::from_utf8_lossy(text).rsplit_once(OF_WRITER) {
+                let names = Vec::from_iter(lines.lines().filter_map(|line| line.split(' ').next())).join(", ");
+                self.warnings.push(format!(
+                    "these parameters of the source's writer now apply to all instances: {names}"
+                ));
+            }
             let path = directory.join(name);
             path.parent().map_or(Ok(()), make_folder)?;
             let file = std::fs::File::options()

@@ -8,6 +8,7 @@ use std::time::Duration;
 use supervision::{kill_until_gone, working_for};
 
 use crate::config::InstanceConfig;
+use crate::user_settings;
 
 /// SQL functions of the library, made in every database of a new cluster.
 const LIBRARY_FUNCTIONS: &str = concat!(
@@ -108,6 +109,8 @@ pub fn make_cluster(config: &InstanceConfig) -> Result<PathBuf, ImportError> {
         .output()
         .map_err(io_error("start initdb"))?;
     succeeded("initdb", &output)?;
+    user_settings::add_defaults_of_initdb(&config.directory, &scratch)
+        .map_err(io_error("keep the settings of initdb"))?;
     for database in FIRST_DATABASES {
         add_functions(config, &scratch, database)?;
     }

@@ -99,6 +99,7 @@ impl UpgradeTask {
                     .with_context(|| format!("the rehearsal has failed, and {name} is unchanged"))?;
                 context.step(format!("the clone was upgraded in {:.1} s", took.as_secs_f64()));
                 checks::warn_of_long_wait(context, &layout()?, took)?;
+                checks::warn_of_changed_defaults(context, &layout()?, [Series::Postgresql(self.from), target]);
                 if self.is_check {
                     return self.done(Some(took), Vec::new());
                 }

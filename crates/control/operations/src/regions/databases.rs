@@ -1,7 +1,6 @@
 //! This region's clusters that belong to global databases, and what they demand of a new secondary.
 
 use anyhow::{Context, Result};
-use cluster_config::settings_bundle::Purpose;
 use cluster_config::setup::configuration;
 use cluster_config::{engines, passwords, shared_files};
 use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
@@ -97,9 +96,7 @@ impl Database {
         Ok(PrimarySettings {
             engine: cluster.engine,
             major: cluster.major,
-            files: engines::of(cluster.engine)
-                .settings_files(layout, Purpose::Backup)?
-                .into_backup(),
+            files: cluster_config::parameters::portable_settings(layout, engines::of(cluster.engine))?.into_backup(),
             credentials: passwords::export(layout)?,
             capacity: cluster.scaling.capacity,
             group_bytes: writer.group_bytes,

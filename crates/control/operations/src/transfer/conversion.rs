@@ -7,12 +7,15 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use cluster_config::parameters;
 use cluster_config::{installed, isolation};
 use cluster_records::layout::{Cluster, Layout};
 use compute::volume_reader::VolumeReader;
 use compute_postgresql::data_files::{listing, read_control};
 use compute_postgresql::export::add_unlogged;
-use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, SETTINGS, SettingsFiles};
+use compute_postgresql::settings_files::{
+    AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles,
+};
 use compute_postgresql::standalone::{Standalone, rows};
 use control_api::{error, require};
 use rustix::process::{getegid, geteuid};
@@ -40,7 +43,17 @@ host  all all ::1/128      scram-sha-256
 ";
 /// PostgreSQL's default for the number of replication origins.
 const SPARE_ORIGINS: usize = 10;
-const WARNINGS: [(&str, &str); 5] = [
+/// Matches the entries of `proconfig` and `setconfig` that [`COMMON`] reports as `own-setting`.
+const OWN_SETTING: &str = r"'^(borealis\.|aurora_parallel_query=|apg_enable_function_migration=)'";
+const WARNINGS: [(&str, &str); 7] = [
+    (
+        "own-setting",
+        "these settings are removed, because stock PostgreSQL lacks them",
+    ),
+    (
+        "asynchronous",
+        "these settings are off, which on stock PostgreSQL lets a crash lose commits",
+    ),
     ("extension", "stock PostgreSQL lacks these extensions"),
     (
         "kept",
@@ -81,6 +94,14 @@ pub(crate) fn settings_files(
     warnings: &mut Vec<String>,
 ) -> Result<[(&'static str, String); 4]> {
     let mut settings = Settings::of_files(SettingsFiles::read(layout.directory()));
+    // The writer's own parameters rank below these two files.
+    let stronger =
+        SettingsFiles::read_files([ENVIRONMENT_SETTINGS, AUTO_SETTINGS].map(|name| layout.directory().join(name)));
+    settings.values.extend(
+        parameters::of_writer(layout)?
+            .into_iter()
+            .filter(|(name, _)| stronger.find(name).is_none()),
+    );
     let tablespaces = Vec::from_iter(
         listing::tablespaces(data)?
             .iter()
@@ -97,7 +118,7 @@ pub(crate) fn settings_files(
     }
     let [hba, ident] = AUTHENTICATION;
     let control = read_control(data)?;
-    let mut lines = settings.portable(&control, warnings);
+    let mut lines = settings.for_export(&control, warnings);
     if let (count @ 1.., setting) = settings::origins(reader.catalog.blobs(), &control) {
         lines += &format!("{setting} = {}\n", count + SPARE_ORIGINS);
     }
@@ -144,7 +165,11 @@ pub(crate) fn convert(
     let statements = [
         rows(COMMON),
         objects("extension", "name LIKE 'EXTENSION %'"),
-        include_str!("removal.sql").replace(":objects", OBJECTS) + "\n" + DISABLE_SUBSCRIPTIONS,
+        include_str!("removal.sql")
+            .replace(":objects", OBJECTS)
+            .replace(":own_setting", OWN_SETTING)
+            + "\n"
+            + DISABLE_SUBSCRIPTIONS,
         objects("kept", "true"),
     ];
     let mut findings = Findings::default();

@@ -1,6 +1,6 @@
 //! The rows that the queries of an import or an export return, each as a kind and a text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The names that one message lists.
 const NAMES_MAX: usize = 30;
@@ -39,7 +39,12 @@ impl Findings {
     pub(super) fn warnings(&mut self, kinds: &[(&str, &str)]) -> Vec<String> {
         kinds
             .iter()
-            .filter_map(|(kind, statement)| listed(statement, &self.take(kind)))
+            .filter_map(|(kind, statement)| {
+                // Each database reports the defaults of roles.
+                let (mut names, mut seen) = (self.take(kind), BTreeSet::new());
+                names.retain(|name| seen.insert(name.clone()));
+                listed(statement, &names)
+            })
             .collect()
     }
 }
@@ -55,7 +60,7 @@ pub(super) fn listed(statement: &str, names: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| format!("{statement}: {}{rest}", shown.join(", ")))
 }
 
-/// The query for the kinds `unlogged`, [`PREPARED`] and [`SUBSCRIPTIONS`].
+/// The query for the kinds `unlogged`, `own-setting`, `asynchronous`, `library-path`, [`PREPARED`] and [`SUBSCRIPTIONS`].
 pub(super) const COMMON: &str = include_str!("common.sql");
 pub(super) const PREPARED: (&str, &str) = (
     "prepared",

@@ -103,11 +103,26 @@ impl Import {
                     .find_map(|folder| folder.canonicalize().ok());
                 require!(!home.unwrap_or_default().starts_with(data.canonicalize()?), InvalidArgument,
                     "Borealis's directory is inside {name}"; "name another one with --dir");
+                let has_signal = ["recovery.signal", "standby.signal"]
+                    .iter()
+                    .any(|name| data.join(name).exists());
+                if (has_signal && source::needs_recovery(&data, &control))
+                    || control.stopped_standby_position().is_some()
+                {
+                    Settings::of_directory(&data).require_no_recovery_target()?;
+                }
                 (control.major(), Source::Directory(data, control))
             }
             ImportSource::Server { url, password } => {
                 let server = Server { url, password };
                 let facts = server.facts(context)?;
+                if facts.is_in_recovery {
+                    Settings {
+                        values: facts.settings.clone(),
+                        ..Settings::default()
+                    }
+                    .require_no_recovery_target()?;
+                }
                 (source::supported_major(&facts.major)?, Source::Server(server, facts))
             }
         };
@@ -239,7 +254,8 @@ impl Import {
                 server.back_up(context, facts, bin, copy)?;
                 let mut settings = Settings::of_directory(copy);
                 settings.values.extend(facts.settings.clone());
-                if !std::mem::take(&mut settings.unread).is_empty() {
+                if !std::mem::take(&mut settings.unread).is_empty() && !facts.has_file_settings {
+                    warnings.extend(listed("the server's own values of these settings are unknown, because the role or its database overrides them", &facts.overridden));
                     warnings.push("the backup lacks some settings files, and only what the role sees in pg_settings replaces them".to_owned());
                 }
                 let locations = facts
@@ -281,7 +297,7 @@ fn prepare(
         staged.original.is_none(),
     );
     let control = read_control(&copy).map_err(explain)?;
-    let preloaded = bring_settings(context, layout, config, &staged.settings.portable(&control, warnings))?;
+    let preloaded = bring_settings(context, layout, config, &staged.settings.for_import(&control, warnings))?;
     warnings.push(
         "pg_hba.conf and pg_ident.conf are left out; the cluster's own rules admit every role with its password"
             .to_owned(),

@@ -38,7 +38,15 @@ const REFUSALS: [(&str, &str, &str); 4] = [
         "rename the role in the source",
     ),
 ];
-const WARNINGS: [(&str, &str); 5] = [
+const WARNINGS: [(&str, &str); 7] = [
+    (
+        "asynchronous",
+        "these settings are off, which takes effect only with borealis.async_commit_window",
+    ),
+    (
+        "library-path",
+        "these settings hide the library of Borealis, whose functions then fail",
+    ),
     (
         "md5",
         "these roles have MD5 passwords, and need new ones or an `md5` line in pg_hba.conf",

@@ -26,3 +26,10 @@ END $$;
 DELETE FROM pg_shseclabel WHERE provider = 'borealis';
 
 DELETE FROM pg_authid WHERE starts_with(rolname, 'pg_borealis_password_');
+
+-- Stock PostgreSQL would warn of these settings at each login, and fail at each call of the function.
+UPDATE pg_proc SET proconfig = (SELECT array_agg(item) FROM unnest(proconfig) AS item WHERE item !~ :own_setting)
+WHERE EXISTS (SELECT FROM unnest(proconfig) AS item WHERE item ~ :own_setting);
+DELETE FROM pg_db_role_setting WHERE NOT EXISTS (SELECT FROM unnest(setconfig) AS item WHERE item !~ :own_setting);
+UPDATE pg_db_role_setting SET setconfig = ARRAY(SELECT item FROM unnest(setconfig) AS item WHERE item !~ :own_setting)
+WHERE EXISTS (SELECT FROM unnest(setconfig) AS item WHERE item ~ :own_setting);

@@ -13,17 +13,31 @@ use cluster_config::installed;
 use compute_postgresql::data_files::listing;
 use control_api::{error, require};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use server_user::namespace::SETPRIV;
 
 use crate::context::Context;
 
-const FACTS: &str = "SET search_path = pg_catalog; SELECT json_build_object(
+/// `SET` hides where the search path has come from, so that is noted first.
+const FACTS: &str = "SELECT FROM pg_catalog.pg_settings WHERE CASE WHEN name OPERATOR(pg_catalog.=) 'search_path'
+        THEN pg_catalog.set_config('import.path_source', source, false) IS NULL END;
+    SET search_path = pg_catalog;
+    WITH settings (name, value, source) AS (
+        SELECT lower(name), current_setting(name), source FROM pg_settings WHERE name <> 'search_path'
+        UNION ALL SELECT name, reset_val, current_setting('import.path_source') FROM pg_settings WHERE name = 'search_path')
+    SELECT json_build_object(
+    'is_in_recovery', pg_is_in_recovery(),
+    'has_file_settings', has_table_privilege('pg_file_settings', 'SELECT') AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE'),
+    'overridden', ARRAY(SELECT name FROM settings WHERE source IN ('global', 'database', 'user', 'database user')),
     'major', (current_setting('server_version_num')::int / 10000)::text,
     'slots', ARRAY(SELECT slot_name FROM pg_replication_slots),
     'tablespaces', (SELECT coalesce(json_object_agg(oid, location), '{}')
         FROM pg_tablespace, pg_tablespace_location(oid) AS location WHERE location LIKE '/%'),
-    'settings', (SELECT coalesce(json_object_agg(lower(name), current_setting(name)), '{}')
-        FROM pg_settings WHERE source IN ('configuration file', 'command line')))";
+    'settings', (SELECT coalesce(json_object_agg(name, value), '{}')
+        FROM settings WHERE source IN ('configuration file', 'command line')))";
+/// These include the values that the session overrides, and those of libraries that it has not loaded. The last of a name counts.
+const FILE_SETTINGS: &str = "SET search_path = pg_catalog;
+    SELECT coalesce(json_object_agg(lower(name), setting ORDER BY seqno), '{}') FROM pg_file_settings WHERE error IS NULL";
 /// Runs its arguments, and kills its process group at SIGTERM. The WAL receiver of `pg_basebackup` would outlive its parent, and keep
 /// a replication slot on the source.
 const SUPERVISOR: &str = r#"trap 'kill -s KILL 0' TERM; "$@" & wait $!"#;
@@ -42,6 +56,11 @@ pub(super) struct ServerFacts {
     pub(super) major: String,
     pub(super) slots: Vec<String>,
     pub(super) tablespaces: BTreeMap<u32, String>,
+    pub(super) is_in_recovery: bool,
+    /// Whether the role may read all settings files.
+    pub(super) has_file_settings: bool,
+    /// The settings that the role or its database overrides.
+    pub(super) overridden: Vec<String>,
     /// Those that the role may read.
     pub(super) settings: BTreeMap<String, String>,
 }
@@ -52,9 +71,18 @@ impl Server {
         let (_, bin) = newest.context(
             error!(InvalidConfiguration, "PostgreSQL is not installed"; "install the source's major version"),
         )?;
+        let mut facts: ServerFacts = self.query(&bin, FACTS)?;
+        if facts.has_file_settings {
+            let effective = std::mem::replace(&mut facts.settings, self.query(&bin, FILE_SETTINGS)?);
+            facts.settings.extend(effective);
+        }
+        Ok(facts)
+    }
+
+    fn query<T: DeserializeOwned>(&self, bin: &Path, statements: &str) -> Result<T> {
         let mut psql = Command::new(bin.join("psql"));
         let output = self
-            .connect(psql.args(["-XqAt", "-c", FACTS]))
+            .connect(psql.args(["-XqAt", "-c", statements]))
             .output()
             .context("start psql")?;
         require!(output.status.success(), Unavailable, "the source cannot be queried: {}", String::from_utf8_lossy(&output.stderr).trim();
@@ -111,7 +139,11 @@ impl Server {
             "PGCONNECT_TIMEOUT",
             std::env::var_os("PGCONNECT_TIMEOUT").unwrap_or("30".into()),
         );
-        command.env("LC_ALL", "C").env_remove("PGTZ").env_remove("PGDATESTYLE");
+        command
+            .env("LC_ALL", "C")
+            .env_remove("PGOPTIONS")
+            .env_remove("PGTZ")
+            .env_remove("PGDATESTYLE");
         command
             .args(["--no-password", "--dbname", &self.url])
             .stdin(Stdio::null())

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use anyhow::Result;
 use bytes::Bytes;
 use compute_postgresql::settings::{batching, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS, SettingsFiles};
+use control_api::fail;
 use pg_datadir::ControlFile;
 use pg_datadir::blob::Blob;
 
@@ -33,6 +35,19 @@ const OF_HOST: [&str; 18] = [
     "unix_socket_",
     "wal_keep_size",
 ];
+/// With one of these, a server in recovery shows less than its WAL has.
+const RECOVERY_LIMITS: [&str; 6] = [
+    "recovery_min_apply_delay",
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
+/// A stock server and a cluster each have a setting of their own for logical decoding.
+const LOGICAL_REPLICATION: &str = "rds.logical_replication";
+/// Borealis has other defaults for these.
+const WITH_OTHER_DEFAULTS: [&str; 2] = ["effective_cache_size", "wal_compression"];
 const PRELOAD: &str = "shared_preload_libraries";
 /// With larger WAL files, the default of `min_wal_size` is too low.
 const SMALL_WAL_FILE_BYTES: u64 = 32 << 20;
@@ -80,8 +95,47 @@ impl Settings {
         settings
     }
 
+    /// Refuses the settings of a server in recovery that deliberately does not replay all its WAL, because an import would.
+    pub(super) fn require_no_recovery_target(&self) -> Result<()> {
+        let is_set = |name: &&str| {
+            self.values.get(*name).is_some_and(|value| match *name {
+                "recovery_min_apply_delay" => value.contains(|digit| ('1'..='9').contains(&digit)),
+                _ => !value.is_empty(),
+            })
+        };
+        let Some(name) = RECOVERY_LIMITS.into_iter().find(is_set) else {
+            return Ok(());
+        };
+        fail!(InvalidState, "the source is in recovery with {name}, and an import would replay the WAL beyond that point";
+            "let stock PostgreSQL recover to a target and promote it there, and import that; or remove the setting to import all commits")
+    }
+
+    /// The lines for the `postgresql.conf` of the cluster that imports this server.
+    pub(super) fn for_import(self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
+        let is = |name: &str, values: &[&str]| {
+            self.values
+                .get(name)
+                .is_some_and(|value| values.contains(&&*value.to_ascii_lowercase()))
+        };
+        if is("synchronous_commit", &["off", "false", "no", "0"]) {
+            warnings.push("synchronous_commit = off takes effect only with borealis.async_commit_window".to_owned());
+        }
+        let logical = is("wal_level", &["logical"]).then(|| format!("{LOGICAL_REPLICATION} = 'on'\n"));
+        self.portable(control, warnings) + &logical.unwrap_or_default()
+    }
+
+    /// The lines for the `postgresql.conf` of an export of this cluster.
+    pub(super) fn for_export(mut self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
+        let logical = self
+            .values
+            .remove(LOGICAL_REPLICATION)
+            .map(|value| value.to_ascii_lowercase());
+        let is_logical = logical.is_some_and(|value| value == "on" || value.starts_with(['1', 't', 'y']));
+        self.portable(control, warnings) + if is_logical { "wal_level = 'logical'\n" } else { "" }
+    }
+
     /// The lines for the other server's `postgresql.conf`. The warnings name no value, which may be a secret.
-    pub(super) fn portable(mut self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
+    fn portable(mut self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
         self.add_required(control);
         if let Some(libraries) = self.values.get_mut(PRELOAD) {
             *libraries = Vec::from_iter(
@@ -96,6 +150,13 @@ impl Settings {
                     .push("pg_cron runs no job until you remove cron.max_running_jobs from postgresql.conf".to_owned());
             }
         }
+        let unset = WITH_OTHER_DEFAULTS
+            .into_iter()
+            .filter(|name| !self.values.contains_key(*name));
+        warnings.extend(listed(
+            "these settings have other defaults in Borealis and in stock PostgreSQL",
+            &Vec::from_iter(unset.map(str::to_owned)),
+        ));
         let (kept, left): (Vec<_>, Vec<_>) = self.values.into_iter().partition(|(name, _)| is_portable(name));
         let left = Vec::from_iter(left.into_iter().map(|(name, _)| name));
         warnings.extend(listed(

@@ -41,6 +41,18 @@ const BOILERPLATE: [&str; 5] = [
     "---",
 ];
 
+/// The statements that bring back the defaults which a dump omits: those of `ALTER ROLE ALL` and of the template. The first kind
+/// fails if the new version lacks a setting. A single-user server knows none of the library's.
+const OMITTED_DEFAULTS: &str = r"
+WITH omitted AS (
+    SELECT datname, setconfig FROM pg_db_role_setting LEFT JOIN pg_database ON oid = setdatabase
+    WHERE setrole = 0 AND coalesce(datname, 'template0') = 'template0')
+SELECT format('SELECT WHERE current_setting(%L) IS NULL', option_name) FROM omitted, pg_options_to_table(setconfig)
+WHERE option_name !~ '\.|^aurora_|^apg_'
+UNION ALL
+SELECT format('INSERT INTO pg_db_role_setting VALUES (coalesce((SELECT oid FROM pg_database WHERE datname = %L), 0), 0, %s)',
+    datname, format('convert_from(%L, ''SQL_ASCII'')::text[]', convert_to(setconfig::text, 'SQL_ASCII'))) FROM omitted";
+
 /// One of the two data directories, with its version.
 struct Side {
     major: Major,
@@ -116,8 +128,10 @@ impl<'a> PgUpgrade<'a> {
         let has_master = rows(&format!(
             "SELECT EXISTS (SELECT FROM pg_authid WHERE oid = {RDS_SUPERUSER})"
         ));
-        let found = self.old.run(&(rows("SELECT session_user") + &has_master + &holders))?;
-        let [superuser, has_master, holders @ ..] = &found[..] else {
+        let found = self
+            .old
+            .run(&(rows("SELECT session_user") + &has_master + &holders + &rows(OMITTED_DEFAULTS)))?;
+        let [superuser, has_master, omitted @ ..] = &found[..] else {
             return Err(io::Error::other("PostgreSQL printed too few rows"));
         };
         let superuser = OsStr::from_bytes(superuser);
@@ -133,7 +147,7 @@ impl<'a> PgUpgrade<'a> {
         collations.require_same(&self.new.server(), self.new.major)?;
 
         let mut statements = vec!["DROP VIEW borealis_cache".into()];
-        statements.extend(holders.iter().map(|row| String::from_utf8_lossy(row)));
+        statements.extend(omitted.iter().map(|row| String::from_utf8_lossy(row)));
         if has_master == b"true" && Major::V16 <= self.new.major {
             statements.push(PRIVILEGES_SINCE_16.into());
             statements.extend((self.old.major < Major::V16).then(|| include_str!("role_administration.sql").into()));

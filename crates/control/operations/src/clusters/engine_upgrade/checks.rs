@@ -10,6 +10,7 @@ use cluster_records::crash_points::permits_upgrade_to_same_major;
 use cluster_records::engine_name::{EngineName, Series};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::validation;
+use compute_postgresql::settings_files::SettingsFiles;
 use control_api::clusters::{Job, JobState};
 use control_api::engine::EngineVersion;
 use control_api::{fail, require, word};
@@ -83,4 +84,30 @@ pub(super) fn warn_of_long_wait(context: &Context<'_>, layout: &Layout, took: Du
         ));
     }
     Ok(())
+}
+
+/// Names each setting that the cluster leaves at its default, and whose default differs between two versions.
+pub(super) fn warn_of_changed_defaults(context: &Context<'_>, layout: &Layout, versions: [Series; 2]) {
+    let (before, after) = match versions.map(|series| parameters::definitions(&layout.home(), series)) {
+        [Ok(before), Ok(after)] => (before, after),
+        [Err(error), _] | [_, Err(error)] => {
+            return context.warn(format!("the defaults of the two versions were not compared: {error:#}"));
+        }
+    };
+    let files = SettingsFiles::read(layout.directory());
+    let changed = Vec::from_iter(after.iter().filter_map(|new| {
+        let old = before
+            .iter()
+            .find(|old| old.name == new.name && old.default != new.default)?;
+        let [from, to] = [old, new].map(|one| one.default.as_deref().unwrap_or_default());
+        (new.refusal.is_none() && files.find(&new.name).is_none())
+            .then(|| format!("{} ('{from}' becomes '{to}')", new.name))
+    }));
+    if !changed.is_empty() {
+        context.warn(format!(
+            "these settings have another default in {}: {}",
+            versions[1],
+            changed.join(", ")
+        ));
+    }
 }
