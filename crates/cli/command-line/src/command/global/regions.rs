@@ -141,7 +141,7 @@ pub struct AttachArguments {
     #[arg(long = "as", value_name = "CLUSTER")]
     cluster_name: Option<String>,
     /// The port of its cluster endpoint [default: the next free one]
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Run no reader, only the storage.
     #[arg(long)]

@@ -49,7 +49,7 @@ pub struct UpArguments {
 #[derive(Args)]
 pub struct HostArguments {
     /// The port of the cluster endpoint [default: 5433, or 3307 for MariaDB]
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// The range of the daemons' own ports, such as 20000-20099 [default: from 15000]
     #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
