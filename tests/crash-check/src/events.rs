@@ -114,12 +114,15 @@ pub struct Declarations {
     pub restarts: Vec<String>,
     /// The IDs of processes that the test kills.
     pub kills: Vec<String>,
+    /// Parts of the lines that report deliberate crashes.
+    pub crashes: Vec<String>,
 }
 
 impl Declarations {
     pub const NONE: Declarations = Declarations {
         restarts: Vec::new(),
         kills: Vec::new(),
+        crashes: Vec::new(),
     };
 
     /// The lines of the crashes and restarts that neither a declaration nor a command explains.
@@ -153,6 +156,7 @@ mod tests {
         let declarations = Declarations {
             restarts: restarts.iter().map(ToString::to_string).collect(),
             kills: Vec::new(),
+            crashes: Vec::new(),
         };
         let events = lines
             .iter()

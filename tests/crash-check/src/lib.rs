@@ -37,6 +37,11 @@ pub fn expect_kill(pid: u32) {
     declarations().kills.push(pid.to_string());
 }
 
+/// Declares that the test itself crashes a server. Only the first report that contains `text` is excused.
+pub fn expect_crash(text: &str) {
+    declarations().crashes.push(text.to_owned());
+}
+
 /// The undeclared crashes and restarts in all logs below `directory`, each as its file and its line.
 pub fn findings(directory: &Path) -> io::Result<Vec<String>> {
     let mut events = Vec::new();
@@ -45,6 +50,11 @@ pub fn findings(directory: &Path) -> io::Result<Vec<String>> {
         let daemon = name.split('.').next().unwrap_or_default();
         for line in logs::read(&file)?.lines() {
             events.extend(Event::of(daemon, line).map(|event| (event, format!("{}: {line:.500}", file.display()))));
+        }
+    }
+    for text in &declarations().crashes {
+        if let Some(index) = events.iter().position(|(_, line)| line.contains(text)) {
+            events.remove(index);
         }
     }
     Ok(declarations().unexplained(&events))

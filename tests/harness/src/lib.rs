@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-pub use crash_check::{INSTANCES, expect_restart};
+pub use crash_check::{INSTANCES, expect_crash, expect_restart};
 pub use footprint::{Footprint, private_bytes, resident, resident_with_children};
 pub use held_wal::HeldWal;
 pub use ledger::{Ledger, Troubles};

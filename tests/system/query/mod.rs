@@ -6,6 +6,7 @@ mod differential;
 mod faults;
 mod joins;
 mod pages;
+mod planner;
 mod scans;
 pub mod server;
 mod settings;

@@ -8,5 +8,6 @@ mod later_versions;
 mod lost_clients;
 mod lost_requests;
 mod pooling_off;
+mod retries;
 mod sequences;
 mod unnamed_statements;

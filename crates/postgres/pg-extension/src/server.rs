@@ -10,6 +10,7 @@ pub mod isolation;
 pub mod lists;
 pub mod log_position;
 pub mod memory_access;
+pub mod nodes;
 pub mod own_transaction;
 pub mod parent_death;
 pub mod pending_error;

@@ -315,6 +315,11 @@ impl Conversation {
         self.phase != Phase::Greeting
     }
 
+    /// Whether the backend has begun to read a request that it has not answered.
+    pub fn has_request(&self) -> bool {
+        self.request.is_some()
+    }
+
     /// Whether no message, no request and no transaction is under way.
     #[inline]
     pub fn is_between_transactions(&self) -> bool {

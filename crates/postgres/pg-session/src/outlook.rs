@@ -21,11 +21,13 @@ pub enum PinReason {
     LongMessage,
     /// A replication origin or a temporary replication slot.
     Replication,
+    /// Its backend has crashed during its request.
+    Crashed,
 }
 
 impl PinReason {
     /// Every one, in the order of their numbers.
-    pub const ALL: [PinReason; 9] = [
+    pub const ALL: [PinReason; 10] = [
         PinReason::Temporary,
         PinReason::Listen,
         PinReason::Lock,
@@ -35,6 +37,7 @@ impl PinReason {
         PinReason::Size,
         PinReason::LongMessage,
         PinReason::Replication,
+        PinReason::Crashed,
     ];
 
     /// What operators see, in the same order.
@@ -48,6 +51,7 @@ impl PinReason {
         "size",
         "long_message",
         "replication",
+        "crashed",
     ];
 
     /// Its own of those.
@@ -67,6 +71,7 @@ impl PinReason {
             PinReason::Size => "had more prepared statements and settings than are kept",
             PinReason::LongMessage => "was receiving a long row",
             PinReason::Replication => "had a replication origin or a temporary replication slot",
+            PinReason::Crashed => "had sent the request during which its backend crashed",
         }
     }
 }

@@ -187,6 +187,12 @@ impl<B: Channel> SharedState<B> {
         self.change_request(|request| (request.commit, request.has_committed) = (None, true));
     }
 
+    /// The backend is crashing. No other one gets the request, and the client gets no error that invites a retry.
+    pub fn note_crash(&mut self) {
+        self.conversation.set_pin(PinReason::Crashed, true);
+        self.publish();
+    }
+
     /// Between two transactions: all that was noted counts, for a backend that may follow at once.
     pub fn settle(&mut self) {
         assert!(self.conversation.is_between_transactions());

@@ -22,7 +22,14 @@ const QUERIES_PER_SNAPSHOT: usize = 8;
 const LOCATIONS: [&str; 3] = ["storage", "local", "auto"];
 
 /// Settings that each snapshot draws.
-const SETTINGS: [(&str, &[&str]); 6] = [
+const SETTINGS: [(&str, &[&str]); 13] = [
+    ("constraint_exclusion", &["partition", "on", "off"]),
+    ("enable_partition_pruning", &["on", "off"]),
+    ("enable_partitionwise_join", &["off", "on"]),
+    ("enable_parallel_append", &["on", "off"]),
+    ("enable_parallel_hash", &["on", "off"]),
+    ("enable_gathermerge", &["on", "off"]),
+    ("enable_sort", &["on", "on", "off"]),
     ("plan_cache_mode", &["force_generic_plan", "force_generic_plan", "auto"]),
     ("enable_partitionwise_aggregate", &["off", "off", "on"]),
     ("enable_hashagg", &["on", "on", "on", "off"]),

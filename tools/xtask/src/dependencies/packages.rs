@@ -66,6 +66,11 @@ pub const TESTS: &[Need] = &[
         package: "postgresql-{major}-pgaudit",
     },
     Need {
+        what: "SQLsmith, for the tests of parallel query",
+        files: &["/usr/bin/sqlsmith"],
+        package: "sqlsmith",
+    },
+    Need {
         what: "wal2json, for the tests of logical replication",
         files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
         package: "postgresql-{major}-wal2json",

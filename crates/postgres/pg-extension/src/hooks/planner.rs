@@ -6,6 +6,7 @@ use crate::aws::ml;
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
 use crate::query::{eligibility, jit};
+use crate::session::pooling;
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
 
@@ -37,6 +38,8 @@ unsafe extern "C-unwind" fn dispatch(
 ) -> *mut PlannedStmt {
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
+    // SAFETY: PostgreSQL calls this frame.
+    unsafe { guarded(pooling::before_planning) };
     let model_calls = ml::support::planned_calls();
     let statement = eligibility::while_planning(options.cast_unsigned(), plan);
     // SAFETY: the planner has just returned the statement, which nothing else refers to yet.

@@ -4,7 +4,7 @@
 
 use crate::binding::pg_sys::{self, Index, List, Node, NodeTag, RestrictInfo};
 use crate::query::translate;
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// The conditions that are tested for each row. The planner tests the others once, above the scan.
 ///
@@ -64,22 +64,26 @@ pub unsafe fn is_harmless(node: *mut Node, loop_parameters: &[i32]) -> bool {
         match node.as_ref().map_or(NodeTag::T_List, |node| node.type_) {
             NodeTag::T_Var | NodeTag::T_Const => true,
             NodeTag::T_Param => {
-                let parameter = &*node.cast::<pg_sys::Param>();
+                let parameter = &*nodes::cast::<pg_sys::Param>(node);
                 parameter.paramkind == pg_sys::ParamKind::PARAM_EXTERN || loop_parameters.contains(&parameter.paramid)
             }
             NodeTag::T_List => lists::pointers(node.cast())
                 .into_iter()
                 .all(|element| is_harmless(element, loop_parameters)),
-            NodeTag::T_TargetEntry => is_harmless((*node.cast::<pg_sys::TargetEntry>()).expr.cast(), loop_parameters),
-            NodeTag::T_RelabelType => is_harmless((*node.cast::<pg_sys::RelabelType>()).arg.cast(), loop_parameters),
-            NodeTag::T_NullTest => is_harmless((*node.cast::<pg_sys::NullTest>()).arg.cast(), loop_parameters),
-            NodeTag::T_BoolExpr => is_harmless((*node.cast::<pg_sys::BoolExpr>()).args.cast(), loop_parameters),
+            NodeTag::T_TargetEntry => {
+                is_harmless((*nodes::cast::<pg_sys::TargetEntry>(node)).expr.cast(), loop_parameters)
+            }
+            NodeTag::T_RelabelType => {
+                is_harmless((*nodes::cast::<pg_sys::RelabelType>(node)).arg.cast(), loop_parameters)
+            }
+            NodeTag::T_NullTest => is_harmless((*nodes::cast::<pg_sys::NullTest>(node)).arg.cast(), loop_parameters),
+            NodeTag::T_BoolExpr => is_harmless((*nodes::cast::<pg_sys::BoolExpr>(node)).args.cast(), loop_parameters),
             NodeTag::T_OpExpr => {
-                let call = &*node.cast::<pg_sys::OpExpr>();
+                let call = &*nodes::cast::<pg_sys::OpExpr>(node);
                 is_harmless_call(call.opno, call.args)
             }
             NodeTag::T_ScalarArrayOpExpr => {
-                let call = &*node.cast::<pg_sys::ScalarArrayOpExpr>();
+                let call = &*nodes::cast::<pg_sys::ScalarArrayOpExpr>(node);
                 is_harmless_call(call.opno, call.args)
             }
             _ => false,

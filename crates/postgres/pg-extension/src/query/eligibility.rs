@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::binding::pg_sys::{self, CmdType, Index, List, PlannerInfo, RTEKind, RelOptInfo, RelOptKind};
 use crate::query::settings;
+use crate::server::nodes;
 use crate::version::heap_scans;
 
 /// The memory context of the statement that is being planned, unless it is for a cursor. The pointer is only compared. The statement's
@@ -59,7 +60,7 @@ pub unsafe fn is_eligible(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> bool 
             )
             && (*rel).lateral_relids.is_null()
             && only_reads_forward(&*root)
-            && is_user_heap(&**(*root).simple_rte_array.add((*rel).relid as usize))
+            && is_user_heap(nodes::range_table_entry(root, (*rel).relid))
             && !pg_sys::is_dummy_rel(rel)
             && {
                 let conditions = pg_sys::extract_actual_clauses((*rel).baserestrictinfo, false);

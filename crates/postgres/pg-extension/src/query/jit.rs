@@ -2,7 +2,7 @@
 
 use crate::binding::pg_sys::{self, Cost, NodeTag, Plan, PlannedStmt};
 use crate::query::{aggregate, conditions, rows};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// The share of the cost of a scan of rows that does not count. The nodes above a very large scan are thus still compiled.
 const IGNORED_SHARE: f64 = 0.75;
@@ -39,9 +39,9 @@ unsafe fn ignored_cost(plan: *mut Plan, subplans: &[*mut Plan]) -> Cost {
         if rows::evaluates_all_conditions(plan) && conditions::is_harmless((*plan).targetlist.cast(), &[]) {
             return IGNORED_SHARE * (*plan).total_cost;
         }
-        let mut children = match (*plan).type_ {
-            NodeTag::T_Append => lists::pointers((*plan.cast::<pg_sys::Append>()).appendplans),
-            NodeTag::T_SubqueryScan => vec![(*plan.cast::<pg_sys::SubqueryScan>()).subplan],
+        let mut children = match nodes::tag(plan) {
+            NodeTag::T_Append => lists::pointers((*nodes::cast::<pg_sys::Append>(plan)).appendplans),
+            NodeTag::T_SubqueryScan => vec![(*nodes::cast::<pg_sys::SubqueryScan>(plan)).subplan],
             _ => vec![(*plan).lefttree, (*plan).righttree],
         };
         let init_plans = lists::pointers::<pg_sys::SubPlan>((*plan).initPlan).into_iter();

@@ -40,6 +40,19 @@ pub fn is_replaced(function: Oid) -> bool {
     REPLACED.with_borrow(|replaced| replaced.contains(&function))
 }
 
+/// The functions whose C names match.
+pub fn find(matches: impl Fn(&[u8]) -> bool) -> Vec<Oid> {
+    // SAFETY: the table has as many entries as the count says, and each name is a constant text.
+    unsafe {
+        let table = std::slice::from_raw_parts((&raw const fmgr_builtins).cast::<Builtin>(), fmgr_nbuiltins as usize);
+        table
+            .iter()
+            .filter(|entry| matches(CStr::from_ptr(entry.name).to_bytes()))
+            .map(|entry| entry.oid)
+            .collect()
+    }
+}
+
 /// Replaces functions by name, and gives the stock ones; in the postmaster, so that every process has them.
 pub fn replace<const COUNT: usize>(replacements: [(&CStr, Function); COUNT]) -> [PGFunction; COUNT] {
     // SAFETY: both are PostgreSQL's own; the table has as many entries as the count says.

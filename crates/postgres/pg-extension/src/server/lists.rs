@@ -1,7 +1,7 @@
 //! PostgreSQL's lists as Rust's.
 
 use crate::binding;
-use crate::binding::pg_sys::{List, ListCell};
+use crate::binding::pg_sys::{List, ListCell, NodeTag};
 
 /// The elements of a list, without a copy.
 ///
@@ -21,8 +21,23 @@ pub unsafe fn cells<'a>(list: *mut List) -> &'a [ListCell] {
 /// # Safety
 /// `list` must be such a list, or null, which is the empty one.
 pub unsafe fn pointers<T>(list: *mut List) -> Vec<*mut T> {
-    // SAFETY: the caller vouches for the kind of list.
-    unsafe { cells(list).iter().map(|cell| cell.ptr_value.cast()).collect() }
+    // SAFETY: see above.
+    unsafe {
+        assert!(list.as_ref().is_none_or(|list| list.type_ == NodeTag::T_List));
+        cells(list).iter().map(|cell| cell.ptr_value.cast()).collect()
+    }
+}
+
+/// Where a list of pointers has an element that must exist.
+///
+/// # Safety
+/// As for [`pointers`].
+pub unsafe fn place<T>(list: *mut List, index: usize) -> *mut *mut T {
+    // SAFETY: the index is checked.
+    unsafe {
+        assert!(index < cells(list).len());
+        (*list).elements.add(index).cast()
+    }
 }
 
 /// A list of these pointers in the current memory context.

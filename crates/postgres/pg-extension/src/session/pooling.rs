@@ -14,7 +14,9 @@ mod attachment;
 mod caches;
 mod channel;
 pub mod connected;
+mod crash;
 mod credentials;
+mod effects;
 mod idleness;
 mod last_async_commit;
 mod libraries;
@@ -26,6 +28,7 @@ mod pins;
 mod placeholders;
 mod prepared;
 mod random;
+mod read_only;
 mod readmission;
 mod reply;
 mod resumption;
@@ -52,7 +55,9 @@ pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_locati
 use pg_session::{Change, SharedState, Topic};
 pub use readmission::reserve_names;
 pub use routines::note_function_use;
-pub use statements::{Utility, before_execution, before_external_effect, note_completion, on_transaction_event};
+pub use statements::{
+    Utility, before_execution, before_external_effect, before_planning, note_completion, on_transaction_event,
+};
 
 use crate::binding::{pg_guard, pg_sys};
 use crate::session::{drain, encryption, send_guard};
@@ -68,6 +73,7 @@ pub fn install() {
     caches::install();
     routines::install();
     random::install();
+    effects::install();
 }
 
 /// The client of this `channel` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.
@@ -100,6 +106,7 @@ pub fn begin(channel: SharedChannel, endpoint: UnixStream, is_superuser: bool) {
     if let Some((suite, certificate)) = shown {
         encryption::show(suite, &certificate);
     }
+    crash::watch();
     watch::begin(endpoint);
     drain::leave_holding_to_reads();
     attachment::IS_SUPERUSER.get_or_init(|| match left.has_begun() {

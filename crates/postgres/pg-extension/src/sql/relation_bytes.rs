@@ -3,7 +3,7 @@
 //! Relations are asked for through the storage manager, whatever their kind. Databases and tablespaces: what the files hold
 //! (temporary and unlogged relations), plus the permanent relations as this instance and the volume know them.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::CStr;
 use std::sync::OnceLock;
 
 use units::{ForkKey, PAGE_BYTES};
@@ -11,6 +11,7 @@ use units::{ForkKey, PAGE_BYTES};
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction, Relation};
 use crate::binding::{self, FromDatum, IntoDatum, pg_guard, pg_guard_ffi_boundary};
 use crate::server::builtin_functions;
+use crate::server::lists;
 use crate::storage::{broker_client, sizes};
 use crate::version::relations;
 
@@ -94,10 +95,9 @@ fn indexes_bytes(relation: Relation) -> i64 {
             return 0;
         }
         let indexes = pg_sys::RelationGetIndexList(relation);
-        let count = if indexes.is_null() { 0 } else { (*indexes).length };
-        let index = |at: c_int| (*(*indexes).elements.add(at as usize)).oid_value;
-        (0..count)
-            .map(|at| bytes_of(index(at), |index| fork_bytes(index, &ALL_FORKS)))
+        lists::cells(indexes)
+            .iter()
+            .map(|cell| bytes_of(cell.oid_value, |index| fork_bytes(index, &ALL_FORKS)))
             .sum()
     }
 }

@@ -376,7 +376,14 @@ impl Endpoint {
                     "borealis: the server has ended, and this session cannot move: it {}",
                     pin.reason()
                 );
-                kept.close("57P01", &text);
+                kept.close(
+                    if pin == pg_session::PinReason::Crashed {
+                        "57P02"
+                    } else {
+                        "57P01"
+                    },
+                    &text,
+                );
                 return Ok(None);
             }
             Outlook::Idle if kept.backlog.is_empty() && !kept.speaks().await? => return Ok(None),

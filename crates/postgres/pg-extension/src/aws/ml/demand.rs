@@ -11,7 +11,7 @@ use std::ffi::c_void;
 use super::expressions;
 use crate::binding::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
 use crate::binding::pg_sys::{self, JoinState, LimitState, NodeTag, PlanState, SubLinkType, SubPlan, SubPlanState};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// The node will be read to its end.
 pub const ALL: u64 = u64::MAX;
@@ -60,7 +60,8 @@ impl Consumers {
             return None;
         };
         // SAFETY: the tag is checked before the cast.
-        let limit = unsafe { ((*parent).type_ == NodeTag::T_LimitState).then(|| &*parent.cast::<LimitState>()) }?;
+        let limit =
+            unsafe { (nodes::tag(parent) == NodeTag::T_LimitState).then(|| &*nodes::cast::<LimitState>(parent)) }?;
         let is_bounded = !limit.noCount && limit.limitOption != pg_sys::LimitOption::LIMIT_OPTION_WITH_TIES;
         Some(
             limit
@@ -91,7 +92,9 @@ impl Consumers {
                 }
                 Consumer::Expression(_) => 1,
                 // A data-modifying common table expression always runs to its end.
-                Consumer::Node(parent) if (*parent).type_ == NodeTag::T_ModifyTableState && parent != self.root => ALL,
+                Consumer::Node(parent) if nodes::tag(parent) == NodeTag::T_ModifyTableState && parent != self.root => {
+                    ALL
+                }
                 Consumer::Node(parent) => {
                     let wanted = self.derive(parent, rows_read, known).max(1);
                     rows_read(parent).map_or_else(|| of_child(parent, node, wanted), |count| less(wanted, count))
@@ -131,9 +134,9 @@ unsafe fn children(node: *mut PlanState) -> Vec<(*mut PlanState, Option<Consumer
             None => Some(Consumer::Node(node)),
         };
         let mut children = Vec::from_iter(all.into_iter().map(|child| (child, consumer(child))));
-        if (*node).type_ == NodeTag::T_CteScanState {
+        if nodes::tag(node) == NodeTag::T_CteScanState {
             children.push((
-                (*node.cast::<pg_sys::CteScanState>()).cteplanstate,
+                (*nodes::cast::<pg_sys::CteScanState>(node)).cteplanstate,
                 Some(Consumer::Node(node)),
             ));
         }
@@ -147,17 +150,17 @@ unsafe fn of_child(parent: *mut PlanState, child: *mut PlanState, wanted: u64) -
     // SAFETY: the plan and its state are cast to the types of the plan's tag.
     unsafe {
         let plan = (*parent).plan;
-        match (*plan).type_ {
+        match nodes::tag(plan) {
             NodeTag::T_Sort | NodeTag::T_Hash => ALL,
             NodeTag::T_ModifyTable if (*plan).targetlist.is_null() => ALL,
-            NodeTag::T_Agg => match &*plan.cast::<pg_sys::Agg>() {
+            NodeTag::T_Agg => match &*nodes::cast::<pg_sys::Agg>(plan) {
                 aggregate if matches!(aggregate.aggstrategy, AGG_PLAIN | AGG_HASHED) => ALL,
                 // The row that ends the last group is fetched, but not aggregated.
                 aggregate if aggregate.groupingSets.is_null() => less(wanted, 1),
                 _ => all_or(0),
             },
             NodeTag::T_Limit => {
-                let limit = &*parent.cast::<LimitState>();
+                let limit = &*nodes::cast::<LimitState>(parent);
                 let until = |end: i64| end.saturating_sub(limit.position).max(0).cast_unsigned();
                 let with_offset = wanted.saturating_add(until(limit.offset));
                 match limit.noCount {
@@ -184,9 +187,9 @@ unsafe fn of_child(parent: *mut PlanState, child: *mut PlanState, wanted: u64) -
             | NodeTag::T_RecursiveUnion
             | NodeTag::T_Gather
             | NodeTag::T_GatherMerge => all_or(1),
-            NodeTag::T_WindowAgg if (*plan.cast::<pg_sys::WindowAgg>()).runCondition.is_null() => all_or(1),
+            NodeTag::T_WindowAgg if (*nodes::cast::<pg_sys::WindowAgg>(plan)).runCondition.is_null() => all_or(1),
             // A hash join fetches one outer row before it builds its table, and stops if the table is empty.
-            NodeTag::T_HashJoin if (*parent.cast::<pg_sys::HashJoinState>()).hj_HashTable.is_null() => 1,
+            NodeTag::T_HashJoin if (*nodes::cast::<pg_sys::HashJoinState>(parent)).hj_HashTable.is_null() => 1,
             NodeTag::T_HashJoin | NodeTag::T_NestLoop => {
                 let join = &*parent.cast::<JoinState>();
                 let stops_at_match = join.single_match || join.jointype == pg_sys::JoinType::JOIN_ANTI;

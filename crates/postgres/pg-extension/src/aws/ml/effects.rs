@@ -5,7 +5,7 @@
 use super::expressions;
 use crate::binding::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
 use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 #[derive(Clone, Copy)]
 pub struct Effects {
@@ -27,8 +27,8 @@ impl Effects {
     pub unsafe fn in_expression(self, expression: *mut Node) -> bool {
         // SAFETY: a node is cast to the type of its tag.
         unsafe {
-            let uses_subplan = |node: *mut Node| match (*node).type_ {
-                NodeTag::T_Param => (*node.cast::<pg_sys::Param>()).paramkind == pg_sys::ParamKind::PARAM_EXEC,
+            let uses_subplan = |node: *mut Node| match nodes::tag(node) {
+                NodeTag::T_Param => (*nodes::cast::<pg_sys::Param>(node)).paramkind == pg_sys::ParamKind::PARAM_EXEC,
                 tag => tag == NodeTag::T_SubPlan,
             };
             pg_sys::contain_volatile_functions(expression)
@@ -41,9 +41,9 @@ impl Effects {
         // SAFETY: the plan is cast to the type of its tag.
         unsafe {
             pg_sys::check_stack_depth();
-            let tag = (*plan).type_;
+            let tag = nodes::tag(plan);
             let reads_all_first = match tag {
-                NodeTag::T_Agg => matches!((*plan.cast::<pg_sys::Agg>()).aggstrategy, AGG_PLAIN | AGG_HASHED),
+                NodeTag::T_Agg => matches!((*nodes::cast::<pg_sys::Agg>(plan)).aggstrategy, AGG_PLAIN | AGG_HASHED),
                 _ => matches!(tag, NodeTag::T_Sort | NodeTag::T_Hash),
             };
             let in_child = |child: *mut Plan| {
@@ -75,7 +75,7 @@ impl Effects {
         }
         // SAFETY: the plan is cast to the type of its tag, or to one with which that type begins.
         unsafe {
-            let in_own_fields = match (*plan).type_ {
+            let in_own_fields = match nodes::tag(plan) {
                 NodeTag::T_SeqScan
                 | NodeTag::T_SubqueryScan
                 | NodeTag::T_WorkTableScan
@@ -115,7 +115,7 @@ impl Effects {
                 }
                 NodeTag::T_WindowAgg => in_fields!(pg_sys::WindowAgg: startOffset, endOffset, runCondition),
                 NodeTag::T_Limit => in_fields!(pg_sys::Limit: limitOffset, limitCount),
-                NodeTag::T_CustomScan if (*plan.cast::<pg_sys::CustomScan>()).custom_plans.is_null() => {
+                NodeTag::T_CustomScan if (*nodes::cast::<pg_sys::CustomScan>(plan)).custom_plans.is_null() => {
                     in_fields!(pg_sys::CustomScan: custom_exprs, custom_scan_tlist)
                 }
                 _ => true,
@@ -129,10 +129,10 @@ impl Effects {
 pub unsafe fn children(plan: *mut Plan) -> Vec<*mut *mut Plan> {
     // SAFETY: the plan is cast to the type of its tag.
     unsafe {
-        let mut children = match (*plan).type_ {
-            NodeTag::T_Append => places((*plan.cast::<pg_sys::Append>()).appendplans),
-            NodeTag::T_MergeAppend => places((*plan.cast::<pg_sys::MergeAppend>()).mergeplans),
-            NodeTag::T_SubqueryScan => vec![&raw mut (*plan.cast::<pg_sys::SubqueryScan>()).subplan],
+        let mut children = match nodes::tag(plan) {
+            NodeTag::T_Append => places((*nodes::cast::<pg_sys::Append>(plan)).appendplans),
+            NodeTag::T_MergeAppend => places((*nodes::cast::<pg_sys::MergeAppend>(plan)).mergeplans),
+            NodeTag::T_SubqueryScan => vec![&raw mut (*nodes::cast::<pg_sys::SubqueryScan>(plan)).subplan],
             _ => vec![&raw mut (*plan).lefttree, &raw mut (*plan).righttree],
         };
         children.retain(|child| !(**child).is_null());
@@ -143,5 +143,5 @@ pub unsafe fn children(plan: *mut Plan) -> Vec<*mut *mut Plan> {
 /// The cells of a list of plans.
 pub unsafe fn places(plans: *mut List) -> Vec<*mut *mut Plan> {
     // SAFETY: a cell is a union that begins with its pointer.
-    unsafe { Vec::from_iter((0..lists::cells(plans).len()).map(|index| (*plans).elements.add(index).cast())) }
+    unsafe { Vec::from_iter((0..lists::cells(plans).len()).map(|index| lists::place(plans, index))) }
 }

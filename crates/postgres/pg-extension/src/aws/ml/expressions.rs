@@ -7,7 +7,7 @@ use std::ffi::c_void;
 use super::call::Function;
 use crate::binding::pg_sys::{self, FuncExpr, List, Node, NodeTag, Plan};
 use crate::binding::{self, pg_guard, pg_guard_ffi_boundary};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// Returns the replacement of a node, or `None` to copy the node and visit its operands.
 type Replace<'a> = &'a mut dyn FnMut(*mut Node) -> Option<*mut Node>;
@@ -15,7 +15,9 @@ type Replace<'a> = &'a mut dyn FnMut(*mut Node) -> Option<*mut Node>;
 /// Whether the node itself is the call of a model.
 pub unsafe fn is_call(node: *mut Node) -> bool {
     // SAFETY: the tag is checked before the cast.
-    unsafe { binding::is_a(node, NodeTag::T_FuncExpr) && Function::of((*node.cast::<FuncExpr>()).funcid).is_some() }
+    unsafe {
+        binding::is_a(node, NodeTag::T_FuncExpr) && Function::of((*nodes::cast::<FuncExpr>(node)).funcid).is_some()
+    }
 }
 
 /// The outermost nodes that match.
@@ -39,7 +41,7 @@ pub unsafe fn always_evaluates(node: *mut Node, matches: &dyn Fn(*mut Node) -> b
 pub unsafe fn certain_calls(node: *mut Node, accepts_arguments: &dyn Fn(*mut Node) -> bool) -> Vec<*mut Node> {
     // SAFETY: a call is a `FuncExpr`.
     unsafe {
-        let matches = |node| is_call(node) && accepts_arguments((*node.cast::<FuncExpr>()).args.cast());
+        let matches = |node| is_call(node) && accepts_arguments((*nodes::cast::<FuncExpr>(node)).args.cast());
         search(node, &matches, certain_operands)
     }
 }
@@ -54,9 +56,9 @@ pub unsafe fn replace(node: *mut Node, mut replacement: Replace) -> *mut Node {
 pub unsafe fn scanned_functions(inner: *mut Plan) -> Option<*mut Node> {
     // SAFETY: the plan is cast to the type of its tag, and Memoize has a child.
     unsafe {
-        match (*inner).type_ {
+        match nodes::tag(inner) {
             NodeTag::T_Memoize => scanned_functions((*inner).lefttree),
-            NodeTag::T_FunctionScan => Some((*inner.cast::<pg_sys::FunctionScan>()).functions.cast()),
+            NodeTag::T_FunctionScan => Some((*nodes::cast::<pg_sys::FunctionScan>(inner)).functions.cast()),
             _ => None,
         }
     }
@@ -111,7 +113,7 @@ unsafe fn certain_operands(node: *mut Node) -> Vec<*mut Node> {
     // SAFETY: the node is cast to the type of its tag, and none of these lists is empty.
     unsafe {
         let first = |list: *mut List| lists::pointers::<Node>(list)[0];
-        match (*node).type_ {
+        match nodes::tag(node) {
             NodeTag::T_List
             | NodeTag::T_TargetEntry
             | NodeTag::T_RangeTblFunction
@@ -129,11 +131,11 @@ unsafe fn certain_operands(node: *mut Node) -> Vec<*mut Node> {
             | NodeTag::T_CoerceToDomain
             | NodeTag::T_NullTest
             | NodeTag::T_BooleanTest => operands(node),
-            NodeTag::T_BoolExpr => vec![first((*node.cast::<pg_sys::BoolExpr>()).args)],
-            NodeTag::T_CoalesceExpr => vec![first((*node.cast::<pg_sys::CoalesceExpr>()).args)],
-            NodeTag::T_ArrayCoerceExpr => vec![(*node.cast::<pg_sys::ArrayCoerceExpr>()).arg.cast()],
-            NodeTag::T_SubscriptingRef => vec![(*node.cast::<pg_sys::SubscriptingRef>()).refexpr.cast()],
-            NodeTag::T_CaseExpr => match &*node.cast::<pg_sys::CaseExpr>() {
+            NodeTag::T_BoolExpr => vec![first((*nodes::cast::<pg_sys::BoolExpr>(node)).args)],
+            NodeTag::T_CoalesceExpr => vec![first((*nodes::cast::<pg_sys::CoalesceExpr>(node)).args)],
+            NodeTag::T_ArrayCoerceExpr => vec![(*nodes::cast::<pg_sys::ArrayCoerceExpr>(node)).arg.cast()],
+            NodeTag::T_SubscriptingRef => vec![(*nodes::cast::<pg_sys::SubscriptingRef>(node)).refexpr.cast()],
+            NodeTag::T_CaseExpr => match &*nodes::cast::<pg_sys::CaseExpr>(node) {
                 case if case.arg.is_null() => vec![(*first(case.args).cast::<pg_sys::CaseWhen>()).expr.cast()],
                 case => vec![case.arg.cast()],
             },

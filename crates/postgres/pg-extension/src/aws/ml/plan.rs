@@ -15,7 +15,7 @@ use crate::binding::pg_sys::{
 };
 use crate::query::eligibility;
 use crate::query::node::allocate;
-use crate::server::lists;
+use crate::server::{lists, nodes};
 use crate::version::planner;
 
 /// Parallel workers report their statistics by the node's ID. The planner counts its own from zero.
@@ -63,7 +63,7 @@ impl Rewriter {
                 defer_pruning(self.statement, &pruning);
             }
             for place in effects::children(plan) {
-                let is_child_marked = match (*plan).type_ {
+                let is_child_marked = match nodes::tag(plan) {
                     NodeTag::T_MergeJoin => *place == (*plan).righttree,
                     tag => is_marked && tag == NodeTag::T_Result,
                 };
@@ -88,25 +88,25 @@ impl Rewriter {
     unsafe fn calls_for_outer_rows(&self, plan: *mut Plan) -> Vec<*mut Node> {
         // SAFETY: each node is cast to the type of its tag. A nested loop sets its parameters from outer variables.
         unsafe {
-            let (evaluated, parameters) = match (*plan).type_ {
+            let (evaluated, parameters) = match nodes::tag(plan) {
                 NodeTag::T_Agg => (aggregate_inputs(plan), Vec::new()),
                 NodeTag::T_NestLoop => (
                     Vec::from_iter(expressions::scanned_functions((*plan).righttree)),
-                    lists::pointers::<pg_sys::NestLoopParam>((*plan.cast::<pg_sys::NestLoop>()).nestParams),
+                    lists::pointers::<pg_sys::NestLoopParam>((*nodes::cast::<pg_sys::NestLoop>(plan)).nestParams),
                 ),
                 _ => return Vec::new(),
             };
-            let outer_column = |node: *mut Node| match (*node).type_ {
-                NodeTag::T_Var => Some(*node.cast::<Var>()),
+            let outer_column = |node: *mut Node| match nodes::tag(node) {
+                NodeTag::T_Var => Some(*nodes::cast::<Var>(node)),
                 NodeTag::T_Param => {
-                    let used = &*node.cast::<pg_sys::Param>();
+                    let used = &*nodes::cast::<pg_sys::Param>(node);
                     let set = parameters.iter().find(|set| (***set).paramno == used.paramid)?;
                     (used.paramkind == pg_sys::ParamKind::PARAM_EXEC).then(|| *(**set).paramval)
                 }
                 _ => None,
             };
             let accepts = |arguments| {
-                let is_per_row = (*plan).type_ == NodeTag::T_Agg
+                let is_per_row = nodes::tag(plan) == NodeTag::T_Agg
                     || expressions::contains(arguments, &|node| outer_column(node).is_some());
                 is_per_row && !self.effects.in_expression(arguments) && can_evaluate_twice(arguments)
             };
@@ -193,16 +193,16 @@ unsafe fn lift(expression: *mut Node, calls: &[*mut Node], below: &mut *mut List
     // SAFETY: a call is a `FuncExpr`, and the list has target entries.
     unsafe {
         let mut column = |node: *mut Node| {
-            if (*node).type_ == NodeTag::T_Const {
+            if nodes::tag(node) == NodeTag::T_Const {
                 return node;
             }
             *below = pg_sys::add_to_flat_tlist(*below, lists::from_pointers([node]));
             pg_sys::makeVarFromTargetEntry(INDEX_VAR, pg_sys::tlist_member(node.cast(), *below)).cast()
         };
-        expressions::replace(expression, &mut |node| match (*node).type_ {
+        expressions::replace(expression, &mut |node| match nodes::tag(node) {
             NodeTag::T_Var | NodeTag::T_Aggref | NodeTag::T_WindowFunc | NodeTag::T_GroupingFunc => Some(column(node)),
             _ if calls.contains(&node) => {
-                let call = *node.cast::<FuncExpr>();
+                let call = *nodes::cast::<FuncExpr>(node);
                 let args = lists::from_pointers(lists::pointers(call.args).into_iter().map(&mut column));
                 Some(allocate(FuncExpr { args, ..call }).cast())
             }
@@ -229,11 +229,11 @@ unsafe fn outputs(plan: *mut Plan, relation: i32) -> *mut List {
 unsafe fn can_split(plan: *mut Plan) -> bool {
     // SAFETY: the plan is cast to the type of its tag.
     unsafe {
-        match (*plan).type_ {
+        match nodes::tag(plan) {
             // Without a child it has one row, and PL/pgSQL expects this plan for a simple expression.
             NodeTag::T_Result => !(*plan).lefttree.is_null(),
             // A run condition refers to the node's own target list.
-            NodeTag::T_WindowAgg => (*plan.cast::<pg_sys::WindowAgg>()).runCondition.is_null(),
+            NodeTag::T_WindowAgg => (*nodes::cast::<pg_sys::WindowAgg>(plan)).runCondition.is_null(),
             _ => pg_sys::is_projection_capable_plan(plan),
         }
     }
@@ -244,8 +244,8 @@ unsafe fn aggregate_inputs(plan: *mut Plan) -> Vec<*mut Node> {
     // SAFETY: the tag is checked before the cast.
     unsafe {
         let all = lists::from_pointers([(*plan).targetlist, (*plan).qual]);
-        let aggregates = expressions::find(all.cast(), &|node| (*node).type_ == NodeTag::T_Aggref);
-        let input = |node: *mut Node| match &*node.cast::<pg_sys::Aggref>() {
+        let aggregates = expressions::find(all.cast(), &|node| nodes::tag(node) == NodeTag::T_Aggref);
+        let input = |node: *mut Node| match &*nodes::cast::<pg_sys::Aggref>(node) {
             aggregate if aggregate.aggfilter.is_null() => aggregate.args.cast(),
             aggregate => aggregate.aggfilter.cast(),
         };
@@ -257,9 +257,9 @@ unsafe fn aggregate_inputs(plan: *mut Plan) -> Vec<*mut Node> {
 unsafe fn can_evaluate_twice(arguments: *mut Node) -> bool {
     // SAFETY: a node is cast to the type of its tag.
     unsafe {
-        !expressions::contains(arguments, &|node| match (*node).type_ {
+        !expressions::contains(arguments, &|node| match nodes::tag(node) {
             NodeTag::T_FuncExpr => {
-                let function = (*node.cast::<FuncExpr>()).funcid;
+                let function = (*nodes::cast::<FuncExpr>(node)).funcid;
                 pg_sys::FirstNormalObjectId <= function.to_u32()
                     && pg_sys::func_volatile(function) as u8 != pg_sys::PROVOLATILE_IMMUTABLE
             }
@@ -273,7 +273,7 @@ unsafe fn move_join_conditions(plan: *mut Plan) {
     // SAFETY: each kind of join begins with a `Join`, and a condition's tag is checked before the cast.
     unsafe {
         if !matches!(
-            (*plan).type_,
+            nodes::tag(plan),
             NodeTag::T_NestLoop | NodeTag::T_HashJoin | NodeTag::T_MergeJoin
         ) {
             return;
@@ -286,9 +286,11 @@ unsafe fn move_join_conditions(plan: *mut Plan) {
         let moved = earlier.split_off(first.unwrap_or(earlier.len()));
         // A join that stops at its first match must keep each comparison of its two sides, which may be what makes the match unique.
         let may_compare_sides = |&condition: &*mut Node| {
-            (*condition).type_ == NodeTag::T_OpExpr && {
-                let operands = lists::pointers::<Node>((*condition.cast::<pg_sys::OpExpr>()).args);
-                operands.into_iter().all(|operand| (*operand).type_ != NodeTag::T_Const)
+            nodes::tag(condition) == NodeTag::T_OpExpr && {
+                let operands = lists::pointers::<Node>((*nodes::cast::<pg_sys::OpExpr>(condition)).args);
+                operands
+                    .into_iter()
+                    .all(|operand| nodes::tag(operand) != NodeTag::T_Const)
             }
         };
         if join.jointype == pg_sys::JoinType::JOIN_INNER && !(join.inner_unique && moved.iter().any(may_compare_sides))

@@ -9,7 +9,7 @@ use crate::binding::pg_sys::{
 };
 use crate::query::translate::Stage;
 use crate::query::{cost, eligibility, settings};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 use crate::version::planner;
 
 /// The evaluator's cost of grouping and aggregating a row, relative to the executor's.
@@ -131,10 +131,10 @@ impl Grouping {
         // SAFETY: the tag names a path's type. The list stays in the order of its costs.
         unsafe {
             let replacement = |stock: *mut Path| {
-                let (strategy, groups_count) = match (*stock).type_ {
+                let (strategy, groups_count) = match nodes::tag(stock) {
                     _ if !tables::scans_sequentially(stock) => return stock,
                     NodeTag::T_AggPath => {
-                        let stock = &*stock.cast::<pg_sys::AggPath>();
+                        let stock = &*nodes::cast::<pg_sys::AggPath>(stock);
                         (stock.aggstrategy, stock.numGroups)
                     }
                     NodeTag::T_GroupPath => (AggStrategy::AGG_SORTED, self.groups_count),

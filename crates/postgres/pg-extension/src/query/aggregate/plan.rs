@@ -6,7 +6,7 @@ use super::execution::{self, NAME};
 use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, CustomPath, CustomScan, List, NodeTag, Path, Plan};
 use crate::query::node::{Methods, allocate};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 static PATH_METHODS: Methods<pg_sys::CustomPathMethods> = Methods(pg_sys::CustomPathMethods {
     CustomName: NAME.as_ptr(),
@@ -50,7 +50,8 @@ pub unsafe fn custom_path(path: Path, fallback: *mut Path) -> *mut Path {
 pub unsafe fn is_plan(plan: *mut Plan) -> bool {
     // SAFETY: the tag is checked before the cast.
     unsafe {
-        (*plan).type_ == NodeTag::T_CustomScan && std::ptr::eq((*plan.cast::<CustomScan>()).methods, &SCAN_METHODS.0)
+        nodes::tag(plan) == NodeTag::T_CustomScan
+            && std::ptr::eq((*nodes::cast::<CustomScan>(plan)).methods, &SCAN_METHODS.0)
     }
 }
 
@@ -68,11 +69,11 @@ unsafe extern "C-unwind" fn create_plan(
         let fallback = lists::pointers::<Plan>(children)[0];
         let input = (*fallback).lefttree;
         // A `Result` tests the conditions that need no row. PostgreSQL puts the same one above this node.
-        if (*input).type_ == NodeTag::T_Result {
-            (*fallback).lefttree = (*input).lefttree;
+        if nodes::tag(input) == NodeTag::T_Result {
+            (*fallback).lefttree = nodes::cast::<pg_sys::SeqScan>((*input).lefttree).cast();
             (*(*fallback).lefttree).targetlist = (*input).targetlist;
         }
-        assert_eq!((*(*fallback).lefttree).type_, NodeTag::T_SeqScan);
+        assert_eq!(nodes::tag((*fallback).lefttree), NodeTag::T_SeqScan);
         let plan = Plan {
             type_: NodeTag::T_CustomScan,
             targetlist: columns,

@@ -6,7 +6,7 @@ use super::outputs::Outputs;
 use crate::binding::pg_sys::{self, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo};
 use crate::query::translate::Stage;
 use crate::query::{eligibility, rows};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// The relation itself, or its partitions or inheritance children that have not been pruned.
 ///
@@ -21,13 +21,16 @@ pub unsafe fn leaves(root: *mut PlannerInfo, relation: *mut RelOptInfo) -> Optio
         if relid == 0 || (*relation).rtekind != pg_sys::RTEKind::RTE_RELATION || !(*relation).fdwroutine.is_null() {
             return None;
         }
-        if !(**(*root).simple_rte_array.add(relid as usize)).inh {
-            return Some(vec![relation]);
+        // The planner does not look at the children of an empty parent, so they have no paths.
+        nodes::live_relation(root, relid)?;
+        if !nodes::range_table_entry(root, relid).inh {
+            return (!(*relation).cheapest_total_path.is_null()).then(|| vec![relation]);
         }
         let mut found = Vec::new();
         for link in lists::pointers::<pg_sys::AppendRelInfo>((*root).append_rel_list) {
-            let child = *(*root).simple_rel_array.add((*link).child_relid as usize);
-            if (*link).parent_relid == relid && !pg_sys::is_dummy_rel(child) {
+            if (*link).parent_relid == relid
+                && let Some(child) = nodes::live_relation(root, (*link).child_relid)
+            {
                 found.extend(leaves(root, child)?);
             }
         }
@@ -54,8 +57,8 @@ pub unsafe fn can_evaluate(root: *mut PlannerInfo, table: *mut RelOptInfo, parti
         let stage = Stage::Planning((*table).relid);
         let outputs = Outputs::translate(lists::pointers((*partial).exprs), stage);
         let conditions = pg_sys::extract_actual_clauses((*table).baserestrictinfo, false);
-        let entry = *(*root).simple_rte_array.add((*table).relid as usize);
-        let opened = pg_sys::table_open((*entry).relid, pg_sys::NoLock as _);
+        let entry = nodes::range_table_entry(root, (*table).relid);
+        let opened = pg_sys::table_open(entry.relid, pg_sys::NoLock as _);
         let program = outputs.and_then(|outputs| outputs.program(opened, conditions, stage));
         pg_sys::table_close(opened, pg_sys::NoLock as _);
         program.is_some_and(|program| Evaluator::new(&program).is_ok())
@@ -94,15 +97,16 @@ unsafe fn contains(path: *mut Path, is_wanted: &dyn Fn(*mut Path) -> bool) -> bo
     // SAFETY: the tag names the path's type.
     unsafe {
         let below = |input| contains(input, is_wanted);
+        let tag = nodes::tag(path);
         is_wanted(path)
-            || match (*path).type_ {
-                NodeTag::T_AggPath => below((*path.cast::<pg_sys::AggPath>()).subpath),
-                NodeTag::T_GroupPath => below((*path.cast::<pg_sys::GroupPath>()).subpath),
-                NodeTag::T_SortPath => below((*path.cast::<pg_sys::SortPath>()).subpath),
-                NodeTag::T_GatherPath => below((*path.cast::<pg_sys::GatherPath>()).subpath),
-                NodeTag::T_GatherMergePath => below((*path.cast::<pg_sys::GatherMergePath>()).subpath),
-                NodeTag::T_ProjectionPath => below((*path.cast::<pg_sys::ProjectionPath>()).subpath),
-                NodeTag::T_AppendPath => lists::pointers((*path.cast::<pg_sys::AppendPath>()).subpaths)
+            || match tag {
+                NodeTag::T_AggPath => below((*nodes::cast::<pg_sys::AggPath>(path)).subpath),
+                NodeTag::T_GroupPath => below((*nodes::cast::<pg_sys::GroupPath>(path)).subpath),
+                NodeTag::T_SortPath => below((*nodes::cast::<pg_sys::SortPath>(path)).subpath),
+                NodeTag::T_GatherPath => below((*nodes::cast::<pg_sys::GatherPath>(path)).subpath),
+                NodeTag::T_GatherMergePath => below((*nodes::cast::<pg_sys::GatherMergePath>(path)).subpath),
+                NodeTag::T_ProjectionPath => below((*nodes::cast::<pg_sys::ProjectionPath>(path)).subpath),
+                NodeTag::T_AppendPath => lists::pointers((*nodes::cast::<pg_sys::AppendPath>(path)).subpaths)
                     .into_iter()
                     .any(below),
                 _ => false,

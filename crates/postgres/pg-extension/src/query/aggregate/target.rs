@@ -4,7 +4,7 @@ use std::ffi::c_void;
 
 use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, AggSplit, Node, NodeTag, PathTarget, PlannerInfo, RelOptInfo};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 use crate::version::planner;
 
 /// The grouping keys and then the partial aggregates, unless the query needs another column, or nothing.
@@ -92,7 +92,7 @@ unsafe extern "C-unwind" fn add_aggregates(node: *mut Node, partial: *mut c_void
         if node.is_null() || pg_sys::list_member((*partial.cast::<PathTarget>()).exprs, node.cast()) {
             return false;
         }
-        match (*node).type_ {
+        match nodes::tag(node) {
             NodeTag::T_Var | NodeTag::T_PlaceHolderVar => true,
             NodeTag::T_Aggref => {
                 let aggregate = pg_sys::copyObjectImpl(node.cast());

@@ -11,7 +11,7 @@ use super::keys::Key;
 use crate::binding::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_SEMI};
 use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 use crate::query::conditions;
-use crate::server::lists;
+use crate::server::{lists, nodes};
 use crate::version::planner;
 
 /// A custom scan that supplies at least one key of a join.
@@ -70,7 +70,7 @@ unsafe fn descend(node: *mut PlanState, keys: &[(Key, Var)], routes: &mut Vec<Ro
         if keys.is_empty() || !are_harmless((*plan).targetlist) {
             return;
         }
-        match (*plan).type_ {
+        match nodes::tag(plan) {
             NodeTag::T_CustomScan => {
                 let columns = Vec::from_iter(
                     keys.iter()
@@ -81,7 +81,7 @@ unsafe fn descend(node: *mut PlanState, keys: &[(Key, Var)], routes: &mut Vec<Ro
                 }
             }
             NodeTag::T_Append => {
-                let append = &*node.cast::<pg_sys::AppendState>();
+                let append = &*nodes::cast::<pg_sys::AppendState>(node);
                 for index in 0..append.as_nplans as usize {
                     descend(*append.appendplans.add(index), &keys, routes);
                 }
@@ -100,12 +100,14 @@ unsafe fn passes_outer_rows(plan: *mut Plan) -> bool {
             let join = &*plan.cast::<pg_sys::Join>();
             matches!(join.jointype, JOIN_INNER | JOIN_LEFT | JOIN_SEMI | JOIN_ANTI) && are_harmless(join.joinqual)
         };
-        let passes = match (*plan).type_ {
+        let passes = match nodes::tag(plan) {
             NodeTag::T_Result => !(*plan).lefttree.is_null(),
-            NodeTag::T_HashJoin => is_plain_join() && are_harmless((*plan.cast::<pg_sys::HashJoin>()).hashclauses),
+            NodeTag::T_HashJoin => {
+                is_plain_join() && are_harmless((*nodes::cast::<pg_sys::HashJoin>(plan)).hashclauses)
+            }
             NodeTag::T_NestLoop => {
                 let parameters =
-                    lists::pointers::<pg_sys::NestLoopParam>((*plan.cast::<pg_sys::NestLoop>()).nestParams);
+                    lists::pointers::<pg_sys::NestLoopParam>((*nodes::cast::<pg_sys::NestLoop>(plan)).nestParams);
                 let parameters = Vec::from_iter(parameters.into_iter().map(|parameter| (*parameter).paramno));
                 is_plain_join() && is_harmless_lookup((*plan).righttree, &parameters)
             }
@@ -120,19 +122,19 @@ unsafe fn is_harmless_lookup(plan: *mut Plan, parameters: &[i32]) -> bool {
     // SAFETY: the plan is cast to the type of its tag, and Materialize and Memoize have a child.
     unsafe {
         let are_harmless = |expressions: *mut List| conditions::is_harmless(expressions.cast(), parameters);
-        let only_reads = match (*plan).type_ {
+        let only_reads = match nodes::tag(plan) {
             NodeTag::T_SeqScan => true,
             NodeTag::T_IndexScan => {
-                let scan = &*plan.cast::<pg_sys::IndexScan>();
+                let scan = &*nodes::cast::<pg_sys::IndexScan>(plan);
                 scan.indexorderby.is_null() && are_harmless(scan.indexqualorig)
             }
             NodeTag::T_IndexOnlyScan => {
-                let scan = &*plan.cast::<pg_sys::IndexOnlyScan>();
+                let scan = &*nodes::cast::<pg_sys::IndexOnlyScan>(plan);
                 scan.indexorderby.is_null() && are_harmless(scan.indexqual)
             }
             NodeTag::T_Material => is_harmless_lookup((*plan).lefttree, parameters),
             NodeTag::T_Memoize => {
-                are_harmless((*plan.cast::<pg_sys::Memoize>()).param_exprs)
+                are_harmless((*nodes::cast::<pg_sys::Memoize>(plan)).param_exprs)
                     && is_harmless_lookup((*plan).lefttree, parameters)
             }
             _ => false,
@@ -150,9 +152,9 @@ unsafe fn are_harmless(expressions: *mut List) -> bool {
 unsafe fn as_variable(node: *mut Node) -> Option<Var> {
     // SAFETY: the node is cast to the type of its tag.
     unsafe {
-        match (*node).type_ {
+        match nodes::tag(node) {
             NodeTag::T_Var => Some(*node.cast()),
-            NodeTag::T_RelabelType => as_variable((*node.cast::<pg_sys::RelabelType>()).arg.cast()),
+            NodeTag::T_RelabelType => as_variable((*nodes::cast::<pg_sys::RelabelType>(node)).arg.cast()),
             _ => None,
         }
     }

@@ -10,7 +10,7 @@ use crate::binding::pg_sys::{self, Cost, CustomPath, CustomScan, List, NodeTag, 
 use crate::query::node::{self, Methods};
 use crate::query::rows::executor;
 use crate::query::{conditions, cost, eligibility};
-use crate::server::lists;
+use crate::server::{lists, nodes};
 
 /// A parallel sequential scan that costs this many times as much as a serial path is not worth the time to plan it.
 const COST_RATIO_MAX: f64 = 4.0;
@@ -39,7 +39,8 @@ pub fn register() {
 pub unsafe fn is_path(path: *mut Path) -> bool {
     // SAFETY: the tag is checked before the cast.
     unsafe {
-        (*path).type_ == NodeTag::T_CustomPath && std::ptr::eq((*path.cast::<CustomPath>()).methods, &PATH_METHODS.0)
+        nodes::tag(path) == NodeTag::T_CustomPath
+            && std::ptr::eq((*nodes::cast::<CustomPath>(path)).methods, &PATH_METHODS.0)
     }
 }
 
@@ -50,10 +51,9 @@ pub unsafe fn is_path(path: *mut Path) -> bool {
 pub unsafe fn evaluates_all_conditions(plan: *mut pg_sys::Plan) -> bool {
     // SAFETY: the tag is checked before the cast.
     unsafe {
-        let scan = plan.cast::<CustomScan>();
-        (*plan).type_ == NodeTag::T_CustomScan
-            && std::ptr::eq((*scan).methods, &PLAN_METHODS.0)
-            && lists::cells((*scan).custom_private).len() == lists::cells((*plan).qual).len()
+        nodes::tag(plan) == NodeTag::T_CustomScan
+            && std::ptr::eq((*nodes::cast::<CustomScan>(plan)).methods, &PLAN_METHODS.0)
+            && lists::cells((*nodes::cast::<CustomScan>(plan)).custom_private).len() == lists::cells((*plan).qual).len()
     }
 }
 

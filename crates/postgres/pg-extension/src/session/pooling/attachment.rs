@@ -27,6 +27,10 @@ pub(super) struct Attachment {
     pub(super) prologue: Option<Prologue>,
     /// The client is in a transaction block that began on another backend.
     pub(super) is_doomed: bool,
+    /// Its transaction has had an effect that no rollback undoes.
+    pub(super) has_lasting_effect: bool,
+    /// Its session has begun on a reader.
+    pub(super) is_read_only: bool,
     /// The end of its last asynchronous commit, until that is known to be durable.
     pub(super) last_async_commit: Option<Lsn>,
     /// How the message's last statement ended, until the client is told.
@@ -69,6 +73,8 @@ pub(super) fn begin(shared_state: SharedState<SharedChannel>, is_returning: bool
         shared_state,
         prologue: is_returning.then(Prologue::default),
         is_doomed: false,
+        has_lasting_effect: false,
+        is_read_only: false,
         last_async_commit: None,
         completion: None,
         may_have_changed: false,

@@ -202,6 +202,10 @@ pub(super) fn update_pins() {
     });
 }
 
+pub(super) fn has_postgres_fdw() -> bool {
+    summary().fdw_disconnect.is_some()
+}
+
 pub(super) fn has_plpgsql() -> bool {
     SUMMARY.get().has_plpgsql
 }

@@ -17,6 +17,7 @@ use pg_session::{PinReason, fields};
 use super::attachment;
 use crate::binding::pg_sys::{self, CachedPlanSource, Oid, RawStmt};
 use crate::server::errors;
+use crate::server::lists;
 use crate::version::caches::descriptor_of;
 use crate::version::tuples::first_column;
 
@@ -231,8 +232,8 @@ fn parse(text: &CStr, is_conforming: bool) -> *mut pg_sys::List {
 unsafe fn tree_at(trees: *mut pg_sys::List, location: c_int, from_sql: bool) -> *mut RawStmt {
     // SAFETY: see above.
     unsafe {
-        let count = trees.as_ref().map_or(0, |trees| trees.length as usize);
-        let mut trees = (0..count).map(|at| (*(*trees).elements.add(at)).ptr_value.cast::<RawStmt>());
+        let is_empty = trees.is_null();
+        let mut trees = lists::pointers::<RawStmt>(trees).into_iter();
         // Before 18 a statement begins with the blanks and comments that precede it, so an upgrade can increase its location.
         let is_it = |tree: &*mut RawStmt| {
             location <= (**tree).stmt_location
@@ -240,7 +241,7 @@ unsafe fn tree_at(trees: *mut pg_sys::List, location: c_int, from_sql: bool) -> 
         };
         let tree = match trees.find(is_it) {
             Some(tree) => tree,
-            None if count == 0 => return null_mut(),
+            None if is_empty => return null_mut(),
             None => errors::die(
                 "a prepared statement is not found in its text".to_owned(),
                 "Connect again.",

@@ -15,7 +15,8 @@ use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
 use super::{
-    credentials, last_async_commit, libraries, major_upgrade, placeholders, prepared, readmission, session, settings,
+    credentials, effects, last_async_commit, libraries, major_upgrade, placeholders, prepared, read_only, readmission,
+    session, settings,
 };
 use crate::binding::pg_sys;
 use crate::server::{errors, log_position, own_transaction};
@@ -115,6 +116,8 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
         });
     }
     attachment::with(|attachment| {
+        attachment.has_lasting_effect = effects::are_in(&kept);
+        attachment.is_read_only = read_only::is_set_in(&kept);
         attachment.settings = made.to_vec();
         attachment.libraries_bytes = if has_libraries { libraries.len() } else { 0 };
         if let Some(known) = kept.get(Topic::Sequences, &[]) {

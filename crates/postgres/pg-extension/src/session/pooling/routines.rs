@@ -9,7 +9,7 @@ use std::ffi::CStr;
 use std::sync::OnceLock;
 
 use super::caches::{self, Exposure};
-use super::{attachment, libraries};
+use super::{attachment, effects, libraries};
 use crate::binding::pg_sys::SysCacheIdentifier::{LANGOID, PROCOID};
 use crate::binding::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, Oid, PGFunction};
 use crate::server::builtin_functions::{self, Function};
@@ -59,7 +59,9 @@ unsafe extern "C-unwind" fn read_time<const AT: usize>(call: FunctionCallInfo) -
 /// Notes that the session calls or looks up this function. Only a hook may call this, because it needs a transaction.
 #[inline]
 pub fn note_function_use(function: Oid) {
-    if pg_sys::FirstNormalObjectId <= function.to_u32() && attachment::with(|_| ()).is_some() {
+    if function.to_u32() < pg_sys::FirstNormalObjectId {
+        effects::note_built_in(function);
+    } else if attachment::with(|_| ()).is_some() {
         note_user_function(function);
     }
 }
@@ -76,10 +78,17 @@ fn note_user_function(function: Oid) {
     if may_be_folded || row.prolang == SQL_LANGUAGE {
         caches::expose(Exposure::Function);
     }
-    if libraries::awaits_use()
+    let is_volatile = row.provolatile as u8 == pg_sys::PROVOLATILE_VOLATILE;
+    if (is_volatile || libraries::awaits_use())
         && let Some(path) = library_of(&row)
     {
-        libraries::note_use(&String::from_utf8_lossy(&path));
+        let path = String::from_utf8_lossy(&path);
+        if libraries::awaits_use() {
+            libraries::note_use(&path);
+        }
+        if is_volatile {
+            effects::note_volatile_function(&path);
+        }
     }
 }
 

@@ -12,7 +12,8 @@ use pg_session::{Change, Identity, PinReason, Topic};
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
 use super::{
-    attachment, connected, last_async_commit, libraries, major_upgrade, pins, placeholders, random, sequences, settings,
+    attachment, connected, effects, last_async_commit, libraries, major_upgrade, pins, placeholders, random, read_only,
+    sequences, settings,
 };
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use crate::server::{async_commits, builtin_functions, log_position, own_transaction, process, unguarded};
@@ -54,6 +55,7 @@ pub(super) fn note_identity(application: &CStr) {
             .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
     });
     note_lineage();
+    read_only::note_login();
     major_upgrade::note_version();
 }
 
@@ -92,6 +94,9 @@ pub(super) fn note_ready(is_idle: bool) {
         attachment.answered_at.get_or_insert_with(Instant::now);
         attachment.transactions_count = attachment.transactions_count.saturating_add(is_idle.into());
         attachment.is_doomed &= !is_idle;
+        if is_idle {
+            effects::forget(attachment);
+        }
         let has_loaded = std::mem::replace(&mut attachment.libraries_bytes, libraries_bytes) != libraries_bytes;
         let may_have_changed = is_idle && std::mem::take(&mut attachment.may_have_changed);
         (

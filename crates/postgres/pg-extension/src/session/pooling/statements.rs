@@ -6,7 +6,7 @@ use std::ffi::{CStr, c_char};
 
 use pg_session::{Change, Completion, PinReason, Rest, Topic};
 
-use super::{attachment, prepared, session};
+use super::{attachment, effects, libraries, prepared, read_only, session};
 use crate::binding::PgSqlErrorCode;
 use crate::binding::pg_sys::{
     self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
@@ -19,8 +19,15 @@ fn refuse_doomed() -> ! {
     errors::raise(PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE, text, "")
 }
 
+/// The planner evaluates functions, and can use up the memory. A request that gets its backend killed there is not sent again.
+pub fn before_planning() {
+    read_only::enforce();
+    attachment::in_request(|attachment| attachment.shared_state.note_execution());
+}
+
 /// Before a statement does anything.
 pub fn before_execution() {
+    read_only::enforce();
     let is_doomed = attachment::in_request(|attachment| {
         attachment.shared_state.note_execution();
         attachment.is_doomed
@@ -30,11 +37,11 @@ pub fn before_execution() {
     }
 }
 
-/// Before a call that no rollback undoes. If the server ends during this request, no backend repeats it, and the client is told that
+/// Before a call that no rollback undoes. If the server ends during this transaction, no backend repeats it, and the client is told that
 /// its outcome is unknown.
 pub fn before_external_effect() {
     before_execution();
-    attachment::in_request(|attachment| attachment.shared_state.note_lasting());
+    effects::note();
 }
 
 /// Remembers the command tag and row count of the last statement of a request.
@@ -44,6 +51,7 @@ pub fn before_external_effect() {
 pub unsafe fn note_completion(query: *mut QueryDesc) {
     // SAFETY: see above.
     unsafe {
+        effects::note_foreign_writes(&*(*query).estate);
         let tag = match (*query).operation {
             CmdType::CMD_INSERT => CommandTag::CMDTAG_INSERT,
             CmdType::CMD_UPDATE => CommandTag::CMDTAG_UPDATE,
@@ -90,6 +98,8 @@ enum Effect {
     Listen,
     DiscardSequences,
     DiscardAll,
+    /// It writes tables without the executor, and they may be foreign.
+    BulkWrite,
 }
 
 impl Utility {
@@ -106,6 +116,8 @@ impl Utility {
                 before_transaction_statement(*statement.cast());
             } else {
                 before_execution();
+                read_only::check_utility((*statement).type_);
+                effects::note_utility(statement);
                 attachment::with(|attachment| attachment.may_have_changed = true);
             }
             let name = |name: *mut c_char| (!name.is_null()).then(|| CStr::from_ptr(name).to_bytes());
@@ -114,6 +126,8 @@ impl Utility {
                 NodeTag::T_DeallocateStmt => {
                     Effect::Deallocate(name((*statement.cast::<pg_sys::DeallocateStmt>()).name))
                 }
+                NodeTag::T_CopyStmt if (*statement.cast::<pg_sys::CopyStmt>()).is_from => Effect::BulkWrite,
+                NodeTag::T_TruncateStmt => Effect::BulkWrite,
                 NodeTag::T_ListenStmt => Effect::Listen,
                 NodeTag::T_DiscardStmt => match (*statement.cast::<pg_sys::DiscardStmt>()).target {
                     DiscardMode::DISCARD_ALL => Effect::DiscardAll,
@@ -130,7 +144,8 @@ impl Utility {
     /// After PostgreSQL has executed it, and has perhaps said more in `completion`.
     pub fn end(self, completion: Option<&pg_sys::QueryCompletion>) {
         match self.effect {
-            Effect::None => {}
+            Effect::BulkWrite if libraries::has_postgres_fdw() => effects::note(),
+            Effect::None | Effect::BulkWrite => {}
             Effect::Prepare(name) => prepared::note(name),
             Effect::Deallocate(name) => deallocate(name),
             Effect::Listen => drop(attachment::with(|attachment| {
@@ -177,6 +192,7 @@ fn before_transaction_statement(statement: pg_sys::TransactionStmt) {
             before_execution();
         }
         Kind::TRANS_STMT_COMMIT_PREPARED | Kind::TRANS_STMT_ROLLBACK_PREPARED => {
+            read_only::check_write();
             before_execution();
             attachment::with(|attachment| attachment.shared_state.note_lasting());
         }
@@ -218,6 +234,10 @@ fn before_commit(event: XactEvent::Type) {
     session::note_commit();
     let transaction = unguarded::GetTopFullTransactionIdIfAny().value;
     let has_written = transaction != 0;
+    // Not every function that writes checks the transaction's mode.
+    if has_written {
+        read_only::check_write();
+    }
     let writer_epoch = has_written
         .then(attachment::writer_epoch)
         .flatten()

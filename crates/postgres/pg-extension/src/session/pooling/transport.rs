@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use pg_session::{Answer, Loss, Topic, message};
 
 use super::{
-    attachment, idleness, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch,
+    attachment, effects, idleness, login, multiplexing, prepared, random, resumption, scheduling, session, sharing,
+    watch,
 };
 use crate::binding::{self, guarded, pg_guard_ffi_boundary, pg_sys};
 use crate::server::self_check;
@@ -189,7 +190,7 @@ fn end_prologue() -> Client {
             if loss != Loss::Transaction {
                 random::forget_seed();
             }
-            write(message::ERROR, &loss.error());
+            write(message::ERROR, &effects::qualify(loss).error());
         }
     }
     if !parameters.is_empty() {
@@ -274,7 +275,7 @@ fn put(kind: u8, body: &[u8]) -> c_int {
             return 0;
         }
         // Whatever the statement lacks here, the reason is the same.
-        message::ERROR if is_doomed => return write(kind, &Loss::Transaction.error()),
+        message::ERROR if is_doomed => return write(kind, &effects::qualify(Loss::Transaction).error()),
         message::COMPLETE => drop(attachment::with(|attachment| attachment.completion = None)),
         message::READY => {
             pause::note_activity();

@@ -1,0 +1,26 @@
+-- Tables of every shape that the planner's hooks meet, for an ordinary role.
+CREATE ROLE smith;
+GRANT CREATE ON SCHEMA public TO smith;
+SET ROLE smith;
+CREATE TABLE plain AS
+SELECT n AS id, n % 5 AS region, n % 11 AS amount, n / 7.0 AS price, nullif(md5(n::text), md5('3')) AS note, date '2026-01-01' + n AS day,
+    n % 2 = 0 AS paid
+FROM generate_series(1, 60) AS n;
+CREATE TABLE orders (LIKE plain) PARTITION BY LIST (region);
+CREATE TABLE orders_1 PARTITION OF orders FOR VALUES IN (1) PARTITION BY HASH (id);
+CREATE TABLE orders_1a PARTITION OF orders_1 FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+CREATE TABLE orders_1b PARTITION OF orders_1 FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+CREATE TABLE orders_9 PARTITION OF orders FOR VALUES IN (9) PARTITION BY RANGE (id);
+CREATE TABLE orders_rest PARTITION OF orders DEFAULT;
+CREATE TABLE parent (LIKE plain, CHECK (amount < 100));
+CREATE TABLE child (CHECK (0 < id)) INHERITS (parent);
+INSERT INTO orders TABLE plain;
+INSERT INTO child TABLE plain;
+CREATE INDEX ON orders_rest (id);
+CREATE VIEW both_kinds AS TABLE orders UNION ALL TABLE parent;
+-- SQLsmith writes no GROUP BY, and rarely a contradiction.
+CREATE VIEW totals AS SELECT region, count(*) AS orders, sum(amount) AS amount, max(day) AS day FROM orders GROUP BY region;
+CREATE VIEW amounts AS SELECT amount, paid, avg(price) AS price FROM parent GROUP BY amount, paid;
+CREATE VIEW nothing AS SELECT count(*) AS orders FROM orders WHERE amount BETWEEN 10 AND 5;
+RESET ROLE;
+ANALYZE;
