@@ -120,6 +120,10 @@ impl Server for Stateless {
         b""
     }
 
+    fn is_reader(&self) -> bool {
+        false
+    }
+
     fn setting(&self, _: &str) -> Option<Vec<u8>> {
         None
     }

@@ -2,6 +2,8 @@
 //!
 //! `tests/mariadb` has the short forms, which `make test` runs; the program `mariadb-trials` has the long ones.
 
+mod connection;
+pub mod differential;
 pub mod drivers;
 pub mod kills;
 mod ledger;
@@ -16,6 +18,7 @@ pub mod writers;
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 
+pub use connection::Connection;
 pub use ledger::Ledger;
 pub use session::{Address, Session};
 pub use stock::Stock;

@@ -134,6 +134,7 @@ export interface Instance {
   lag_ms: number | null;
   failure: string | null;
   refused_record?: string;
+  tables_at_risk?: string[];
   pending_restart: string[] | null;
   isolation: { isolated: boolean; user_id: number | null; reason: string | null } | null;
 }

@@ -25,6 +25,8 @@ telemetry::metrics! {
     /// Times that a MariaDB reader replaced its server with one at a later position, by cause.
     pub READER_RENEWALS: CounterBy<4> =
         CounterBy::new("instance_reader_renewals_total", &["cause"], ["lag", "replication", "size", "age"]);
+    /// Times that the background comparison found other rows on this MariaDB instance than on the writer, and restarted it.
+    pub ROW_DIFFERENCES: Counter = Counter::new("instance_row_differences_total");
     /// Size of the changed pages that a MariaDB reader keeps on its own disk until its next renewal.
     pub(crate) READER_CHANGED_BYTES: Sampled = Sampled::gauge("instance_reader_changed_bytes", &[]);
     /// Whether a writer on several hosts holds the read lease (1) or not (0). Without it, statements wait.

@@ -75,6 +75,9 @@ pub struct InstanceStatus {
     /// The last WAL record that this process has refused because of an unknown layout, and a line with a hint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_record: Option<String>,
+    /// Of the leading one of several writers: a sentence for each table that does not work well with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables_at_risk: Vec<String>,
     /// What the server's last start has changed that an operator has to know, such as subscriptions that were disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,

@@ -7,6 +7,7 @@ use jiff::SignedDuration;
 use metadata_store::{Store, Transaction};
 
 use crate::identity::{id_prefix, new_id};
+use crate::layout::Layout;
 use crate::records;
 
 /// What the keys of events begin with. They sort by the time at which they were chosen.
@@ -28,6 +29,16 @@ pub fn record(store: &dyn Store, event: &Event) -> Result<()> {
     let mut transaction = Transaction::default();
     add(&mut transaction, event)?;
     records::commit(store, &transaction).map(drop)
+}
+
+/// Records an event of a cluster from a task that must not wait for the metadata store. A failure is logged.
+pub fn record_in_background(layout: &Layout, kind: &'static str, message: String) {
+    let (layout, event) = (layout.clone(), Event::now(layout.name(), kind, message));
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = layout.store().and_then(|store| record(&store, &event)) {
+            tracing::warn!(kind, "event.record: {error:#}");
+        }
+    });
 }
 
 /// All events, oldest first.

@@ -48,10 +48,13 @@ pub(crate) fn run(
         return Ok(engines::of(cluster.engine).run(cluster, config, metrics, stop));
     }
     let mut instance = config.instance().map_err(anyhow::Error::msg)?;
-    let (member, mut config) = (
-        Rc::new(Member::new(layout, cluster, &instance)),
-        engines::mariadb_config(cluster, config),
-    );
+    let mut config = engines::mariadb_config(cluster, config);
+    let member = Rc::new(Member::new(
+        layout,
+        cluster,
+        &instance,
+        config.report_difference.clone(),
+    ));
     config.galera = member.runs_galera().then(|| member.start.clone());
     let listener = local_requests::listen(&writers::socket(layout, &instance.name))?;
     instance.group = Some(Box::new(Participation {

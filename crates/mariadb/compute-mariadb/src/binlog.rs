@@ -35,24 +35,6 @@ const STANDALONE: u8 = 1;
 const DDL: u8 = 32;
 /// The statements that a row-based transaction can contain besides its end.
 const IN_TRANSACTION: [&str; 6] = ["begin", "savepoint ", "rollback to ", "xa ", "create ", "drop "];
-/// What can follow the word `DEFAULT` in an `ALTER` whose result is the same on every server, besides a number.
-const CONSTANT_DEFAULTS: [&str; 15] = [
-    "'",
-    "\"",
-    "b'",
-    "x'",
-    "-",
-    ",",
-    "null",
-    "true",
-    "false",
-    "current_timestamp",
-    "now(",
-    "charset",
-    "character ",
-    "collate",
-    ".",
-];
 
 /// Bytes that are no binlog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -186,7 +168,8 @@ impl OpenGroup {
     fn add(&mut self, event: Vec<u8>) -> Result<bool, Unreadable> {
         let (is_last, is_repeatable) = match event[KIND_AT] {
             QUERY => match statement(&event).ok_or(SHORT)?.as_str() {
-                text if self.is_standalone => (true, is_deterministic(text)),
+                // The writer reports DDL that might have another result before it logs it.
+                _ if self.is_standalone => (true, true),
                 "commit" | "rollback" => (true, true),
                 text => (false, IN_TRANSACTION.iter().any(|start| text.starts_with(start))),
             },
@@ -210,34 +193,6 @@ fn statement(event: &[u8]) -> Option<String> {
     let (&[.., database_bytes, _, _, low, high], rest) = event.get(HEADER_BYTES..)?.split_first_chunk::<13>()?;
     let text = rest.get(usize::from(u16::from_le_bytes([low, high])) + usize::from(database_bytes) + 1..)?;
     Some(String::from_utf8_lossy(text).to_ascii_lowercase())
-}
-
-/// Whether DDL leaves the same rows on every server. `ALTER TABLE` does not if it computes a default or numbers the rows, or if it
-/// takes them from an engine that readers do not follow. Words in comments and strings count too, which only costs a renewal.
-fn is_deterministic(text: &str) -> bool {
-    let has = |word| following(text, word).next().is_some();
-    // Readers follow every table of the system databases, but have not followed one that moves there.
-    if has("rename") && (has("mysql") || has("sys")) {
-        return false;
-    }
-    let is_constant = |rest: &str| {
-        rest.chars().next().is_none_or(|first| first.is_ascii_digit())
-            || (!rest.starts_with("--") && CONSTANT_DEFAULTS.iter().any(|start| rest.starts_with(start)))
-    };
-    let numbers_rows = has("serial") || following(text, "auto_increment").any(|rest| !rest.starts_with('='));
-    !(has("alter") && has("table"))
-        || (!numbers_rows && !has("engine") && !has("ignore") && following(text, "default").all(is_constant))
-}
-
-/// The text after each occurrence of a word. Digits may precede it, as in `/*!50100ENGINE`.
-fn following<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = &'a str> {
-    let is_in_name = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
-    let sides = text
-        .match_indices(word)
-        .map(|(at, word)| (&text[..at], &text[at + word.len()..]));
-    sides
-        .filter(move |(before, after)| !before.ends_with(is_in_name) && !after.starts_with(is_in_name))
-        .map(|(_, after)| after.trim_start())
 }
 
 #[cfg(test)]
@@ -307,28 +262,5 @@ pub(crate) mod tests {
         assert_eq!(splitter.push(&start), Ok(Vec::new()));
         assert!(splitter.push(&event(XID, &[0; 8])).unwrap()[0].is_err());
         assert!(splitter.push(&transaction()).unwrap()[0].is_ok());
-    }
-
-    #[test]
-    fn ddl_that_computes_rows_is_recognized() {
-        for change in [
-            "add a int default 0, add is_default text default 'x'",
-            "auto_increment = 5",
-            "alter a drop default",
-        ] {
-            assert!(is_deterministic(&format!("alter table t {change}")), "{change}");
-        }
-        for change in [
-            "add u uuid default uuid()",
-            "add r float default(rand())",
-            "add u text default -- \nuser()",
-            "add n serial",
-            "engine=innodb",
-        ] {
-            assert!(!is_deterministic(&format!("alter table t {change}")), "{change}");
-        }
-        assert!(is_deterministic(
-            "create table t (u uuid default uuid()) engine = innodb"
-        ));
     }
 }

@@ -12,6 +12,9 @@ use mariadb_messages::Statement;
 /// The numbers of named files begin at 1.
 pub(crate) const FILE: FileId = FileId::Plain(0);
 
+/// The size of the state. A message of the comparison may follow it in the same write.
+pub(crate) const BYTES: usize = 48;
+
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct BinlogState {

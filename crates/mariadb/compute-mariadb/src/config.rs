@@ -31,6 +31,9 @@ pub(crate) const BINLOG_FILE_BYTES: u64 = 4 << 20;
 /// Their default retention. Readers take the binlog from the volume's log, and need no old files.
 pub(crate) const BINLOG_RETENTION: Duration = Duration::from_secs(10);
 
+/// Raises the event for rows that differ from the writer's. It takes the reason, and does not block.
+pub type ReportDifference = Arc<dyn Fn(&str) + Send + Sync>;
+
 /// What follows from the cluster's directory.
 #[derive(Clone)]
 pub struct Config {
@@ -44,6 +47,8 @@ pub struct Config {
     pub settings: InstanceSource,
     /// Whether the cluster has a policy that adds readers.
     pub autoscales: Arc<dyn Fn() -> io::Result<bool> + Send + Sync>,
+    /// Called before the server is replaced because of the comparison.
+    pub report_difference: ReportDifference,
     /// Where MariaDB listens: a loopback address,
     pub listen_address: String,
     /// and a port.

@@ -254,6 +254,13 @@ impl FlushBuilder {
                 self.publish(|state| state.note(statement));
                 None
             }
+            Change::Comparison { message } => {
+                if let Some(Publisher { state, .. }) = &self.publisher {
+                    self.records
+                        .write(binlog_state::FILE, 0, &[&state.encode(), message].concat());
+                }
+                None
+            }
             Change::Log { start, log } => return self.log(start, log),
             Change::Written { handle, offset, bytes } => return self.write(file_of(handle)?, offset, bytes),
             Change::Resized { handle, length } => return self.resize(file_of(handle)?, length),

@@ -8,6 +8,7 @@ mod live_settings;
 pub mod master_user;
 mod procedures;
 mod retention;
+mod risks;
 pub mod rotation;
 mod session;
 pub(crate) mod upkeep;
@@ -21,6 +22,7 @@ use wire_format::feed::Drain;
 
 pub(crate) use live_settings::APPLIED_OPTIONS;
 pub use live_settings::{LiveSettings, option_name};
+pub use risks::tables_at_risk;
 pub use session::Session;
 
 const TRANSACTIONS: &str = "SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_mysql_thread_id <> 0 \

@@ -31,6 +31,7 @@ use compute::task::Task;
 use compute::{Ended, broken};
 use innodb_redo::VolumeRecord;
 use local_requests::listen;
+use mariadb_messages::comparison;
 use mariadb_messages::socket;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Notify};
@@ -42,7 +43,7 @@ use wire_format::feed::Drain;
 
 use crate::changed_pages::ChangedPages;
 use crate::changes::Changes;
-use crate::config::Config;
+use crate::config::{Config, ReportDifference};
 use crate::maintenance::{self, Session};
 use crate::process::{Mariadbd, State};
 use crate::resizer::Resizer;
@@ -91,6 +92,8 @@ pub(crate) struct Reader {
     ticked: Notify,
     /// Why it is being renewed, and the wait for its transactions.
     draining: OnceCell<(String, Task)>,
+    comparing: Cell<Option<Task>>,
+    report_difference: ReportDifference,
     _tasks: [Task; 2],
 }
 
@@ -144,6 +147,8 @@ impl Reader {
             has_sessions: Cell::new(false),
             ticked: Notify::new(),
             draining: OnceCell::new(),
+            comparing: Cell::new(None),
+            report_difference: config.report_difference.clone(),
             _tasks: [background, prepared.questions],
         })
     }
@@ -195,18 +200,53 @@ impl Reader {
         self.draining.get_or_init(|| (why, draining));
     }
 
-    async fn relay(&self, source: &Mutex<Source>, stretch: &Stretch) -> Result<(), String> {
+    async fn relay(&self, source: &Mutex<Source>, start: Lsn, stretch: &Stretch) -> Result<(), String> {
+        let send = async |events, lsn| {
+            let sent = source.lock().await.send(events).await;
+            let position = sent.map_err(|error| format!("the binlog cannot be relayed: {error}"));
+            position.map(|position| self.shared.progress.note_sent(position, lsn))
+        };
         let mut events = Vec::new();
         for record in stretch.records.values() {
             let record = VolumeRecord::decode(record).map_err(|error| format!("the log cannot be read: {error}"))?;
+            let message = Follower::comparison_message(&record);
             self.follower.borrow_mut().take(record, &mut events)?;
+            if let Some(message) = message {
+                send(std::mem::take(&mut events), start).await?;
+                self.compare(message).await;
+            }
         }
-        let sent = source.lock().await.send(events).await;
-        self.shared.progress.note_sent(
-            sent.map_err(|error| format!("the binlog cannot be relayed: {error}"))?,
-            stretch.end,
+        send(events, stretch.end).await
+    }
+
+    /// Passes a message of the comparison to the server. A reader that lags skips the round.
+    async fn compare(&self, message: &[u8]) {
+        let (shared, report, statement) = (
+            self.shared.clone(),
+            self.report_difference.clone(),
+            comparison::statement(message),
         );
-        Ok(())
+        let deliver = async move {
+            match shared
+                .ask(move |session| session.run(&[&statement]))
+                .await
+                .map_err(|error| error.to_string())
+            {
+                Ok(_) => {}
+                Err(why) if why.starts_with(comparison::DIFFERENCE) => {
+                    shared.obstacle.get_or_init(|| {
+                        report(&why);
+                        why
+                    });
+                }
+                Err(why) => tracing::info!(why, "reader.compare: the round is skipped"),
+            }
+        };
+        if !comparison::begins_round(message) {
+            self.comparing.set(Some(Task::spawn(deliver)));
+        } else if let Ok(Ok(())) = timeout(FIRST_LAG_MAX, self.shared.progress.drained()).await {
+            deliver.await;
+        }
     }
 }
 
@@ -265,14 +305,14 @@ impl Standby for Reader {
     }
 
     async fn replay(&self, stretch: Stretch) -> Result<(), Ended> {
-        self.received.set(stretch.end);
+        let start = self.received.replace(stretch.end);
         let source = loop {
             match self.shared.source.get() {
                 Some(source) => break source,
                 None => sleep(START_POLL).await,
             }
         };
-        if let Err(why) = self.relay(source, &stretch).await {
+        if let Err(why) = self.relay(source, start, &stretch).await {
             self.shared.obstacle.get_or_init(|| why);
             std::future::pending::<()>().await;
         }

@@ -96,9 +96,18 @@ pub(crate) fn told<T>(result: Result<T>, failed: T) -> T {
     })
 }
 
-/// Writes a line into MariaDB's log.
+/// Writes an error into MariaDB's log.
 pub(crate) fn complain(what: impl Display) {
-    let line = format!("[ERROR] Borealis: {what}\n");
+    log("ERROR", what);
+}
+
+/// The same for what needs no attention.
+pub(crate) fn note(what: impl Display) {
+    log("Note", what);
+}
+
+fn log(label: &str, what: impl Display) {
+    let line = format!("[{label}] Borealis: {what}\n");
     // SAFETY: the bytes are valid. There is nobody to tell if the log does not take them.
     unsafe { libc::syscall(libc::SYS_write, libc::STDERR_FILENO, line.as_ptr(), line.len()) };
 }

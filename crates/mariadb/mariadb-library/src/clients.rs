@@ -10,7 +10,6 @@ use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, Once, PoisonError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
@@ -25,6 +24,7 @@ use crate::logins;
 use crate::pages::WAS_READ;
 use crate::sessions::{self, Client, NEXT_CONNECTION_ID};
 use crate::symbols::find;
+use crate::threads::without_signals;
 use crate::{load, maintenance, memory};
 
 /// A client for whom the thread has rung.
@@ -73,6 +73,9 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
             calls::end(format_args!("maintenance requests cannot be served: {error}"));
         }
         maintenance::stop_with(socket);
+        if let Err(error) = crate::replication::begin(instance.setup.role) {
+            calls::end(format_args!("the rows of the servers cannot be compared: {error}"));
+        }
         let sibling = instance.setup.folder.join(socket::CLIENTS);
         let begun = UnixListener::bind(sibling.with_file_name(load_sample::SOCKET));
         if let Err(error) = begun.and_then(|listener| without_signals(move || load::serve(&listener))) {
@@ -93,19 +96,6 @@ fn is_for_clients(socket: c_int) -> bool {
     // SAFETY: the symbols have this type in mysqld.h, and are constant once the options are read.
     let ports = [c"mysqld_port", c"mysqld_extra_port"].map(|name| unsafe { *find::<c_uint>(name) });
     matches!(address.map(SocketAddr::try_from), Ok(Ok(address)) if ports.contains(&c_uint::from(address.port())))
-}
-
-/// Starts a thread that gets no signals: MariaDB waits for them in a thread of its own.
-fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    // SAFETY: both sets are valid as zeros, and this thread gets its mask back.
-    unsafe {
-        let (mut all, mut before) = (std::mem::zeroed(), std::mem::zeroed());
-        libc::sigfillset(&mut all);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut before);
-        let spawned = std::thread::Builder::new().name("borealis".to_owned()).spawn(work);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &before, std::ptr::null_mut());
-        spawned
-    }
 }
 
 fn take_clients(lines: &UnixListener, port: SocketAddr) {

@@ -12,11 +12,11 @@ use std::ptr::null_mut;
 use std::time::Duration;
 
 use mariadb_messages::Role;
-use mariadb_messages::galera::{CATCH_UP, HOLD, IS_READY, Position, SOCKET};
+use mariadb_messages::galera::{CATCH_UP, DEPARTURE, HOLD, IS_READY, LEAD, Position, SOCKET};
 
 use crate::instance::instance;
 use crate::symbols::{find, function};
-use crate::{calls, maintenance};
+use crate::{calls, maintenance, replication};
 
 /// How long the server may take to apply the commits of the other writers.
 const CATCH_UP_SECONDS_MAX: c_int = 10;
@@ -58,11 +58,15 @@ fn converse(mut stream: &UnixStream) -> io::Result<()> {
     loop {
         let mut request = [0];
         stream.read_exact(&mut request)?;
+        if request == [DEPARTURE] {
+            return stream.write_all(replication::departure_reason().as_bytes());
+        }
         let _open = maintenance::keep_open()?;
         match request[0] {
             // SAFETY: the function has this type.
             IS_READY => stream.write_all(&[unsafe { function::<extern "C" fn() -> u8>(c"_Z15wsrep_ready_getv")() }])?,
             CATCH_UP => as_server_thread(catch_up).and_then(|()| stream.write_all(&[1]))?,
+            LEAD => stream.write_all(&replication::lead().to_be_bytes())?,
             HOLD => return as_server_thread(|| hold(stream)),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }

@@ -15,7 +15,8 @@
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
-//! | `replication` | what keeps readers equal to the writer |
+//! | `replication` | what keeps readers and further writers equal to the writer |
+//! | `system_variables`, `tables`, `threads` | the values of settings; the kinds of tables; the library's own threads |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
@@ -58,6 +59,9 @@ mod restrictions;
 mod rotated_passwords;
 mod sessions;
 mod symbols;
+mod system_variables;
+mod tables;
+mod threads;
 mod time_zones;
 
 use mariadb_messages::Setup;

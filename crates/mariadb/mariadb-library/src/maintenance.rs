@@ -34,7 +34,8 @@ type ResultSet = *mut c_void;
 struct SqlService {
     init: unsafe extern "C" fn(Connection) -> Connection,
     connect_local: unsafe extern "C" fn(Connection) -> Connection,
-    _connect_and_errno: [usize; 2],
+    _connect: usize,
+    errno: unsafe extern "C" fn(Connection) -> c_uint,
     error: unsafe extern "C" fn(Connection) -> *const c_char,
     query: unsafe extern "C" fn(Connection, *const u8, c_ulong) -> c_int,
     _row_counts: [usize; 2],
@@ -44,6 +45,22 @@ struct SqlService {
     close: unsafe extern "C" fn(Connection),
     _options_lengths_and_character_set: [usize; 3],
     fields_count: unsafe extern "C" fn(ResultSet) -> c_uint,
+}
+
+/// An open local session of this thread.
+pub(crate) struct LocalSession<'a>(&'a SqlService, Connection);
+
+impl LocalSession<'_> {
+    pub(crate) fn query(&self, statement: impl AsRef<[u8]>) -> io::Result<Vec<Row>> {
+        // SAFETY: the value exists only while its connection is open, and cannot leave its thread.
+        unsafe { query(self.0, self.1, statement.as_ref()) }
+    }
+
+    /// The number of the last statement's error, or 0.
+    pub(crate) fn error_number(&self) -> c_uint {
+        // SAFETY: as above.
+        unsafe { (self.0.errno)(self.1) }
+    }
 }
 
 /// Answers one request on each connection. It needs a thread that is not MariaDB's.
@@ -129,6 +146,16 @@ pub(crate) fn before_close(handle: c_int, drain_clients: fn()) {
 
 /// Runs statements in one session, up to the first error. It needs a thread that is not MariaDB's.
 pub(crate) fn rows<'a>(statements: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<Row>> {
+    in_session(|session| {
+        statements.into_iter().try_fold(Vec::new(), |mut rows, statement| {
+            rows.extend(session.query(statement)?);
+            Ok(rows)
+        })
+    })
+}
+
+/// Opens a local session for some work. It needs a thread that is not MariaDB's.
+pub(crate) fn in_session<T>(work: impl FnOnce(&LocalSession<'_>) -> io::Result<T>) -> io::Result<T> {
     audit::IS_INTERNAL.set(true);
     let _open = keep_open()?;
     // SAFETY: the symbols have these types in my_pthread.h and service_sql.h. This thread is registered with MariaDB for
@@ -141,17 +168,14 @@ pub(crate) fn rows<'a>(statements: impl IntoIterator<Item = &'a [u8]>) -> io::Re
             return Err(io::ErrorKind::OutOfMemory.into());
         }
         let connection = (service.init)(std::ptr::null_mut());
-        let rows = if connection.is_null() || (service.connect_local)(connection).is_null() {
+        let outcome = if connection.is_null() || (service.connect_local)(connection).is_null() {
             Err(io::Error::other("MariaDB opens no local session"))
         } else {
-            statements.into_iter().try_fold(Vec::new(), |mut rows, statement| {
-                rows.extend(query(service, connection, statement)?);
-                Ok(rows)
-            })
+            work(&LocalSession(service, connection))
         };
         (service.close)(connection);
         leave();
-        rows
+        outcome
     }
 }
 

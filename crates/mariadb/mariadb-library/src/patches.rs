@@ -2,6 +2,7 @@
 
 use std::ffi::{CStr, c_int};
 use std::io;
+use std::sync::OnceLock;
 
 use crate::symbols::try_find;
 
@@ -11,6 +12,39 @@ const PAGE_BYTES: usize = 4 << 10;
 const JUMP: [u8; 6] = [0xff, 0x25, 0, 0, 0, 0];
 /// A storage engine's handler has fewer virtual methods than this.
 const METHODS_MAX: usize = 256;
+
+/// A function of the server that one of this library stands in for.
+pub(crate) struct Stock<F>(OnceLock<F>);
+
+impl<F: Copy> Stock<F> {
+    pub(crate) const fn new() -> Stock<F> {
+        Stock(OnceLock::new())
+    }
+
+    /// # Safety
+    /// As for [`wrap_function`].
+    pub(crate) unsafe fn wrap(&self, name: &CStr, ours: F) -> io::Result<()> {
+        // SAFETY: see above.
+        let stock = unsafe { wrap_function(name, ours)? };
+        self.0.get_or_init(|| stock);
+        Ok(())
+    }
+
+    /// # Safety
+    /// As for [`replace_method`]. `F` must be the type of a pointer to the method.
+    pub(crate) unsafe fn wrap_method(&self, table: &CStr, name: &CStr, ours: F) -> io::Result<()> {
+        let stock = try_find::<()>(name)?;
+        // SAFETY: see above.
+        unsafe {
+            self.0.get_or_init(|| std::mem::transmute_copy(&stock));
+            replace_method(table, stock, std::mem::transmute_copy(&ours))
+        }
+    }
+
+    pub(crate) fn get(&self) -> F {
+        *self.0.get().expect("set before MariaDB runs")
+    }
+}
 
 /// Makes a function jump to `ours`. The original can no longer be called.
 ///
@@ -54,9 +88,11 @@ fn prologue(code: &[u8]) -> Option<&[u8]> {
             // `push` of a register.
             [0x50..=0x57, ..] => 1,
             [0x41, 0x50..=0x57, ..] => 2,
-            // `mov` between registers.
-            [0x89, 0xc0..=0xff, ..] => 2,
-            [0x40..=0x4f, 0x89, 0xc0..=0xff, ..] => 3,
+            // `mov` of a constant.
+            [0xb8..=0xbf, ..] => 5,
+            // `mov` and `xor` between registers.
+            [0x89 | 0x31, 0xc0..=0xff, ..] => 2,
+            [0x40..=0x4f, 0x89 | 0x31, 0xc0..=0xff, ..] => 3,
             // `lea` from a register with a short offset.
             [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
             // `endbr64`, and `sub` from the stack pointer.

@@ -1,34 +1,52 @@
-//! Keeps readers equal to the writer, whatever privileges an account has.
+//! Keeps readers and further writers equal to the server that runs a statement, whatever privileges an account has.
 //!
-//! On the writer, every change reaches the binlog as rows or is reported to the instance. On a reader, only the replication thread
-//! changes data, and no statement changes replication. One of several writers refuses what Galera would not replicate.
+//! Other servers apply a change only if that is known to give the same rows. Otherwise the change is `unrepeatable`: they stop
+//! before it, and restart on its origin's volume. The `comparison` finds what these rules miss.
 //!
-//! Invariant: in a cluster with one instance none of these hooks is installed.
+//! Invariant: a cluster with one instance has only the hooks of `read_only`.
 //!
 //! Source: sql_parse.cc (`mysql_execute_command`), handler.cc (`ha_external_lock`) of MariaDB 10.11.
 
+mod comparison;
+mod definitions;
+mod read_only;
 mod reader;
 mod server;
 mod several_writers;
-mod tables;
+mod unrepeatable;
 mod variables;
 mod writer;
 
-use mariadb_messages::Role;
+use std::io;
 
-use crate::calls;
+use mariadb_messages::Role;
+pub(crate) use several_writers::{departure_reason, lead};
+
+use crate::{calls, threads};
 
 /// Must run before MariaDB's `main`.
 pub(crate) fn install(role: Role) {
     let installed = match role {
-        Role::Writer => return,
+        Role::Writer => server::wrap(read_only::execute, read_only::lock),
         Role::WriterWithReaders => writer::install(),
         Role::OneOfSeveralWriters => several_writers::install(),
         Role::Reader => reader::install(),
     };
     if let Err(error) = installed {
-        calls::end(format_args!(
-            "this MariaDB cannot have readers or several writers: {error}"
-        ));
+        let problem = format!("this MariaDB cannot have readers or several writers: {error}");
+        match role {
+            Role::Writer => calls::complain(problem),
+            _ => calls::end(problem),
+        }
     }
+}
+
+/// Starts the comparison on a server that may lead it.
+pub(crate) fn begin(role: Role) -> io::Result<()> {
+    let send = match role {
+        Role::Writer | Role::Reader => return Ok(()),
+        Role::WriterWithReaders => writer::send,
+        Role::OneOfSeveralWriters => several_writers::send,
+    };
+    threads::without_signals(move || comparison::lead(send)).map(drop)
 }

@@ -14,5 +14,7 @@ mod sockets;
 mod tls;
 
 pub(crate) use client::{Client, before_close, bring_orphan, drain};
-pub(crate) use hooks::{NEXT_CONNECTION_ID, admits, before_external_effect, install, is_resuming};
-pub(crate) use server::{are_supported, is_shutting_down};
+pub(crate) use hooks::{
+    NEXT_CONNECTION_ID, admits, before_external_effect, install, is_of_custom_endpoint, is_read_only, is_resuming,
+};
+pub(crate) use server::{IS_RETIRING, are_supported, is_shutting_down};

@@ -6,11 +6,13 @@
 //! Invariant: decoders are total.
 
 pub mod accounts;
+pub mod comparison;
 mod frame;
 pub mod galera;
 pub mod maintenance;
 pub mod memory;
 pub mod read_ahead;
+pub mod repeatability;
 mod setup;
 pub mod time_zones;
 
@@ -82,6 +84,8 @@ pub enum Change<'a> {
     Removed { path: &'a [u8] },
     /// Only a writer with readers sends this.
     Statement(Statement),
+    /// Such a writer's message for the [`comparison`] on its readers.
+    Comparison { message: &'a [u8] },
 }
 
 /// What readers have to know about a statement that does not commit together with the binlog.
@@ -91,7 +95,7 @@ pub enum Statement {
     Began,
     /// The one with this number has ended.
     Ended(u64),
-    /// One has made a change that the binlog may lack.
+    /// One makes a change that the binlog may not reproduce.
     Unlogged,
 }
 
@@ -110,6 +114,7 @@ impl<'a> Change<'a> {
             Change::Statement(Statement::Began) => put(out, 8, &[], &[]),
             Change::Statement(Statement::Ended(number)) => put(out, 9, &[number], &[]),
             Change::Statement(Statement::Unlogged) => put(out, 10, &[], &[]),
+            Change::Comparison { message } => put(out, 11, &[], &[message]),
         }
     }
 
@@ -146,6 +151,7 @@ impl<'a> Change<'a> {
             8 => Change::Statement(Statement::Began),
             9 => Change::Statement(Statement::Ended(fields.number()?)),
             10 => Change::Statement(Statement::Unlogged),
+            11 if fields.rest().len() <= comparison::MESSAGE_BYTES_MAX => Change::Comparison { message: fields.rest() },
             _ => return Err(Unreadable("a kind of change that does not exist")),
         })
     }

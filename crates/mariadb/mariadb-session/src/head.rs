@@ -87,6 +87,8 @@ pin_reasons! {
     14 Protocol "protocol" "its messages were not understood",
     15 Interrupted "interrupted" "its request was partly carried out",
     16 NotRestored "not_restored" "it could not be restored",
+    17 Crashed "crashed" "its request has crashed the server",
+    18 LastingEffect "lasting_effect" "its transaction had an effect that no rollback undoes",
 }
 
 impl PinReason {

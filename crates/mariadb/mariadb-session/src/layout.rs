@@ -10,6 +10,8 @@ pub const VERSION: u8 = 1;
 pub const GENERATION_AT: usize = 0;
 /// A byte with which the proxy asks for the session at the end of its transaction.
 pub const RECALL_AT: usize = 8;
+/// A byte that the proxy sets if the client uses another endpoint than the cluster endpoint.
+pub const CUSTOM_ENDPOINT_AT: usize = 9;
 /// A slot has a `struct mmsghdr` for receiving, one for sending, and a head.
 pub(crate) const SLOT_BYTES: usize = 512;
 /// The size of `struct mmsghdr`,

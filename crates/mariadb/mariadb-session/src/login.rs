@@ -59,6 +59,7 @@ pub(crate) struct Login {
     attributes: Vec<u8>,
     pub(crate) account: Account,
     pub(crate) history: Vec<u8>,
+    pub(crate) is_read_only: bool,
 }
 
 impl Login {
@@ -157,6 +158,7 @@ impl Login {
             name,
             fingerprint,
             &self.history,
+            &[self.is_read_only.into()],
         ])
     }
 
@@ -168,6 +170,8 @@ impl Login {
             attributes,
             account: Account { name, fingerprint },
             history,
+            // Earlier versions lack this field.
+            is_read_only: matches!(fields::take(&mut bytes), Some([[1]])),
         })
     }
 }

@@ -53,16 +53,25 @@ fn identifier(name: &[u8]) -> String {
 }
 
 /// It means the same in every `sql_mode` and character set.
+fn string_literal(value: &[u8]) -> String {
+    format!(
+        "_utf8mb3 x'{}'",
+        String::from_iter(value.iter().map(|byte| format!("{byte:02x}")))
+    )
+}
+
+fn as_number(value: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(value).ok()?;
+    (text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok()).then_some(text)
+}
+
 fn literal(value: Option<&[u8]>) -> String {
     let Some(value) = value else { return "NULL".to_owned() };
-    let text = String::from_utf8_lossy(value);
-    match text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok() {
-        true => text.into_owned(),
-        false => format!(
-            "_utf8mb3 x'{}'",
-            Vec::from_iter(value.iter().map(|byte| format!("{byte:02x}"))).concat()
-        ),
-    }
+    as_number(value).map_or_else(|| string_literal(value), str::to_owned)
+}
+
+fn assignment(name: &str, literal: &str) -> Vec<u8> {
+    query(format!("SET SESSION {} = {literal}", identifier(name.as_bytes())))
 }
 
 /// The steps that select a role or a database, whose name is in UTF-8.
@@ -135,6 +144,13 @@ impl Restoration {
             return Ok(Some(packet::build(sequence.wrapping_add(1), &[&NO_PASSWORD])));
         }
         match (self.steps.pop_front(), failure) {
+            // The variable holds a string that only looks like a number.
+            (Some((Step::Setting(name, Some(value)), owner)), Some(Failure::Final(_)))
+                if as_number(&value).is_some() =>
+            {
+                self.steps
+                    .push_front((Step::Request(assignment(&name, &string_literal(&value))), owner));
+            }
             // A driver's cache may hold a statement whose table is gone, and never use it again.
             (Some((_, Some(id))), Some(Failure::Final(_))) => self.steps.retain(|(_, owner)| *owner != Some(id)),
             (_, Some(failure)) => return Err(failure),
@@ -192,11 +208,7 @@ impl Step {
             Step::Database(name) if name.is_empty() || server.database() == name => None,
             Step::Database(name) => Some(packet::build(0, &[&[command::INIT_DB], name])),
             Step::Setting(name, value) if server.setting(name) == *value => None,
-            Step::Setting(name, value) => Some(query(format!(
-                "SET SESSION {} = {}",
-                identifier(name.as_bytes()),
-                literal(value.as_deref())
-            ))),
+            Step::Setting(name, value) => Some(assignment(name, &literal(value.as_deref()))),
             Step::Prepare(id) => Some(packet::build(0, &[&[command::PREPARE], &profile.statements[id].text])),
             Step::Request(request) => Some(request.clone()),
         })

@@ -15,6 +15,8 @@ pub trait Server {
     fn role(&self) -> &[u8];
     /// The session value of a system variable. `None` stands for `NULL`, and for an unknown name.
     fn setting(&self, name: &str) -> Option<Vec<u8>>;
+    /// Whether the server is a reader.
+    fn is_reader(&self) -> bool;
     /// The system variables that were assigned since the last call.
     fn take_assigned_settings(&self) -> Vec<String>;
     /// The state that any request may change.

@@ -106,6 +106,7 @@ impl<C: Channel> Session<C> {
             ..Profile::default()
         };
         (profile.login.account, profile.login.history) = (account.unwrap_or_default(), server.history().to_vec());
+        profile.login.is_read_only = server.is_reader();
         profile.environment.database = server.database().to_vec();
         let head = Head {
             phase: Phase::Uncovered,
@@ -186,6 +187,19 @@ impl<C: Channel> Session<C> {
         server.is_stopping() || (can_move && server.is_recalled())
     }
 
+    /// Whether it has begun on a reader. It then stays read-only on any server.
+    pub fn is_read_only(&self) -> bool {
+        self.profile.login.is_read_only
+    }
+
+    /// The session's own thread has crashed. No other server gets the request, and the client gets no error that invites a retry.
+    pub fn note_crash(&mut self) {
+        if matches!(self.mode, Mode::Running | Mode::Restoring(_)) {
+            self.wire.head.pin = Some(PinReason::Crashed);
+            self.wire.publish();
+        }
+    }
+
     /// The session has state that lasts until it is reset.
     pub fn pin(&mut self, reason: PinReason) {
         self.pins.insert((reason, 0));
@@ -203,6 +217,12 @@ impl<C: Channel> Session<C> {
             self.wire.head.phase = Phase::Running(outcome);
             self.wire.publish();
         }
+    }
+
+    /// The running request is about to do something that no rollback undoes. That pins the session until its transaction ends.
+    pub fn note_lasting_effect(&mut self) {
+        self.note_write(false);
+        self.pin(PinReason::LastingEffect);
     }
 
     /// Gives the server input, as a socket that does not block would.

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use mariadb_session::layout::{FILE_BYTES, NOTES, RECALL_AT};
+use mariadb_session::layout::{CUSTOM_ENDPOINT_AT, FILE_BYTES, NOTES, RECALL_AT};
 use mariadb_session::{Checkpoint, Checkpoints, DetachedSession, Head};
 use metadata_store::message::Instance;
 use pg_session::fields;
@@ -51,6 +51,10 @@ impl MysqlFile {
 
     pub(crate) fn set_recalled(&self, is_recalled: bool) -> io::Result<()> {
         self.0.write_all_at(&[is_recalled.into()], RECALL_AT as u64)
+    }
+
+    pub(crate) fn note_custom_endpoint(&self) -> io::Result<()> {
+        self.0.write_all_at(&[1], CUSTOM_ENDPOINT_AT as u64)
     }
 
     pub(crate) fn head(&self) -> io::Result<Head> {

@@ -2,6 +2,7 @@
 
 mod audit;
 mod commands;
+mod conflicts;
 mod encryption;
 mod faults;
 mod functions;
@@ -13,6 +14,7 @@ mod password_rotation;
 mod readers;
 mod referenced_files;
 mod replication;
+mod same_rows;
 mod sessions;
 mod starts;
 mod time;

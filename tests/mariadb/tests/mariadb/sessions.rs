@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use harness::{Cluster, SOON, hosts};
 use mariadb_tests::drivers::{CLIENTS, Driver, PYTHON, Shell, Told, keep_ledger};
-use mariadb_tests::{Address, readers, replace_writer, sql, up};
+use mariadb_tests::{Address, Session, readers, replace_writer, sql, up};
 
 use crate::error_of;
 
@@ -37,6 +37,35 @@ fn replace_writers(cluster: &Cluster, drivers: &[Driver], orders: &[&[&str]]) ->
     assert!(!cluster.log("instance-1")?.contains("got signal"));
     assert!(orders.len() < counts[&Told::Committed]);
     Ok(())
+}
+
+#[test]
+fn no_retry_is_invited_after_a_crashing_request_or_a_lasting_effect() -> Result<()> {
+    let cluster = up("m-crashing", &[], &[])?;
+    sql(
+        &cluster,
+        "CREATE DATABASE d; CREATE TABLE d.t (n INT); CREATE TABLE d.myisam (n INT) ENGINE = MyISAM",
+    )?;
+    let open = || Session::open(&Address::of(cluster.url())?);
+    let (mut culprit, mut bystander, mut with_effect) = (open()?, open()?, open()?);
+    bystander.sql("INSERT d.myisam VALUES (1); BEGIN; INSERT d.t VALUES (1)")?;
+    with_effect.sql("BEGIN; INSERT d.myisam VALUES (2); INSERT d.t VALUES (2)")?;
+    culprit.send("SELECT SLEEP(600)")?;
+    let thread = || {
+        sql(
+            &cluster,
+            "SELECT tid FROM information_schema.processlist WHERE state = 'User sleep'",
+        )
+    };
+    cluster.wait_for("the request", SOON, |_| Ok(!thread()?.is_empty()))?;
+    harness::expect_restart(harness::INSTANCES);
+    ["got signal 11", "SIGSEGV"].into_iter().for_each(harness::expect_crash);
+    // The kernel prefers the thread that is named.
+    harness::signal("-SEGV", &thread()?)?;
+    assert!(error_of(culprit.answer()).contains("its request has crashed the server"));
+    assert!(error_of(bystander.sql("COMMIT")).contains("ERROR 1213"));
+    assert!(!error_of(with_effect.sql("COMMIT")).contains("ERROR 1213"));
+    cluster.log_with("proxy", "lasting_effect").map(drop)
 }
 
 #[test]

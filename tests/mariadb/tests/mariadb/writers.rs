@@ -95,7 +95,7 @@ fn nothing_changes_one_writer_alone(cluster: &Cluster, writers: &[Writer]) -> Re
         "INSERT INTO myisam VALUES (1)",
         "INSERT INTO aria VALUES (RAND() * 1000)",
         "UPDATE t, mysql.global_priv SET priv = '{}'",
-        "ALTER TABLE t ADD id UUID DEFAULT UUID()",
+        "SET GLOBAL auto_increment_increment = 2",
         "START SLAVE",
         "CREATE FUNCTION f RETURNS STRING SONAME 'f.so'",
     ] {
@@ -265,7 +265,6 @@ fn the_number_of_writers_changes_and_every_time_can_be_restored() -> Result<()> 
 }
 
 #[test]
-#[ignore = "restores three times"]
 fn the_backup_has_no_gap_if_the_next_leading_writer_restarts_before_an_upload() -> Result<()> {
     let (cluster, writers) = start("m-writers-gap", 2, PATIENT_MS)?;
     cluster.back_up_beside()?;

@@ -48,7 +48,8 @@ export function topology(cluster) {
 }
 
 /** @type {(cluster: Cluster, instance: Instance) => View} */
-function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, refused_record, capacity, is_receiver }) {
+function instanceBox(cluster, instance) {
+  const { name, role, host, state, lag_ms: lag, failure, refused_record, capacity, is_receiver } = instance;
   const zone = cluster.status.hosts?.find((listed) => listed.name === host)?.zone;
   const details = [
     is_receiver ? "Receiver" : role && label(role),
@@ -66,6 +67,7 @@ function instanceBox(cluster, { name, role, host, state, lag_ms: lag, failure, r
     h("div.heading", {}, h("b", {}, name), badge(state)),
     h("div.heading", {}, muted(details.filter(Boolean).join(" · ")), h("div.controls", {}, buttons)),
     notice("bad", failure ?? refused_record),
+    notice("warning", ...(instance.tables_at_risk ?? [])),
   );
 }
 

@@ -10,6 +10,7 @@ use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 
 use anyhow::Result;
+use cluster_records::events;
 use cluster_records::layout::{Cluster, Layout, Stage};
 use cluster_records::network::Network;
 use compute::InstanceError;
@@ -183,7 +184,16 @@ pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
             .map_err(std::io::Error::other)?;
         Ok(cluster.is_some_and(|cluster| cluster.scaling.readers.is_some()))
     };
+    let (layout, name) = (cluster.layout.clone(), config.name.clone());
+    let report_difference = move |why: &str| {
+        compute::metrics::ROW_DIFFERENCES.increment();
+        if let Some(layout) = &layout {
+            let message = format!("{name} restarts with the writer's data, because {why}");
+            events::record_in_background(layout, "rows-differed", message);
+        }
+    };
     Config {
+        report_difference: std::sync::Arc::new(report_difference),
         galera: None,
         autoscales: std::sync::Arc::new(autoscales),
         settings: parameters::source(&config),

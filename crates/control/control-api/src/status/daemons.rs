@@ -136,6 +136,9 @@ pub struct Instance {
     /// The last WAL record that this process has refused because of an unknown layout, and a line with a hint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_record: Option<String>,
+    /// Of the leading one of several writers: a sentence for each table that does not work well with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables_at_risk: Vec<String>,
     /// The changed settings that only a restart applies.
     pub pending_restart: Option<Vec<String>>,
     /// Whether its database server runs as a user of its own.

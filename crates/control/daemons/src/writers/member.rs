@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::{events, writer_slots};
 use compute::config::Instance;
+use compute_mariadb::config::ReportDifference;
 use compute_mariadb::galera::{NextStart, Server};
-use control_api::clusters::Event;
 use daemon_clients::writers::{self, REPLY_TIMEOUT, Request};
 use planner::writers::policy::{Phase, Report, View};
 use planner::writers::steps::{Assignment, Writer};
@@ -32,10 +32,18 @@ pub(super) struct Member {
     pub(super) changed_at: Cell<Instant>,
     /// Whether there were several hosts when the server's address was chosen.
     pub(super) spans_hosts: Cell<bool>,
+    /// Whether it had served longest when the group was last seen.
+    pub(super) is_leading: Cell<bool>,
+    pub(super) report_difference: ReportDifference,
 }
 
 impl Member {
-    pub(super) fn new(layout: &Layout, cluster: &Cluster, instance: &Instance) -> Member {
+    pub(super) fn new(
+        layout: &Layout,
+        cluster: &Cluster,
+        instance: &Instance,
+        report_difference: ReportDifference,
+    ) -> Member {
         let name = instance.name.clone();
         Member {
             writer: Writer {
@@ -57,6 +65,8 @@ impl Member {
             }),
             changed_at: Cell::new(Instant::now()),
             spans_hosts: Cell::new(false),
+            is_leading: Cell::new(false),
+            report_difference,
         }
     }
 
@@ -102,14 +112,9 @@ impl Member {
 
     /// Adds to the event log in the background. `what` continues a sentence that begins with the instance's name.
     pub(super) fn record(&self, kind: &'static str, what: &str) {
-        let (layout, message) = (self.effects.layout.clone(), format!("{} {what}", self.writer.name));
+        let message = format!("{} {what}", self.writer.name);
         tracing::info!("writers.event: {message}");
-        let event = Event::now(layout.name(), kind, message);
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = layout.store().and_then(|store| events::record(&store, &event)) {
-                tracing::warn!("writers.event: it is not recorded: {error:#}");
-            }
-        });
+        events::record_in_background(&self.effects.layout, kind, message);
     }
 }
 

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use compute::Ended;
 use compute::metrics::GROUP_RECOVERIES;
 use compute::status::{InstanceState, Quorum, SharedStatus};
+use compute_mariadb::galera::DIFFERENCE;
 use compute_mariadb::maintenance;
 use planner::writers::policy::{ABSENCE_MAX, Duty, Phase};
 use planner::writers::steps::release;
@@ -23,12 +24,16 @@ const SERVER_POLL: Duration = Duration::from_millis(100);
 /// After this time, a server that has not answered gets no new clients.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 const GROUP_POLL: Duration = Duration::from_secs(1);
+/// The tables are examined again only after this many times as long as that took.
+const EXAMINATION_PAUSE_FACTOR: u32 = 100;
 
 /// Returns why the epoch has to end.
 pub(super) async fn run(member: &Member, status: &SharedStatus, has_started: &Cell<bool>) -> Ended {
     let isolated = Notify::new();
+    member.is_leading.set(false);
     tokio::select! {
         never = follow_server(member, status, has_started, &isolated), if member.runs_galera() => match never {},
+        never = lead(member, status), if member.runs_galera() => match never {},
         ended = follow_group(member, &isolated) => ended,
     }
 }
@@ -74,12 +79,44 @@ fn note_quorum(member: &Member, status: &SharedStatus) {
     }
 }
 
+/// While this writer leads, its server leads the comparison, and its status names the tables at risk.
+async fn lead(member: &Member, status: &SharedStatus) -> Infallible {
+    let (mut examined, mut due_at) = (None, Instant::now());
+    loop {
+        if !member.is_leading.get() {
+            examined = None;
+            status.borrow_mut().tables_at_risk.clear();
+        } else if let Ok(definitions) = member.server.lead().await
+            && examined != Some(definitions)
+            && due_at <= Instant::now()
+        {
+            let began = Instant::now();
+            match maintenance::tables_at_risk(&member.server.0).await {
+                Ok(tables) => (status.borrow_mut().tables_at_risk, examined) = (tables, Some(definitions)),
+                Err(error) => tracing::info!(%error, "writers.examine: it is tried again later"),
+            }
+            due_at = began + EXAMINATION_PAUSE_FACTOR * began.elapsed();
+        }
+        sleep(GROUP_POLL).await;
+    }
+}
+
 async fn follow_group(member: &Member, isolated: &Notify) -> Ended {
     let (mut absent, mut last_error) = (None, None);
     loop {
         tokio::select! {
             () = sleep(GROUP_POLL) => {}
             () = isolated.notified() => {}
+        }
+        if let Ok(Ok(Some(why))) = timeout(SERVER_TIMEOUT, member.server.departure()).await {
+            match why.starts_with(DIFFERENCE) {
+                true => (member.report_difference)(&why),
+                false => member.record(
+                    "writer-left",
+                    &format!("restarts with another writer's data, because {why}"),
+                ),
+            }
+            return Ended::Renewed(why);
         }
         match look(member, &mut absent).await.map_err(|error| format!("{error:#}")) {
             Ok(Some(why)) => {
@@ -101,6 +138,7 @@ async fn look(member: &Member, absent: &mut Option<(Slot, Instant)>) -> Result<O
     }
     let view = member.view().await?.context("the group was dissolved")?;
     let own = member.report.borrow().clone();
+    member.is_leading.set(view.is_leading(&own));
     let epoch = own.epoch.expect("the task ends with its epoch");
     match view.duty(&own, member.changed_at.get().elapsed()) {
         Duty::Leave(why) => return Ok(Some(why)),
@@ -129,7 +167,9 @@ async fn look(member: &Member, absent: &mut Option<(Slot, Instant)>) -> Result<O
 }
 
 async fn continue_alone(member: &Member, term: u64, epoch: u64) -> Result<Option<&'static str>> {
-    if timeout(SERVER_TIMEOUT, member.server.is_ready()).await?? {
+    if timeout(SERVER_TIMEOUT, member.server.is_ready()).await??
+        || timeout(SERVER_TIMEOUT, member.server.departure()).await??.is_some()
+    {
         return Ok(None);
     }
     let sequence = member.durable_sequence().await?;

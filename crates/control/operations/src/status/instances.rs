@@ -160,6 +160,7 @@ fn describe(answer: InstanceStatus) -> Instance {
         activity: Some(answer.activity),
         failure: answer.failure,
         refused_record: answer.refused_record,
+        tables_at_risk: answer.tables_at_risk,
         isolation: answer.server_user.map(|user| Isolation {
             isolated: user.is_ok(),
             user_id: user.as_ref().ok().copied(),

@@ -135,9 +135,13 @@ impl View {
         }
     }
 
+    /// Whether this writer has been serving for the longest time.
+    pub fn is_leading(&self, own: &Report) -> bool {
+        own.phase == Phase::Serving && self.senior().is_none_or(|other| own.epoch < other.epoch)
+    }
+
     /// A member whose writer has no server that answers. Only the longest-serving writer gets one, and releases it after [`ABSENCE_MAX`].
     pub fn absent_member(&self, own: &Report) -> Option<Slot> {
-        let is_senior = own.phase == Phase::Serving && self.senior().is_none_or(|other| own.epoch < other.epoch);
         let is_active = |peer: &&Report| !matches!(peer.phase, Phase::Waiting | Phase::Silent | Phase::Absent);
         let is_present = |name: &str| {
             self.peers
@@ -146,7 +150,7 @@ impl View {
                 .chain([own])
                 .any(|one| one.name == name)
         };
-        let mut members = self.group.members.iter().filter(|_| is_senior);
+        let mut members = self.group.members.iter().filter(|_| self.is_leading(own));
         members
             .find(|(_, member)| !is_present(&member.name))
             .map(|(slot, _)| *slot)

@@ -3,11 +3,13 @@
 use std::io;
 use std::path::PathBuf;
 
-use mariadb_messages::galera::{self, CATCH_UP, HOLD, IS_READY, SOCKET};
+use mariadb_messages::galera::{self, CATCH_UP, DEPARTURE, HOLD, IS_READY, LEAD, SOCKET};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::position::Position;
+
+const REASON_BYTES_MAX: u64 = 4096;
 
 /// The server of the instance with this folder.
 pub struct Server(pub PathBuf);
@@ -28,6 +30,22 @@ impl Server {
         let (mut stream, mut position) = (self.send(HOLD).await?, galera::Position::default());
         stream.read_exact(&mut position).await?;
         Ok((Position::decode(&position).ok_or(io::ErrorKind::InvalidData)?, stream))
+    }
+
+    /// Makes it lead the comparison for a few seconds. The result changes with each DDL statement.
+    pub async fn lead(&self) -> io::Result<u64> {
+        self.send(LEAD).await?.read_u64().await
+    }
+
+    /// Why it has left the group and needs a new fork, if it has.
+    pub async fn departure(&self) -> io::Result<Option<String>> {
+        let mut reason = String::new();
+        self.send(DEPARTURE)
+            .await?
+            .take(REASON_BYTES_MAX)
+            .read_to_string(&mut reason)
+            .await?;
+        Ok((!reason.is_empty()).then_some(reason))
     }
 
     async fn send(&self, request: u8) -> io::Result<UnixStream> {

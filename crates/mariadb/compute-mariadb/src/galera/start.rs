@@ -16,7 +16,7 @@ use crate::settings::{Settings, plain_options};
 
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 
-const ARGUMENTS: [&str; 10] = [
+const ARGUMENTS: [&str; 11] = [
     "--wsrep-on",
     "--wsrep-cluster-name=borealis",
     "--wsrep-sst-method=borealis",
@@ -26,6 +26,8 @@ const ARGUMENTS: [&str; 10] = [
     "--wsrep-mode=REPLICATE_ARIA",
     "--binlog-format=ROW",
     "--innodb-autoinc-lock-mode=2",
+    // The library interleaves generated keys only for the clients of the writers' own endpoints.
+    "--wsrep-auto-increment-control=OFF",
     // Every fork has the same events and the same replication sources.
     "--event-scheduler=DISABLED",
     "--skip-slave-start",
@@ -37,10 +39,10 @@ const DEFAULTS: [(&str, u8); 3] = [
     ("wsrep_retry_autocommit", 0),
     ("wsrep_slave_threads", 8),
 ];
-/// Only the metadata store restores a majority.
+/// Only the metadata store restores a majority. One success wins a vote, because its client may have got the answer already.
 const PROVIDER_OPTIONS: &str = "evs.keepalive_period=PT0.2S;evs.inactive_check_period=PT0.1S;evs.join_retrans_period=PT0.2S;\
                                 gmcast.time_wait=PT1S;pc.recovery=false;pc.wait_prim_timeout=PT5S;pc.linger=PT2S;\
-                                gcache.recover=no;gcs.fc_limit=64";
+                                gcache.recover=no;gcs.fc_limit=64;gcs.vote_policy=1";
 
 /// Galera's state transfer, which copies nothing. It fails if the donor no longer has the missing commits in its cache, and for a
 /// server that has run before. Such a server ends, and the next one gets a new fork.

@@ -56,6 +56,16 @@ impl Follower {
         Ok(())
     }
 
+    /// The writer's message for the comparison, if the record has one.
+    pub(super) fn comparison_message<'a>(record: &VolumeRecord<'a>) -> Option<&'a [u8]> {
+        let VolumeRecord::Write { page, bytes, .. } = *record else {
+            return None;
+        };
+        bytes
+            .get(binlog_state::BYTES..)
+            .filter(|message| page.fork == binlog_state::FILE.fork() && !message.is_empty())
+    }
+
     fn change(&mut self, next: BinlogState) -> Result<(), &'static str> {
         let before = std::mem::replace(&mut self.state, next);
         if (before.run, before.binlog) != (next.run, next.binlog) {
@@ -69,7 +79,7 @@ impl Follower {
             };
         }
         if before.unlogged_count != next.unlogged_count {
-            return Err("the writer has made a change that is not in the binlog");
+            return Err("the writer has made a change that is not in the binlog, or might have another result here");
         }
         if before.binlog.is_some() && next.binlog.is_none() {
             return Err("the binlog was reset");

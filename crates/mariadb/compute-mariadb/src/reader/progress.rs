@@ -64,6 +64,14 @@ impl Progress {
         Ok(self.applied())
     }
 
+    /// Returns when the server has applied everything that was sent.
+    pub(super) async fn drained(&self) -> io::Result<()> {
+        while self.refresh().map(|_| self.awaited().is_some())? {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Serves [`mariadb_messages::socket::CATCH_UP`] until it is dropped.
     pub(super) async fn serve(&self, listener: UnixListener, writer: DurableEnd) {
         loop {

@@ -8,17 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mariadb_messages::accounts::{MASTER_PRIVILEGES, WITHHELD_PRIVILEGES};
 
-use super::server::{self, Commands, Session, refuse, stock};
-use super::tables::{self, Handler, Kind, Share};
+use super::comparison::{self, Message};
+use super::definitions::{Changing, is_replicated_ddl};
+use super::read_only::REFUSED;
+use super::server::{self, Commands, EXECUTE, LOCK, Session, TABLE_IS_READ_ONLY, THD, refuse};
 use super::variables::{self, Assignment};
 use crate::patches::wrap_function;
 use crate::symbols::function;
+use crate::system_variables::Scope;
+use crate::tables::{self, Handler, Kind, Share};
 use crate::{audit, maintenance};
 
 /// The privilege to write despite `read_only` (privilege.h).
 const READ_ONLY_ADMIN: u64 = 1 << 33;
-/// `HA_ERR_TABLE_READONLY`.
-const TABLE_IS_READ_ONLY: c_int = 165;
 /// In a `Security_context`, the account's name follows three pointers.
 const ACCOUNT_WORD: usize = 3;
 /// A `Security_context` has fewer words than this.
@@ -44,7 +46,6 @@ type MapTable = unsafe extern "C" fn(usize, u64, *const *const Share) -> c_int;
 
 struct Server {
     map_table: MapTable,
-    is_replication: unsafe extern "C" fn(Session) -> bool,
     account: unsafe extern "C" fn(Session, *mut usize) -> *mut u64,
     /// The distance in words from the account's name to its global privileges.
     privileges_offset: usize,
@@ -52,17 +53,6 @@ struct Server {
 
 static SERVER: OnceLock<Server> = OnceLock::new();
 static START: Commands = Commands::named(&[c"start_slave"]);
-/// `read_only` does not prevent these.
-static REFUSED: Commands = Commands::named(&[
-    c"binlog",
-    c"change_master",
-    c"reset",
-    c"start_slave",
-    c"start_all_slaves",
-    c"stop_slave",
-    c"stop_all_slaves",
-    c"xa_prepare",
-]);
 /// The instance has started replication. From then on its own statements are restricted too.
 static IS_REPLICATING: AtomicBool = AtomicBool::new(false);
 
@@ -78,7 +68,6 @@ pub(super) fn install() -> io::Result<()> {
     let found = unsafe {
         Server {
             map_table: wrap_function::<MapTable>(c"_ZN13table_mapping9set_tableEyP5TABLE", map_table)?,
-            is_replication: function(c"thd_is_slave"),
             account: function(c"thd_priv_user"),
             privileges_offset: find_privileges()
                 .ok_or_else(|| io::Error::other("it keeps privileges in an unknown way"))?,
@@ -108,11 +97,27 @@ fn server() -> &'static Server {
 unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's. The session is this thread's, and has a security context while it runs a statement.
     unsafe {
-        if (server().is_replication)(session) {
-            return (stock().execute)(session, is_prepared);
+        if (THD.is_replica)(session) {
+            let changing = is_replicated_ddl(session).then(Changing::begin);
+            if let Some(name) = changing
+                .as_ref()
+                .and_then(|_| variables::changed(session, Scope::Global))
+            {
+                refuse(&format!(
+                    "DDL might have another result here, because {name} was changed"
+                ));
+                return 1;
+            }
+            return EXECUTE.get()(session, is_prepared);
+        }
+        if audit::IS_INTERNAL.get()
+            && let Some(difference) = Message::of(session).and_then(comparison::follow_and_wait)
+        {
+            refuse(&difference);
+            return 1;
         }
         if audit::IS_INTERNAL.get() && !IS_REPLICATING.fetch_or(START.has_statement_of(session), Ordering::Relaxed) {
-            return (stock().execute)(session, is_prepared);
+            return EXECUTE.get()(session, is_prepared);
         }
         if REFUSED.has_statement_of(session) {
             refuse("This statement cannot run on a reader; use the cluster endpoint");
@@ -121,7 +126,7 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         // A role or a definer may have brought the privilege back since the last statement.
         *(server().account)(session, &mut 0).add(server().privileges_offset) &= !READ_ONLY_ADMIN;
         let outer = IS_RESTRICTED.replace(true);
-        let error = (stock().execute)(session, is_prepared);
+        let error = EXECUTE.get()(session, is_prepared);
         IS_RESTRICTED.set(outer);
         error
     }
@@ -132,7 +137,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
     unsafe {
         let kind = tables::kind(handler, session);
         match (kind, mode) {
-            (Kind::WriterOnly, _) if (server().is_replication)(session) => SKIPPED.with_borrow_mut(|skipped| {
+            (Kind::WriterOnly, _) if (THD.is_replica)(session) => SKIPPED.with_borrow_mut(|skipped| {
                 skipped.retain(|share| *share != (*handler).share);
                 skipped.extend((mode != libc::F_UNLCK).then_some((*handler).share));
             }),
@@ -151,8 +156,8 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
             }
             _ => {}
         }
-        let error = (stock().lock)(handler, session, mode);
-        if kind == Kind::System && (server().is_replication)(session) {
+        let error = LOCK.get()(handler, session, mode);
+        if kind == Kind::System && (THD.is_replica)(session) {
             maintenance::note_replicated_request();
         }
         error

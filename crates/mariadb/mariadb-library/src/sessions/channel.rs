@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering, compiler_fence};
 use std::time::Instant;
 
 use libc::mmsghdr;
-use mariadb_session::layout::{COUNT_AT, FILE_BYTES, GENERATION_AT, RECALL_AT, TRANSFER_BYTES};
+use mariadb_session::layout::{COUNT_AT, CUSTOM_ENDPOINT_AT, FILE_BYTES, GENERATION_AT, RECALL_AT, TRANSFER_BYTES};
 use mariadb_session::{Channel, Head};
 
 use super::openssl::Evp;
@@ -66,6 +66,11 @@ impl SharedFile {
         // SAFETY: the byte lies in the mapping, and in no area.
         unsafe { AtomicU8::from_ptr(self.start.add(RECALL_AT)) }.load(Ordering::Relaxed) != 0
     }
+
+    pub(super) fn is_of_custom_endpoint(&self) -> bool {
+        // SAFETY: the byte lies in the mapping, and was written before the server got the file.
+        unsafe { *self.start.add(CUSTOM_ENDPOINT_AT) != 0 }
+    }
 }
 
 impl Drop for SharedFile {
@@ -111,7 +116,7 @@ impl Channel for SocketChannel {
     type Cipher = Evp;
 
     fn area(&mut self, range: Range<usize>) -> &mut [u8] {
-        assert!(RECALL_AT < range.start && range.start <= range.end && range.end <= FILE_BYTES);
+        assert!(CUSTOM_ENDPOINT_AT < range.start && range.start <= range.end && range.end <= FILE_BYTES);
         // SAFETY: the range lies in the mapping. The proxy writes to no area while a server has the file.
         unsafe { std::slice::from_raw_parts_mut(self.shared.start.add(range.start), range.len()) }
     }

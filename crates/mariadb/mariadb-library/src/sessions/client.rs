@@ -1,6 +1,6 @@
 //! The clients that have come with a shared file. No thread holds the lock of the table and that of a client at once.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::fs::File;
@@ -33,6 +33,7 @@ static HAS_CLIENTS: AtomicBool = AtomicBool::new(false);
 thread_local! {
     /// The client that this thread has greeted.
     static OWN: RefCell<Option<Arc<Client>>> = const { RefCell::new(None) };
+    static HAS_OWN: Cell<bool> = const { Cell::new(false) };
 }
 
 enum State {
@@ -48,7 +49,7 @@ pub(crate) struct Client {
     pub(super) socket: c_int,
     /// The connection to the proxy. It becomes readable when the session is recalled, and when the proxy exits.
     pub(super) line: c_int,
-    shared: Arc<SharedFile>,
+    pub(super) shared: Arc<SharedFile>,
     has_thread: AtomicBool,
     /// These mirror the state, for threads that must not wait for it.
     is_followed: AtomicBool,
@@ -122,6 +123,7 @@ impl Client {
         let is_new = !self.has_thread.swap(true, Ordering::Relaxed);
         if is_new {
             OWN.set(Some(self.clone()));
+            HAS_OWN.set(true);
             ASSIGNED.take();
             FINGERPRINT.take();
         }
@@ -152,6 +154,15 @@ impl Client {
         match &mut *locked(&self.state) {
             State::Followed(session) => Some(action(session, &self.server())),
             _ => None,
+        }
+    }
+
+    /// This thread has crashed. The first use of [`OWN`] allocates memory, which might wait for a lock that the thread holds.
+    pub(super) fn note_crash() {
+        if let Some(client) = HAS_OWN.get().then(Client::own).flatten()
+            && let Ok(State::Followed(session)) = client.state.try_lock().as_deref_mut()
+        {
+            session.note_crash();
         }
     }
 

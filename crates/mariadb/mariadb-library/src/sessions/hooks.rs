@@ -3,9 +3,8 @@
 //! Source: set_var.h, handler.h, item_func.cc and mysqld.cc (`create_new_thread`) of MariaDB 10.11.
 
 use std::cell::Cell;
-use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+use std::ffi::{c_char, c_int, c_uint, c_ulong, c_void};
 use std::io;
-use std::sync::OnceLock;
 
 use mariadb_session::{PinReason, Session};
 use session_codec::record::{Cipher, Suite};
@@ -13,9 +12,11 @@ use session_codec::record::{Cipher, Suite};
 use super::channel::SocketChannel;
 use super::client::Client;
 use super::openssl::Evp;
-use super::server::{self, ASSIGNED, FINGERPRINT, Text};
-use crate::patches::{replace_method, wrap_function};
-use crate::symbols::{function, try_find};
+use super::server::{self, ASSIGNED, FINGERPRINT};
+use crate::patches::Stock;
+use crate::symbols::function;
+use crate::system_variables::Text;
+use crate::tables::{self, Kind};
 use crate::{audit, calls};
 
 /// `SHOW_OPT_GLOBAL`.
@@ -50,20 +51,22 @@ struct Table {
 
 type NextId = unsafe extern "C" fn() -> u64;
 type Assign = unsafe extern "C" fn(*const Variable, Opaque, *const Assignment) -> bool;
+type Crash = unsafe extern "C" fn(c_int);
 type LockTable = unsafe extern "C" fn(*const Table, Opaque, c_int) -> c_int;
+type CreateFile = unsafe extern "C" fn(Opaque, Opaque, Opaque) -> c_int;
 type SetNames = unsafe extern "C" fn(Opaque, Opaque) -> c_int;
 type PackageVariables = unsafe extern "C" fn(Opaque, Opaque) -> Opaque;
 type PreviousValue = unsafe extern "C" fn(Opaque) -> i64;
 
-/// A function of the server that one of this module stands in for.
-struct Stock<F>(OnceLock<F>);
-
-static NEXT_ID: Stock<NextId> = Stock(OnceLock::new());
-static ASSIGN: Stock<Assign> = Stock(OnceLock::new());
-static LOCK_TABLE: Stock<LockTable> = Stock(OnceLock::new());
-static SET_NAMES: Stock<SetNames> = Stock(OnceLock::new());
-static PACKAGE_VARIABLES: Stock<PackageVariables> = Stock(OnceLock::new());
-static PREVIOUS_VALUE: Stock<PreviousValue> = Stock(OnceLock::new());
+static NEXT_ID: Stock<NextId> = Stock::new();
+static ASSIGN: Stock<Assign> = Stock::new();
+static CRASH: Stock<Crash> = Stock::new();
+static LOCK_TABLE: Stock<LockTable> = Stock::new();
+/// For `INTO OUTFILE` and `INTO DUMPFILE`.
+static CREATE_FILE: [Stock<CreateFile>; 2] = [Stock::new(), Stock::new()];
+static SET_NAMES: Stock<SetNames> = Stock::new();
+static PACKAGE_VARIABLES: Stock<PackageVariables> = Stock::new();
+static PREVIOUS_VALUE: Stock<PreviousValue> = Stock::new();
 
 thread_local! {
     /// The ID for the connection that this thread has just accepted.
@@ -82,7 +85,18 @@ fn wrap_all() -> io::Result<()> {
     unsafe {
         NEXT_ID.wrap(c"_Z14next_thread_idv", next_id)?;
         ASSIGN.wrap(c"_ZN7sys_var6updateEP3THDP7set_var", assign)?;
+        CRASH.wrap(c"handle_fatal_signal", crash)?;
         LOCK_TABLE.wrap(c"_ZN7handler16ha_external_lockEP3THDi", lock_table)?;
+        CREATE_FILE[0].wrap_method(
+            c"_ZTV13select_export",
+            c"_ZN13select_export7prepareER4ListI4ItemEP18st_select_lex_unit",
+            create_file::<0>,
+        )?;
+        CREATE_FILE[1].wrap_method(
+            c"_ZTV11select_dump",
+            c"_ZN11select_dump7prepareER4ListI4ItemEP18st_select_lex_unit",
+            create_file::<1>,
+        )?;
         SET_NAMES.wrap_method(
             c"_ZTV24set_var_collation_client",
             c"_ZN24set_var_collation_client6updateEP3THD",
@@ -101,32 +115,6 @@ fn wrap_all() -> io::Result<()> {
     }
 }
 
-impl<F: Copy> Stock<F> {
-    /// # Safety
-    /// As for [`wrap_function`].
-    unsafe fn wrap(&self, name: &CStr, ours: F) -> io::Result<()> {
-        // SAFETY: see above.
-        let stock = unsafe { wrap_function(name, ours)? };
-        self.0.get_or_init(|| stock);
-        Ok(())
-    }
-
-    /// # Safety
-    /// As for [`replace_method`]. `F` must be the type of a pointer to the method.
-    unsafe fn wrap_method(&self, table: &CStr, name: &CStr, ours: F) -> io::Result<()> {
-        let stock = try_find::<()>(name)?;
-        // SAFETY: see above.
-        unsafe {
-            self.0.get_or_init(|| std::mem::transmute_copy(&stock));
-            replace_method(table, stock, std::mem::transmute_copy(&ours))
-        }
-    }
-
-    fn get(&self) -> F {
-        *self.0.get().expect("set before MariaDB runs")
-    }
-}
-
 fn with_session<R>(action: impl FnOnce(&mut Session<SocketChannel>) -> R) -> Option<R> {
     Client::own()?.with_session(|session, _| action(session))
 }
@@ -136,9 +124,19 @@ pub(crate) fn is_resuming() -> bool {
     with_session(|session| session.resumed_account().is_some()) == Some(true)
 }
 
-/// The running statement is about to do something that no rollback undoes, so it must not end with a retryable error.
+/// Whether this thread's session has begun on a reader.
+pub(crate) fn is_read_only() -> bool {
+    with_session(|session| session.is_read_only()) == Some(true)
+}
+
+/// Whether this thread's client is known to use another endpoint than the cluster endpoint.
+pub(crate) fn is_of_custom_endpoint() -> bool {
+    Client::own().is_some_and(|client| client.shared.is_of_custom_endpoint())
+}
+
+/// The running statement is about to do something that no rollback undoes, so its transaction must not end with a retryable error.
 pub(crate) fn before_external_effect() {
-    with_session(|session| session.note_write(false));
+    with_session(Session::note_lasting_effect);
 }
 
 /// Decides a login whose account has this method and stored hash. A resumed session needs only the same ones as before.
@@ -161,6 +159,13 @@ unsafe extern "C" fn next_id() -> u64 {
     NEXT_CONNECTION_ID
         .take()
         .map_or_else(|| unsafe { NEXT_ID.get()() }, u64::from)
+}
+
+/// The server handles a fatal signal on the thread that has caused it.
+unsafe extern "C" fn crash(signal: c_int) {
+    Client::note_crash();
+    // SAFETY: the argument is the caller's.
+    unsafe { CRASH.get()(signal) }
 }
 
 fn note_assigned(name: &[u8]) {
@@ -193,9 +198,18 @@ unsafe extern "C" fn lock_table(table: *const Table, session: Opaque, kind: c_in
     unsafe {
         if kind == libc::F_WRLCK {
             with_session(|session| session.note_write((*table).flags & NO_TRANSACTIONS == 0));
+            if (*table).flags & NO_TRANSACTIONS != 0 && tables::kind(table.cast(), session) == Kind::WriterOnly {
+                before_external_effect();
+            }
         }
         LOCK_TABLE.get()(table, session, kind)
     }
+}
+
+unsafe extern "C" fn create_file<const KIND: usize>(result: Opaque, columns: Opaque, query: Opaque) -> c_int {
+    before_external_effect();
+    // SAFETY: the arguments are the caller's.
+    unsafe { CREATE_FILE[KIND].get()(result, columns, query) }
 }
 
 unsafe extern "C" fn package_variables(handler: Opaque, context: Opaque) -> Opaque {

@@ -8,16 +8,15 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
 
+use mariadb_messages::Role;
 use mariadb_session::{Account, Facts, PinReason, Results, Server};
 
 use super::offsets::{Offsets, Thd};
 use crate::calls;
 use crate::instance::instance;
-use crate::plugins::bytes;
 use crate::symbols::{try_find, try_function};
+use crate::system_variables::{self, Scope, Text, Variable, built_in, value};
 
-/// `SHOW_OPT_SESSION`.
-const SESSION_SCOPE: c_int = 1;
 /// `OPTION_NOT_AUTOCOMMIT`.
 const NOT_AUTOCOMMIT: u64 = 1 << 19;
 /// `MAX_HOSTNAME`. In a `Security_context` the role follows the account's host.
@@ -30,24 +29,6 @@ const ISOLATION_LEVELS: [&CStr; 4] = [
 ];
 /// The XIDs of ordinary transactions begin with one of these.
 const INTERNAL_XIDS: [&[u8]; 2] = [b"MySQLXid", b"WSREPXi"];
-
-/// The address of a `sys_var`.
-type Variable = usize;
-
-/// `LEX_CSTRING`.
-#[repr(C)]
-pub(super) struct Text(*const u8, usize);
-
-/// MariaDB's `String`.
-#[repr(C)]
-struct Buffer {
-    character_set: usize,
-    start: *mut u8,
-    length: u32,
-    capacities: [u32; 2],
-    is_allocated: bool,
-    is_thread_specific: bool,
-}
 
 /// `MYSQL_XID`.
 #[repr(C)]
@@ -72,10 +53,6 @@ struct Symbols {
     has_temporary_tables: unsafe extern "C" fn(Thd) -> bool,
     locks: unsafe extern "C" fn(Thd) -> *mut c_void,
     has_explicit_locks: unsafe extern "C" fn(*mut c_void) -> bool,
-    find_variable: unsafe extern "C" fn(Thd, *const u8, usize, bool) -> Variable,
-    value: unsafe extern "C" fn(Variable, Thd, c_int, &Text) -> *const c_void,
-    text: unsafe extern "C" fn(Variable, *mut Buffer, Thd, c_int, &Text) -> *const Buffer,
-    free: unsafe extern "C" fn(*mut u8),
 }
 
 static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
@@ -83,21 +60,14 @@ static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
 static VARIABLES: LazyLock<[Variable; 4]> =
     LazyLock::new(|| ["in_transaction", "warning_count", "tx_isolation", "tx_read_only"].map(built_in));
 static OFFSETS: OnceLock<Offsets> = OnceLock::new();
+/// The instance is about to kill the server.
+pub(crate) static IS_RETIRING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// The system variables that this thread's client has assigned during its request.
     pub(super) static ASSIGNED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     /// See [`Account::fingerprint`].
     pub(super) static FINGERPRINT: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
-}
-
-impl Text {
-    const NONE: Text = Text(std::ptr::null(), 0);
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        // SAFETY: all other values are MariaDB's.
-        unsafe { bytes(self.0, self.1 as u32) }
-    }
 }
 
 /// Looks up the server's symbols.
@@ -119,12 +89,9 @@ pub(super) fn install() -> io::Result<()> {
             has_temporary_tables: try_function(c"_ZN3THD24has_thd_temporary_tablesEv")?,
             locks: try_function(c"thd_mdl_context")?,
             has_explicit_locks: try_function(c"_ZN11MDL_context18has_explicit_locksEv")?,
-            find_variable: try_function(c"_Z12find_sys_varP3THDPKcmb")?,
-            value: try_function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
-            text: try_function(c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
-            free: try_function(c"my_free")?,
         }
     };
+    system_variables::require()?;
     SYMBOLS.get_or_init(|| symbols);
     Ok(())
 }
@@ -142,9 +109,10 @@ pub(crate) fn are_supported() -> bool {
 }
 
 pub(crate) fn is_shutting_down() -> bool {
-    SYMBOLS
-        .get()
-        .is_some_and(|symbols| symbols.is_shutting_down.load(Ordering::Relaxed))
+    IS_RETIRING.load(Ordering::Relaxed)
+        || SYMBOLS
+            .get()
+            .is_some_and(|symbols| symbols.is_shutting_down.load(Ordering::Relaxed))
 }
 
 /// Whether a shutdown has killed this thread's session.
@@ -152,23 +120,6 @@ pub(super) fn is_stopping() -> bool {
     // SAFETY: the session is this thread's.
     let is_killed = |session: Thd| !session.is_null() && unsafe { (symbols().kill_level)(session) } != 0;
     is_shutting_down() && is_killed((symbols().current)())
-}
-
-fn variable(name: &str) -> Option<Variable> {
-    // SAFETY: the length is not zero, which would mean a C string. The last argument suppresses the error for an unknown name.
-    let find = || unsafe { (symbols().find_variable)((symbols().current)(), name.as_ptr(), name.len(), true) };
-    (!name.is_empty()).then(find).filter(|variable| *variable != 0)
-}
-
-fn built_in(name: &str) -> Variable {
-    variable(name).unwrap_or_else(|| calls::end(format_args!("this MariaDB has no system variable {name}")))
-}
-
-/// # Safety
-/// `T` must be the type that the variable shows. It must not belong to a plugin, because then it needs a lock.
-unsafe fn value<T>(variable: Variable, session: Thd) -> *const T {
-    // SAFETY: see above.
-    unsafe { (symbols().value)(variable, session, SESSION_SCOPE, &Text::NONE).cast() }
 }
 
 /// This thread's session. MariaDB has one whenever it reads from a client or writes to it.
@@ -230,16 +181,12 @@ impl Server for Current {
     }
 
     fn setting(&self, name: &str) -> Option<Vec<u8>> {
-        // SAFETY: zeros are an empty string, to which the function gives a character set and a copy of the value.
-        unsafe {
-            let mut buffer: Buffer = std::mem::zeroed();
-            let text = (symbols().text)(variable(name)?, &raw mut buffer, session(), SESSION_SCOPE, &Text::NONE);
-            let text = text.as_ref().map(|text| bytes(text.start, text.length).to_vec());
-            if buffer.is_allocated {
-                (symbols().free)(buffer.start);
-            }
-            text
-        }
+        // SAFETY: the session is this thread's.
+        unsafe { system_variables::text(name, session(), Scope::Session) }
+    }
+
+    fn is_reader(&self) -> bool {
+        instance().is_some_and(|instance| instance.setup.role == Role::Reader)
     }
 
     fn take_assigned_settings(&self) -> Vec<String> {

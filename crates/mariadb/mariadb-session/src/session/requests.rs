@@ -174,6 +174,9 @@ impl<C: Channel> Session<C> {
         }
         let head = &mut self.wire.head;
         head.facts = server.facts();
+        if !head.facts.is_in_transaction {
+            self.pins.remove(&(PinReason::LastingEffect, 0));
+        }
         head.pin = server.pin().or(self.pins.first().map(|(reason, _)| *reason));
         head.transaction = match head.transaction {
             // Galera rolls a transaction back at any time, and tells the client at its next statement.

@@ -265,6 +265,8 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
         out.extend(failures.map(|failure| format!("error: {failure}\n")));
     }
     out.extend(instances.iter().filter_map(pending_restart));
+    let at_risk = instances.iter().flat_map(|instance| &instance.tables_at_risk);
+    out.extend(at_risk.map(|table| format!("table at risk: {table}\n")));
     let serverless = || instances.iter().filter_map(|one| one.capacity.as_ref());
     for one in serverless() {
         out += &format!(

@@ -113,6 +113,9 @@ impl Endpoint {
     /// Gives the server the client. `false`: it has dropped the client unseen.
     pub(super) async fn hand_over(&self, attachment: &mut Attachment, kind: u8) -> io::Result<bool> {
         let Attachment { client, server, file } = attachment;
+        if self.spread.is_some() {
+            file.note_custom_endpoint()?;
+        }
         let (files, line) = (
             &[client.as_fd(), file.as_fd()][..=usize::from(server.keeps_sessions)],
             &mut server.line,

@@ -1,4 +1,4 @@
-//! Which tables readers follow.
+//! The kind and the name of an open table.
 //!
 //! Source: handler.h, table.h (`TABLE_SHARE`, `enum_table_category`) of MariaDB 10.11, and the Itanium C++ ABI for class names.
 
@@ -20,19 +20,25 @@ const WITHOUT_OWN_ROWS: [&CStr; 3] = [c"12ha_partition", c"11ha_sequence", c"6ha
 
 /// The beginning of a `handler`.
 #[repr(C)]
-pub(super) struct Handler {
+pub(crate) struct Handler {
     methods: *const *const [*const c_char; 2],
-    pub(super) share: *const Share,
+    pub(crate) share: *const Share,
 }
 
 /// The beginning of a `TABLE_SHARE`.
 #[repr(C)]
-pub(super) struct Share {
+pub(crate) struct Share {
     category: c_int,
 }
 
+impl Share {
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.category == TEMPORARY
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// It commits together with the binlog.
     Transactional,
     /// A table of `mysql` or `sys` in another engine.
@@ -47,7 +53,7 @@ pub(super) enum Kind {
 
 /// # Safety
 /// The handler must be open, and the session must be this thread's.
-pub(super) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind {
+pub(crate) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind {
     // SAFETY: see above.
     unsafe {
         let class = class(handler);
@@ -65,7 +71,7 @@ pub(super) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind
 ///
 /// # Safety
 /// The handler must be open.
-pub(super) unsafe fn class(handler: *const Handler) -> &'static CStr {
+pub(crate) unsafe fn class(handler: *const Handler) -> &'static CStr {
     // SAFETY: see above. A class's `type_info` precedes its methods, and has its name in the second word.
     unsafe { CStr::from_ptr((**(*handler).methods.sub(1))[1]) }
 }
@@ -74,12 +80,18 @@ pub(super) unsafe fn class(handler: *const Handler) -> &'static CStr {
 ///
 /// # Safety
 /// As for [`kind`]. The table must not be temporary.
-pub(super) unsafe fn names<'a>(handler: *const Handler, session: *mut c_void) -> [&'a CStr; 2] {
+pub(crate) unsafe fn names<'a>(handler: *const Handler, session: *mut c_void) -> [&'a CStr; 2] {
+    // SAFETY: see above.
+    unsafe { names_of_share((*handler).share, session) }
+}
+
+/// # Safety
+/// As for [`names`].
+pub(crate) unsafe fn names_of_share<'a>(share: *const Share, session: *mut c_void) -> [&'a CStr; 2] {
     static KEY_WORD: OnceLock<usize> = OnceLock::new();
     // SAFETY: see above. The key consists of both names as C strings.
     unsafe {
-        let key = *(*handler)
-            .share
+        let key = *share
             .cast::<*const c_char>()
             .add(*KEY_WORD.get_or_init(|| find_key(session)));
         let database = CStr::from_ptr(key);
