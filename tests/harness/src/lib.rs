@@ -46,7 +46,7 @@ pub use ledger::{Ledger, Troubles};
 pub use load::Load;
 pub use model_server::{ModelFault, ModelRequest, ModelServer};
 pub use ports::Ports;
-pub use programs::{Lines, end_of, endpoint, expect_end_of, run_tool, signal};
+pub use programs::{Lines, end_of, endpoint, expect_end_of, run_tool, run_tool_within, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 pub use status::storage_node;

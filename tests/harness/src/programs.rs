@@ -65,6 +65,11 @@ pub fn end_of(child: &mut Child, what: &str, limit: Duration) -> Result<ExitStat
 
 /// Runs a tool that must succeed, and soon.
 pub fn run_tool(command: &mut Command) -> Result<()> {
+    run_tool_within(command, TOOL_LIMIT)
+}
+
+/// The same, with another time limit.
+pub fn run_tool_within(command: &mut Command, limit: Duration) -> Result<()> {
     let what = format!("{command:?}");
     let started = command
         .stdin(Stdio::null())
@@ -72,7 +77,7 @@ pub fn run_tool(command: &mut Command) -> Result<()> {
         .stderr(Stdio::piped())
         .spawn();
     let mut tool = started.with_context(|| format!("start {what}"))?;
-    end_of(&mut tool, &what, TOOL_LIMIT)?;
+    end_of(&mut tool, &what, limit)?;
     checked(&what, tool.wait_with_output()?).map(drop)
 }
 

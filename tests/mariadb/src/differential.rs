@@ -59,11 +59,15 @@ impl Trial {
     /// A restart of the follower hides any difference, so the instances are also compared just before the hazard.
     pub fn run(&self, random: &mut Random, hazard: Option<&str>) -> Result<usize> {
         let addresses = [self.stock.address(), Address::of(self.cluster.url())?];
-        let mut sessions = [Connection::open(&addresses[0])?, Connection::open(&addresses[1])?];
+        let connect = || anyhow::Ok([Connection::open(&addresses[0])?, Connection::open(&addresses[1])?]);
+        let mut sessions = connect()?;
         let (mut history, restarts_count) = (Vec::new(), self.restarts_count()?);
         let repairs_count = self.events_count("rows-differed")?;
         let mut phase = |statements: Vec<String>| {
             let outcome = statements.into_iter().try_for_each(|statement| {
+                if statement == generator::CONNECT {
+                    sessions = connect()?;
+                }
                 let time = format!(
                     "SET timestamp = {}.{:06}",
                     1_700_000_000 + history.len(),
@@ -81,10 +85,12 @@ impl Trial {
                 .and_then(|()| self.compare(&addresses))
                 .with_context(|| history.join("\n"))
         };
-        phase(generator::ordinary(random))?;
+        let ordinary = generator::ordinary(random);
+        phase(ordinary.clone())?;
         ensure!(
             self.restarts_count()? == restarts_count,
-            "ordinary statements have restarted the follower"
+            "ordinary statements have restarted the follower:\n{}",
+            ordinary.join(";\n")
         );
         hazard.map_or(Ok(()), |hazard| phase(generator::after(hazard, random)))?;
         ensure!(
@@ -145,7 +151,7 @@ fn require_same(name: &str, lines: &[String], of_writer: &[String]) -> Result<()
     Ok(())
 }
 
-/// The definitions and the rows of the database `d`, and what its full-text indexes find.
+/// The definitions and the rows of the database `d`, and what its full-text and virtual indexes find.
 fn contents(address: &Address) -> Result<Vec<String>> {
     let (mut session, mut lines) = (Connection::open(address)?, Vec::new());
     for row in session.rows("SHOW FULL TABLES FROM d WHERE table_type <> 'SEQUENCE'")? {
@@ -161,6 +167,9 @@ fn contents(address: &Address) -> Result<Vec<String>> {
             "SYSTEM VERSIONED" => format!("SELECT *, row_start, row_end FROM d.{table} FOR SYSTEM_TIME ALL"),
             _ => format!("SELECT * FROM d.{table}"),
         })?);
+        if definition.contains("KEY `w`") {
+            own.extend(session.rows(&format!("SELECT id FROM d.{table} FORCE INDEX (w) WHERE w > ''"))?);
+        }
         if definition.contains("FULLTEXT") {
             own.extend(session.rows(&format!(
                 "SELECT id FROM d.{table} WHERE MATCH (x) AGAINST ('will who acme')"

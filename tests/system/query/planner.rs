@@ -95,7 +95,11 @@ fn run_sqlsmith(cluster: &Cluster, random: &mut Random) -> Result<()> {
         &seed,
         "--exclude-catalog",
     ]);
-    harness::run_tool(sqlsmith.env("PGOPTIONS", &options))?;
+    // SQLsmith cancels a query after one second.
+    harness::run_tool_within(
+        sqlsmith.env("PGOPTIONS", &options),
+        Duration::from_secs(BATCH_QUERIES as u64),
+    )?;
     ensure!(
         cluster.epoch()? == epoch,
         "the writer has restarted during {seed} with {options}"

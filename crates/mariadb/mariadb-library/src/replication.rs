@@ -9,6 +9,7 @@
 
 mod comparison;
 mod definitions;
+mod generated_columns;
 mod read_only;
 mod reader;
 mod server;
@@ -29,8 +30,8 @@ pub(crate) fn install(role: Role) {
     let installed = match role {
         Role::Writer => server::wrap(read_only::execute, read_only::lock),
         Role::WriterWithReaders => writer::install(),
-        Role::OneOfSeveralWriters => several_writers::install(),
-        Role::Reader => reader::install(),
+        Role::OneOfSeveralWriters => several_writers::install().and_then(|()| generated_columns::install()),
+        Role::Reader => reader::install().and_then(|()| generated_columns::install()),
     };
     if let Err(error) = installed {
         let problem = format!("this MariaDB cannot have readers or several writers: {error}");

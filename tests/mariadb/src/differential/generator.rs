@@ -1,7 +1,11 @@
 //! Statements from templates, in which `{a|b}` is a choice, `#` a small number, `$` a string and `%` a table. Many of them fail.
+//!
+//! `~` stands for the usual columns, and `^` for a semicolon within a statement.
 
 use chaos::random::Random;
 
+/// This statement runs on a new connection.
+pub(super) const CONNECT: &str = "USE d";
 const STATEMENTS_COUNT: usize = 80;
 const COLUMNS: &str = "(id INT PRIMARY KEY, a TINYINT DEFAULT 3 CHECK (a <> 13), x VARCHAR({20|20|1000}), \
     at TIMESTAMP(6) NULL {|DEFAULT NOW(6) ON UPDATE NOW(6)})";
@@ -10,8 +14,16 @@ const SCHEMA: &str = "DROP DATABASE IF EXISTS d; CREATE DATABASE d; USE d; CREAT
     CREATE TABLE t ~; CREATE TABLE u ~ {|PARTITION BY HASH (id) PARTITIONS 2}; CREATE TABLE v ~ {|WITH SYSTEM VERSIONING};
     CREATE TABLE c (id INT PRIMARY KEY, p INT REFERENCES t (id) ON DELETE {CASCADE|SET NULL|RESTRICT} ON UPDATE CASCADE);
     CREATE TABLE log (n INT, x TEXT); CREATE TABLE serials (id SERIAL PRIMARY KEY, x TEXT);
-    INSERT t (id, x, at) SELECT seq, $, NOW(6) FROM seq_1_to_9; INSERT c SELECT seq, seq FROM seq_1_to_6";
-const DML: [&str; 17] = [
+    INSERT t (id, x, at) SELECT seq, $, NOW(6) FROM seq_1_to_9; INSERT c SELECT seq, seq FROM seq_1_to_6;
+    CREATE FUNCTION f(k INT) RETURNS INT DETERMINISTIC BEGIN INSERT log VALUES (k, 'f')^ RETURN k^ END;
+    USE d; BEGIN; SELECT COUNT(*) FROM t; SAVEPOINT p; DELETE FROM c; ROLLBACK TO p;
+    REPLACE t (id, a) VALUES (9, 1), (8, 999); INSERT log VALUES (0, ''); COMMIT";
+const DML: [&str; 22] = [
+    "INSERT % (id, a) SELECT 1000 + seq, IF(seq < #00, 1, (SELECT 1 UNION SELECT seq)) FROM seq_1_to_2000",
+    "BEGIN NOT ATOMIC DECLARE CONTINUE HANDLER FOR SQLEXCEPTION DO 0^ REPLACE % (id, a) VALUES (#, 1), (#, {1|999})^ INSERT log VALUES (#, $)^ END",
+    "{INSERT % (id, a) VALUES (f(#), 1), (f(#), {1|999})|SET @n = f(#)}",
+    "{BEGIN|DO 0}; {SELECT COUNT(*) FROM %|DO 0}; SAVEPOINT p; INSERT log VALUES (#, $); {ROLLBACK TO p|DO 0}",
+    "{BEGIN|BEGIN|COMMIT; USE d}",
     "{INSERT|INSERT IGNORE|REPLACE} % (id, a, x) VALUES (#, #, $), (#, {#|#|#|#00}, $)",
     "INSERT % (id, x, at) VALUES (#, $, {NOW(6)|NULL|'2026-01-1 12:#'}) ON DUPLICATE KEY UPDATE a = a + 1",
     "{INSERT|INSERT IGNORE} % (id, a, x) SELECT id + #, a, x FROM % WHERE id < # ORDER BY id",
@@ -49,7 +61,7 @@ const BEFORE_HAZARD: &str =
     INSERT h (id, x) VALUES (1, 'The Who'), (2, 'Will Smith'), (3, 'acme')";
 
 /// What a stock replica or a stock Galera node gets wrong. The rows of the table `random` are not compared with stock.
-pub const HAZARDS: [&str; 18] = [
+pub const HAZARDS: [&str; 19] = [
     "SET unique_checks = 0, foreign_key_checks = 0; BEGIN; INSERT e (id) VALUES (1), (2); INSERT e (id, a) VALUES (3, 1), {(3, 1)|(4, 999)};
         INSERT e (id) VALUES (5); COMMIT; SET unique_checks = 1",
     "SET innodb_ft_enable_stopword = OFF; CREATE FULLTEXT INDEX f ON h (x)",
@@ -62,7 +74,8 @@ pub const HAZARDS: [&str; 18] = [
         CREATE TRIGGER f AFTER INSERT ON e FOR EACH ROW SET STATEMENT foreign_key_checks = 0 FOR DELETE FROM h; INSERT e (id) VALUES (1)",
     "SET old_mode = ''; CREATE TABLE k (id INT PRIMARY KEY, x TEXT) CHARSET utf8 {|SELECT 0 AS id}; INSERT k VALUES (1, 'a😀b')",
     "SET {div_precision_increment = 12;|STATEMENT div_precision_increment = 12 FOR} ALTER TABLE h ADD r TEXT AS (a / 7) STORED",
-    "ALTER TABLE h ADD r TEXT AS (a / 7) STORED {|, ADD UNIQUE (x) USING HASH}; SET div_precision_increment = 12; INSERT h (id) VALUES (4); UPDATE h SET a = 5 WHERE id = 1",
+    "ALTER TABLE h ADD r TEXT AS (a / 7) STORED, ADD w TEXT AS (REPEAT(x, a)), ADD KEY (w(30)), ADD UNIQUE (x) USING HASH;
+        SET div_precision_increment = 12; INSERT h (id) VALUES (4); UPDATE h SET a = 5, x = CONCAT(x, #); DELETE FROM h WHERE id = 2",
     "SET default_week_format = 3; ALTER TABLE h ADD w INT DEFAULT (WEEK('2026-01-01'))",
     "SET GLOBAL innodb_ft_enable_stopword = OFF; CREATE FULLTEXT INDEX f ON h (x); SET GLOBAL innodb_ft_enable_stopword = ON",
     "{ALTER TABLE log ADD id SERIAL|ALTER IGNORE TABLE h ADD UNIQUE (a)|ALTER TABLE h ENGINE = InnoDB|ALTER TABLE h ADD n INT DEFAULT NEXTVAL(s)}",
@@ -71,6 +84,8 @@ pub const HAZARDS: [&str; 18] = [
         {SAVEPOINT b; INSERT e (id) VALUES (3); ROLLBACK TO b|SET unique_checks = 1; INSERT e (id) VALUES (3), (3)|INSERT IGNORE e (id) VALUES (3), (3)};
         INSERT e (id) VALUES (5); COMMIT; SET unique_checks = 1",
     "CREATE TABLE random (at TIMESTAMP NOT NULL); SET explicit_defaults_for_timestamp = 0; ALTER TABLE random ADD n INT",
+    "CREATE TRIGGER f AFTER INSERT ON e FOR EACH ROW BEGIN SAVEPOINT i^ DELETE FROM h LIMIT 1^ {ROLLBACK TO i|DO 0}^ END;
+        BEGIN; INSERT e (id) VALUES (1), (2), (1); COMMIT",
     "SET @n = #; EXECUTE IMMEDIATE 'ALTER TABLE h ADD n INT DEFAULT ?' USING @n",
     "SET {system_versioning_alter_history = KEEP|alter_algorithm = INSTANT|innodb_strict_mode = 0}; ALTER TABLE v ADD k INT, FORCE",
 ];
@@ -107,7 +122,9 @@ fn statements(template: &str, random: &mut Random) -> Vec<String> {
     while text.contains('#') {
         text = text.replacen('#', &(1 + random.below(15)).to_string(), 1);
     }
-    text.split(';').map(|statement| statement.trim().to_owned()).collect()
+    text.split(';')
+        .map(|statement| statement.trim().replace('^', ";"))
+        .collect()
 }
 
 fn pick<'a>(random: &mut Random, choices: &[&'a str]) -> &'a str {

@@ -42,6 +42,8 @@ fn two_writers_keep_every_commit_and_do_without_the_first() -> Result<()> {
     nothing_changes_one_writer_alone(&cluster, &writers)?;
     cluster.back_up_beside()?;
 
+    // A change of a table's engine has restarted the second writer.
+    let writers = available(&cluster, 2)?;
     let ledger = start_ledger(&cluster, &writers)?;
     ledger.next_commit()?;
     writers[1].kill(&cluster)?;

@@ -23,7 +23,8 @@ fn settings_survive_a_restore_an_export_and_an_import() -> Result<()> {
     ])?;
     cluster.borealis(&["parameter", "set", "--instance", "instance-1", "work_mem=9MB"])?;
     cluster.sql(
-        "CREATE FUNCTION f() RETURNS text SET aurora_parallel_query = off SET lock_timeout = '3s' RETURN current_setting('lock_timeout');
+        "CREATE EXTENSION amcheck;
+        CREATE FUNCTION f() RETURNS text SET aurora_parallel_query = off SET lock_timeout = '3s' RETURN current_setting('lock_timeout');
         CREATE ROLE copier SUPERUSER LOGIN PASSWORD 'secret';
         ALTER ROLE copier SET work_mem = '1MB'; ALTER ROLE copier SET aurora_parallel_query = off",
     )?;

@@ -3,6 +3,7 @@
 mod departure;
 mod keys;
 mod outcomes;
+mod partial_rollback;
 mod sequences;
 mod total_order;
 
@@ -50,9 +51,15 @@ pub(super) fn install() -> io::Result<()> {
     variables::install(check_assignment)?;
     // The reason travels with the write set.
     unrepeatable::install(|_| ())?;
-    [departure::install, keys::install, outcomes::install, sequences::install]
-        .iter()
-        .try_for_each(|install| install())
+    [
+        departure::install,
+        keys::install,
+        outcomes::install,
+        partial_rollback::install,
+        sequences::install,
+    ]
+    .iter()
+    .try_for_each(|install| install())
 }
 
 /// Answers [`mariadb_messages::galera::LEAD`].

@@ -51,6 +51,7 @@ static NEVER_COMMITTING: Commands = Commands::named(&[
     c"rollback_to_savepoint",
 ]);
 static TRANSACTION_ENDS: Commands = Commands::named(&[c"begin", c"commit", c"rollback"]);
+static SAVEPOINT: Commands = Commands::named(&[c"savepoint"]);
 static PARTIAL_ROLLBACK: Commands = Commands::named(&[c"rollback_to_savepoint"]);
 pub(super) static CREATE_TABLE: Commands = Commands::named(&[c"create_table"]);
 
@@ -108,14 +109,18 @@ pub(super) fn mark(why: &str) {
 /// # Safety
 /// The session must be this thread's.
 pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) -> Executed {
-    if IS_IN_TRIGGER_OR_FUNCTION.get() {
-        return Executed {
-            error: execute(),
-            has_unlogged_rows: false,
-        };
-    }
     // SAFETY: see above.
     unsafe {
+        if IS_IN_TRIGGER_OR_FUNCTION.get() {
+            // If the calling statement fails, InnoDB keeps the rows from before the savepoint, and the binlog does not.
+            if SAVEPOINT.has_statement_of(session) {
+                note(session, "a trigger or a function has set a savepoint");
+            }
+            return Executed {
+                error: execute(),
+                has_unlogged_rows: false,
+            };
+        }
         let (id, written_count) = ((THD.id)(session), WRITTEN_COUNT.get());
         let earlier = locked(&TRANSACTIONS).get(&id).cloned();
         earlier.iter().for_each(|why| note(session, why));
