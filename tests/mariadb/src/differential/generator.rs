@@ -74,8 +74,10 @@ pub const HAZARDS: [&str; 19] = [
         CREATE TRIGGER f AFTER INSERT ON e FOR EACH ROW SET STATEMENT foreign_key_checks = 0 FOR DELETE FROM h; INSERT e (id) VALUES (1)",
     "SET old_mode = ''; CREATE TABLE k (id INT PRIMARY KEY, x TEXT) CHARSET utf8 {|SELECT 0 AS id}; INSERT k VALUES (1, 'a😀b')",
     "SET {div_precision_increment = 12;|STATEMENT div_precision_increment = 12 FOR} ALTER TABLE h ADD r TEXT AS (a / 7) STORED",
+    // The precision is that of the session that has opened the table, so it depends on the table cache.
     "ALTER TABLE h ADD r TEXT AS (a / 7) STORED, ADD w TEXT AS (REPEAT(x, a)), ADD KEY (w(30)), ADD UNIQUE (x) USING HASH;
-        SET div_precision_increment = 12; INSERT h (id) VALUES (4); UPDATE h SET a = 5, x = CONCAT(x, #); DELETE FROM h WHERE id = 2",
+        SET div_precision_increment = 12; INSERT h (id) VALUES (4); UPDATE h SET a = 5, x = CONCAT(x, #); DELETE FROM h WHERE id = 2;
+        RENAME TABLE h TO random",
     "SET default_week_format = 3; ALTER TABLE h ADD w INT DEFAULT (WEEK('2026-01-01'))",
     "SET GLOBAL innodb_ft_enable_stopword = OFF; CREATE FULLTEXT INDEX f ON h (x); SET GLOBAL innodb_ft_enable_stopword = ON",
     "{ALTER TABLE log ADD id SERIAL|ALTER IGNORE TABLE h ADD UNIQUE (a)|ALTER TABLE h ENGINE = InnoDB|ALTER TABLE h ADD n INT DEFAULT NEXTVAL(s)}",
