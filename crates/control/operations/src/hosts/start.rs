@@ -170,7 +170,7 @@ impl Change for StartHost {
         }
         if cluster.exists() {
             engines::of(engine).check_settings(home, environment.as_ref().map(|(_, text)| text.as_str()))?;
-            environment::keep(home, environment)?;
+            environment::keep(context, environment)?;
         } else {
             checks::note_cluster_options(context, &self);
         }
@@ -221,7 +221,7 @@ fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network
         },
     };
     if cluster.exists() && desired::settings::is_complete(home, &cluster)? {
-        environment::keep(home, engines::of(cluster.engine).environment()?)?;
+        environment::keep(context, engines::of(cluster.engine).environment()?)?;
     }
     if Some(cluster.readers().count()) < request.readers {
         context.note("--readers does not apply with several hosts; `borealis reader add` adds one");
@@ -270,7 +270,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
     {
         context.note("that start keeps its own options; `borealis config set` changes a setting afterwards");
     }
-    environment::keep(home, engines::of(checked.series.engine()).environment()?)?;
+    environment::keep(context, engines::of(checked.series.engine()).environment()?)?;
     launch::retry_failed_writer(home)?;
     launch::wait_until_ready(context, || false)?;
     Ok(RunningHost {
