@@ -17,7 +17,8 @@ const SCHEMA: &str = "DROP DATABASE IF EXISTS d; CREATE DATABASE d; USE d; CREAT
     INSERT t (id, x, at) SELECT seq, $, NOW(6) FROM seq_1_to_9; INSERT c SELECT seq, seq FROM seq_1_to_6;
     CREATE FUNCTION f(k INT) RETURNS INT DETERMINISTIC BEGIN INSERT log VALUES (k, 'f')^ RETURN k^ END;
     USE d; BEGIN; SELECT COUNT(*) FROM t; SAVEPOINT p; DELETE FROM c; ROLLBACK TO p;
-    REPLACE t (id, a) VALUES (9, 1), (8, 999); INSERT log VALUES (0, ''); COMMIT";
+    REPLACE t (id, a) VALUES (9, 1), (8, 999); INSERT log VALUES (0, ''); COMMIT;
+    BEGIN; SAVEPOINT p; DELETE FROM c; ROLLBACK TO p; DELETE FROM log; ROLLBACK TO p; INSERT log VALUES (0, $); COMMIT";
 const DML: [&str; 22] = [
     "INSERT % (id, a) SELECT 1000 + seq, IF(seq < #00, 1, (SELECT 1 UNION SELECT seq)) FROM seq_1_to_2000",
     "BEGIN NOT ATOMIC DECLARE CONTINUE HANDLER FOR SQLEXCEPTION DO 0^ REPLACE % (id, a) VALUES (#, 1), (#, {1|999})^ INSERT log VALUES (#, $)^ END",
@@ -49,7 +50,7 @@ const DDL: [&str; 11] = [
     "ALTER TABLE % {ADD UNIQUE (x)|ADD INDEX (a)|DROP INDEX a|DROP n#|FORCE|CONVERT TO CHARACTER SET {latin1|utf8mb4}}",
     "ALTER TABLE v {ADD|DROP} SYSTEM VERSIONING",
     "CREATE TABLE copy# {LIKE %|AS SELECT id, x, at FROM %|(PRIMARY KEY (a)) SELECT a FROM %}",
-    "{DROP TABLE {|IF EXISTS} copy#, copy#|RENAME TABLE copy# TO copy#}",
+    "{DROP TABLE {|IF EXISTS copy#,} copy#|RENAME TABLE copy# TO copy#}",
     "TRUNCATE {%|log}",
     "CREATE OR REPLACE TRIGGER g AFTER {INSERT|UPDATE} ON u FOR EACH ROW INSERT log VALUES (NEW.id, NEW.x)",
     "CREATE TEMPORARY TABLE own SELECT id, x FROM %; INSERT log SELECT * FROM own; TRUNCATE own; DROP TABLE own",
@@ -61,7 +62,7 @@ const BEFORE_HAZARD: &str =
     INSERT h (id, x) VALUES (1, 'The Who'), (2, 'Will Smith'), (3, 'acme')";
 
 /// What a stock replica or a stock Galera node gets wrong. The rows of the table `random` are not compared with stock.
-pub const HAZARDS: [&str; 19] = [
+pub const HAZARDS: [&str; 21] = [
     "SET unique_checks = 0, foreign_key_checks = 0; BEGIN; INSERT e (id) VALUES (1), (2); INSERT e (id, a) VALUES (3, 1), {(3, 1)|(4, 999)};
         INSERT e (id) VALUES (5); COMMIT; SET unique_checks = 1",
     "SET innodb_ft_enable_stopword = OFF; CREATE FULLTEXT INDEX f ON h (x)",
@@ -83,11 +84,14 @@ pub const HAZARDS: [&str; 19] = [
     "{ALTER TABLE log ADD id SERIAL|ALTER IGNORE TABLE h ADD UNIQUE (a)|ALTER TABLE h ENGINE = InnoDB|ALTER TABLE h ADD n INT DEFAULT NEXTVAL(s)}",
     "LOCK TABLES e WRITE; {DROP TABLE h|ALTER TABLE h DROP x|TRUNCATE h|CREATE TABLE k (n INT)}; UNLOCK TABLES",
     "SET unique_checks = 0, foreign_key_checks = 0; BEGIN; INSERT e (id) VALUES (1), (2);
-        {SAVEPOINT b; INSERT e (id) VALUES (3); ROLLBACK TO b|SET unique_checks = 1; INSERT e (id) VALUES (3), (3)|INSERT IGNORE e (id) VALUES (3), (3)};
+        {SAVEPOINT b; INSERT e (id) VALUES (3); ROLLBACK TO b|SET unique_checks = 1; INSERT e (id) VALUES (3), (3)};
         INSERT e (id) VALUES (5); COMMIT; SET unique_checks = 1",
     "CREATE TABLE random (at TIMESTAMP NOT NULL); SET explicit_defaults_for_timestamp = 0; ALTER TABLE random ADD n INT",
     "CREATE TRIGGER f AFTER INSERT ON e FOR EACH ROW BEGIN SAVEPOINT i^ DELETE FROM h LIMIT 1^ {ROLLBACK TO i|DO 0}^ END;
         BEGIN; INSERT e (id) VALUES (1), (2), (1); COMMIT",
+    "SET unique_checks = 0, foreign_key_checks = 0; {BEGIN; INSERT e (id) VALUES (1)|DO 0}; INSERT IGNORE e (id) VALUES (2), (3), (3);
+        COMMIT; SET unique_checks = 1",
+    "DROP TABLE h, missing",
     "SET @n = #; EXECUTE IMMEDIATE 'ALTER TABLE h ADD n INT DEFAULT ?' USING @n",
     "SET {system_versioning_alter_history = KEEP|alter_algorithm = INSTANT|innodb_strict_mode = 0}; ALTER TABLE v ADD k INT, FORCE",
 ];

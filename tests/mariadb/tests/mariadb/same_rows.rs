@@ -1,7 +1,10 @@
 //! A reader and a second writer show the rows that a stock server would, and are repaired if they do not.
 
 use std::fs::{self, File};
+use std::io::{self, Write};
+use std::net::Shutdown;
 use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -77,9 +80,26 @@ fn an_altered_row_is_repaired(trial: &Trial, name: &str) -> Result<()> {
     )?;
     cluster.wait_for("the comparison", 3 * SOON, |_| {
         sql(cluster, "UPDATE marks.m SET u = UUID()")?;
+        (0..50).try_for_each(|_| query_in_local_session(trial))?;
         Ok(0 < trial.events_count("rows-differed")? && 0 < trial.events_count("`shop`.`t`")?)
     })?;
     shows("the right value").map(drop)
+}
+
+/// Its temporary tables must not get the names of those of the comparison, whose session has the same connection ID.
+fn query_in_local_session(trial: &Trial) -> Result<()> {
+    let columns =
+        ["SELECT column_default FROM information_schema.columns WHERE table_schema = 'shop'"; 20].join(" UNION ALL ");
+    let mut socket = UnixStream::connect(
+        trial
+            .cluster
+            .directory()
+            .join("instances/instance-1/sockets/maintenance"),
+    )?;
+    write!(socket, "SELECT COUNT(*) FROM ({columns}) AS found")?;
+    socket.shutdown(Shutdown::Write)?;
+    assert_eq!(io::read_to_string(socket)?.lines().next(), Some("60"));
+    Ok(())
 }
 
 /// Changes the buffer pool, which is the memory that is left out of core dumps.

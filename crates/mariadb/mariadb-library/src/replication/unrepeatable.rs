@@ -18,6 +18,7 @@ use crate::audit;
 use crate::instance::locked;
 use crate::patches::Stock;
 use crate::plugins::bytes;
+use crate::restrictions::session::statement_of;
 use crate::symbols::function;
 use crate::system_variables::Scope;
 use crate::tables::Kind;
@@ -26,6 +27,7 @@ use crate::tables::Kind;
 const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
 /// `OPTION_NO_FOREIGN_KEY_CHECKS` and `OPTION_RELAXED_UNIQUE_CHECKS`, which together let InnoDB fill an empty table without undo records.
 const BULK_INSERT: u64 = 1 << 26 | 1 << 27;
+const BULK_REASON: &str = "InnoDB may have undone a whole bulk insert";
 /// A replica takes these from the first row event of a statement.
 const ROW_EVENT_SETTINGS: [&str; 3] = ["foreign_key_checks", "unique_checks", "check_constraint_checks"];
 
@@ -51,6 +53,8 @@ static NEVER_COMMITTING: Commands = Commands::named(&[
     c"rollback_to_savepoint",
 ]);
 static TRANSACTION_ENDS: Commands = Commands::named(&[c"begin", c"commit", c"rollback"]);
+static INSERT: Commands = Commands::named(&[c"insert", c"insert_select"]);
+static LOAD: Commands = Commands::named(&[c"load"]);
 static SAVEPOINT: Commands = Commands::named(&[c"savepoint"]);
 static PARTIAL_ROLLBACK: Commands = Commands::named(&[c"rollback_to_savepoint"]);
 pub(super) static CREATE_TABLE: Commands = Commands::named(&[c"create_table"]);
@@ -111,6 +115,9 @@ pub(super) fn mark(why: &str) {
 pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) -> Executed {
     // SAFETY: see above.
     unsafe {
+        if (THD.options)(session, BULK_INSERT) == BULK_INSERT && may_ignore_duplicates(session) {
+            note(session, BULK_REASON);
+        }
         if IS_IN_TRIGGER_OR_FUNCTION.get() {
             // If the calling statement fails, InnoDB keeps the rows from before the savepoint, and the binlog does not.
             if SAVEPOINT.has_statement_of(session) {
@@ -128,9 +135,7 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
 
         let has_rolled_back = error != 0 || PARTIAL_ROLLBACK.has_statement_of(session);
         let is_bulk = has_rolled_back && (THD.options)(session, BULK_INSERT) == BULK_INSERT;
-        let why = REASON
-            .take()
-            .or_else(|| is_bulk.then(|| "InnoDB may have undone a whole bulk insert".to_owned()));
+        let why = REASON.take().or_else(|| is_bulk.then(|| BULK_REASON.to_owned()));
         if !is_in_transaction(session) || (error == 0 && TRANSACTION_ENDS.has_statement_of(session)) {
             locked(&TRANSACTIONS).remove(&id);
         } else if let Some(why) = why {
@@ -142,6 +147,22 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
         Executed {
             error,
             has_unlogged_rows,
+        }
+    }
+}
+
+/// A duplicate undoes a bulk insert even if the statement then succeeds.
+unsafe fn may_ignore_duplicates(session: Session) -> bool {
+    // SAFETY: the session is this thread's.
+    unsafe {
+        let text = || statement_of(session).to_ascii_lowercase();
+        if INSERT.has_statement_of(session) {
+            let has_modifier = |rest: &str| rest.split(['(', '\'', '`']).take(1).any(|head| head.contains("ignore"));
+            text().split("insert").any(has_modifier)
+        } else if LOAD.has_statement_of(session) {
+            ["ignore", "local"].iter().any(|word| text().contains(word))
+        } else {
+            CREATE_TABLE.has_statement_of(session) && ["ignore", "select"].iter().all(|word| text().contains(word))
         }
     }
 }

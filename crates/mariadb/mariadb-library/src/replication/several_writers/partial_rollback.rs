@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 use crate::calls;
 use crate::patches::Stock;
 use crate::replication::server::{Session, is_galera_applier};
+use crate::replication::unrepeatable;
 use crate::symbols::function;
 
 /// A value of `cache_type`.
@@ -43,8 +44,10 @@ static MAP_TABLES: Stock<Step> = Stock::new();
 static COMMIT: Stock<Step> = Stock::new();
 static ROLL_BACK: Stock<Step> = Stock::new();
 static SET_SAVEPOINT: Stock<unsafe extern "C" fn(Session, usize) -> c_int> = Stock::new();
+static WRITE_EVENT: Stock<unsafe extern "C" fn(usize, usize, usize) -> bool> = Stock::new();
 
 thread_local! {
+    static OMITS_EVENT: Cell<bool> = const { Cell::new(false) };
     /// The session whose statement has written events, and the length of its cache before the first one.
     static START: Cell<Option<(Session, u64)>> = const { Cell::new(None) };
 }
@@ -55,6 +58,7 @@ pub(super) fn install() -> io::Result<()> {
         MAP_TABLES.wrap(c"_ZN3THD23binlog_write_table_mapsEv", map_tables)?;
         COMMIT.wrap(c"_Z17trans_commit_stmtP3THD", commit_statement)?;
         ROLL_BACK.wrap(c"_Z19trans_rollback_stmtP3THD", roll_back_statement)?;
+        WRITE_EVENT.wrap(c"_ZN13MYSQL_BIN_LOG5writeEP9Log_eventPc", write_event)?;
         SET_SAVEPOINT.wrap(c"_Z12ha_savepointP3THDP12st_savepoint", set_savepoint)
     }
 }
@@ -63,8 +67,7 @@ pub(super) fn install() -> io::Result<()> {
 unsafe extern "C" fn map_tables(session: Session) -> bool {
     // SAFETY: the argument is MariaDB's, and the cache is this session's.
     unsafe {
-        let length = || (CACHE.of)(session, true).map_or(0, |cache| (CACHE.length)(cache));
-        START.set(Some((session, take_start(session).unwrap_or_else(length))));
+        START.set(Some((session, take_start(session).unwrap_or_else(|| length(session)))));
         MAP_TABLES.get()(session)
     }
 }
@@ -79,7 +82,9 @@ unsafe extern "C" fn roll_back_statement(session: Session) -> bool {
     // SAFETY: the argument is MariaDB's, and the cache is this session's.
     unsafe {
         let has_failed = ROLL_BACK.get()(session);
+        // An unrepeatable transaction needs a write set, at which the other writers leave.
         if let Some(start) = take_start(session)
+            && unrepeatable::reason().is_none()
             && let Some(cache) = (CACHE.of)(session, true)
             && start < (CACHE.length)(cache)
             && (CACHE.reopen_at)(cache, WRITE_CACHE, start, false, false)
@@ -90,14 +95,28 @@ unsafe extern "C" fn roll_back_statement(session: Session) -> bool {
     }
 }
 
+/// A rollback to a savepoint that precedes all rows may empty the cache. That savepoint stays valid only if its position is zero.
 unsafe extern "C" fn set_savepoint(session: Session, savepoint: usize) -> c_int {
     // SAFETY: the arguments are MariaDB's. A session that has a cache keeps it.
     unsafe {
         if !is_galera_applier(session) {
             (CACHE.create)(session);
+            OMITS_EVENT.set(length(session) == 0);
         }
-        SET_SAVEPOINT.get()(session, savepoint)
+        let error = SET_SAVEPOINT.get()(session, savepoint);
+        OMITS_EVENT.set(false);
+        error
     }
+}
+
+unsafe extern "C" fn write_event(log: usize, event: usize, annotates: usize) -> bool {
+    // SAFETY: the arguments are MariaDB's.
+    !OMITS_EVENT.get() && unsafe { WRITE_EVENT.get()(log, event, annotates) }
+}
+
+unsafe fn length(session: Session) -> u64 {
+    // SAFETY: the session is this thread's.
+    unsafe { (CACHE.of)(session, true).map_or(0, |cache| (CACHE.length)(cache)) }
 }
 
 /// A statement may open a local session, which runs on the same thread.
