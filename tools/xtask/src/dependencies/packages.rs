@@ -70,6 +70,7 @@ pub const TESTS: &[Need] = &[
         files: &["/usr/bin/sqlsmith"],
         package: "sqlsmith",
     },
+    SHLIBDEPS,
     Need {
         what: "wal2json, for the tests of logical replication",
         files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
@@ -155,11 +156,13 @@ pub const NPM: &[Need] = &[Need {
 }];
 
 /// What `package` needs beside.
-pub const PACKAGE: &[Need] = &[Need {
+pub const PACKAGE: &[Need] = &[SHLIBDEPS];
+
+const SHLIBDEPS: Need = Need {
     what: "dpkg-shlibdeps, which knows the versions of libraries that a program needs",
     files: &["/usr/bin/dpkg-shlibdeps"],
     package: "dpkg-dev",
-}];
+};
 
 /// What `fresh` needs beside.
 pub const FRESH: &[Need] = &[
