@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
@@ -38,9 +39,21 @@ fn lost_objects_are_noticed_shown_and_replaced() -> Result<()> {
     cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1h"])?;
     cluster.borealis(&["snapshot", "create", "first"])?;
     ensure!(archive(&cluster)?["damage"].is_null());
+    a_request_waits_for_a_process_that_is_slow_to_listen(&cluster)?;
     the_store_goes_back(&cluster, &shelf)?;
     a_lifecycle_rule_deletes_the_base(&cluster, &shelf)?;
     objects_are_corrupted(&cluster, &shelf)
+}
+
+fn a_request_waits_for_a_process_that_is_slow_to_listen(cluster: &Cluster) -> Result<()> {
+    let [socket, hidden] = ["run/backup.status", "hidden"].map(|name| cluster.directory().join(name));
+    fs::rename(&socket, &hidden)?;
+    let mut request = cluster.borealis_command(&["backup", "now"]).spawn()?;
+    // This is longer than a request waits for a stopped process.
+    std::thread::sleep(Duration::from_secs(5));
+    fs::rename(&hidden, &socket)?;
+    ensure!(request.wait()?.success());
+    Ok(())
 }
 
 fn the_store_goes_back(cluster: &Cluster, shelf: &Shelf) -> Result<()> {

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use cluster_records::layout::Layout;
 use control_api::backups::Report;
 use control_api::{Error, ErrorCode};
+use daemon_clients::daemon;
 use daemon_clients::wait::Wait;
 use local_requests::Limits;
 use local_requests::blocking::Connection;
@@ -18,8 +19,9 @@ pub const NAME: &str = "backup";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An incremental backup may have a backlog to upload.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
-/// A request for work waits this long for a process that is starting.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request for work waits this long for a process that may be starting, and longer if the agent confirms that it is.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Of a request, which may name a million lost objects.
 pub(crate) const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 
@@ -55,21 +57,30 @@ enum ReceivedError {
 
 /// Sends a request, and returns the state after it.
 pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
-    let (timeout, wait) = match request {
-        Request::Report => (REPORT_TIMEOUT, Wait::up_to(Duration::ZERO)),
-        _ => (WORK_TIMEOUT, Wait::up_to(START_TIMEOUT)),
+    let timeout = if matches!(request, Request::Report) {
+        REPORT_TIMEOUT
+    } else {
+        wait_for_start(layout);
+        WORK_TIMEOUT
     };
-    // The socket of another host's process accepts connections before that process has started.
-    if !matches!(request, Request::Report) && layout.hosts_file().try_exists()? {
-        while ask(layout, &Request::Report).is_err() && wait.pause() {}
-    }
-    let connect = || Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout));
     let exchange = || -> Result<Reply> {
-        let mut connection = wait.retry(connect)?;
+        let mut connection = Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout))?;
         connection.send(request)?;
         decode(str::from_utf8(&connection.receive_line()?)?)
     };
     Ok(exchange().map_err(|cause| unanswered(&cause))??)
+}
+
+/// It waits for a report, because the socket of another host's process accepts connections before that process has started.
+fn wait_for_start(layout: &Layout) {
+    let is_starting = || {
+        let mut daemons = daemon::list(layout).into_iter().flatten();
+        daemons.any(|daemon| daemon.name == NAME && daemon.is_enabled() && !daemon.failing)
+    };
+    let wait = Wait::up_to(START_TIMEOUT);
+    while ask(layout, &Request::Report).is_err() && (wait.elapsed() < CONNECT_TIMEOUT || is_starting()) && wait.pause()
+    {
+    }
 }
 
 fn decode(text: &str) -> Result<Reply> {
