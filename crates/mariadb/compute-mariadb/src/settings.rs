@@ -64,11 +64,6 @@ const OWNED: &[(&str, &str, &str)] = &[
         CALLS,
         "--innodb-log-write-ahead-size=4096",
     ),
-    (
-        "temp_pool",
-        "internal sessions have the same connection ID, so their temporary tables would get the same names",
-        "--temp-pool",
-    ),
     ("innodb_page_size", PAGES, ""),
     (
         "innodb_checksum_algorithm",

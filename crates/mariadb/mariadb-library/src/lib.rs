@@ -86,6 +86,7 @@ extern "C" fn begin() {
     plugins::install(&[iam::PLUGIN, audit::PLUGIN]);
     functions::install();
     accounting::install();
+    maintenance::install();
     restrictions::install();
     rotated_passwords::install();
     sessions::install();

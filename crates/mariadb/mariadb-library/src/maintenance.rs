@@ -5,6 +5,7 @@
 //!
 //! Source: include/mysql/service_sql.h of MariaDB 10.11.
 
+use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -16,6 +17,7 @@ use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, INIT_FILE, SEPARATOR
 
 use crate::audit;
 use crate::calls;
+use crate::patches::Stock;
 use crate::symbols::find;
 
 static REQUESTS_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -23,6 +25,13 @@ static REQUESTS_COUNT: AtomicU64 = AtomicU64::new(0);
 static IN_USE: RwLock<()> = RwLock::new(());
 /// The socket on which MariaDB listens for clients.
 static SERVER_SOCKET: AtomicI32 = AtomicI32::new(c_int::MIN);
+static CREATE_SESSION: Stock<unsafe extern "C" fn(*mut c_void, u64, bool)> = Stock::new();
+static SESSIONS_COUNT: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// The connection ID of the local session that this thread is opening.
+    static OPENING_ID: Cell<Option<u64>> = const { Cell::new(None) };
+}
 
 /// The fields of a row. A null value is the text `NULL`.
 pub(crate) type Row = Vec<String>;
@@ -61,6 +70,20 @@ impl LocalSession<'_> {
         // SAFETY: as above.
         unsafe { (self.0.errno)(self.1) }
     }
+}
+
+/// Must run before MariaDB's `main`.
+pub(crate) fn install() {
+    // SAFETY: the process has one thread, and the name of the symbol encodes its type.
+    if let Err(error) = unsafe { CREATE_SESSION.wrap(c"_ZN3THDC1Eyb", create_session) } {
+        calls::end(format_args!("local sessions cannot get connection IDs: {error}"));
+    }
+}
+
+/// MariaDB gives all local sessions the ID 0. Their temporary tables would get the same names, and Galera would confuse their statements.
+unsafe extern "C" fn create_session(session: *mut c_void, id: u64, is_applier: bool) {
+    // SAFETY: the arguments are MariaDB's, and the ID is unused.
+    unsafe { CREATE_SESSION.get()(session, OPENING_ID.take().unwrap_or(id), is_applier) }
 }
 
 /// Answers one request on each connection. It needs a thread that is not MariaDB's.
@@ -168,6 +191,8 @@ pub(crate) fn in_session<T>(work: impl FnOnce(&LocalSession<'_>) -> io::Result<T
             return Err(io::ErrorKind::OutOfMemory.into());
         }
         let connection = (service.init)(std::ptr::null_mut());
+        // The IDs of clients use only the low 32 bits, and the binlog stores only those.
+        OPENING_ID.set(Some((SESSIONS_COUNT.fetch_add(1, Ordering::Relaxed) + 1) << 32));
         let outcome = if connection.is_null() || (service.connect_local)(connection).is_null() {
             Err(io::Error::other("MariaDB opens no local session"))
         } else {

@@ -45,7 +45,7 @@ impl Repeatability {
             return Repeatability::Always;
         }
         let text = String::from_utf8_lossy(statement).to_ascii_lowercase();
-        let all = tokens(&text);
+        let all = Vec::from_iter(tokens(&text));
         let words = without_settings(&all);
         let has = |list| words.iter().any(|word| is_in(list, word.trim_matches(['`', '"'])));
         // The end of a string depends on the character set and on `sql_mode`.
@@ -81,6 +81,14 @@ pub fn is_safe_setting(name: &str) -> bool {
         Some((start, end)) => name.starts_with(start) && name.ends_with(end),
         None => name == pattern,
     })
+}
+
+/// Whether an `INSERT`, `LOAD` or `CREATE TABLE` statement might go on after a duplicate key.
+pub fn may_ignore_duplicates(statement: &str) -> bool {
+    let text = statement.to_ascii_lowercase();
+    // The modifiers come before `INTO`, so the rows of a dump are not parsed.
+    let head = Vec::from_iter(tokens(&text).take_while(|word| *word != "into"));
+    head.contains(&"ignore") || (head.contains(&"load") && head.contains(&"local"))
 }
 
 fn is_in(list: &str, word: &str) -> bool {
@@ -153,9 +161,10 @@ fn nesting(word: &str) -> i32 {
 }
 
 /// The words, quoted texts and signs of a statement, without the comments that the server ignores.
-fn tokens(mut rest: &str) -> Vec<&str> {
-    let (mut tokens, is_in_word) = (Vec::new(), |letter: char| letter.is_alphanumeric() || letter == '_');
-    while let Some(first) = rest.chars().next() {
+fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
+    let is_in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let pieces = std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
         let end_of = |end: &str, from: usize| rest[from..].find(end).map(|at| from + at + end.len());
         let (length, is_kept) = match rest.as_bytes() {
             [b'/', b'*', b'!', ..] | [b'/', b'*', b'm', b'!', ..] => {
@@ -179,9 +188,9 @@ fn tokens(mut rest: &str) -> Vec<&str> {
         };
         let token;
         (token, rest) = rest.split_at(length.unwrap_or(rest.len()));
-        tokens.extend(is_kept.then_some(token));
-    }
-    tokens
+        Some(is_kept.then_some(token))
+    });
+    pieces.flatten()
 }
 
 #[cfg(test)]
@@ -255,6 +264,19 @@ mod tests {
                 "IMPORT TABLESPACE",
             ],
         );
+    }
+
+    #[test]
+    fn only_a_modifier_ignores_duplicates() {
+        for (statement, expected) in [
+            ("INSERT /* (into) */ LOW_PRIORITY /*! IGNORE */ t VALUES (1)", true),
+            ("LOAD DATA LOCAL INFILE 'f' INTO TABLE t", true),
+            ("CREATE TABLE t (a INT KEY) IGNORE SELECT 1", true),
+            ("INSERT ignored (local) VALUES ('insert ignore')", false),
+            ("LOAD DATA INFILE '/usr/local/f' INTO TABLE t IGNORE 1 LINES", false),
+        ] {
+            assert_eq!(may_ignore_duplicates(statement), expected, "{statement}");
+        }
     }
 
     #[test]

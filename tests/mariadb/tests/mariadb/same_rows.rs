@@ -86,7 +86,7 @@ fn an_altered_row_is_repaired(trial: &Trial, name: &str) -> Result<()> {
     shows("the right value").map(drop)
 }
 
-/// Its temporary tables must not get the names of those of the comparison, whose session has the same connection ID.
+/// Its temporary tables must not get the names of those of the comparison, which also runs in a local session.
 fn query_in_local_session(trial: &Trial) -> Result<()> {
     let columns =
         ["SELECT column_default FROM information_schema.columns WHERE table_schema = 'shop'"; 20].join(" UNION ALL ");

@@ -20,7 +20,7 @@ pub(super) type Session = *mut c_void;
 pub(super) type Execute = unsafe extern "C" fn(Session, bool) -> c_int;
 type Lock = unsafe extern "C" fn(*const Handler, Session, c_int) -> c_int;
 
-/// The functions of the server that describe a session.
+/// The functions of the server that describe or mark a session.
 pub(super) struct Accessors {
     pub(super) current: extern "C" fn() -> Session,
     pub(super) id: unsafe extern "C" fn(Session) -> u64,
@@ -30,6 +30,8 @@ pub(super) struct Accessors {
     pub(super) has_temporary_tables: unsafe extern "C" fn(Session) -> bool,
     pub(super) is_replica: unsafe extern "C" fn(Session) -> bool,
     pub(super) is_in_total_order: unsafe extern "C" fn(Session) -> bool,
+    pub(super) has_own_write_set: unsafe extern "C" fn(Session) -> bool,
+    pub(super) forbid_parallel_apply: unsafe extern "C" fn(Session),
     is_origin_in_total_order: unsafe extern "C" fn(Session) -> bool,
     applies_write_set: unsafe extern "C" fn(Session) -> bool,
     command: unsafe extern "C" fn(Session) -> c_int,
@@ -46,6 +48,8 @@ pub(super) static THD: LazyLock<Accessors> = LazyLock::new(|| unsafe {
         has_temporary_tables: function(c"_ZN3THD24has_thd_temporary_tablesEv"),
         is_replica: function(c"thd_is_slave"),
         is_in_total_order: function(c"wsrep_thd_is_toi"),
+        has_own_write_set: function(c"wsrep_thd_is_local_transaction"),
+        forbid_parallel_apply: function(c"wsrep_thd_set_PA_unsafe"),
         is_origin_in_total_order: function(c"wsrep_thd_is_local_toi"),
         applies_write_set: function(c"wsrep_thd_is_applying"),
         command: function(c"thd_sql_command"),

@@ -8,9 +8,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::{c_int, c_uint};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Mutex, OnceLock};
 
-use mariadb_messages::repeatability::Repeatability;
+use mariadb_messages::repeatability::{Repeatability, may_ignore_duplicates};
 
 use super::server::{Commands, Session, THD, is_galera_applier, is_in_transaction};
 use super::variables;
@@ -53,8 +54,7 @@ static NEVER_COMMITTING: Commands = Commands::named(&[
     c"rollback_to_savepoint",
 ]);
 static TRANSACTION_ENDS: Commands = Commands::named(&[c"begin", c"commit", c"rollback"]);
-static INSERT: Commands = Commands::named(&[c"insert", c"insert_select"]);
-static LOAD: Commands = Commands::named(&[c"load"]);
+static INSERTING: Commands = Commands::named(&[c"insert", c"insert_select", c"load", c"create_table"]);
 static SAVEPOINT: Commands = Commands::named(&[c"savepoint"]);
 static PARTIAL_ROLLBACK: Commands = Commands::named(&[c"rollback_to_savepoint"]);
 pub(super) static CREATE_TABLE: Commands = Commands::named(&[c"create_table"]);
@@ -63,6 +63,8 @@ pub(super) static CREATE_TABLE: Commands = Commands::named(&[c"create_table"]);
 static ANNOUNCE: OnceLock<fn(&str)> = OnceLock::new();
 /// The reasons of open transactions, by connection ID. With a thread pool, the commit may run on another thread.
 static TRANSACTIONS: Mutex<BTreeMap<u64, String>> = Mutex::new(BTreeMap::new());
+/// Whether there are any, so that an ordinary statement takes no lock.
+static HAS_TRANSACTIONS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static REASON: RefCell<Option<String>> = const { RefCell::new(None) };
@@ -115,7 +117,11 @@ pub(super) fn mark(why: &str) {
 pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) -> Executed {
     // SAFETY: see above.
     unsafe {
-        if (THD.options)(session, BULK_INSERT) == BULK_INSERT && may_ignore_duplicates(session) {
+        // A duplicate undoes a bulk insert even if the statement then succeeds.
+        if (THD.options)(session, BULK_INSERT) == BULK_INSERT
+            && INSERTING.has_statement_of(session)
+            && may_ignore_duplicates(&statement_of(session))
+        {
             note(session, BULK_REASON);
         }
         if IS_IN_TRIGGER_OR_FUNCTION.get() {
@@ -129,7 +135,7 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
             };
         }
         let (id, written_count) = ((THD.id)(session), WRITTEN_COUNT.get());
-        let earlier = locked(&TRANSACTIONS).get(&id).cloned();
+        let earlier = transaction_reason(id);
         earlier.iter().for_each(|why| note(session, why));
         let error = execute();
 
@@ -137,9 +143,9 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
         let is_bulk = has_rolled_back && (THD.options)(session, BULK_INSERT) == BULK_INSERT;
         let why = REASON.take().or_else(|| is_bulk.then(|| BULK_REASON.to_owned()));
         if !is_in_transaction(session) || (error == 0 && TRANSACTION_ENDS.has_statement_of(session)) {
-            locked(&TRANSACTIONS).remove(&id);
-        } else if let Some(why) = why {
-            locked(&TRANSACTIONS).insert(id, why);
+            set_transaction_reason(id, None);
+        } else if why.is_some() {
+            set_transaction_reason(id, why);
         }
         // A `CREATE TABLE ... SELECT` that fails commits what its stored functions have written to other tables, but does not log it.
         let has_unlogged_rows =
@@ -151,19 +157,20 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
     }
 }
 
-/// A duplicate undoes a bulk insert even if the statement then succeeds.
-unsafe fn may_ignore_duplicates(session: Session) -> bool {
-    // SAFETY: the session is this thread's.
-    unsafe {
-        let text = || statement_of(session).to_ascii_lowercase();
-        if INSERT.has_statement_of(session) {
-            let has_modifier = |rest: &str| rest.split(['(', '\'', '`']).take(1).any(|head| head.contains("ignore"));
-            text().split("insert").any(has_modifier)
-        } else if LOAD.has_statement_of(session) {
-            ["ignore", "local"].iter().any(|word| text().contains(word))
-        } else {
-            CREATE_TABLE.has_statement_of(session) && ["ignore", "select"].iter().all(|word| text().contains(word))
-        }
+fn transaction_reason(id: u64) -> Option<String> {
+    HAS_TRANSACTIONS
+        .load(SeqCst)
+        .then(|| locked(&TRANSACTIONS).get(&id).cloned())?
+}
+
+fn set_transaction_reason(id: u64, why: Option<String>) {
+    if why.is_some() || HAS_TRANSACTIONS.load(SeqCst) {
+        let mut transactions = locked(&TRANSACTIONS);
+        match why {
+            Some(why) => transactions.insert(id, why),
+            None => transactions.remove(&id),
+        };
+        HAS_TRANSACTIONS.store(!transactions.is_empty(), SeqCst);
     }
 }
 
@@ -201,7 +208,7 @@ unsafe fn note(session: Session, why: &str) {
         if may_commit || (THD.options)(session, DEFERRED_COMMIT) == 0 {
             mark(why);
         } else {
-            locked(&TRANSACTIONS).insert((THD.id)(session), why.to_owned());
+            set_transaction_reason((THD.id)(session), Some(why.to_owned()));
         }
     }
 }

@@ -163,7 +163,7 @@ unsafe extern "C" fn look_up(
             };
             let parts = [database, table, value].map(|part| Slice(part.as_ptr(), part.len()));
             // The deletion that has freed the value has no such key.
-            apply_serially(session);
+            (THD.forbid_parallel_apply)(session);
             if APPEND.get()(session, &Slice(parts.as_ptr(), parts.len()), 1, EXCLUSIVE) != 0 {
                 return INTERNAL_ERROR;
             }
@@ -185,23 +185,15 @@ unsafe extern "C" fn append(session: Session, keys: *const Key, count: c_int, ki
                 .iter()
                 .any(|blank| value.windows(blank.len()).any(|part| part == *blank))
             {
-                apply_serially(session);
+                (THD.forbid_parallel_apply)(session);
             }
         }
         APPEND.get()(session, keys, count, kind)
     }
 }
 
-unsafe fn apply_serially(session: Session) {
-    // SAFETY: the session is this thread's, and the symbol has this type in service_wsrep.h.
-    unsafe { function::<unsafe extern "C" fn(Session)>(c"wsrep_thd_set_PA_unsafe")(session) }
-}
-
 /// Whether the table's rows become a part of a write set of this server.
 unsafe fn is_certified(handler: *const Handler, session: Session) -> bool {
-    // SAFETY: the handler is open, the session is this thread's, and the symbol has this type in service_wsrep.h.
-    unsafe {
-        function::<unsafe extern "C" fn(Session) -> bool>(c"wsrep_thd_is_local_transaction")(session)
-            && tables::kind(handler, session) == Kind::Transactional
-    }
+    // SAFETY: the handler is open, and the session is this thread's.
+    unsafe { (THD.has_own_write_set)(session) && tables::kind(handler, session) == Kind::Transactional }
 }

@@ -9,7 +9,6 @@ use std::ffi::{CStr, c_int, c_uint};
 use std::io;
 
 use super::{departure, total_order};
-use crate::audit;
 use crate::patches::Stock;
 use crate::replication::definitions::is_ddl;
 use crate::replication::server::{Session, THD, raise};
@@ -210,7 +209,7 @@ unsafe extern "C" fn enter_order(
     unsafe {
         ENTER_ORDER.get()(
             provider,
-            distinct(client),
+            client,
             keys,
             replaced.as_ref().unwrap_or(events),
             position,
@@ -225,21 +224,12 @@ unsafe extern "C" fn leave_order(provider: usize, client: u64, position: usize, 
     unsafe {
         let is_local = has_failed && LOCAL_ERRORS.contains(&(THD.error_number)((THD.current)()));
         let vote = if has_failed && !is_local { vote } else { &[0; 3] };
-        let status = LEAVE_ORDER.get()(provider, distinct(client), position, vote);
+        let status = LEAVE_ORDER.get()(provider, client, position, vote);
         if status != SUCCESS {
             ORDERED.set(Some(Ordered::Outvoted));
         } else if is_local {
             ORDERED.set(Some(Ordered::FailedLocally));
         }
         status
-    }
-}
-
-/// All local sessions have the connection ID 0, by which Galera would confuse their statements. A session's address is no ID.
-fn distinct(client: u64) -> u64 {
-    if audit::IS_INTERNAL.get() {
-        (THD.current)().addr() as u64
-    } else {
-        client
     }
 }
