@@ -6,8 +6,13 @@ name=$(uname -n)
 zone=${BOREALIS_ZONE:-a}
 advertised=${BOREALIS_ADVERTISE:-$name}
 
+# An interrupted --restore or --import begins again, so it needs the arguments.
+is_created() {
+    [ -e "$1" ] && ! tr -d ' \n' <"$1" | grep -qF '"key":"","stage":"unfinished"'
+}
+
 # With --json, the password is masked in the container's log.
-if [ -e "$BOREALIS_DIR/cluster.json" ]; then
+if is_created "$BOREALIS_DIR/cluster.json"; then
     exec env -u BOREALIS_JOIN_TOKEN borealis up --foreground --json
 elif [ -n "${BOREALIS_JOIN_TOKEN:-}" ]; then
     # This includes a first host that has lost its volume, which must not create a second cluster.

@@ -202,6 +202,26 @@ fn any_second_is_restored_over_the_deaths_of_everybody_and_from_nothing_but_the_
     Ok(())
 }
 
+fn a_container_would_restore_again(cluster: &Cluster, url: &str) -> Result<()> {
+    let path = format!("{}:/usr/bin:/bin", harness::program().with_file_name("").display());
+    let mut entrypoint = Command::new("sh");
+    entrypoint.args([
+        "-c",
+        include_str!("../../../deploy/entrypoint.sh"),
+        "sh",
+        "--dry-run",
+        "--restore",
+        url,
+    ]);
+    entrypoint.envs([("PATH", &*path), ("BOREALIS_ADVERTISE", "localhost")]);
+    let output = entrypoint.env("BOREALIS_DIR", cluster.directory()).output()?;
+    ensure!(
+        String::from_utf8_lossy(&output.stdout).contains("restore a "),
+        "{output:?}"
+    );
+    Ok(())
+}
+
 /// The first attempt is killed with everything that it has started.
 fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<()> {
     let mut cluster = Cluster::prepare("restored", &[])?;
@@ -217,6 +237,7 @@ fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<(
     // Unless it was fast enough.
     if std::fs::read_to_string(cluster.directory().join("cluster.json"))?.contains("unfinished") {
         refused(&mut cluster.borealis_command(&["up"]), "is not finished")?;
+        a_container_would_restore_again(&cluster, url)?;
         cluster.start_with(&["--restore", url])?;
     } else {
         cluster.start()?;

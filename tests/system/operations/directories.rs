@@ -263,6 +263,7 @@ fn a_copy_runs_beside_its_original_and_so_does_a_copy_of_the_copy() -> Result<()
     let folder = Folder::new("beside");
     let original = Directory::new(folder.join("original"));
     original.make()?;
+    original.run(&["parameter", "set", "work_mem=8MB"])?;
     original.run(&["down"])?;
     let copy = Directory::new(folder.join("a \"b\", 9% ö'"));
     tool("cp", &[&"-a", &original.path, &copy.path])?;
@@ -284,6 +285,7 @@ fn a_copy_runs_beside_its_original_and_so_does_a_copy_of_the_copy() -> Result<()
     let up = copy.run(&["up"])?;
     ensure!(up.contains("cluster endpoint: postgres://"), "{up}");
     ensure!(copy.port()? != original.port()?, "both listen on one port");
+    assert_eq!(copy.sql("SHOW work_mem")?.trim(), "8MB");
     copy.run(&["down"])?;
     let second = Directory::new(folder.join("second copy"));
     tool("cp", &[&"-a", &copy.path, &second.path])?;

@@ -244,11 +244,16 @@ fn restore_rights(layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// Removes the files in a folder.
+/// Removes everything in a folder, and follows no symbolic link.
 fn clear(folder: &Path) -> Result<()> {
     for entry in fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
         let path = entry?.path();
-        fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
+        let removed = if path.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
+        };
+        removed.with_context(|| format!("remove {}", path.display()))?;
     }
     Ok(())
 }
