@@ -170,7 +170,6 @@ fn size_of_volume(cluster: &Cluster) -> Result<u64> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn many_tables_in_one_transaction_and_large_copies() -> Result<()> {
     let cluster = Cluster::up_without_reader("many", TINY)?;
     let tables_count = test_support::scaled(500, 2000);

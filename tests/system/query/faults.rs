@@ -58,7 +58,6 @@ fn a_scan_survives_failing_nodes_and_can_be_cancelled() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn scans_cross_stripes_and_wake_groups() -> Result<()> {
     let mut cluster = Cluster::prepare("query-groups", &[])?;
     cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB"])?;
@@ -73,7 +72,6 @@ fn scans_cross_stripes_and_wake_groups() -> Result<()> {
 
 /// The servers are isolated wherever the tests run as root.
 #[test]
-#[ignore = "takes minutes"]
 fn an_encrypted_cluster_and_its_clone_scan_their_own_rows() -> Result<()> {
     let mut cluster = Cluster::prepare("query-clone", &[])?.without_reader();
     let (_, key) = cluster.generate_key("master")?;
@@ -88,7 +86,6 @@ fn an_encrypted_cluster_and_its_clone_scan_their_own_rows() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn a_readers_scan_continues_through_its_promotion() -> Result<()> {
     let cluster = Cluster::up("query-promotion", &[])?;
     create_table(&connect(cluster.url())?)?;

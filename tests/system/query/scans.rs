@@ -359,7 +359,6 @@ fn a_recovery_conflict_cancels_a_scan_on_a_reader() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn scans_of_rows_work_with_compiled_expressions() -> Result<()> {
     if !has_library("llvmjit") {
         test_support::skip("this build of PostgreSQL has no JIT compiler");
