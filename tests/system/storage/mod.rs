@@ -4,6 +4,7 @@ mod acknowledgements;
 mod bounded;
 mod bulk_writes;
 mod fleet;
+mod freed_space;
 mod groups;
 mod losses;
 mod rebalancing;

@@ -44,6 +44,11 @@ impl Horizon {
 }
 
 impl Horizon {
+    /// Whether the position belongs to an earlier epoch, and lies beyond the point at which the path has left it.
+    pub(crate) fn has_abandoned(&self, position: Position) -> bool {
+        !self.path.sees(position) && position.epoch < self.path.epoch()
+    }
+
     /// Whether nobody wants what ends here any more.
     pub(crate) fn has_discarded(&self, position: Position) -> bool {
         let through = self.discarded.filter(|_| self.path.sees(position));

@@ -5,6 +5,7 @@ mod blocks;
 mod check;
 mod cursor;
 pub(crate) mod runs;
+mod samples;
 mod scan;
 mod sparse;
 pub(crate) mod writer;
@@ -12,8 +13,8 @@ pub(crate) mod writer;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::io as std_io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use encryption::{KeyId, Keyring};
@@ -31,6 +32,7 @@ use crate::key::Key;
 use crate::search::{Depth, Search, View};
 use crate::settled::SettledBlocks;
 use blocks::Index;
+use samples::Sample;
 use sparse::Unfetched;
 
 pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
@@ -76,6 +78,9 @@ pub(crate) struct Layer {
     unfetched: Unfetched,
     /// Blocks that searches for single keys have read from the file.
     searched_blocks: AtomicUsize,
+    samples: OnceLock<Vec<Sample>>,
+    /// An estimate of what rewriting it would free, or zero unless that is due.
+    pub(crate) reclaimable_bytes: AtomicU64,
     /// This process wrote it with old versions that a retention window wanted: it is written anew once the floor has passed it.
     pub(crate) keeps_history: bool,
     /// Known of layers that this process wrote. Of others it turns out when they are compacted.
@@ -143,6 +148,8 @@ impl Layer {
             corrupted: AtomicBool::new(false),
             unfetched: Unfetched::new(pieces),
             searched_blocks: AtomicUsize::new(0),
+            samples: OnceLock::new(),
+            reclaimable_bytes: AtomicU64::new(0),
             keeps_history: false,
             settled: SettledBlocks::default(),
         })

@@ -24,6 +24,7 @@ mod compaction;
 mod compression;
 mod config;
 mod damage;
+mod dead_versions;
 mod engines;
 mod error;
 mod fetching;

@@ -47,9 +47,7 @@ impl<'a> Materializer<'a> {
     pub(crate) fn materialize(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
         order(&mut versions);
         let path = &self.horizon.path;
-        let reign = path.epoch();
-        // Invisible from the installed path: a reign that is over and left no place in history for it.
-        versions.retain(|version| path.sees(version.position) || reign <= version.position.epoch);
+        versions.retain(|version| !self.horizon.has_abandoned(version.position));
         self.horizon.keep_wanted(&mut versions);
         let materialization_point = self.horizon.materialization_point();
         let up_to = |point: Lsn| move |version: &Version| version.position.lsn <= point && path.sees(version.position);
@@ -108,7 +106,8 @@ impl<'a> Materializer<'a> {
         extent.is_all_wanted(&self.horizon.path, gone)
     }
 
-    fn truncations_of(&mut self, fork: ForkKey) -> Result<&Truncations, ReadError> {
+    /// The truncations of a fork that every read sees.
+    pub(crate) fn truncations_of(&mut self, fork: ForkKey) -> Result<&Truncations, ReadError> {
         if self.truncations.as_ref().is_none_or(|(of, _)| *of != fork) {
             let materialization_point = self.horizon.materialization_point();
             self.truncations = Some((

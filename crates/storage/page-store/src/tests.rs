@@ -4,6 +4,7 @@ mod archived;
 mod compaction;
 mod copies;
 mod damage;
+mod dead_versions;
 mod encrypted;
 mod full_disk;
 mod given;

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use units::{Lsn, SegmentId};
 
 use crate::compaction;
+use crate::dead_versions;
 use crate::error::ReadError;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
@@ -225,7 +226,10 @@ impl PageStore {
             Some(Amid::Fork) => 4,
         };
         let layers = segment.layers();
-        let chosen = compaction::choose(&layers, shared, patience * self.config.compaction_layers)
+        let chosen = (amid != Some(Amid::Fork))
+            .then(|| dead_versions::take_marked(&layers))
+            .flatten()
+            .or_else(|| compaction::choose(&layers, shared, patience * self.config.compaction_layers))
             .or_else(|| segment.with_horizon(|horizon| compaction::expired(&layers, shared, horizon?)))
             .or_else(|| compaction::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
         drop(layers);

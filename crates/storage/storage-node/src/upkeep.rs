@@ -21,6 +21,8 @@ const IDLE_PAUSE: Duration = Duration::from_millis(100);
 const BURST_PAUSE: Duration = Duration::from_millis(25);
 /// While nothing is journaled, work comes only of reads and of horizons, and can wait so long. A look goes through all segments.
 const QUIET_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two searches for layers with dead versions.
+const DEAD_VERSIONS_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after work that failed: a full disk does not get emptier by trying.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// Keys compacted between two short rests, so that a compaction never takes a core for itself.
@@ -86,13 +88,17 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         give_way: &|| has_clients() && give_way(),
     };
     let mut reencryption = Reencryption::default();
-    let mut weighed_at = None::<Instant>;
+    let (mut weighed_at, mut searched_at) = (None::<Instant>, Instant::now());
     while !*stop.borrow() {
         if weighed_at.is_none_or(|at| QUIET_PAUSE <= at.elapsed()) {
             let status = node.store.status();
             LOAD.hold(status.journal_bytes + status.layer_file_bytes);
             node.memtable_bytes.store(status.memtable_bytes, Ordering::Relaxed);
             weighed_at = Some(Instant::now());
+        }
+        if DEAD_VERSIONS_INTERVAL <= searched_at.elapsed() {
+            find_dead_versions(node, directory);
+            searched_at = Instant::now();
         }
         let journal_offset = node.store.journal_offset();
         observe();
@@ -113,6 +119,16 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
                 std::thread::sleep(FAILURE_PAUSE);
             }
         }
+    }
+}
+
+fn find_dead_versions(node: &Node, directory: &Path) {
+    let search = || -> Result<(), Box<dyn std::error::Error>> {
+        Ok(node.store.find_dead_versions(DiskSpace::of(directory)?.free_bytes)?)
+    };
+    if let Err(error) = search() {
+        UPKEEP_FAILED.increment();
+        tracing::error!(%error, "store.maintain: dead versions were not counted");
     }
 }
 

@@ -402,7 +402,8 @@ impl World {
         let disk = &mut self.nodes[at].disk;
         let changes_before = disk.changes();
         let amid = [None, Some(Amid::Burst), None, Some(Amid::Fork)][(self.now.as_secs() as usize + at) % 4];
-        let done = disk.store().maintain_amid(amid, &|| (), &|| amid.is_some());
+        let done = disk.store().find_dead_versions(u64::MAX);
+        let done = done.and(disk.store().maintain_amid(amid, &|| (), &|| amid.is_some()));
         let done = done.and(disk.reencrypt(self.now));
         self.reencryption_steps += u64::from(done == Ok(true));
         let worked = changes_before < disk.changes();
