@@ -48,12 +48,19 @@ fn lost_objects_are_noticed_shown_and_replaced() -> Result<()> {
 fn a_request_waits_for_a_process_that_is_slow_to_listen(cluster: &Cluster) -> Result<()> {
     let [socket, hidden] = ["run/backup.status", "hidden"].map(|name| cluster.directory().join(name));
     fs::rename(&socket, &hidden)?;
-    let mut request = cluster.borealis_command(&["backup", "now"]).spawn()?;
+    let requests = [
+        &["backup", "now"][..],
+        &["backup", "now", "--dry-run"],
+        &["snapshot", "create", "waited"],
+    ]
+    .map(|arguments| cluster.borealis_command(arguments).spawn());
     // This is longer than a request waits for a stopped process.
     std::thread::sleep(Duration::from_secs(5));
     fs::rename(&hidden, &socket)?;
-    ensure!(request.wait()?.success());
-    Ok(())
+    for request in requests {
+        ensure!(request?.wait()?.success());
+    }
+    cluster.borealis(&["snapshot", "remove", "waited", "--yes"]).map(drop)
 }
 
 fn the_store_goes_back(cluster: &Cluster, shelf: &Shelf) -> Result<()> {

@@ -19,7 +19,7 @@ pub const NAME: &str = "backup";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An incremental backup may have a backlog to upload.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
-/// A request for work waits this long for a process that may be starting, and longer if the agent confirms that it is.
+/// A request waits this long for a process that may be starting, and longer if the agent confirms that it is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Of a request, which may name a million lost objects.
@@ -55,14 +55,21 @@ enum ReceivedError {
     Text(String),
 }
 
-/// Sends a request, and returns the state after it.
+/// Sends a request, and returns the state after it. It waits for a process that is starting.
 pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
-    let timeout = if matches!(request, Request::Report) {
-        REPORT_TIMEOUT
-    } else {
-        wait_for_start(layout);
-        WORK_TIMEOUT
-    };
+    let report = wait_for_start(layout);
+    match request {
+        Request::Report => report,
+        _ => send(layout, request, WORK_TIMEOUT),
+    }
+}
+
+/// The state of the process if it answers now. This is for status displays, which must not wait.
+pub fn probe(layout: &Layout) -> Result<Report> {
+    send(layout, &Request::Report, REPORT_TIMEOUT)
+}
+
+fn send(layout: &Layout, request: &Request, timeout: Duration) -> Result<Report> {
     let exchange = || -> Result<Reply> {
         let mut connection = Connection::open(&layout.status_socket(NAME), Limits::new(MESSAGE_BYTES_MAX, timeout))?;
         connection.send(request)?;
@@ -72,14 +79,17 @@ pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
 }
 
 /// It waits for a report, because the socket of another host's process accepts connections before that process has started.
-fn wait_for_start(layout: &Layout) {
+fn wait_for_start(layout: &Layout) -> Result<Report> {
     let is_starting = || {
         let mut daemons = daemon::list(layout).into_iter().flatten();
         daemons.any(|daemon| daemon.name == NAME && daemon.is_enabled() && !daemon.failing)
     };
     let wait = Wait::up_to(START_TIMEOUT);
-    while ask(layout, &Request::Report).is_err() && (wait.elapsed() < CONNECT_TIMEOUT || is_starting()) && wait.pause()
-    {
+    loop {
+        match probe(layout) {
+            Err(_) if (wait.elapsed() < CONNECT_TIMEOUT || is_starting()) && wait.pause() => {}
+            outcome => return outcome,
+        }
     }
 }
 

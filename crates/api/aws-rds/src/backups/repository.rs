@@ -6,7 +6,7 @@ use anyhow::Result;
 use api_service::errors::code_of;
 use api_service::{Host, refuse};
 use backup_service::config;
-use backup_service::protocol::{Request, ask};
+use backup_service::protocol::probe;
 use backup_service::repository::inspect;
 use cluster_records::layout::Layout;
 use control_api::ErrorCode;
@@ -40,7 +40,7 @@ impl Repository<'_> {
 
     /// A backup process that does not answer knows of no restorable times. `borealis status` reports its failure.
     pub(crate) fn report(&self) -> Report {
-        ask(self.layout, &Request::Report).unwrap_or_default()
+        probe(self.layout).unwrap_or_default()
     }
 
     /// Whether a mounted snapshot of this directory, or its original, has continued the repository instead.

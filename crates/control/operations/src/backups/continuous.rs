@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use archive::Catalog;
-use backup_service::protocol::{Request, ask};
+use backup_service::protocol::{Request, ask, probe};
 use backup_service::{NAME, config, explain, report, repository, shared_folder};
 use cluster_records::backup::BackupSettings;
 use cluster_records::layout::{Cluster, Layout};
@@ -35,7 +35,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The cluster's backup, if it has one.
 pub(crate) fn describe(layout: &Layout) -> Result<Option<Backup>> {
     // The result itself shows that the process does not answer.
-    let describe = |config: config::Config| backup(layout, &config.settings, ask(layout, &Request::Report).ok());
+    let describe = |config: config::Config| backup(layout, &config.settings, probe(layout).ok());
     config::load(layout)?.map(describe).transpose()
 }
 
@@ -208,7 +208,7 @@ fn default_backlog(layout: &Layout) -> Result<u64> {
 fn first_report(layout: &Layout) -> Result<Report> {
     let wait = Wait::up_to(START_TIMEOUT);
     loop {
-        match ask(layout, &Request::Report) {
+        match probe(layout) {
             Ok(report) if report.is_read => return Ok(report),
             Ok(Report { troubles, .. }) if !troubles.is_empty() => {
                 fail!(Unavailable, "the backup is configured, but it fails: {}", troubles[0].error; "{}", troubles[0].hint)

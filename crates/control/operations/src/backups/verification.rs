@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use archive::{ArchiveError, Catalog, Fault};
-use backup_service::protocol::{Request, ask};
+use backup_service::protocol::{Request, ask, probe};
 use backup_service::{config, explain, report};
 use cluster_records::layout::Layout;
 use control_api::backups::{Rollback, Verification, VerifyBackup};
@@ -109,7 +109,7 @@ fn notify_backup_process(
 ) -> Result<Option<Rollback>> {
     let found: BTreeSet<String> = faults.iter().filter_map(Fault::of).map(|fault| fault.name).collect();
     let reported = catalog.damage.faults.iter().map(|fault| fault.name.clone()).collect();
-    match is_own(layout, location)? && (found != reported || ask(layout, &Request::Report).is_ok()) {
+    match is_own(layout, location)? && (found != reported || probe(layout).is_ok()) {
         true => Ok(ask(layout, &Request::Recheck(&found ^ &reported))?.went_back),
         false => Ok(None),
     }

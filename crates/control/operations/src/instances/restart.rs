@@ -245,6 +245,6 @@ pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<
         Kind::Etcd => cluster_records::metadata::files(layout).is_member_ready().await,
         Kind::Control => layout.control().storage().await.is_ok(),
         Kind::Gateway => cluster_records::links::is_gateway_listening(layout)?,
-        Kind::Backup => protocol::ask(layout, &protocol::Request::Report).is_ok(),
+        Kind::Backup => protocol::probe(layout).is_ok(),
     })
 }
