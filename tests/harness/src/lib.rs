@@ -9,6 +9,7 @@ pub mod bucket;
 mod clients;
 mod encrypted;
 pub mod exposition;
+pub mod ext4;
 mod footprint;
 mod held_wal;
 pub mod hosts;

@@ -12,7 +12,7 @@ use crate::injected_bugs::Broken;
 use crate::outcome::{Promise, Report};
 use crate::random::Random;
 use agent::Agent;
-use site::{Site, Violation};
+use site::{Defect, Site, Violation};
 
 const TICK: Duration = Duration::from_millis(50);
 const FAULTS_COUNT: usize = 12;
@@ -60,7 +60,17 @@ impl History {
         while self.site.now < end {
             self.tick()?;
         }
-        if duration == PROGRESS_BOUND && self.site.has_connected_majority() && self.site.committing_since.is_none() {
+        // One more failover may have begun before the fault.
+        if self.site.hosts.len() + 1 < std::mem::take(&mut self.site.takeovers_count) {
+            return Err(Promise::PlansEnd.broken(format!("the writer keeps moving: {}", self.site.describe())));
+        }
+        let has_given_up =
+            self.site.writer_defect() == Some(Defect::Start) && self.agents.values().any(Agent::has_tried);
+        if duration == PROGRESS_BOUND
+            && !has_given_up
+            && self.site.has_connected_majority()
+            && self.site.committing_since.is_none()
+        {
             return Err(Promise::SomeWriterCommits.broken(self.site.describe()));
         }
         Ok(())
@@ -94,7 +104,7 @@ impl History {
             site.any_host()
         };
         let pause = site.random.millis(100, 8000);
-        match site.random.below(12) {
+        match site.random.below(17) {
             0 | 1 => site.power_off(&name),
             2 => site.host(&name).running.clear(),
             3 => {
@@ -109,6 +119,14 @@ impl History {
                 .get_mut(&name)
                 .into_iter()
                 .for_each(|agent| agent.clock_offset += pause),
+            10 => site.host(&name).defect = Some(Defect::Disk),
+            11 => site.host(&name).defect = Some(Defect::Start),
+            12 => site.host(&name).defect = Some(Defect::ClosedPort),
+            // A bad setting reaches all hosts.
+            13 => site
+                .hosts
+                .values_mut()
+                .for_each(|host| host.defect = Some(Defect::Start)),
             _ => site.heal(),
         }
     }

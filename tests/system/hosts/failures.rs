@@ -49,6 +49,7 @@ fn one_host_grows_to_three_and_survives_partitions_without_stale_reads_and_the_l
         }
         network.wait_until_redundant()?;
         super::lease::cut_off_writers(network, "postgresql")?;
+        super::partial_failures::close_the_port(network, &ledger)?;
         network.wait_until_redundant()?;
         ledger.wait_for_more(COMMITS_COUNT)?;
         network.writer_host()?.destroy()?;

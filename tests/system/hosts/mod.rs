@@ -8,6 +8,7 @@ mod lease;
 mod membership;
 mod metadata;
 mod operations;
+mod partial_failures;
 mod placement;
 mod read_quorum;
 pub mod sessions;

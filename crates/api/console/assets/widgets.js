@@ -25,6 +25,7 @@ const TONES = {
     "seeding",
     "handing-over",
     "rewinding",
+    "recovering",
   ],
   bad: [
     "unavailable",
@@ -37,6 +38,8 @@ const TONES = {
     "alarm",
     "unreachable",
     "disconnected",
+    "stalled",
+    "disk-failed",
     "damaged",
     "refused",
   ],

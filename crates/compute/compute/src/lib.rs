@@ -227,6 +227,12 @@ async fn reigns<D: Database>(
             .iter()
             .fold(ended, |ended, group| group.leave(ended));
         process.status.borrow_mut().holds_lease = None;
+        process.status.borrow_mut().stalled_ms = 0;
+        let is_failed_start = match ended {
+            Ended::Broken(_) => process.stage.get() == Stage::Recovered,
+            _ => matches!(ended, Ended::Refused(_)),
+        };
+        process.status.borrow_mut().failed_starts_count += u32::from(is_failed_start);
         process.pausing.end();
         process.mesh.note_end_of_epoch();
         let may_step_down = D::HAS_PHYSICAL_READERS

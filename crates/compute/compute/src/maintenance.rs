@@ -13,6 +13,7 @@ use crate::gc_horizon::held_for_backup;
 use crate::holding::Growth;
 use crate::process::{Held, Process};
 use crate::shipping::TICK;
+use crate::status::Quorum;
 
 /// So many copies are surveyed for each tick: a volume of many groups has all its copies surveyed every few ticks.
 const SURVEYED_COPIES_COUNT: usize = 16;
@@ -109,6 +110,11 @@ impl Held {
     fn tell<D: Database>(&mut self, process: &Process<'_, D>) {
         let status = &mut *process.status.borrow_mut();
         self.holding.tell(status);
+        let is_blocked =
+            self.shipping.is_waiting() || status.quorum.write == Quorum::Lost || status.holds_lease == Some(false);
+        let is_stalled = is_blocked && !status.is_paused && status.durable == self.shipping.shipper.durable();
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or_else(Instant::now));
+        status.stalled_ms = self.stalled_since.map_or(0, |since| since.elapsed().as_millis() as u64);
         let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
         let page_bytes = process.database.engine().page_bytes() as u64;
         (status.durable, status.floor) = (shipper.durable(), shipper.floor());

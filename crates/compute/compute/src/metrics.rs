@@ -31,6 +31,8 @@ telemetry::metrics! {
     pub(crate) READER_CHANGED_BYTES: Sampled = Sampled::gauge("instance_reader_changed_bytes", &[]);
     /// Whether a writer on several hosts holds the read lease (1) or not (0). Without it, statements wait.
     pub(crate) HOLDS_LEASE: Sampled = Sampled::gauge("instance_read_lease_held", &[]);
+    /// How long the writer has been unable to commit.
+    pub(crate) STALLED_SECONDS: Sampled = Sampled::seconds("instance_stalled_seconds", &[]);
     /// Time that a new writer waited after volume recovery for its predecessor's read lease to end.
     pub(crate) LEASE_WAIT_SECONDS: Histogram<16> = Histogram::seconds("instance_read_lease_wait_seconds");
     /// Absolute difference between this host's clock and the volume's time, which is the median of the zones' clocks.

@@ -70,6 +70,8 @@ pub(crate) struct Held {
     /// The changes of the copies that the source knows of.
     pub(crate) copy_changes: u64,
     pub(crate) next_survey: Instant,
+    /// Since when no commit could complete.
+    pub(crate) stalled_since: Option<Instant>,
 }
 
 impl<'a, D: Database> Process<'a, D> {
@@ -268,6 +270,7 @@ impl<'a, D: Database> Process<'a, D> {
             source,
             copy_changes: 0,
             next_survey: Instant::now(),
+            stalled_since: None,
         })
     }
 }

@@ -35,6 +35,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         hears_writer,
         changed_bytes,
         holds_lease,
+        stalled_ms,
         ..
     } = &*status.borrow();
     scrape.set(
@@ -54,6 +55,12 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     scrape.set_known(&metrics::HOLDS_LEASE, &[], holds_lease.map(u64::from));
     let skew_us = clock_offset_us().unsigned_abs();
     scrape.set(&metrics::CLOCK_SKEW_SECONDS, &[], skew_us.saturating_mul(1000));
+    let of_writer = |value| (*role == Some(Role::Writer)).then_some(value);
+    scrape.set_known(
+        &metrics::STALLED_SECONDS,
+        &[],
+        of_writer(stalled_ms.saturating_mul(1_000_000)),
+    );
     for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
         // A reader does not know.
         let holds = (*role != Some(Role::Reader)).then_some(u64::from(*quorum == Quorum::Ok));

@@ -72,6 +72,14 @@ impl Shipping {
         self.in_flight.durable_written_at_us
     }
 
+    /// Whether a flush that completes a record waits for its quorum.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.in_flight
+            .flushes
+            .back()
+            .is_some_and(|(boundary, ..)| self.shipper.durable() < *boundary)
+    }
+
     fn now(&self) -> Duration {
         self.began.elapsed()
     }

@@ -16,6 +16,9 @@ use volume::fleet::Fleet;
 
 use crate::slots::SlotStatus;
 
+/// A writer that has been unable to commit for this long counts as unavailable.
+pub const STALL_MS_MAX: u64 = 5_000;
+
 /// What an instance does for its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -119,6 +122,12 @@ pub struct InstanceStatus {
     /// Of a writer on several hosts: whether it holds the read lease. Without it, statements wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holds_lease: Option<bool>,
+    /// Of a writer: how long no commit could complete, because its log has not become durable or it lacks a quorum or its lease.
+    #[serde(default)]
+    pub stalled_ms: u64,
+    /// Of a writer: its consecutive failures to start a server, apart from those without a quorum.
+    #[serde(default)]
+    pub failed_starts_count: u32,
     /// Log received from the server and not durable yet, in bytes.
     pub in_flight_bytes: u64,
     /// Bytes of all relation forks in the volume.
@@ -187,6 +196,11 @@ impl InstanceStatus {
         if self.postmaster_pid.is_none() {
             (self.memory, self.backends, self.parallel_query) = (None, 0, None);
         }
+    }
+
+    /// Whether it is a writer that has been unable to commit for [`STALL_MS_MAX`].
+    pub fn is_stalled(&self) -> bool {
+        STALL_MS_MAX <= self.stalled_ms
     }
 
     /// Whether a client would be served, if necessary after a resume.

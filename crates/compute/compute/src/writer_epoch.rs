@@ -350,7 +350,7 @@ impl<D: Database> WriterEpoch<'_, D> {
             self.process.mesh.note_state(State::Writing, None);
             self.paused_readers.clear();
             let status = &mut *self.process.status.borrow_mut();
-            (status.activity, status.failure) = (String::new(), None);
+            (status.activity, status.failure, status.failed_starts_count) = (String::new(), None, 0);
             if self
                 .process
                 .instance

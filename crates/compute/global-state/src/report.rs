@@ -72,6 +72,8 @@ pub struct InstanceReport {
 pub struct Report {
     /// What it is doing.
     pub state: State,
+    /// Its writer runs, but cannot commit. Earlier releases could not decode another state.
+    pub is_stalled: bool,
     /// What keeps it from making progress.
     pub problem: Option<String>,
     /// The name of its instance.

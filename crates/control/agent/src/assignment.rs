@@ -47,6 +47,11 @@ impl Agent {
         if previous != writer {
             tracing::warn!(cluster = self.layout.name(), old = previous, writer, "writer.failover");
             self.writer_since = Instant::now();
+            self.writer_watch.note_new_writer(None);
+            let was_local = before.writer().is_some_and(|writer| self.is_local(&writer.host));
+            if was_local && writer.is_some() && !self.has_local_writer() && !self.failing_over {
+                self.peers.begin_probation();
+            }
             self.notify_instances(&previous.unwrap_or_default())?;
         }
         self.follow_mode(&before)?;

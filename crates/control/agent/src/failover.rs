@@ -197,7 +197,8 @@ impl Execution<'_> {
         let own = agent.own_host().to_owned();
         let was_stopped = agent.cluster.stopped.iter().any(|name| name == previous);
         let stays = self.is_automatic || (was_stopped && agent.host_for_instance(Some(&own)).is_ok());
-        let wanted = self.successor_host.as_deref();
+        let placement = agent.placement();
+        let wanted = self.successor_host.as_deref().or(placement.best_host_for_writer());
         let host = if stays { None } else { agent.host_for_instance(wanted)? };
         agent.record_successor(&host.unwrap_or(own))
     }
@@ -215,7 +216,7 @@ impl Execution<'_> {
         let is_draining = hosts.members.get(host).is_some_and(|host| host.is_draining);
         Err(Unfitness::Host(match agent.incompatibility(host) {
             Some(why) => format!("is not compatible: {why}"),
-            None if !agent.is_up(host) => "does not answer or is shutting down".to_owned(),
+            None if !agent.is_up(host) => "does not answer, is shutting down or cannot write to its disk".to_owned(),
             None if is_draining && !self.is_automatic => "is being drained".to_owned(),
             None => return Ok(()),
         }))

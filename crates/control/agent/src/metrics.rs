@@ -46,6 +46,10 @@ telemetry::metrics! {
     pub(super) PROMOTIONS_WITHHELD: Counter = Counter::new("agent_promotions_withheld_total");
     /// Writers of silent hosts that this agent has replaced.
     pub(super) SILENT_WRITERS: Counter = Counter::new("agent_silent_writers_replaced_total");
+    /// Writers of other hosts that this agent has replaced, because they could not commit, start or be reached.
+    pub(super) FAILED_WRITERS: Counter = Counter::new("agent_failed_writers_replaced_total");
+    /// Whether this host's directory cannot be written (1) or can (0). A single host has no series.
+    pub(super) DISK_FAILED: Sampled = Sampled::gauge("agent_disk_failed", &[]);
     /// Whether the agent of this host answers (1) or not (0). A single host has no series.
     pub(super) HOST_REACHABLE: Sampled = Sampled::gauge("agent_host_reachable", &["host"]);
     /// Whether this host has the data keys of an encrypted cluster (1) or waits for them (0).

@@ -13,29 +13,43 @@ use cluster_config::capacity::HostCapacity;
 use cluster_records::hosts::{Hosts, remote_socket};
 use cluster_records::layout::Layout;
 use compute::task::Task;
-use daemon_clients::agent_protocol::{AgentRequest, Envelope};
+use daemon_clients::agent_protocol::{AgentRequest, Envelope, HostCondition, REPORT_BYTES_MAX};
 use daemon_clients::daemon::Listed;
 use local_requests::Limits;
+use planner::progress::{Disk, Probation};
 use planner::reachability::{REPORT_INTERVAL, Reachability, SILENCE_MAX};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::sleep;
 
-const REPORT_BYTES_MAX: u64 = 4 << 20;
-
 /// What an agent reports. Unknown fields are ignored, because adjacent releases run side by side.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
-    /// Its storage nodes, instances and backup processes, by the id of their cluster.
+    /// Its storage nodes, instances, proxies and backup processes, by the id of their cluster.
     pub(crate) daemons: BTreeMap<String, Vec<Listed>>,
     /// The hosts that it cannot reach.
     pub(crate) unreachable: BTreeSet<String>,
-    /// It has received its settings after joining, and is not shutting down.
+    /// It has received its settings after joining, its disk has not failed, and it is not shutting down.
     pub(crate) is_ready: bool,
     /// How it divides its memory.
     pub(crate) capacity: Option<HostCapacity>,
+    pub(crate) disk: Disk,
+    #[serde(flatten)]
+    pub(crate) condition: HostCondition,
+    /// The ids of the clusters whose writers it has, and that the other hosts should examine.
+    pub(crate) troubled: BTreeSet<String>,
+    /// The ids of the writers that it finds unreachable.
+    pub(crate) unreachable_writers: BTreeSet<String>,
+}
+
+/// How well this host works.
+#[derive(Default)]
+pub(crate) struct OwnHost {
+    pub(crate) disk: Disk,
+    pub(crate) disk_error: Option<String>,
+    pub(crate) probation: Probation,
 }
 
 struct Peer {
@@ -48,6 +62,7 @@ struct Peer {
 pub(crate) struct Peers {
     by_name: Rc<RefCell<BTreeMap<String, Peer>>>,
     reachability: Rc<RefCell<Reachability>>,
+    own: Rc<RefCell<OwnHost>>,
 }
 
 /// The time on the clock of [`Peers::reachability`].
@@ -109,6 +124,25 @@ impl Peers {
             }
             sleep(REPORT_INTERVAL).await;
         }
+    }
+
+    pub(crate) fn observe_own_host(&self, (disk, disk_error): (Disk, Option<String>)) {
+        let own = &mut *self.own.borrow_mut();
+        // The log is on that disk, so writing to it would block the agent while it is slow.
+        if disk_error != own.disk_error {
+            tracing::warn!(?disk, error = disk_error, "host.disk");
+        }
+        (own.disk, own.disk_error) = (disk, disk_error);
+        own.probation
+            .observe(disk, self.reachability().has_majority(now()), now());
+    }
+
+    pub(crate) fn begin_probation(&self) {
+        self.own.borrow_mut().probation.begin(now());
+    }
+
+    pub(crate) fn own(&self) -> Ref<'_, OwnHost> {
+        self.own.borrow()
     }
 
     pub(crate) fn reachability(&self) -> Ref<'_, Reachability> {

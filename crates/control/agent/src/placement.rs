@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_records::hosts;
 use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
+use cluster_records::{global, hosts};
 use control_api::clusters::Event;
 use control_api::membership::HostRole;
 use control_api::{error, require};
@@ -90,6 +90,7 @@ impl Agent {
                     && !host.is_draining
                     && self.incompatibility(name).is_none(),
                 is_up: self.is_up(name),
+                is_avoided: self.avoids(name),
                 instances_count: self.instances_counts.get(name).copied().unwrap_or(0),
             };
             (name.clone(), host)
@@ -110,6 +111,16 @@ impl Agent {
                 .map(instance)
                 .collect(),
         }
+    }
+
+    /// The placement without the readers that should not replace a lost writer.
+    pub(crate) fn placement_for_takeover(&self) -> Placement {
+        let mut placement = self.placement();
+        if !self.desired().promotes_readers || matches!(global::other_primary(&self.layout), Ok(Some(_))) {
+            // A receiver runs no server, so a new instance is as quick as a reader, which may be the region's only one.
+            placement.instances.retain(|instance| instance.tier.is_none());
+        }
+        placement
     }
 
     /// Why a host's engine or collation libraries cannot continue the work of the writer's host, if so.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use cluster_config::setup;
 use cluster_records::engine_name::EngineFacts;
+use cluster_records::hosts;
 use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
 use compute::drain::WRITER_NAMED;
 use control_api::{Error, error};
@@ -27,11 +28,13 @@ impl Agent {
     pub(crate) fn desired(&self) -> Desired {
         let daemon = |kind, name: &String, is_stopped, is_paused| {
             let instance = self.cluster.instances.iter().find(|one| one.name == *name);
+            let tier = instance.and_then(|instance| instance.tier).unwrap_or(USUAL_TIER);
+            let is_avoided = instance.is_some_and(|instance| self.avoids(hosts::name_of(&instance.host)));
             let daemon = Daemon {
                 kind: daemon_kind(kind),
                 is_stopped,
                 is_paused,
-                promotion_tier: instance.and_then(|instance| instance.tier).unwrap_or(USUAL_TIER),
+                promotion_tier: if is_avoided { u8::MAX } else { tier },
             };
             (name.clone(), daemon)
         };

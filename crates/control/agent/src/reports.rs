@@ -6,7 +6,9 @@ use anyhow::Result;
 use cluster_config::capacity::HostCapacity;
 use cluster_records::hosts::{self};
 use control_api::scaling::Acu;
+use daemon_clients::agent_protocol::HostCondition;
 use daemon_clients::daemon::{Kind, Listed};
+use planner::progress::{Disk, Symptom};
 use planner::reachability::SILENCE_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
@@ -32,15 +34,37 @@ fn report(first: &Shared) -> Report {
         let unique = agent
             .components
             .iter()
-            .filter(|one| matches!(one.kind, Kind::Storage | Kind::Instance | Kind::Backup));
+            .filter(|one| matches!(one.kind, Kind::Storage | Kind::Instance | Kind::Proxy | Kind::Backup));
         let listed = unique.map(|one| one.listed(agent.began.elapsed()));
         (agent.cluster.identity.id.clone(), listed.collect())
     };
+    let troubled = |agent: &Shared| {
+        let agent = agent.borrow();
+        agent
+            .is_own_writer_troubled()
+            .then(|| agent.cluster.identity.id.clone())
+    };
+    let unreachable_writer = |agent: &Shared| {
+        let agent = agent.borrow();
+        let writer = agent
+            .cluster
+            .writer()
+            .filter(|_| agent.writer_watch.suspicion() == Some(Symptom::Unreachable))?;
+        Some(writer.identity.id.clone())
+    };
     let agent = first.borrow();
+    let own = agent.peers.own();
     Report {
+        disk: own.disk,
+        condition: HostCondition {
+            disk_error: own.disk_error.clone(),
+            is_avoided: own.probation.is_running(now()),
+        },
+        troubled: all(first).iter().filter_map(troubled).collect(),
+        unreachable_writers: all(first).iter().filter_map(unreachable_writer).collect(),
         daemons: all(first).iter().map(daemons).collect(),
         unreachable: agent.peers.reachability().unreachable(now()),
-        is_ready: agent.has_settings && !agent.going_down,
+        is_ready: agent.has_settings && agent.is_up(agent.own_host()),
         capacity: Some(agent.capacity.clone()),
     }
 }
@@ -81,7 +105,7 @@ impl Agent {
     /// Whether a host has answered recently, and can start an instance.
     pub(crate) fn is_up(&self, host: &str) -> bool {
         match host == self.own_host() {
-            true => !self.going_down,
+            true => !self.going_down && self.peers.own().disk != Disk::Failed,
             false => self.peers.reachability().is_ready(host, now()),
         }
     }

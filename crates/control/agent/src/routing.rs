@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use anyhow::Result;
 use cluster_records::hosts;
-use daemon_clients::agent_protocol::{AgentRequest, Envelope, ask_host, silent_host};
+use control_api::{Error, ErrorCode};
+use daemon_clients::agent_protocol::{AgentRequest, Envelope, FailedOver, ask_host, silent_host};
 use planner::reachability::{REPORT_INTERVAL, SILENCE_MAX};
 use serde_json::Value;
 
 use super::state::Shared;
-use super::{blocking, clusters, rendering};
+use super::{blocking, clusters, rendering, requests};
 
 /// Carries a request out, here or on another host.
 pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Value> {
@@ -31,16 +32,59 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         for host in other_hosts_of_zone(first, zone) {
             forward(first, &host, request).await?;
         }
+    } else if let AgentRequest::Failover { to } = request {
+        if let Some(result) = forward_failover(first, &agent, to).await {
+            return result;
+        }
     } else if let Some(host) = destination(first, &agent, request)? {
         let result = forward(&agent, &host, request).await?;
         // The caller continues with this host's files and its list of daemons.
         refresh(first).await;
-        if !matches!(request, AgentRequest::Failover { .. } | AgentRequest::AutoscalingStatus) {
+        if !matches!(request, AgentRequest::AutoscalingStatus) {
             await_report(first, &host).await;
         }
         return Ok(result);
     }
     clusters::carry_out(first, envelope).await
+}
+
+/// Leaves a planned failover to the writer's host, which can shut the writer down. `None` means that this host has to run it,
+/// because that host is this one, has failed, or fails meanwhile.
+async fn forward_failover(first: &Shared, agent: &Shared, to: &Option<String>) -> Option<Result<Value>> {
+    let (host, previous) = (writers_host(agent)?, agent.borrow().last_writer()?);
+    let has_failed = async {
+        while first.borrow().is_up(&host) && agent.borrow().writer_watch.suspicion().is_none() {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    };
+    let request = AgentRequest::Failover { to: to.clone() };
+    let answer = tokio::select! {
+        biased;
+        () = has_failed => None,
+        answer = forward(agent, &host, &request) => Some(answer.map_err(Error::from)),
+    };
+    refresh(first).await;
+    if let Some(answer) = answer.filter(|answer| {
+        answer
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.code != ErrorCode::Unavailable)
+    }) {
+        return Some(answer.map_err(Into::into));
+    }
+    // The hosts may be replacing the writer by themselves.
+    while agent.borrow().failing_over {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+    }
+    let writer = agent.borrow().last_writer()?;
+    let is_done = writer != previous && to.iter().all(|wanted| *wanted == writer);
+    is_done.then(|| {
+        requests::json(FailedOver {
+            writer,
+            previous,
+            held: None,
+        })
+    })
 }
 
 /// The other host that the request is for, if any.
@@ -77,7 +121,6 @@ fn destination(first: &Shared, agent: &Shared, request: &AgentRequest) -> Result
         | AgentRequest::PasswordSchedule { .. }
         | AgentRequest::MasterPasswordRotate { .. }
         | AgentRequest::AdministratorRecord => writers_host(agent),
-        AgentRequest::Failover { .. } => if_up(writers_host(agent)),
         AgentRequest::ClusterStart { name }
         | AgentRequest::ClusterStop { name }
         | AgentRequest::ClusterRemove { name } => if_up(writers_host(&clusters::named(first, name)?)),

@@ -25,6 +25,13 @@ pub(super) fn look_up(agent: &Agent, scrape: &mut Scrape) {
     for host in agent.host_names().filter(|_| agent.layout.is_home()) {
         scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
     }
+    if agent.layout.is_home() && agent.hosts.is_some() {
+        scrape.set(
+            &metrics::DISK_FAILED,
+            &[],
+            u64::from(agent.peers.own().disk_error.is_some()),
+        );
+    }
     password_rotation::look_up(&agent.layout, scrape);
     for component in &agent.components {
         let name = match agent.layout.is_home() {

@@ -81,12 +81,12 @@ async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, examination: &mu
         if agent.suspect_writer().is_none_or(|one| one.name != writer.name) {
             return Ok(REPORT_INTERVAL);
         }
-        let mut placement = agent.placement();
-        if !agent.desired().promotes_readers || matches!(global::other_primary(&layout), Ok(Some(_))) {
-            // A receiver runs no server, so a new instance is as quick as a reader, which may be the region's only one.
-            placement.instances.retain(|instance| instance.tier.is_none());
-        }
-        examination.step(unheard, &placement, agent.own_host(), agent.began.elapsed())
+        examination.step(
+            unheard,
+            &agent.placement_for_takeover(),
+            agent.own_host(),
+            agent.began.elapsed(),
+        )
     };
     match verdict {
         Verdict::Wait(pause) => return Ok(pause),

@@ -19,6 +19,7 @@ use control_api::scaling::{Acu, AutoscalingStatus};
 use daemon_clients::auto_pause::refresh_proxy;
 use daemon_clients::daemon::Kind;
 use planner::Generation;
+use planner::progress::{Watch, WriterStatus};
 use tokio::sync::Notify;
 
 use super::component::{Component, Launcher};
@@ -77,6 +78,9 @@ pub(crate) struct Agent {
     pub(crate) rendered_at: Instant,
     /// When this agent learned of the present writer.
     pub(crate) writer_since: Instant,
+    pub(crate) writer_watch: Watch,
+    /// The last answer of the writer, if it is on this host.
+    pub(crate) own_writer: WriterStatus,
     /// The cluster's settings files have arrived on this host.
     pub(crate) has_settings: bool,
     /// The requests in progress that change the backup.
@@ -117,6 +121,8 @@ impl Agent {
             instances_counts: BTreeMap::new(),
             rendered_at: Instant::now(),
             writer_since: Instant::now(),
+            writer_watch: Watch::default(),
+            own_writer: WriterStatus::default(),
             has_settings: has_settings(layout, &cluster),
             backup_changes_count: 0,
             exiting: Vec::new(),

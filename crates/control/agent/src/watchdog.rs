@@ -8,6 +8,7 @@ use std::time::Duration;
 use compute::status::{InstanceState, InstanceStatus, Role};
 use compute::task::Task;
 use planner::detector::{self, Detector, INTERVAL, Observation};
+use planner::progress::WriterStatus;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::sync::oneshot;
@@ -16,6 +17,7 @@ use super::auto_pause::Rounds;
 use super::component::Component;
 use super::metrics::FAILURES_DETECTED;
 use super::planning::daemon_kind;
+use super::progress::writer_status;
 use super::slots::InvalidSlots;
 use super::state::{Agent, all};
 use cluster_config::agent_settings::AgentConfig;
@@ -49,6 +51,13 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
                     let has_server = component.kind == Kind::Instance && !agent.was_auto_paused;
                     let is_silent =
                         has_server && watch.poll_silence(&agent.layout, &component.name, &mut agent.invalid_slots);
+                    if agent
+                        .cluster
+                        .writer()
+                        .is_some_and(|writer| writer.name == component.name)
+                    {
+                        agent.own_writer = watch.progress;
+                    }
                     watch.examine(&agent.layout, component, process, frozen, is_silent);
                     watches.insert(process.pid(), watch);
                 }
@@ -65,6 +74,7 @@ struct Watch {
     health_check: Option<(oneshot::Receiver<Result<InstanceStatus, ProbeError>>, Task)>,
     /// The database server, if the instance was available at its last answer.
     server: Option<Process>,
+    progress: WriterStatus,
 }
 
 impl Watch {
@@ -111,7 +121,11 @@ impl Watch {
 
     /// Whether the instance owes an answer. Sends the next health check once the last one is over.
     fn poll_silence(&mut self, layout: &Layout, name: &str, slots: &mut InvalidSlots) -> bool {
-        match self.health_check.as_mut().map(|(answer, _)| answer.try_recv()) {
+        let answer = self.health_check.as_mut().map(|(answer, _)| answer.try_recv());
+        if let Some(Ok(Ok(status))) = &answer {
+            self.progress = writer_status(status);
+        }
+        match answer {
             // Between two servers an instance blocks legitimately, for example while it checks the settings.
             Some(Err(oneshot::error::TryRecvError::Empty)) => {
                 return self.server.is_some_and(|server| server.is_alive());

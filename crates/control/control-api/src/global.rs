@@ -148,6 +148,8 @@ pub enum RegionState {
     Starting,
     /// Its writer is available.
     Writing,
+    /// Its writer runs, but cannot commit.
+    Stalled,
     /// It has stopped writing for a switchover.
     HandingOver,
     /// It receives the primary's log.

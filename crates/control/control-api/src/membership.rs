@@ -103,6 +103,12 @@ pub struct ListedHost {
     pub roles: BTreeSet<HostRole>,
     /// Whether its agent answers.
     pub reachable: bool,
+    /// Why its directory cannot be written.
+    #[serde(default)]
+    pub disk_error: Option<String>,
+    /// It has failed recently, and gets a writer only if no other host can.
+    #[serde(default)]
+    pub avoided: bool,
     /// Whether it is being drained, or has been.
     pub draining: bool,
     /// Whether the request was made on this host.

@@ -30,6 +30,8 @@ use crate::wrapped_keys::requests::HostRequest;
 
 /// Stopping everything without a quorum takes longest.
 const REPLY_LIMITS: Limits = Limits::new(64 << 20, Duration::from_secs(90));
+/// Of one answer to [`AgentRequest::Reports`].
+pub const REPORT_BYTES_MAX: u64 = 4 << 20;
 
 /// What the agent can be asked. Each variant names the type of its result.
 #[derive(Clone, Serialize, Deserialize)]
@@ -229,6 +231,16 @@ pub struct Started {
     pub name: String,
     /// It had a process already, which may have been paused.
     pub was_alive: bool,
+}
+
+/// The part of an answer to [`AgentRequest::Reports`] that says how well the host works.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostCondition {
+    /// Why its directory cannot be written.
+    pub disk_error: Option<String>,
+    /// It has failed recently.
+    pub is_avoided: bool,
 }
 
 /// The result of [`AgentRequest::Failover`].

@@ -77,7 +77,15 @@ pub(crate) async fn follow(
                 let now = of(&cluster, hosts.as_ref(), &answers, &available, config.readers_fall_back);
                 told.send_if_modified(|known| std::mem::replace(known, now) != *known);
             }
-            Err(error) => tracing::debug!("proxy.members: the last ones stand: {error:#}"),
+            Err(error) => {
+                tracing::debug!("proxy.members: the last ones stand: {error:#}");
+                // Without its files, this proxy cannot follow a failover.
+                located.send_modify(|known| {
+                    if let Some(known) = known {
+                        (known.has_working_writer, known.reaches_working_writer) = (false, false);
+                    }
+                });
+            }
         }
         polling.wait(PAUSE).await;
     }
@@ -136,7 +144,10 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
     let remote = cluster.instances.iter().filter(|entry| !is_local(entry));
     let writers = answers.iter().filter(|(_, status)| status.role == Some(Role::Writer));
     let latest = writers.clone().max_by_key(|(_, status)| status.epoch);
-    let mut working = writers.filter(|_| cluster.has_several_writers()).chain(latest);
+    let current = writers.filter(|_| cluster.has_several_writers()).chain(latest);
+    let working = Vec::from_iter(current.filter(|(_, status)| {
+        status.quorum.write == Quorum::Ok && status.holds_lease != Some(false) && !status.is_stalled()
+    }));
     Topology {
         has_endpoint_role: hosts.has_role(HostRole::Endpoint),
         peers: peers.map(|(name, _)| name.clone()).collect(),
@@ -144,9 +155,8 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
             .map(|entry| (entry.name.clone(), hosts::name_of(&entry.host).to_owned()))
             .collect(),
         latest_writer: latest.and_then(|(entry, status)| Some((status.epoch?, instance(entry, Some(hosts))))),
-        has_working_writer: working.any(|(entry, status)| {
-            is_local(entry) && status.quorum.write == Quorum::Ok && status.holds_lease != Some(false)
-        }),
+        has_working_writer: working.iter().any(|(entry, _)| is_local(entry)),
+        reaches_working_writer: !working.is_empty(),
     }
 }
 

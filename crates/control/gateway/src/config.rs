@@ -19,6 +19,10 @@ pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a heartbeat is sent, and how soon an unreachable host is dialled again.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// The sizes of successive heartbeats. The first one fills a jumbo frame, so a link that drops large packets counts as broken.
+pub(crate) const HEARTBEAT_BYTES: [usize; 4] = [9216, 1, 1, 1];
+/// A link that times out within this time of connecting is not used again until a connection has lasted this long.
+pub(crate) const LINK_TRIAL: Duration = Duration::from_secs(4);
 /// A host whose kernel does not acknowledge a heartbeat for this long is unreachable.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
 

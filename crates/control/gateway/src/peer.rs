@@ -14,7 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use crate::config::{HEARTBEAT_INTERVAL, IDLE_TUNNELS_MAX, INCOMING_MAX, SILENCE_MAX, TUNNEL_AGE_MAX};
+use crate::config::{
+    HEARTBEAT_BYTES, HEARTBEAT_INTERVAL, IDLE_TUNNELS_MAX, INCOMING_MAX, LINK_TRIAL, SILENCE_MAX, TUNNEL_AGE_MAX,
+};
 use crate::metrics::TUNNELS_OPENED;
 use crate::routes::Target;
 use crate::tunnel;
@@ -25,6 +27,8 @@ enum Contact {
     /// There is no heartbeat connection, but dialling would not have to wait for a timeout, as far as is known.
     Disconnected,
     Silent,
+    /// Connections succeed, but soon time out. Using them would let the metadata store keep a leader that cannot replicate.
+    Lossy,
 }
 
 pub(crate) struct Peer {
@@ -77,6 +81,9 @@ impl Peer {
 
     /// Runs `work` until the host is removed or becomes unreachable.
     pub(crate) async fn while_reachable<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        if self.contact.get() == Contact::Lossy {
+            return Err(io::ErrorKind::HostUnreachable.into());
+        }
         tokio::select! {
             biased;
             result = self.while_member(work) => result,
@@ -117,15 +124,16 @@ impl Peer {
         use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
         let mut last_reason = String::new();
         loop {
-            let Err(error) = self.send_heartbeats().await;
+            let mut connected_at = None;
+            let Err(error) = self.send_heartbeats(&mut connected_at).await;
             let is_silent = matches!(error.kind(), HostUnreachable | NetworkUnreachable | TimedOut);
-            let contact = if is_silent {
-                Contact::Silent
-            } else {
-                Contact::Disconnected
+            let contact = match connected_at {
+                _ if !is_silent => Contact::Disconnected,
+                Some(at) if at.elapsed() < LINK_TRIAL => Contact::Lossy,
+                _ => Contact::Silent,
             };
             let previous = self.contact.replace(contact);
-            if previous == Contact::Connected || (is_silent && previous != Contact::Silent) {
+            if previous == Contact::Connected || (is_silent && previous != contact) {
                 self.idle.borrow_mut().clear();
                 self.lost.notify_waiters();
             }
@@ -137,13 +145,17 @@ impl Peer {
         }
     }
 
-    async fn send_heartbeats(&self) -> io::Result<Infallible> {
+    async fn send_heartbeats(&self, connected_at: &mut Option<Instant>) -> io::Result<Infallible> {
         let mut stream = self.link.dial(&self.name, &Service::Heartbeat).await?;
         stream.set_user_timeout(Some(SILENCE_MAX))?;
-        self.contact.set(Contact::Connected);
-        tracing::info!(host = self.name, "host.connect");
+        let (began, mut sizes) = (*connected_at.insert(Instant::now()), HEARTBEAT_BYTES);
         loop {
-            stream.write_u8(0).await?;
+            let is_on_trial = self.contact.get() == Contact::Lossy && began.elapsed() < LINK_TRIAL;
+            if !is_on_trial && self.contact.replace(Contact::Connected) != Contact::Connected {
+                tracing::info!(host = self.name, "host.connect");
+            }
+            stream.write_all(&vec![0; sizes[0]]).await?;
+            sizes.rotate_left(1);
             stream.flush().await?;
             // The peer sends nothing. Reading notices the end of the connection at once.
             if let Ok(read) = tokio::time::timeout(HEARTBEAT_INTERVAL, stream.read_u8()).await {

@@ -18,6 +18,7 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "switch-over",
             "switchover",
             "writer-changed",
+            "writer-failed",
             "writers-recovered",
         ],
     ),

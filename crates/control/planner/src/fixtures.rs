@@ -85,6 +85,7 @@ pub(crate) fn placement(hosts: &[&str], instances: &[&str]) -> Placement {
         zone: name[..1].to_owned(),
         is_eligible: true,
         is_up: true,
+        is_avoided: false,
         instances_count: 0,
     };
     let instance = |(index, host): (usize, &&str)| Instance {

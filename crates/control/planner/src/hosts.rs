@@ -17,6 +17,8 @@ pub struct Host {
     pub is_eligible: bool,
     /// Its agent answers and is not shutting down.
     pub is_up: bool,
+    /// It has failed recently, and gets the writer only if no other host can.
+    pub is_avoided: bool,
     /// The instances of all clusters that it runs.
     pub instances_count: usize,
 }
@@ -66,6 +68,14 @@ impl Placement {
     /// The host for another instance: in the zone and on the host with the fewest of this cluster's, and then of all.
     pub fn best_host(&self) -> Option<&str> {
         self.best_host_without(None)
+    }
+
+    /// The same for a new instance that replaces the writer.
+    pub fn best_host_for_writer(&self) -> Option<&str> {
+        self.available().min_by_key(|name| {
+            let host = &self.hosts[*name];
+            (host.is_avoided, self.neighbors(name, None), host.instances_count)
+        })
     }
 
     /// The next step that the agent of `own` takes.

@@ -6,6 +6,7 @@
 //! - [`Failover`] takes one failover from the choice of a reader to the new name in the metadata store.
 //! - [`restart`] and [`storage`] admit planned steps, and [`QuorumSurvey`] confirms the quorums that they need.
 //! - [`hosts`] places instances on hosts. From their [`reachability`], [`silence`] decides when the writer of a silent host is replaced.
+//! - [`progress`] decides the same for a writer that is heard, but does not serve clients.
 //! - [`relocation`] moves a serverless writer whose host has too little memory.
 //! - [`upgrade`] orders the steps of a rolling upgrade and of its rollback.
 //! - [`writers`] keeps every commit of a cluster with several writers.
@@ -26,6 +27,7 @@ mod supervision;
 
 pub mod failover;
 pub mod hosts;
+pub mod progress;
 pub mod reachability;
 pub mod relocation;
 pub mod restart;

@@ -89,6 +89,23 @@ impl Reachability {
             .any(|other| self.reaches(other, now))
     }
 
+    /// Whether a host answers, but reports that it cannot reach this one.
+    pub fn is_one_way(&self, host: &str, now: Duration) -> bool {
+        self.reported_by(host, now)
+            .is_some_and(|unreachable| unreachable.contains(&self.own))
+    }
+
+    /// The other hosts that this one reaches, and that reach it.
+    pub fn connected(&self, now: Duration) -> impl Iterator<Item = &str> {
+        let hosts = self.peers.keys().map(String::as_str);
+        hosts.filter(move |host| self.reaches(host, now) && !self.is_one_way(host, now))
+    }
+
+    /// Whether those hosts and this one are a majority.
+    pub fn has_majority(&self, now: Duration) -> bool {
+        self.peers.len() <= 2 * self.connected(now).count()
+    }
+
     /// Whether any host that this one reaches reports that it reaches `host`.
     pub fn is_reached_by_others(&self, host: &str, now: Duration) -> bool {
         let mut reports = self.peers.keys().filter_map(|other| self.reported_by(other, now));

@@ -25,7 +25,7 @@ const NAMING_GRACE: Duration = Duration::from_secs(5);
 /// How long a host leaves the failover to the host before it.
 const TURN: Duration = Duration::from_millis(1500);
 /// The storage nodes are asked once the writer's host has been silent for this long, which is before the lease can expire.
-const SUSPECT_AFTER: Duration = Duration::from_secs(1);
+pub const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 
 /// One host's examination of a suspect writer.
 #[derive(Clone, Copy, Default, Debug)]
@@ -99,8 +99,9 @@ pub fn unheard_for(group: &GroupDescriptor, silences: &BTreeMap<SegmentId, Durat
 
 /// The failover that the agent of `own` runs once the writer's lease has been expired for this long, if it is that host's turn.
 ///
-/// The hosts with readers come first, by promotion tier. After them, each host may start a new instance.
-fn take_over(placement: &Placement, own: &str, expired_for: Duration) -> Option<Cause> {
+/// The hosts with readers come first, by promotion tier. After them, each host may start a new instance. Hosts that are
+/// avoided follow in the same order.
+pub(crate) fn take_over(placement: &Placement, own: &str, expired_for: Duration) -> Option<Cause> {
     let writer = placement.writer().filter(|writer| writer.host != own)?;
     let best_tier = |host: &str| {
         placement
@@ -118,7 +119,12 @@ fn take_over(placement: &Placement, own: &str, expired_for: Duration) -> Option<
     promoting.sort_unstable();
     let starting = placement.available().filter(|host| *host != writer.host);
     let turns = (promoting.iter().map(|(_, host)| (*host, false))).chain(starting.map(|host| (host, true)));
-    let begun = turns.zip(0..).take_while(|(_, index)| TURN * *index <= expired_for);
+    let mut turns = Vec::from_iter(turns);
+    turns.sort_by_key(|(host, _)| placement.hosts[*host].is_avoided);
+    let begun = turns
+        .into_iter()
+        .zip(0..)
+        .take_while(|(_, index)| TURN * *index <= expired_for);
     let ((_, may_start_instance), _) = begun.filter(|((host, _), _)| *host == own).last()?;
     let readers = placement.instances.iter().filter(|one| one.host == own);
     Some(Cause::WriterLost {
@@ -166,6 +172,8 @@ mod tests {
         };
         let all = ["a1", "b1", "c1", "c2"].map(|own| turns(&placement, own));
         assert_eq!(all, ["-----", "-rnnn", "rrrnn", "----n"]);
+        host(&mut placement, "c1").is_avoided = true;
+        assert_eq!(turns(&placement, "c1"), "---rn");
         host(&mut placement, "c1").is_up = false;
         assert_eq!(turns(&placement, "b1"), "rnnnn");
     }

@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 use super::delay_line;
 use super::host::Host;
 use super::lan::{Loss, locked, run_script};
+use crate::ext4::Ext4Disk;
 use crate::{run_tool, signal};
 
 impl Host {
@@ -30,8 +31,43 @@ impl Host {
     pub fn lose_packets(&self, percent: u8) -> Result<()> {
         crash_check::expect_restart(crash_check::INSTANCES);
         let directions = [(Some(self.number), None), (None, Some(self.number))];
-        self.lan
-            .change_losses(|losses| losses.extend(directions.map(|(from, to)| Loss { from, to, percent })))
+        self.lan.change_losses(|losses| {
+            losses.extend(directions.map(|(from, to)| Loss {
+                from,
+                to,
+                percent,
+                selector: "",
+            }))
+        })
+    }
+
+    /// Drops the packets to other hosts that an expression of nftables selects.
+    pub fn drop_outgoing(&self, selector: &'static str) -> Result<()> {
+        self.drop_selected(Some(self.number), None, selector)
+    }
+
+    /// The same for packets from other hosts.
+    pub fn drop_incoming(&self, selector: &'static str) -> Result<()> {
+        self.drop_selected(None, Some(self.number), selector)
+    }
+
+    fn drop_selected(&self, from: Option<u8>, to: Option<u8>, selector: &'static str) -> Result<()> {
+        crash_check::expect_restart(crash_check::INSTANCES);
+        self.lan.change_losses(|losses| {
+            losses.push(Loss {
+                from,
+                to,
+                percent: 100,
+                selector,
+            })
+        })
+    }
+
+    /// Reboots a new host with a file system of its own. `None` means that the test is skipped.
+    pub fn use_ext4(&self) -> Result<Option<Ext4Disk>> {
+        self.kill()?;
+        let disk = Ext4Disk::mount_if_permitted(&self.disk(), 8192);
+        self.boot().map(|()| disk)
     }
 
     /// Ends every cut, partition and packet loss that names this host. A delay stays.

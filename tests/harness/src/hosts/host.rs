@@ -21,7 +21,8 @@ pub const DIRECTORY: &str = "/run/disk/borealis";
 /// SIGCHLD so that the kernel reaps orphans.
 const BOOT: &str = r#"read pid rest </proc/self/stat
     mount -t proc proc /proc; mount -t tmpfs tmpfs /dev/shm; mount -t tmpfs -o mode=755 tmpfs /run
-    mkdir /run/disk; mount --bind "$1" /run/disk; mount -t tmpfs -o ro tmpfs "${1%/*}"
+    mkdir /run/disk; mount --bind "$1" /run/disk
+    for disk in "${1%/*}"/*.ext4; do test ! -e "$disk" || umount -n -l "${disk%.ext4}"; done; mount -t tmpfs -o ro tmpfs "${1%/*}"
     cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
     echo "$0" >/proc/sys/kernel/hostname
     echo "$pid"; exec env --ignore-signal=CHLD sleep infinity"#;

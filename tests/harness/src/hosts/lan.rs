@@ -33,6 +33,8 @@ pub struct Loss {
     pub from: Option<u8>,
     pub to: Option<u8>,
     pub percent: u8,
+    /// An expression of nftables that selects the packets. An empty one selects all.
+    pub selector: &'static str,
 }
 
 impl Lan {
@@ -74,7 +76,7 @@ impl Lan {
             rules.extend(loss.from.map(|number| format!(" iifname port{number}")));
             rules.extend(loss.to.map(|number| format!(" oifname port{number}")));
             rules.extend((loss.percent < 100).then(|| format!(" numgen random mod 100 < {}", loss.percent)));
-            rules += " drop";
+            rules.extend([" ", loss.selector, " drop"]);
         }
         run_tool(Command::new("nft").arg(rules))
     }

@@ -116,8 +116,14 @@ impl Network {
     pub fn block(&self, from: &Host, to: &Host) -> Result<()> {
         crash_check::expect_restart(crash_check::INSTANCES);
         let (from, to) = (Some(from.number), Some(to.number));
-        self.lan
-            .change_losses(|losses| losses.push(Loss { from, to, percent: 100 }))
+        self.lan.change_losses(|losses| {
+            losses.push(Loss {
+                from,
+                to,
+                percent: 100,
+                selector: "",
+            })
+        })
     }
 
     /// Silently drops all packets between two hosts.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use planner::failover::{self, Cause, Input, ServingReader, Step};
 use planner::hosts::{Host, Instance, Placement};
+use planner::progress::{Disk, Probation, Sample, Symptom, Watch, WriterStatus};
 use planner::reachability::{REPORT_INTERVAL, Reachability};
 use planner::silence::{self, Examination, Verdict};
 use planner::{
@@ -12,7 +13,7 @@ use planner::{
     Unfitness,
 };
 
-use super::site::{Process, Roles, Site, Violation};
+use super::site::{Defect, Process, Roles, Site, Violation};
 use crate::injected_bugs::Broken;
 use crate::outcome::Promise;
 
@@ -30,13 +31,26 @@ pub(super) struct Agent {
     /// On its own clock.
     writer_since: Duration,
     examination: Examination,
+    watch: Watch,
+    probation: Probation,
+    /// The last report of each host.
+    reports: BTreeMap<String, HostReport>,
     failover: Option<Running>,
     next_reports_at: Duration,
     next_view_at: Duration,
     next_survey_at: Duration,
 }
 
+#[derive(Clone)]
+pub(super) struct HostReport {
+    unreachable: BTreeSet<String>,
+    unreachable_writer: Option<String>,
+    disk: Disk,
+    is_avoided: bool,
+}
+
 struct Running {
+    symptom: Option<Symptom>,
     failover: Failover,
     /// The writer that was lost.
     lost: String,
@@ -54,6 +68,9 @@ impl Agent {
             alive: BTreeSet::new(),
             writer_since: site.now,
             examination: Examination::default(),
+            watch: Watch::default(),
+            probation: Probation::default(),
+            reports: BTreeMap::new(),
             failover: None,
             next_reports_at: site.now,
             next_view_at: site.now,
@@ -66,8 +83,18 @@ impl Agent {
         agent
     }
 
-    pub(super) fn report(&self, site: &Site) -> BTreeSet<String> {
-        self.reachability.unreachable(self.now(site))
+    pub(super) fn report(&self, site: &Site) -> HostReport {
+        let (own, now) = (&site.hosts[&self.host], self.now(site));
+        HostReport {
+            unreachable: self.reachability.unreachable(now),
+            unreachable_writer: (self.watch.suspicion() == Some(Symptom::Unreachable)).then(|| own.file.writer.clone()),
+            disk: self.disk(site),
+            is_avoided: self.probation.is_running(now),
+        }
+    }
+
+    pub(super) fn has_tried(&self) -> bool {
+        self.watch.has_tried()
     }
 
     pub(super) fn has_settled(&self, site: &Site) -> bool {
@@ -76,11 +103,7 @@ impl Agent {
         self.failover.is_none() && own.file == site.store && self.instances(site).all(serves)
     }
 
-    pub(super) fn tick(
-        &mut self,
-        site: &mut Site,
-        reports: &BTreeMap<String, BTreeSet<String>>,
-    ) -> Result<(), Violation> {
+    pub(super) fn tick(&mut self, site: &mut Site, reports: &BTreeMap<String, HostReport>) -> Result<(), Violation> {
         if self.next_view_at <= site.now && site.reaches_store(&self.host) {
             self.next_view_at = site.now + site.store_latency();
             if site.hosts[&self.host].file != site.store {
@@ -89,11 +112,17 @@ impl Agent {
         }
         if self.next_reports_at <= site.now {
             self.next_reports_at = site.now + REPORT_INTERVAL;
-            for (host, unreachable) in reports.iter().filter(|(host, _)| site.connects(&self.host, host)) {
-                self.reachability
-                    .note_report(host, self.now(site), unreachable.clone(), true);
+            for (host, report) in reports.iter().filter(|(host, _)| site.connects(&self.host, host)) {
+                self.reachability.note_report(
+                    host,
+                    self.now(site),
+                    report.unreachable.clone(),
+                    report.disk != Disk::Failed,
+                );
+                self.reports.insert(host.clone(), report.clone());
             }
             self.supervise(site);
+            self.watch_progress(site);
         }
         if self.next_survey_at <= site.now {
             self.next_survey_at = site.now + self.examine(site)? + site.store_latency();
@@ -130,6 +159,10 @@ impl Agent {
         let (now, own) = (self.now(site), site.host(&self.host));
         if own.file.writer != roles.writer {
             (self.writer_since, self.examination) = (now, Examination::default());
+            self.watch.note_new_writer(None);
+            if own.file.writer_host() == self.host && !self.assigned.is_writer_held {
+                self.probation.begin(now);
+            }
             own.running.remove(&own.file.writer);
         }
         own.running.retain(|name, _| roles.hosts.contains_key(name));
@@ -159,7 +192,7 @@ impl Agent {
     }
 
     fn is_up(&self, host: &str, site: &Site) -> bool {
-        host == self.host || self.reachability.is_ready(host, self.now(site))
+        (host == self.host && self.disk(site) != Disk::Failed) || self.reachability.is_ready(host, self.now(site))
     }
 
     fn placement(&self, site: &Site) -> Placement {
@@ -168,6 +201,7 @@ impl Agent {
             zone: String::new(),
             is_eligible: true,
             is_up: self.is_up(name, site),
+            is_avoided: self.reports.get(name).is_some_and(|report| report.is_avoided),
             instances_count: 0,
         };
         let instance = |(name, host): (&String, &String)| Instance {
@@ -201,11 +235,63 @@ impl Agent {
         for change in plan.changes {
             match change {
                 Change::Start(name) => _ = site.host(&self.host).running.insert(name, Process::default()),
-                Change::BeginFailover => self.begin(Cause::of_death(&self.assigned, true), site),
+                Change::BeginFailover => self.begin(Cause::of_death(&self.assigned, true), None, site),
                 other => unreachable!("no observation leads to {other:?}"),
             }
         }
         self.alive = site.hosts[&self.host].running.keys().cloned().collect();
+    }
+
+    fn disk(&self, site: &Site) -> Disk {
+        match site.hosts[&self.host].defect {
+            Some(Defect::Disk) => Disk::Failed,
+            _ => Disk::Working,
+        }
+    }
+
+    fn watch_progress(&mut self, site: &Site) {
+        let (file, now, disk) = (&site.hosts[&self.host].file, self.now(site), self.disk(site));
+        self.probation.observe(disk, self.reachability.has_majority(now), now);
+        let host = file.writer_host();
+        let (cannot_start, has_quorum) = (
+            site.hosts[host].defect == Some(Defect::Start),
+            site.is_quorum(|other| site.connects(host, other)),
+        );
+        let is_agent_silent = silence::SUSPECT_AFTER <= self.reachability.silence_of(host, now);
+        let symptom = self.watch.diagnose(Sample {
+            status: site.connects(&self.host, host).then_some(WriterStatus {
+                is_available: !cannot_start,
+                stalled_for: if has_quorum { Duration::ZERO } else { Duration::MAX },
+                failed_starts_count: if cannot_start { u32::MAX } else { 0 },
+                durable: 0,
+            }),
+            is_agent_silent,
+            is_one_way: self.reachability.is_one_way(host, now),
+            disk: self
+                .reports
+                .get(host)
+                .filter(|_| !is_agent_silent)
+                .map_or(Disk::Working, |report| report.disk),
+            ..Sample::default()
+        });
+        let lacks_quorum = symptom.is_some_and(Symptom::may_follow_writer) && self.confirm_quorum(site).is_err();
+        self.watch.record(
+            symptom,
+            host != self.host && !lacks_quorum && disk == Disk::Working,
+            now,
+        );
+        let reports = self
+            .reachability
+            .connected(now)
+            .filter_map(|host| self.reports.get(host));
+        let seconders = reports.filter(|report| report.unreachable_writer.as_ref() == Some(&file.writer));
+        if symptom.is_some()
+            && let Some((symptom, cause)) = self.watch.verdict(&self.placement(site), &self.host, seconders.count())
+            && let Ok(plan) = failover::admit(&self.assigned)
+        {
+            self.commit(&plan);
+            self.begin(cause, Some(symptom), site);
+        }
     }
 
     /// Returns the pause before the next examination.
@@ -248,7 +334,7 @@ impl Agent {
         }
         if let Ok(plan) = failover::admit(&self.assigned) {
             self.commit(&plan);
-            self.begin(cause, site);
+            self.begin(cause, None, site);
         }
         Ok(REPORT_INTERVAL)
     }
@@ -265,9 +351,10 @@ impl Agent {
         silence::unheard_for(group, &silences.collect())
     }
 
-    fn begin(&mut self, cause: Cause, site: &Site) {
+    fn begin(&mut self, cause: Cause, symptom: Option<Symptom>, site: &Site) {
         let (failover, step) = Failover::begin(cause);
         self.failover = Some(Running {
+            symptom,
             failover,
             lost: site.hosts[&self.host].file.writer.clone(),
             step,
@@ -294,6 +381,8 @@ impl Agent {
                 let mut roles = site.hosts[&self.host].file.clone();
                 roles.name_writer(name, &self.host);
                 self.apply(roles, site);
+                self.watch.note_new_writer(running.symptom);
+                site.takeovers_count += usize::from(running.symptom.is_some());
                 None
             }
             Step::Abandon(refusal) => {

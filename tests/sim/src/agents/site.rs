@@ -38,6 +38,8 @@ pub(super) struct Site {
     epoch: u64,
     /// Since when the named writer has committed without a pause.
     pub(super) committing_since: Option<Duration>,
+    /// The writers that were replaced for a symptom since the last fault.
+    pub(super) takeovers_count: usize,
 }
 
 /// The instances, as the store or a host's file has them.
@@ -50,12 +52,23 @@ pub(super) struct Roles {
 
 pub(super) struct Host {
     pub(super) is_on: bool,
+    pub(super) defect: Option<Defect>,
     pub(super) agent_starts_at: Duration,
     pub(super) file: Roles,
     pub(super) running: BTreeMap<String, Process>,
     /// The epoch that its segments have promised, and when they last heard its writer.
     promised: u64,
     pub(super) heard_at: Duration,
+}
+
+/// A fault with which a host's writer still renews its lease, but serves no client of the other hosts.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Defect {
+    Disk,
+    /// No server starts.
+    Start,
+    /// The host accepts no connections, but can make them.
+    ClosedPort,
 }
 
 /// A running instance.
@@ -104,6 +117,7 @@ impl Site {
         };
         let host = || Host {
             is_on: true,
+            defect: None,
             agent_starts_at: Duration::ZERO,
             file: store.clone(),
             running: BTreeMap::new(),
@@ -128,6 +142,7 @@ impl Site {
             ),
             epoch: 0,
             committing_since: None,
+            takeovers_count: 0,
         }
     }
 
@@ -161,6 +176,7 @@ impl Site {
 
     pub(super) fn heal(&mut self) {
         self.cuts.clear();
+        self.hosts.values_mut().for_each(|host| host.defect = None);
         self.store_latency_max = STORE_LATENCY_USUAL;
         for host in self.hosts.values_mut().filter(|host| !host.is_on) {
             (host.is_on, host.heard_at) = (true, self.now);
@@ -208,17 +224,27 @@ impl Site {
             );
             let is_connected =
                 |one: &&str| self.reaches_store(one) && chosen.iter().all(|other| self.connects(one, other));
-            chosen.iter().all(is_connected) && self.is_quorum(|host| chosen.contains(&host))
+            let is_sound = |one: &&str| self.hosts[*one].defect.is_none();
+            let may_outvote = self.hosts.len() < 2 * chosen.len() || self.writer_defect().is_none();
+            may_outvote
+                && chosen.iter().all(is_sound)
+                && chosen.iter().all(is_connected)
+                && self.is_quorum(|host| chosen.contains(&host))
         })
+    }
+
+    pub(super) fn writer_defect(&self) -> Option<Defect> {
+        self.hosts[self.store.writer_host()].defect
     }
 
     pub(super) fn describe(&self) -> String {
         let off = Vec::from_iter(self.hosts.iter().filter(|(_, host)| !host.is_on).map(|(name, _)| name));
         format!(
-            "{:?} on {} hosts, with {off:?} off and the cuts {:?}",
+            "{:?} on {} hosts, with {off:?} off and the cuts {:?}; the defects are {:?}",
             self.store,
             self.hosts.len(),
-            self.cuts
+            self.cuts,
+            Vec::from_iter(self.hosts.values().map(|host| host.defect))
         )
     }
 
@@ -229,7 +255,7 @@ impl Site {
             STORE_MEMBERS_COUNT
                 < 2 * self
                     .store_members()
-                    .filter(|member| self.connects(leader, member))
+                    .filter(|member| self.connects(leader, member) && self.connects(member, leader))
                     .count()
         };
         let leader = self
@@ -276,10 +302,12 @@ impl Site {
                 return false;
             }
         }
-        taken_at + GRANT_TERM <= self.now && self.is_quorum(|other| self.connects(host, other))
+        self.hosts[host].defect.is_none()
+            && taken_at + GRANT_TERM <= self.now
+            && self.is_quorum(|other| self.connects(host, other))
     }
 
-    fn is_quorum(&self, has_host: impl Fn(&str) -> bool) -> bool {
+    pub(super) fn is_quorum(&self, has_host: impl Fn(&str) -> bool) -> bool {
         self.volume.groups[0].membership().writable(&self.segments(has_host))
     }
 
@@ -295,6 +323,7 @@ impl Site {
         let is_open = self
             .cut_since(to, from)
             .is_none_or(|since| self.now < since + HALF_OPEN_TIME);
-        self.hosts[from].is_on && self.hosts[to].is_on && self.cut_since(from, to).is_none() && is_open
+        let is_accepted = from == to || self.hosts[to].defect != Some(Defect::ClosedPort);
+        is_accepted && self.hosts[from].is_on && self.hosts[to].is_on && self.cut_since(from, to).is_none() && is_open
     }
 }

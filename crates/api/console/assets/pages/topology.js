@@ -102,8 +102,9 @@ function zoneBox(cluster, zone) {
 }
 
 /** @param {Host} host */
-function hostLine({ name, reachable, draining }) {
-  return h("div.heading", {}, h("b", {}, name), reachable ? draining && badge("draining") : badge("unreachable"));
+function hostLine({ name, reachable, disk_error, draining, avoided }) {
+  const state = (disk_error && "disk-failed") || (draining && "draining") || (avoided && "recovering");
+  return h("div.heading", {}, h("b", {}, name), reachable ? state && badge(state) : badge("unreachable"));
 }
 
 /** @type {(cluster: Cluster, node: StorageNode) => View} */

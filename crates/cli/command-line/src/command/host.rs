@@ -104,7 +104,9 @@ pub(super) fn table(hosts: &[ListedHost]) -> String {
         let state = match (host.reachable, host.draining) {
             (false, _) if host.local => "stopped",
             (false, _) => "unreachable",
+            (true, _) if host.disk_error.is_some() => "disk-failed",
             (true, true) => "draining",
+            (true, false) if host.avoided => "recovering",
             (true, false) => "available",
         };
         [

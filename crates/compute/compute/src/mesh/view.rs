@@ -84,6 +84,7 @@ impl Mesh {
             .map(instance_report)
             .filter(|one| !one.is_writer || has_writer);
         Report {
+            is_stalled: self.status.borrow().is_stalled(),
             problem: report.problem.or_else(failure),
             instance: self.name.clone(),
             cluster_key: self.control.cluster_key().map(str::to_owned),

@@ -117,6 +117,9 @@ pub struct Instance {
     pub lag_ms: Option<u64>,
     /// Whether a reader receives the writer's log. Its lag grows while it does not.
     pub hears_writer: Option<bool>,
+    /// Of a writer that has been unable to commit for several seconds: for how long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stalled_ms: Option<u64>,
     /// Readers of lower tiers are promoted first.
     pub promotion_tier: u8,
     /// The pages that it has read from storage nodes since it started.

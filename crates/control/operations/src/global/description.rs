@@ -114,6 +114,7 @@ fn region(view: &View, member: &Member) -> Region {
     Region {
         state: match report.state {
             State::Starting => RegionState::Starting,
+            State::Writing if report.is_stalled => RegionState::Stalled,
             State::Writing => RegionState::Writing,
             State::HandingOver => RegionState::HandingOver,
             State::Streaming => RegionState::Streaming,

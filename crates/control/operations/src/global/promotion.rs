@@ -146,7 +146,7 @@ fn failover_warnings(view: &View, to: &str) -> Vec<String> {
     let Some(target) = report(view, to).filter(|_| from != to) else {
         return Vec::new();
     };
-    if report(view, from).is_some_and(|primary| primary.state == State::Writing) {
+    if report(view, from).is_some_and(|primary| primary.state == State::Writing && !primary.is_stalled) {
         return vec![format!(
             "the primary region, {from}, is reachable and writing, so a switchover would lose no commit"
         )];

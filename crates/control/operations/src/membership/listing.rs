@@ -1,6 +1,6 @@
 //! Lists the hosts from this host's files, so that the list needs no metadata store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,8 +8,9 @@ use cluster_config::this_host;
 use cluster_records::hosts::{self, FIRST_HOST, Host, Hosts};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::membership::{HostRole, ListHosts, ListedHost};
-use daemon_clients::agent_protocol::AgentRequest;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use daemon_clients::agent_protocol::{AgentRequest, HostCondition, REPORT_BYTES_MAX};
+use local_requests::Limits;
+use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::survival::Voters;
@@ -37,13 +38,15 @@ impl Query for ListHosts {
 
 /// The members, in the order in which they have joined.
 pub(crate) async fn list(home: &Layout, hosts: &Hosts) -> Result<Vec<ListedHost>> {
-    let (reachable, clusters) = (reachable(home, hosts).await?, home.clusters()?);
+    let (conditions, clusters) = (conditions(home, hosts).await?, home.clusters()?);
     let describe = |(name, host): (&String, &Host)| ListedHost {
         name: name.clone(),
         zone: host.zone.clone(),
         address: host.gateway_address(),
         roles: host.roles.clone(),
-        reachable: reachable.contains(name),
+        reachable: conditions.contains_key(name),
+        disk_error: conditions.get(name).and_then(|host| host.disk_error.clone()),
+        avoided: conditions.get(name).is_some_and(|host| host.is_avoided),
         draining: host.is_draining,
         local: *name == hosts.own,
         storage: nodes_on(&clusters[0].1, name),
@@ -54,28 +57,37 @@ pub(crate) async fn list(home: &Layout, hosts: &Hosts) -> Result<Vec<ListedHost>
     Ok(listed)
 }
 
-/// The members whose agents answer. All are asked at once.
+/// The members whose agents answer.
 pub(crate) async fn reachable(home: &Layout, hosts: &Hosts) -> Result<BTreeSet<String>> {
-    let (mut probes, mut reachable) = (Vec::new(), BTreeSet::new());
+    Ok(conditions(home, hosts).await?.into_keys().collect())
+}
+
+/// What those members report. All are asked at once.
+async fn conditions(home: &Layout, hosts: &Hosts) -> Result<BTreeMap<String, HostCondition>> {
+    let (mut probes, mut conditions) = (Vec::new(), BTreeMap::new());
     for name in hosts.members.keys() {
         let socket = match *name == hosts.own {
             true => home.agent_socket(),
             false => hosts::remote_socket(home, name, "agent"),
         };
-        let request = serde_json::to_string(&AgentRequest::List)? + "\n";
+        let request = serde_json::to_string(&AgentRequest::Reports)? + "\n";
         let exchange = async move {
             let mut stream = UnixStream::connect(socket).await?;
             stream.write_all(request.as_bytes()).await?;
-            stream.read_u8().await
+            local_requests::receive(
+                &mut BufReader::new(stream),
+                Limits::new(REPORT_BYTES_MAX, ANSWER_TIMEOUT),
+            )
+            .await
         };
         probes.push((name, tokio::spawn(tokio::time::timeout(ANSWER_TIMEOUT, exchange))));
     }
     for (name, probe) in probes {
-        if matches!(probe.await?, Ok(Ok(_))) {
-            reachable.insert(name.clone());
+        if let Ok(Ok(condition)) = probe.await? {
+            conditions.insert(name.clone(), condition);
         }
     }
-    Ok(reachable)
+    Ok(conditions)
 }
 
 /// The hosts that have a vote in the metadata store.

@@ -52,13 +52,20 @@ fn outages(status: &Status) -> Vec<String> {
         None => Some("no instance is the writer".to_owned()),
     };
     let quorum = (volume.quorum.write == Quorum::Lost).then(|| "the volume has no write quorum".to_owned());
+    let stall = best_writer(status).and_then(|writer| {
+        Some(format!(
+            "{} has been unable to commit for {} s",
+            writer.name,
+            writer.stalled_ms? / 1000
+        ))
+    });
     let proxy = status
         .proxy
         .as_ref()
         .and_then(|proxy| state_problem("the proxy", proxy.state, None));
     let rpo = status.global.as_ref().filter(|global| global.is_rpo_exceeded);
     let rpo = rpo.map(|_| "commits wait, because every secondary region is further behind than the RPO".to_owned());
-    [quorum, writer, proxy, rpo].into_iter().flatten().collect()
+    [quorum.or(stall), writer, proxy, rpo].into_iter().flatten().collect()
 }
 
 /// The writer. Of several, it is one that is available, if any is.
@@ -165,6 +172,8 @@ fn host_problems(status: &Status) -> Vec<String> {
     for host in &status.hosts {
         if !host.reachable && !host.local {
             reasons.push(format!("{} is unreachable", host.name));
+        } else if let Some(error) = &host.disk_error {
+            reasons.push(format!("the disk of {} cannot be written ({error})", host.name));
         } else if status.metadata_hosts.get(&host.name) == Some(&false) {
             reasons.push(format!("the metadata store on {} is not available", host.name));
         }
@@ -292,6 +301,14 @@ mod tests {
         let mut status = healthy();
         change(&mut status);
         assert_eq!(assess(&status, false).to_string(), expected);
+    }
+
+    #[test]
+    fn a_writer_that_cannot_commit_is_an_outage_although_this_host_reaches_a_quorum() {
+        check(
+            |status| status.instances[0].stalled_ms = Some(7100),
+            "unavailable: instance-1 has been unable to commit for 7 s",
+        );
     }
 
     #[test]

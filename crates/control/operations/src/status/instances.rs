@@ -136,6 +136,7 @@ fn describe(answer: InstanceStatus) -> Instance {
         }),
         pid: answer.postmaster_pid,
         state: daemon::reported_state(&answer),
+        stalled_ms: answer.is_stalled().then_some(answer.stalled_ms),
         replay_lsn: answer.replay_lsn,
         lag_ms: answer.lag_ms,
         hears_writer: answer.hears_writer,

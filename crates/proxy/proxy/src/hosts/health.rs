@@ -75,7 +75,10 @@ fn answer(method: &Method, path: &str, is_ready: bool, has_writer: bool) -> (Sta
             StatusCode::SERVICE_UNAVAILABLE,
             "this host is cut off, or lacks the endpoint role",
         ),
-        "/writer" if !has_writer => (StatusCode::SERVICE_UNAVAILABLE, "the writer is not on this host"),
+        "/writer" if !has_writer => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the writer is not on this host, or cannot commit",
+        ),
         "/ready" | "/writer" => (StatusCode::OK, "ok"),
         _ => (StatusCode::NOT_FOUND, "only /ready and /writer are served"),
     }

@@ -22,7 +22,7 @@ use wire_format::handover::CancelKey;
 use super::keeper::Deposit;
 use super::link::{CHUNK_BYTES, Frame, Link, Purpose, Stream, unexpected};
 use super::regions::{Regions, foreign_region, name_within_region};
-use super::topology::{Contact, HEARTBEAT_PAUSE, Liveness, Topology};
+use super::topology::{Contact, Disadvantage, HEARTBEAT_PAUSE, Liveness, Topology};
 use crate::lock::locked;
 use crate::mysql_file::MysqlFile;
 
@@ -162,12 +162,20 @@ impl Peers {
             .is_some_and(|regions| regions.is_secondary() && !regions.has_readers)
     }
 
-    /// Whether the writer runs on this host.
+    /// Whether the writer runs on this host and, among several hosts, can commit.
     pub(crate) fn has_writer(&self) -> bool {
-        self.writer
+        let is_working = self
+            .network
+            .topology
             .borrow()
-            .as_ref()
-            .is_some_and(|writer| self.host_of(writer).is_none())
+            .iter()
+            .all(|topology| topology.has_working_writer);
+        is_working
+            && self
+                .writer
+                .borrow()
+                .as_ref()
+                .is_some_and(|writer| self.host_of(writer).is_none())
     }
 
     pub(crate) fn silent_count(&self) -> usize {
@@ -383,9 +391,19 @@ impl Peers {
         }
     }
 
+    fn reaches_writer(&self) -> bool {
+        let is_working = self
+            .network
+            .topology
+            .borrow()
+            .iter()
+            .all(|topology| topology.reaches_working_writer);
+        is_working && self.writer_host() == Liveness::Heard
+    }
+
     fn heartbeat(&self) -> Frame {
         Frame::Heartbeat {
-            reaches_writer: self.writer_host() == Liveness::Heard,
+            reaches_writer: self.reaches_writer(),
         }
     }
 
@@ -422,7 +440,7 @@ impl Peers {
     /// Exchanges heartbeats with every other proxy, and decides whether the endpoints are cut off.
     pub(crate) async fn monitor(self: Arc<Peers>) {
         let (mut tasks, mut running) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
-        let mut topologies = self.network.topology.clone();
+        let (mut topologies, mut disadvantage) = (self.network.topology.clone(), Disadvantage::default());
         while let Ok(Some(topology)) = topologies.wait_for(Option::is_some).await.map(|known| known.clone()) {
             let hosts = &topology.peers | &self.foreign_peers();
             for (_, task) in running.extract_if(|host, _| !hosts.contains(host)) {
@@ -440,11 +458,12 @@ impl Peers {
                 });
             }
             let contacts = Vec::from_iter(self.local_contacts().into_values());
-            let is_cut_off = topology.is_cut_off(
-                &contacts,
-                self.writer_host(),
-                self.store_answers.load(Ordering::Relaxed),
-            );
+            let is_cut_off = disadvantage.tick(self.reaches_writer(), &contacts)
+                || topology.is_cut_off(
+                    &contacts,
+                    self.writer_host(),
+                    self.store_answers.load(Ordering::Relaxed),
+                );
             let is_public = topology.has_endpoint_role && !is_cut_off;
             if self
                 .is_public

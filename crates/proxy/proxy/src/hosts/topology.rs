@@ -23,8 +23,10 @@ pub struct Topology {
     pub remote_instances: BTreeMap<String, String>,
     /// The highest epoch that an instance reports as its own, and that instance.
     pub latest_writer: Option<(u64, Instance)>,
-    /// Whether an instance on this host is a writer that reaches a write quorum.
+    /// Whether an instance on this host is a writer that can commit.
     pub has_working_writer: bool,
+    /// Whether such a writer answers this host, wherever it runs.
+    pub reaches_working_writer: bool,
 }
 
 /// How long the proxy of a host has not been heard.
@@ -54,6 +56,23 @@ impl Contact {
     }
 }
 
+/// Counts the consecutive heartbeats at which another proxy has reached a writer that can commit, and this one has not.
+#[derive(Default)]
+pub(crate) struct Disadvantage(u32);
+
+impl Disadvantage {
+    /// Returns whether that has lasted for longer than news of a failover takes.
+    pub(crate) fn tick(&mut self, reaches_writer: bool, peers: &[Contact]) -> bool {
+        let does_better = |peer: &Contact| peer.liveness() == Liveness::Heard && peer.reaches_writer;
+        self.0 = if !reaches_writer && peers.iter().any(does_better) {
+            LOST_TICKS.min(self.0 + 1)
+        } else {
+            0
+        };
+        self.0 == LOST_TICKS
+    }
+}
+
 impl Topology {
     /// Whether clients would fare better on another host. While no host reaches a writer, the endpoints hold them instead.
     pub(crate) fn is_cut_off(&self, peers: &[Contact], writer_host: Liveness, store_answers: bool) -> bool {
@@ -69,6 +88,26 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_lasting_disadvantage_counts() {
+        let mut disadvantage = Disadvantage::default();
+        let mut ticks = |own, reaches_writer| {
+            (1..100).find(|_| {
+                disadvantage.tick(
+                    own,
+                    &[Contact {
+                        silent_ticks: 0,
+                        reaches_writer,
+                    }],
+                )
+            })
+        };
+        assert_eq!(
+            [ticks(false, false), ticks(false, true), ticks(true, true)],
+            [None, Some(LOST_TICKS), None]
+        );
+    }
 
     #[test]
     fn an_endpoint_is_cut_off_only_if_another_one_may_do_better() {
