@@ -8,6 +8,7 @@
 mod parts;
 mod snapshot;
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -33,6 +34,10 @@ const PART_BYTES_MAX: usize = 9000;
 static DO: Commands = Commands::named(&[c"do"]);
 static SNAPSHOT: Mutex<Option<(u64, Snapshot)>> = Mutex::new(None);
 static HAS_WRITES: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static IS_WRITING: Cell<bool> = const { Cell::new(false) };
+}
 
 type Checksums = Vec<(Part, u32)>;
 
@@ -69,6 +74,18 @@ fn encode(round: u64, checksums: Option<&Checksums>) -> Vec<u8> {
 }
 
 pub(super) fn note_write() {
+    IS_WRITING.set(true);
+    request_pass();
+}
+
+/// A pass that has begun before the end of a transaction does not see its rows.
+pub(super) fn note_transaction_end() {
+    if IS_WRITING.take() {
+        request_pass();
+    }
+}
+
+fn request_pass() {
     if !HAS_WRITES.load(Ordering::Relaxed) {
         HAS_WRITES.store(true, Ordering::Relaxed);
     }

@@ -13,6 +13,7 @@ use std::sync::{Mutex, OnceLock};
 
 use mariadb_messages::repeatability::{Repeatability, may_ignore_duplicates};
 
+use super::comparison;
 use super::server::{Commands, Session, THD, is_galera_applier, is_in_transaction};
 use super::variables;
 use crate::audit;
@@ -144,6 +145,7 @@ pub(super) unsafe fn watch(session: Session, execute: impl FnOnce() -> c_int) ->
         let why = REASON.take().or_else(|| is_bulk.then(|| BULK_REASON.to_owned()));
         if !is_in_transaction(session) || (error == 0 && TRANSACTION_ENDS.has_statement_of(session)) {
             set_transaction_reason(id, None);
+            comparison::note_transaction_end();
         } else if why.is_some() {
             set_transaction_reason(id, why);
         }
