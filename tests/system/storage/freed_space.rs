@@ -20,8 +20,6 @@ fn dropped_and_truncated_tables_free_their_layers() -> Result<()> {
     cluster.start()?;
     let before = layer_bytes(&cluster)?;
     cluster.sql("DROP TABLE dropped; TRUNCATE truncated")?;
-    // The last 256 KiB of WAL are never collected.
-    cluster.sql("CREATE TABLE later AS SELECT generate_series(1, 10000)")?;
     cluster.wait_for("90% of both tables to be freed", 2 * SOON, |cluster| {
         Ok(layer_bytes(cluster)? + 36_000_000 < before)
     })?;

@@ -24,6 +24,9 @@ use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey};
 
 use crate::feed::{Directive, Drain};
 
+/// A login of the instance process with this user name fills the current WAL page.
+pub const PADDING_LOGIN: &str = "borealis_padding";
+
 /// Version of these messages, sent as the first four bytes by both sides, followed by the backend's pid as `u32` (the
 /// instance process answers with its own). The library and the instance process come from one build.
 pub const BROKER_VERSION: u32 = 4;

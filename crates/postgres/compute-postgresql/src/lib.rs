@@ -68,6 +68,7 @@ pub mod state;
 mod stored_wal;
 pub mod upgrade;
 pub mod user_settings;
+mod wal_padding;
 mod wal_reader;
 
 pub use inheritance::note_orderly_end;

@@ -13,7 +13,7 @@ use compute::catalog::Catalog;
 use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::metrics::LOG_RECEIVED_BYTES;
 use compute::pages::PageSource;
-use compute::status::InstanceStatus;
+use compute::status::{InstanceState, InstanceStatus};
 use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
@@ -23,7 +23,7 @@ use pg_wal::{Marks, WAL_PAGE_BYTES, encode_page_image, record_start};
 use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
-use wire_format::broker::{READER_FILE, drain_login};
+use wire_format::broker::{PADDING_LOGIN, READER_FILE, drain_login};
 use wire_format::feed::{Drain, StartingPoint};
 use wire_format::final_pages;
 
@@ -38,6 +38,7 @@ use crate::replication::{Replication, knock};
 use crate::settings::LOGICAL_REPLICATION;
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::slots::{Slots, Takeover};
+use crate::wal_padding::WalPadding;
 use crate::wal_reader::WalFiles;
 use crate::{inheritance, starting_point};
 
@@ -72,6 +73,7 @@ pub(crate) struct Running {
     catalog: Rc<RefCell<Catalog>>,
     /// Makes the asynchronous commits durable, after which the server is asked to stop.
     before_stop: Option<Task>,
+    padding: WalPadding,
 }
 
 impl Running {
@@ -143,6 +145,7 @@ impl Running {
             catalog,
             launched,
             before_stop: None,
+            padding: WalPadding::default(),
         }
     }
 
@@ -257,6 +260,14 @@ impl Server for Running {
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.bytes_received;
         self.launched.tick(status);
+        // A replication login may outlast the shutdown checkpoint, after which nothing must be logged.
+        if status.state == InstanceState::Available
+            && self
+                .padding
+                .is_due(status.size_bytes, log_needed_from(self.flushes.end()))
+        {
+            tokio::task::spawn_local(knock(self.launched.walsender.clone(), PADDING_LOGIN));
+        }
         self.launched.async_commits.tick(self.flushes.end(), status);
     }
 

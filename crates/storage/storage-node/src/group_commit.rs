@@ -189,11 +189,11 @@ fn tick_if_due(node: &Node, group_commit: &mut GroupCommit, ticks: &mut Ticks) {
         return;
     }
     let is_forgetting_due = ticks.take_forgetting(now) || has_long_journal(node);
-    tick(
-        node,
-        group_commit,
-        is_forgetting_due.then_some(Forgets::WhatNobodyAsksFor),
-    );
+    let forgets = match is_forgetting_due && ticks.take_quiet(now, node.store.journal_offset()) {
+        true => Forgets::WhatAllHave,
+        false => Forgets::WhatNobodyAsksFor,
+    };
+    tick(node, group_commit, is_forgetting_due.then_some(forgets));
     ticks.note_tick(now, node.segments().next_deadline());
 }
 

@@ -9,7 +9,13 @@ const INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// The time between two ticks at which segments discard the state that they no longer need.
 const FORGETTING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A node is quiet if it journals less than [`QUIET_BYTES_MAX`] in this time.
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
+const QUIET_BYTES_MAX: u64 = 1 << 20;
+
 pub(crate) struct Ticks {
+    /// The start of the current [`QUIET_PERIOD`], and the journal's offset at that time.
+    period: (Duration, u64),
     last: Duration,
     next: Duration,
     next_forgetting: Duration,
@@ -19,6 +25,7 @@ impl Ticks {
     /// The first tick is due immediately.
     pub(crate) fn new(now: Duration) -> Ticks {
         Ticks {
+            period: (now, 0),
             last: now,
             next: now,
             next_forgetting: now + FORGETTING_INTERVAL,
@@ -42,6 +49,16 @@ impl Ticks {
             self.next_forgetting = now + FORGETTING_INTERVAL;
         }
         is_due
+    }
+
+    /// Returns `true` once at the end of each quiet period.
+    pub(crate) fn take_quiet(&mut self, now: Duration, journal_offset: u64) -> bool {
+        let (began, offset) = self.period;
+        if now < began + QUIET_PERIOD {
+            return false;
+        }
+        self.period = (now, journal_offset);
+        journal_offset < offset + QUIET_BYTES_MAX
     }
 
     /// Schedules the tick after the one at `now`. `deadline` is the earliest time at which a segment needs one.

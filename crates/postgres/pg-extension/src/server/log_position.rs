@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use pg_wal::resource_manager;
 use units::Lsn;
 
 use crate::binding::pg_sys;
@@ -98,6 +99,20 @@ pub fn flush(lsn: Lsn) {
     unsafe {
         if !pg_sys::RecoveryInProgress() {
             pg_sys::XLogFlush(lsn.raw());
+        }
+    }
+}
+
+/// Advances a writer's log into its next page, with a record that has no effect.
+pub fn leave_page() {
+    const XLOG_NOOP: u8 = 0x20;
+    let mut padding = [0_u8; PAGE_BYTES as usize];
+    // SAFETY: no other record is being assembled, and the padding outlives the insertion.
+    unsafe {
+        if !pg_sys::RecoveryInProgress() {
+            pg_sys::XLogBeginInsert();
+            pg_sys::XLogRegisterData(padding.as_mut_ptr().cast(), padding.len() as _);
+            pg_sys::XLogFlush(pg_sys::XLogInsert(resource_manager::XLOG, XLOG_NOOP));
         }
     }
 }

@@ -12,11 +12,12 @@
 
 use std::ffi::{CStr, c_int};
 
-use wire_format::broker::drain_login;
+use wire_format::broker::{PADDING_LOGIN, drain_login};
 use wire_format::feed::Drain;
 
 use crate::binding::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use crate::memory::resizing;
+use crate::server::log_position;
 use crate::server::shared_catalogs::databases;
 use crate::server::{async_commits, errors};
 use crate::session::client_socket::Port;
@@ -38,6 +39,9 @@ pub unsafe fn admit(port: *mut Port) {
         }
         if user.starts_with(async_commit::shared::FLUSH_LOGIN.as_bytes()) {
             async_commits::flush();
+        }
+        if user.starts_with(PADDING_LOGIN.as_bytes()) {
+            log_position::leave_page();
         }
         let is_asked_for = |step: &Drain| user.starts_with(drain_login(*step).as_bytes());
         [Drain::Finish, Drain::Hold]

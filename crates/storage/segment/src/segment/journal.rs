@@ -14,7 +14,8 @@ use crate::{Effect, SegmentState};
 pub enum Forgets {
     /// But for what is kept for copies that are behind, as long as there is room.
     WhatNobodyAsksFor,
-    /// With the end of group 0's log: the shell is about to end, and would have to read again what is kept.
+    /// With the end of group 0's log. The shell is about to end, and would have to read that again, or is so quiet that a drop
+    /// in it would not be collected for a long time.
     WhatAllHave,
 }
 

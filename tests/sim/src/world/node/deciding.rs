@@ -29,6 +29,8 @@ impl World {
             } => self.versions(at, segment, part, *from, response),
             Arrival::Given { .. } => unreachable!("whoever mends does not wait for a turn"),
             Arrival::Repairing { segment, step } => self.repairing(at, segment, step),
+            // A real node does this whenever it is quiet.
+            Arrival::Tick if self.now.as_secs() % 10 == 9 => self.tick_segments(at, Forgets::WhatAllHave),
             Arrival::Tick => self.tick_segments(at, Forgets::WhatNobodyAsksFor),
         }
         self.ask_peers(at);
