@@ -5,6 +5,7 @@ mod bounded;
 mod bulk_writes;
 mod fleet;
 mod freed_space;
+mod full_disk;
 mod groups;
 mod losses;
 mod rebalancing;

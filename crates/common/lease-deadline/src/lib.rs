@@ -21,6 +21,16 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[repr(transparent)]
 pub struct Deadline([AtomicU64; 2]);
 
+/// The whole mapped file. Any bytes are a valid instance.
+#[repr(C)]
+pub struct Permits {
+    /// Until when the server may answer.
+    pub deadline: Deadline,
+    _epoch_and_volume: [AtomicU64; 3],
+    /// It is not zero while the volume is full.
+    pub is_full: AtomicU64,
+}
+
 impl Deadline {
     /// The bytes for a deadline on the clock of [`now`].
     pub fn encode(deadline: Duration) -> [[u8; 8]; 2] {

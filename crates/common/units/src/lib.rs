@@ -4,11 +4,13 @@
 //! and orders the way the protocol needs it. This crate depends on nothing.
 
 pub mod checks;
+mod disk_reserve;
 mod engine;
 mod identity;
 mod page;
 mod position;
 
+pub use disk_reserve::disk_reserve_bytes;
 pub use engine::{EngineId, is_page_size};
 pub use identity::{ClusterId, GroupId, ParseIdentityError, SegmentId, SegmentKind, VolumeId, Zone};
 pub use page::{ForkKey, PAGE_BYTES, Page, PageKey, RelationKey, fork};

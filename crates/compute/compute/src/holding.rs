@@ -6,10 +6,11 @@ use tokio::sync::mpsc;
 use units::{GroupId, SegmentId};
 use volume::holder::{Abdication, Holder, HolderEffect, Notice, Placement, RunningChange, WriterStanding};
 use volume::rebalancing::RebalancingReason;
+use volume::space::Space;
 use volume::stripes::Stripes;
 
 use crate::ended::Ended;
-use crate::fleet::FleetWatch;
+use crate::fleet::{FleetWatch, storage_node};
 use crate::lease::Lease;
 use crate::metadata::Metadata;
 use crate::metrics::REBALANCING_MOVES;
@@ -37,6 +38,7 @@ pub(crate) struct Holding {
     watch: Rc<FleetWatch>,
     metadata: Rc<Metadata>,
     lease: Lease,
+    space: Space,
     sender: mpsc::UnboundedSender<Outcome>,
     outcomes: mpsc::UnboundedReceiver<Outcome>,
 }
@@ -50,6 +52,7 @@ impl Holding {
             watch,
             metadata: Rc::new(metadata),
             lease,
+            space: Space::default(),
             sender,
             outcomes,
         }
@@ -99,6 +102,22 @@ impl Holding {
             .into_iter()
             .try_for_each(|effect| self.perform(effect, stripes, shipping))?;
         Ok(is_amended)
+    }
+
+    /// Has the server refuse growth while the volume is full.
+    pub(crate) fn watch_space(&mut self, sent_bytes: u64, status: &mut InstanceStatus) -> Result<(), Ended> {
+        let now = lease_deadline::now();
+        if !self.space.is_due(now) {
+            return Ok(());
+        }
+        let nodes = Vec::from_iter(self.watch.registry.borrow().iter().filter_map(storage_node));
+        let is_full = self.space.is_full(self.holder.descriptor(), &nodes, sent_bytes, now);
+        if is_full != status.is_full {
+            tracing::warn!(is_full, "volume.space");
+            self.lease.publish_is_full(is_full)?;
+            status.is_full = is_full;
+        }
+        Ok(())
     }
 
     /// Tells what moves.

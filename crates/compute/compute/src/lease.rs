@@ -62,7 +62,9 @@ pub(crate) fn prepare(instance: &Instance) -> std::io::Result<()> {
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
         _ => {
-            LeaseFile::open(&path)?.write_unlimited()?;
+            let file = LeaseFile::open(&path)?;
+            file.write_unlimited()?;
+            file.write_is_full(false)?;
             server_user::allow(&path, Permission::Read)
         }
     }
@@ -182,6 +184,12 @@ impl Lease {
             (None, Some(why)) => Err(broken("the read lease", why)),
             (None, None) => Ok(()),
         }
+    }
+
+    /// Tells the server whether it has to refuse growth.
+    pub(crate) fn publish_is_full(&self, is_full: bool) -> Result<(), Ended> {
+        let written = self.shared.state().file.write_is_full(is_full);
+        written.map_err(|error| broken("tell the server whether the volume is full", &error))
     }
 
     /// Whether the server may answer reads. `None`: the lease is not in force.

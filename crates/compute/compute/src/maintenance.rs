@@ -84,6 +84,8 @@ impl Held {
             self.copy_changes = self.shipping.copies.changes;
             self.source.set_copies(self.shipping.copies.reads.clone());
         }
+        self.holding
+            .watch_space(self.shipping.copies.bytes_sent.get(), &mut process.status.borrow_mut())?;
         self.tell(process);
         if self.next_survey <= Instant::now() {
             self.survey(process);

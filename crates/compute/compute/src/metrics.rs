@@ -33,6 +33,8 @@ telemetry::metrics! {
     pub(crate) HOLDS_LEASE: Sampled = Sampled::gauge("instance_read_lease_held", &[]);
     /// How long the writer has been unable to commit.
     pub(crate) STALLED_SECONDS: Sampled = Sampled::seconds("instance_stalled_seconds", &[]);
+    /// Whether the writer refuses growth (1), because the disks of the storage nodes are full.
+    pub(crate) VOLUME_FULL: Sampled = Sampled::gauge("volume_full", &[]);
     /// Time that a new writer waited after volume recovery for its predecessor's read lease to end.
     pub(crate) LEASE_WAIT_SECONDS: Histogram<16> = Histogram::seconds("instance_read_lease_wait_seconds");
     /// Absolute difference between this host's clock and the volume's time, which is the median of the zones' clocks.

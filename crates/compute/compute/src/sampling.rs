@@ -36,6 +36,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         changed_bytes,
         holds_lease,
         stalled_ms,
+        is_full,
         ..
     } = &*status.borrow();
     scrape.set(
@@ -61,6 +62,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         &[],
         of_writer(stalled_ms.saturating_mul(1_000_000)),
     );
+    scrape.set_known(&metrics::VOLUME_FULL, &[], of_writer(u64::from(*is_full)));
     for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
         // A reader does not know.
         let holds = (*role != Some(Role::Reader)).then_some(u64::from(*quorum == Quorum::Ok));

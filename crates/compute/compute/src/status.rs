@@ -142,6 +142,9 @@ pub struct InstanceStatus {
     /// Less is kept, since a storage node's disk is nearly full.
     #[serde(default)]
     pub retention_gives_way: bool,
+    /// The storage nodes' disks are down to their reserve, so the server refuses growth.
+    #[serde(default)]
+    pub is_full: bool,
     /// Below this LSN neither versions nor log are kept.
     #[serde(default)]
     pub floor_lsn: Option<String>,

@@ -34,6 +34,7 @@ pub mod replication;
 pub mod rescue;
 pub mod retention;
 mod shipper;
+pub mod space;
 pub mod spreading;
 pub mod stripes;
 pub mod tolerance;

@@ -275,6 +275,7 @@ fn volume_of_writer(writer: InstanceStatus) -> Volume {
         changes: Some(moves.collect()),
         retention_seconds: Some(writer.retention_seconds),
         is_retention_reduced: Some(writer.retention_gives_way),
+        is_full: Some(writer.is_full),
         gc_horizon_lsn: writer.floor_lsn,
         log_bytes_shipped: Some(writer.log_bytes_shipped),
         log_bytes_received: Some(writer.log_bytes_received),

@@ -13,6 +13,7 @@ use crate::calls::{self, checked, told};
 use crate::handles::Handle;
 use crate::instance::{Instance, instance};
 use crate::logins;
+use crate::replication::growth;
 use crate::sessions;
 use crate::{log, maintenance, pages};
 
@@ -216,6 +217,9 @@ unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fallocate64(handle: c_int, mode: c_int, offset: i64, length: i64) -> c_int {
     let allocated = match (known(handle), mode) {
+        (Some((_, Handle::Tablespace(space))), 0) if growth::is_refused(space, offset.saturating_add(length)) => {
+            Err(Errno::NOSPC)
+        }
         (Some((instance, Handle::Tablespace(_) | Handle::Written)), 0) => {
             resize(instance, handle, |now| now.max(offset.saturating_add(length)))
         }

@@ -8,21 +8,22 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
 
-use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
+use lease_deadline::{POLL_INTERVAL, Permits, VARIABLE};
 use rustix::io::{Errno, Result};
 
 use crate::calls;
 
-static DEADLINE: OnceLock<&Deadline> = OnceLock::new();
+static PERMITS: OnceLock<&Permits> = OnceLock::new();
 
 /// Maps the deadline, before MariaDB starts.
 pub(crate) fn install() -> io::Result<()> {
     let file = File::open(std::env::var_os(VARIABLE).ok_or(io::ErrorKind::NotFound)?)?;
-    let bytes = size_of::<Deadline>();
+    let bytes = size_of::<Permits>();
     // SAFETY: the mapping is new, page-aligned and never removed. The instance process never truncates the file, and any bytes
-    // are a valid deadline.
-    let deadline = unsafe {
+    // are valid.
+    let permits = unsafe {
         match calls::mmap64(
             std::ptr::null_mut(),
             bytes,
@@ -32,16 +33,16 @@ pub(crate) fn install() -> io::Result<()> {
             0,
         ) {
             libc::MAP_FAILED => return Err(io::Error::last_os_error()),
-            mapped => &*mapped.cast::<Deadline>(),
+            mapped => &*mapped.cast::<Permits>(),
         }
     };
-    DEADLINE.get_or_init(|| deadline);
+    PERMITS.get_or_init(|| permits);
     Ok(())
 }
 
 /// Precedes all output to a client.
 pub(crate) fn wait(socket: c_int, is_cancelled: fn() -> bool) -> Result<()> {
-    while DEADLINE.get().is_some_and(|deadline| !deadline.is_ahead()) {
+    while PERMITS.get().is_some_and(|permits| !permits.deadline.is_ahead()) {
         let mut watched = libc::pollfd {
             fd: socket,
             events: libc::POLLRDHUP,
@@ -53,4 +54,11 @@ pub(crate) fn wait(socket: c_int, is_cancelled: fn() -> bool) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether growth has to be refused. The instance process says so in the same file.
+pub(crate) fn is_volume_full() -> bool {
+    PERMITS
+        .get()
+        .is_some_and(|permits| permits.is_full.load(Ordering::Relaxed) != 0)
 }

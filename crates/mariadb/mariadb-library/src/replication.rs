@@ -10,6 +10,7 @@
 mod comparison;
 mod definitions;
 mod generated_columns;
+pub(crate) mod growth;
 mod read_only;
 mod reader;
 mod server;

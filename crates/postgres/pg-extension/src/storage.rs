@@ -9,6 +9,7 @@ pub mod databases;
 pub mod file_numbers;
 pub mod final_pages;
 pub mod free_space;
+mod full_volume;
 pub mod function_table;
 pub mod init_forks;
 pub mod last_written;

@@ -19,14 +19,12 @@ use crate::store::PageStore;
 const LAYER_PARTS: u64 = 8;
 /// Less than one of this many parts of the memtables' limit is not worth the syncs.
 const MEMTABLE_PARTS: u64 = 32;
-/// The disk must have room for this many copies of the rest, because the other nodes of a host may rewrite theirs at the same time.
-const COPIES_COUNT: u64 = 6;
 
 impl PageStore {
     /// Marks the layers that are worth rewriting for their dead versions, for the next steps of [`PageStore::maintain`].
     ///
-    /// An error in one segment does not affect the others.
-    pub fn find_dead_versions(&self, free_bytes: u64) -> Result<(), ReadError> {
+    /// The disk has room for a rest of `live_bytes_max`. An error in one segment does not affect the others.
+    pub fn find_dead_versions(&self, live_bytes_max: u64) -> Result<(), ReadError> {
         let (mut layers, mut outcome) = (Vec::new(), Ok(()));
         // Each segment that shares a layer would write its own copy of what it needs.
         let mut live_bytes = BTreeMap::<u64, u64>::new();
@@ -46,8 +44,7 @@ impl PageStore {
         for layer in layers {
             let live = live_bytes[&layer.number];
             let dead = layer.file_bytes.saturating_sub(live);
-            let is_due =
-                self.dead_bytes_min().max(layer.file_bytes / LAYER_PARTS) <= dead && COPIES_COUNT * live <= free_bytes;
+            let is_due = self.dead_bytes_min().max(layer.file_bytes / LAYER_PARTS) <= dead && live <= live_bytes_max;
             layer
                 .reclaimable_bytes
                 .store(if is_due { dead } else { 0 }, Ordering::Relaxed);

@@ -90,6 +90,7 @@ impl PageStore {
             disk,
             engines: Box::new(engines),
             config,
+            compaction_bytes_max: AtomicU64::new(u64::MAX),
             handed_over: AtomicU64::new(journal.end),
             journal: Ranked::new(Rank::Journal, journal),
             reserve,

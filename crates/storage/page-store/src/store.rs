@@ -87,6 +87,8 @@ pub struct PageStore {
     pub(crate) journal_files: Arc<Ranked<JournalFiles>>,
     /// Everything below this journal offset was handed to the segments.
     pub(crate) handed_over: AtomicU64,
+    /// See [`PageStore::limit_compactions`].
+    pub(crate) compaction_bytes_max: AtomicU64,
     /// Bytes that were to be appended since the memtables were last found to have room.
     pub(crate) unmeasured_bytes: AtomicUsize,
     pub(crate) segments: RwLock<BTreeMap<SegmentId, Arc<SegmentStore>>>,

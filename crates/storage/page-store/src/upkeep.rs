@@ -17,7 +17,7 @@ use crate::dead_versions;
 use crate::error::ReadError;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
-use crate::layer;
+use crate::layer::{self, Layer};
 use crate::manifest::Manifest;
 use crate::materialize::Materializer;
 use crate::read::Reading;
@@ -151,6 +151,11 @@ impl PageStore {
         failed.map_or(Ok(progress), Err)
     }
 
+    /// Postpones the compactions of layers that have more than this many bytes together, because their result might not fit.
+    pub fn limit_compactions(&self, bytes_max: u64) {
+        self.compaction_bytes_max.store(bytes_max, Ordering::Relaxed);
+    }
+
     /// Whether background work can no longer yield: a segment has too many layers, or its repair waits for the end of a compaction.
     pub fn is_behind(&self) -> bool {
         let layers_max = COMPACTIONS_BEHIND_MAX * self.config.compaction_layers;
@@ -229,9 +234,22 @@ impl PageStore {
         let chosen = (amid != Some(Amid::Fork))
             .then(|| dead_versions::take_marked(&layers))
             .flatten()
-            .or_else(|| compaction::choose(&layers, shared, patience * self.config.compaction_layers))
-            .or_else(|| segment.with_horizon(|horizon| compaction::expired(&layers, shared, horizon?)))
-            .or_else(|| compaction::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
+            .or_else(|| {
+                self.fitting(
+                    compaction::choose(&layers, shared, patience * self.config.compaction_layers)?,
+                    2,
+                )
+            })
+            .or_else(|| {
+                self.fitting(
+                    segment.with_horizon(|horizon| compaction::expired(&layers, shared, horizon?))?,
+                    1,
+                )
+            })
+            .or_else(|| {
+                self.fitting(compaction::much_searched(&layers, shared)?, 2)
+                    .filter(|_| amid != Some(Amid::Fork))
+            });
         drop(layers);
         let Some((mut chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?)))
         else {
@@ -257,6 +275,13 @@ impl PageStore {
         let old = chosen.iter().map(|layer| &**layer);
         self.counters.compacted(old, compacted.as_deref(), passed_on);
         Ok(true)
+    }
+
+    /// All of these layers if they fit on the disk, or else those that do, if there are `count_min` of them.
+    fn fitting(&self, mut layers: Vec<Arc<Layer>>, count_min: usize) -> Option<Vec<Arc<Layer>>> {
+        let (count, mut room) = (layers.len(), self.compaction_bytes_max.load(Ordering::Relaxed));
+        layers.retain(|layer| room.checked_sub(layer.file_bytes).map(|rest| room = rest).is_some());
+        (count_min.min(count) <= layers.len()).then_some(layers)
     }
 
     /// A long compaction must keep neither memtables from being written out nor journal files that nobody needs, also while it gives way.

@@ -11,7 +11,22 @@ pub struct DiskSpace {
     pub total_bytes: u64,
 }
 
+/// So many full segments of a group may share a disk, and their compactions are due at the same time.
+const SHARERS_COUNT: u64 = 3;
+
 impl DiskSpace {
+    /// The most that a compaction may write, which leaves half of the reserve to the log.
+    pub(crate) fn compaction_bytes_max(&self) -> u64 {
+        self.free_bytes
+            .saturating_sub(units::disk_reserve_bytes(self.total_bytes) / 2)
+            / SHARERS_COUNT
+    }
+
+    /// The same for one that is known to free space.
+    pub(crate) fn reclamation_bytes_max(&self) -> u64 {
+        self.free_bytes / (SHARERS_COUNT + 1)
+    }
+
     /// As it is now.
     pub fn of(folder: &Path) -> std::io::Result<DiskSpace> {
         let disk = rustix::fs::statvfs(folder)?;

@@ -104,6 +104,9 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         observe();
         let is_burst = bursts.borrow().is_running_or_paused();
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
+        // The search for dead versions reports a disk that cannot be measured.
+        node.store
+            .limit_compactions(DiskSpace::of(directory).map_or(u64::MAX, |disk| disk.compaction_bytes_max()));
         let step = node.store.maintain_amid(amid, &pace, &give_way);
         // The two alternate, so that a busy node completes its re-encryption too.
         let has_reencrypted = reencryption.step(&node.store, throttle);
@@ -124,7 +127,9 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
 
 fn find_dead_versions(node: &Node, directory: &Path) {
     let search = || -> Result<(), Box<dyn std::error::Error>> {
-        Ok(node.store.find_dead_versions(DiskSpace::of(directory)?.free_bytes)?)
+        Ok(node
+            .store
+            .find_dead_versions(DiskSpace::of(directory)?.reclamation_bytes_max())?)
     };
     if let Err(error) = search() {
         UPKEEP_FAILED.increment();

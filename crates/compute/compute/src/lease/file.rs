@@ -1,4 +1,4 @@
-//! `run/NAME.lease`: the deadline that the server maps, followed by the lease's epoch and volume.
+//! `run/NAME.lease`: the deadline that the server maps, followed by the lease's epoch and volume, and whether the volume is full.
 
 use std::fs::File;
 use std::io;
@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use lease_deadline::{Deadline, UNLIMITED};
+use lease_deadline::{Deadline, Permits, UNLIMITED};
 use units::{Epoch, VolumeId};
 use wire_format::Request;
 
@@ -57,6 +57,13 @@ impl LeaseFile {
     /// The server needs no lease.
     pub(crate) fn write_unlimited(&self) -> io::Result<()> {
         self.write(UNLIMITED, Epoch::ZERO, VolumeId::from_bytes([0; 16]))
+    }
+
+    pub(crate) fn write_is_full(&self, is_full: bool) -> io::Result<()> {
+        self.0.write_all_at(
+            &u64::from(is_full).to_ne_bytes(),
+            std::mem::offset_of!(Permits, is_full) as u64,
+        )
     }
 
     pub(crate) fn write(&self, deadline: Duration, epoch: Epoch, volume: VolumeId) -> io::Result<()> {

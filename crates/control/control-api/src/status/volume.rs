@@ -37,6 +37,8 @@ pub struct Volume {
     /// Less than the retention period is kept, because a disk is nearly full.
     #[serde(rename = "retention_gives_way")]
     pub is_retention_reduced: Option<bool>,
+    /// The storage nodes' disks are down to their reserve, so tables cannot grow.
+    pub is_full: Option<bool>,
     /// The GC horizon: no page versions and no log are kept below it.
     #[serde(rename = "floor_lsn")]
     pub gc_horizon_lsn: Option<String>,

@@ -118,7 +118,9 @@ fn impairments(status: &Status) -> Vec<String> {
     } else if !status.agent.running {
         reasons.push("the agent is not running, so nothing is restarted or replaced".to_owned());
     }
-    if volume.is_some_and(|volume| volume.is_retention_reduced == Some(true)) {
+    if volume.is_some_and(|volume| volume.is_full == Some(true)) {
+        reasons.push("the storage is full, so tables cannot grow".to_owned());
+    } else if volume.is_some_and(|volume| volume.is_retention_reduced == Some(true)) {
         reasons.push("a storage node's disk is nearly full".to_owned());
     }
     // Every clone of a publisher has inherited slots.

@@ -3,7 +3,8 @@
 use std::ffi::c_int;
 
 use super::definitions::is_ddl;
-use super::server::{Commands, EXECUTE, LOCK, Session, TABLE_IS_READ_ONLY, is_in_transaction, refuse};
+use super::growth;
+use super::server::{Commands, LOCK, Session, TABLE_IS_READ_ONLY, is_in_transaction, refuse};
 use crate::sessions::is_read_only;
 use crate::tables::{self, Handler, Kind};
 
@@ -37,7 +38,7 @@ pub(super) unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> 
             refuse(REFUSAL);
             return 1;
         }
-        EXECUTE.get()(session, is_prepared)
+        growth::execute(session, is_prepared)
     }
 }
 

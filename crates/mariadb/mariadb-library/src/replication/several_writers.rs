@@ -17,6 +17,7 @@ use mariadb_messages::galera::is_fixed_setting;
 
 use super::comparison::{self, Message};
 use super::definitions::{self, Changing};
+use super::growth;
 use super::server::{self, Commands, EXECUTE, LOCK, Session, TABLE_IS_READ_ONLY, refuse};
 use super::unrepeatable;
 use super::variables::{self, Assignment};
@@ -98,7 +99,11 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         let _statement = keys::begin_statement(session, changing.is_some());
         outcomes::settle(
             session,
-            unrepeatable::watch(session, || EXECUTE.get()(session, is_prepared)),
+            unrepeatable::watch(session, || match changing {
+                // The other writers run it in any case.
+                Some(_) => EXECUTE.get()(session, is_prepared),
+                None => growth::execute(session, is_prepared),
+            }),
         )
     }
 }

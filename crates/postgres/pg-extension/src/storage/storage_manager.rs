@@ -32,7 +32,8 @@ use crate::storage::persistence::{self, Persistence};
 use crate::storage::size_entry::SizeEntry;
 use crate::storage::storage_manager::volume_pages::{forget, keep, read_from_volume, remove_unknown, skip_to};
 use crate::storage::{
-    broker_client, cache, compare, databases, free_space, init_forks, last_written, overlay, overlay_retention, sizes,
+    broker_client, cache, compare, databases, free_space, full_volume, init_forks, last_written, overlay,
+    overlay_retention, sizes,
 };
 use crate::version::md;
 use crate::version::relations::{self, BackendLocator};
@@ -302,7 +303,9 @@ pub fn zero_extend(
     }
 }
 
+/// Raises an error if the fork cannot grow that far.
 fn end_of_extension(fork: ForkKey, first: BlockNumber, added: u32) -> BlockNumber {
+    full_volume::check_growth(fork, first);
     first.checked_add(added).unwrap_or_else(|| {
         errors::raise(
             PgSqlErrorCode::ERRCODE_PROGRAM_LIMIT_EXCEEDED,

@@ -63,6 +63,9 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
     if let Some(window_ms @ 1..) = volume.async_commit_window_ms {
         out += &format!("durability: relaxed; a crash can lose {window_ms} ms of asynchronous commits\n");
     }
+    if volume.is_full == Some(true) {
+        out += "to resume writes, drop or truncate a table, or enlarge the disks that `borealis storage list` shows as full\n";
+    }
     if volume.is_retention_reduced == Some(true) {
         out += "a storage node's disk is nearly full, so old versions are deleted before the retention period ends\n";
     }

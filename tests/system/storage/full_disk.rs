@@ -1,0 +1,70 @@
+//! A table fills the disk. That is an ordinary error, and writes resume once the table is dropped.
+
+use anyhow::{Context, Result, ensure};
+use harness::ext4::Ext4Disk;
+use harness::{Cluster, SOON};
+
+const DISK_MEGABYTES: u64 = 5000;
+/// The reserve, and room for a small table.
+const FREE_MEGABYTES: u64 = 1024 + 500;
+
+fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) -> Result<()> {
+    // The cluster has to end before its disk does.
+    let disk;
+    let mut cluster = Cluster::prepare("full", &[])?;
+    let folder = cluster.directory().parent().context("the test's folder")?;
+    disk = Ext4Disk::mount_if_permitted(folder, DISK_MEGABYTES);
+    let Some(disk) = &disk else { return Ok(()) };
+    cluster.start_with(&["--engine", engine])?;
+    let sql = |text: &str| cluster.borealis(&["sql", "--", if engine == "mariadb" { "-Ne" } else { "-qAtc" }, text]);
+    sql(&format!(
+        "CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE s.other (n int PRIMARY KEY);
+         CREATE TABLE s.seed (v {column}); INSERT INTO s.seed {rows}"
+    ))?;
+    disk.fill(FREE_MEGABYTES)?;
+    let grow = || sql("INSERT INTO s.junk SELECT * FROM s.seed");
+    let is_full = || anyhow::Ok(cluster.status()?["volume"]["is_full"] == true);
+    for _ in 0..test_support::scaled(1, 5) {
+        sql(&format!("CREATE TABLE s.junk (v {column})"))?;
+        cluster.wait_for("writes to resume", 2 * SOON, |_| Ok(!is_full()? && grow().is_ok()))?;
+        // The first refusals rest on an estimate.
+        let mut refusals_count = 0;
+        while refusals_count < 5 {
+            let Err(error) = grow() else {
+                refusals_count = 0;
+                continue;
+            };
+            ensure!(format!("{error:#}").contains(message), "{error:#}");
+            refusals_count += 1;
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+        cluster.borealis(&["down"])?;
+        cluster.borealis(&["up"])?;
+        assert_eq!(sql("SELECT n FROM s.kept")?.trim(), "7");
+        sql("TRUNCATE s.other; DROP TABLE s.junk")?;
+    }
+    cluster.wait_for("room for a table", 2 * SOON, |_| {
+        Ok(sql("CREATE TABLE s.last AS SELECT * FROM s.seed").is_ok())
+    })?;
+    for node in 1..=6 {
+        let log = cluster.log(&format!("storage-{node}"))?;
+        ensure!(!log.contains("disk is full"), "{log}");
+    }
+    Ok(())
+}
+
+#[test]
+fn postgresql_survives_a_table_that_fills_the_disk() -> Result<()> {
+    let rows = "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(1, 128000) AS n GROUP BY n / 16";
+    fill_restart_and_drop("postgresql", "bytea", rows, "No space left on the storage nodes")
+}
+
+#[test]
+fn mariadb_survives_a_table_that_fills_the_disk() -> Result<()> {
+    fill_restart_and_drop(
+        "mariadb",
+        "blob",
+        "SELECT random_bytes(1000) FROM s.seq_1_to_8000",
+        "is full",
+    )
+}
