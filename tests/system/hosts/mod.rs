@@ -1,5 +1,6 @@
 //! Clusters that span several hosts, which `harness::hosts` builds from namespaces.
 
+mod addresses;
 pub(crate) mod encryption;
 mod failures;
 mod faults;

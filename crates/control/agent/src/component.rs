@@ -6,6 +6,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_config::setup::disks::awaited_folder;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use planner::ProcessState;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
@@ -90,6 +91,7 @@ pub(crate) struct Component {
     rests_until: Duration,
     /// It could not be started because of that.
     port_taken_since: Option<Duration>,
+    has_waited_for_disk: bool,
     /// By this agent.
     pub(crate) starts: u64,
 }
@@ -116,6 +118,7 @@ impl Component {
             demotions_in_a_row: 0,
             rests_until: Duration::ZERO,
             port_taken_since: None,
+            has_waited_for_disk: false,
             starts: 0,
         }
     }
@@ -190,6 +193,15 @@ impl Component {
             return;
         }
         self.port_taken_since = None;
+        if let Some(folder) = node
+            .filter(|_| adopted.is_none())
+            .and_then(|node| awaited_folder(layout, cluster, node))
+        {
+            if !std::mem::replace(&mut self.has_waited_for_disk, true) {
+                tracing::warn!(name = %self.name, folder = %folder.display(), "process.wait: its disk is not mounted");
+            }
+            return;
+        }
         self.rule.started(now);
         self.started = now;
         if let Some(process) = adopted {

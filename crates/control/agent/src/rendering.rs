@@ -11,6 +11,7 @@ use cluster_config::desired::shared::{View, Watcher};
 use cluster_config::setup::additional;
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::moved_hosts::MovedHosts;
 use metadata_store::ControlError;
 
 use super::observation::look;
@@ -100,11 +101,15 @@ fn render(first: &Shared, view: &View) -> Result<()> {
 
 fn render_hosts(first: &Shared, home: &Layout, view: &View) -> Result<()> {
     let own = first.borrow().own_host().to_owned();
-    let hosts = Hosts {
+    let mut hosts = Hosts {
         own,
         members: view.members.clone(),
     };
-    if !hosts.members.is_empty() && first.borrow().hosts.as_ref() != Some(&hosts) {
+    if hosts.members.is_empty() {
+        return Ok(());
+    }
+    MovedHosts::correct(home, &mut hosts.members)?;
+    if first.borrow().hosts.as_ref() != Some(&hosts) {
         hosts.store(home)?;
         set_hosts(first, &hosts);
     }

@@ -4,6 +4,7 @@ pub mod additional;
 pub mod arrival;
 pub mod certificates;
 pub mod configuration;
+pub mod disks;
 pub mod joining;
 pub mod ports;
 pub mod region;

@@ -18,6 +18,7 @@ pub mod layout;
 pub mod links;
 pub mod locations;
 pub mod metadata;
+pub mod moved_hosts;
 pub mod network;
 pub mod place;
 pub mod previous_volumes;

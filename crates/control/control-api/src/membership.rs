@@ -1,6 +1,6 @@
 //! The hosts that share their clusters: inviting, joining, listing, draining and removing them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ operations! {
         Change DrainHost -> HostDrain;
         Change KeepHost -> ChangedHost;
         Change RemoveHost -> ChangedHost;
+        Change SetHostAddresses -> BTreeMap<String, String>;
     }
 }
 
@@ -161,6 +162,13 @@ pub struct KeepHost {
 pub struct RemoveHost {
     /// The host.
     pub name: String,
+}
+
+/// Tells this stopped host the new addresses of some hosts. The result has the addresses of all.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SetHostAddresses {
+    /// Each host's name, and its IP address or DNS name.
+    pub addresses: Vec<(String, String)>,
 }
 
 /// The host that an operation has changed.

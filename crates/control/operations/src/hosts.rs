@@ -1,5 +1,6 @@
 //! Operations on a host's directory and its configuration.
 
+mod addresses;
 mod allow_list;
 pub(crate) mod config;
 mod connection;

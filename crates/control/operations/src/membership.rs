@@ -26,6 +26,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: MembershipRequest) -> Res
         MembershipRequest::ListHosts(request) => context.query(*request),
         MembershipRequest::DrainHost(request) => context.change(*request),
         MembershipRequest::KeepHost(request) => context.change(*request),
+        MembershipRequest::SetHostAddresses(request) => context.change(*request),
         MembershipRequest::RemoveHost(request) => context.change(*request),
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use control_api::membership::{
     ChangedHost, DrainHost, DrainState, HostDrain, Invitation, InviteHost, KeepHost, ListHosts, ListedHost, RemoveHost,
-    RevokeTokens,
+    RevokeTokens, SetHostAddresses,
 };
 use control_api::word;
 
@@ -35,6 +35,12 @@ This needs another host in the same zone. The work continues if the command is i
 const REMOVE_HELP: &str = "\
 Drain a working host first. The segments of a lost host are rebuilt as soon as its zone has another host. The command is refused
 if a write quorum or the metadata store needs the host. A removed host can only join again with an empty directory.";
+
+const ADDRESS_HELP: &str = "\
+Use this when the hosts can no longer find each other. Run the same command on each stopped host, and then `borealis up`.
+
+Example:
+  borealis host set-address host-1=192.0.2.11 host-2=192.0.2.12 host-3=192.0.2.13";
 
 pub(super) const DEFAULT_VALID_SECONDS: u64 = 3600;
 
@@ -69,6 +75,13 @@ pub enum HostCommand {
         /// The host, such as host-2.
         name: String,
     },
+    /// Record the hosts' new addresses, while this host is stopped.
+    #[command(after_help = ADDRESS_HELP)]
+    SetAddress {
+        /// A host, and its IP address or DNS name.
+        #[arg(required = true, value_name = "HOST=ADDRESS", value_parser = host_and_address)]
+        addresses: Vec<(String, String)>,
+    },
     /// Remove a drained or lost host permanently.
     #[command(after_help = REMOVE_HELP)]
     Remove {
@@ -95,8 +108,22 @@ pub fn run(session: &Session, command: HostCommand) -> Result<ExitCode> {
         HostCommand::List => session.run(ListHosts, |hosts| print!("{}", table(hosts))),
         HostCommand::Drain { name, no_wait } => session.run(DrainHost { name, waits: !no_wait }, print_drain),
         HostCommand::Keep { name } => session.run(KeepHost { name }, |host| println!("{} is in service", host.name)),
+        HostCommand::SetAddress { addresses } => {
+            owner::continue_as_owner(&session.directory)?;
+            session.run(SetHostAddresses { addresses }, |all| {
+                all.iter()
+                    .for_each(|(name, address)| println!("{name} is at {address}"));
+            })
+        }
         HostCommand::Remove { name } => session.run(RemoveHost { name }, print_removal),
     }
+}
+
+fn host_and_address(text: &str) -> Result<(String, String), &'static str> {
+    let (host, address) = text
+        .split_once('=')
+        .ok_or("expected HOST=ADDRESS, such as host-2=192.0.2.12")?;
+    Ok((host.trim().to_owned(), address.trim().to_owned()))
 }
 
 pub(super) fn table(hosts: &[ListedHost]) -> String {

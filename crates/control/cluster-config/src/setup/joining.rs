@@ -14,7 +14,7 @@ use cluster_records::identity::random_hex;
 use cluster_records::layout::{Cluster, Layout, Ports};
 use cluster_records::place::Place;
 
-use super::{FOLDERS, UNFINISHED, configure_proxy, configure_storage, ports, refuse_others, write_secret};
+use super::{FOLDERS, UNFINISHED, configure_proxy, configure_storage, disks, ports, refuse_others, write_secret};
 
 const ATTEMPT_SECRET: &str = "join-attempt";
 
@@ -69,6 +69,11 @@ pub fn complete(home: &Layout, hosts: &Hosts, theirs: Cluster, range: Option<Por
     configure_proxy(home)?;
     hosts.store(home)?;
     cluster.store(home)?;
+    let mut own = cluster
+        .storage
+        .iter()
+        .filter(|node| hosts::is_local(Some(hosts), &node.host));
+    own.try_for_each(disks::create_folder)?;
     remove_file(&home.directory().join(UNFINISHED))?;
     remove_file(&home.secret_file(ATTEMPT_SECRET))?;
     Cluster::load(home)

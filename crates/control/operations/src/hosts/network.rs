@@ -176,7 +176,7 @@ fn alias_address(text: &str) -> Result<IpAddr> {
     ))
 }
 
-fn advertised_name(text: &str) -> Result<String> {
+pub(super) fn advertised_name(text: &str) -> Result<String> {
     match address(text) {
         Some(address) if !address.is_unspecified() => Ok(address.to_string()),
         None if DnsName::try_from(text).is_ok() => Ok(text.trim_end_matches('.').to_ascii_lowercase()),

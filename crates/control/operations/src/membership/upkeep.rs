@@ -26,9 +26,7 @@ pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
         software,
         ..
     } = this_host::record(home, &home.network()?, stored.roles.clone())?;
-    if (&address, &names, &software) == (&stored.address, &stored.names, &stored.software) {
-        return Ok(());
-    }
+    // The file may have an address that was set offline, so it does not show whether the store is current.
     record::update(&home.store()?, &hosts.own, |host| {
         (host.address, host.names, host.software) = (address.clone(), names.clone(), software.clone());
     })
