@@ -5,6 +5,7 @@ mod commands;
 mod config;
 mod crash_check;
 mod directories;
+mod doctor;
 mod first_light;
 mod half_way_import;
 mod hardened_hosts;

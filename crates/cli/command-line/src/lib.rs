@@ -85,6 +85,13 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Check for faults and for production readiness, and name each remedy.
+    #[command(after_help = command::doctor::HELP)]
+    Doctor {
+        /// Also write the state and this host's logs to a new file, without secrets or statement texts.
+        #[arg(long, value_name = "FILE")]
+        bundle: Option<std::path::PathBuf>,
+    },
     /// Restart all instances, or one daemon, gracefully and with the current settings.
     #[command(after_help = command::restart::RESTART_HELP)]
     Restart {
@@ -316,6 +323,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Global { what } => command::global::run(&session, what),
         Command::Down => command::down::run(&session),
         Command::Config { what } => command::config::run(&session, what),
+        Command::Doctor { bundle } => command::doctor::run(&session, bundle.as_deref()),
         Command::Status { check } => command::status::run(&session, check),
         Command::Restart { name } => command::restart::restart(&session, name),
         Command::Reload => command::restart::reload(&session),

@@ -29,8 +29,6 @@ use tokio::time::sleep;
 pub(crate) struct Report {
     /// Its storage nodes, instances, proxies and backup processes, by the id of their cluster.
     pub(crate) daemons: BTreeMap<String, Vec<Listed>>,
-    /// The hosts that it cannot reach.
-    pub(crate) unreachable: BTreeSet<String>,
     /// It has received its settings after joining, its disk has not failed, and it is not shutting down.
     pub(crate) is_ready: bool,
     /// How it divides its memory.
@@ -114,9 +112,12 @@ impl Peers {
             let report: Report =
                 local_requests::receive(&mut stream, Limits::new(REPORT_BYTES_MAX, SILENCE_MAX)).await?;
             if let Some(peer) = self.by_name.borrow_mut().get_mut(host) {
-                self.reachability
-                    .borrow_mut()
-                    .note_report(host, asked_at, report.unreachable.clone(), report.is_ready);
+                self.reachability.borrow_mut().note_report(
+                    host,
+                    asked_at,
+                    report.condition.unreachable.clone(),
+                    report.is_ready,
+                );
                 peer.report = Some(report);
             }
             if !std::mem::replace(has_answered, true) {

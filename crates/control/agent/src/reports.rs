@@ -6,6 +6,7 @@ use anyhow::Result;
 use cluster_config::capacity::HostCapacity;
 use cluster_records::hosts::{self};
 use control_api::scaling::Acu;
+use control_api::time::Time;
 use daemon_clients::agent_protocol::HostCondition;
 use daemon_clients::daemon::{Kind, Listed};
 use planner::progress::{Disk, Symptom};
@@ -57,13 +58,15 @@ fn report(first: &Shared) -> Report {
     Report {
         disk: own.disk,
         condition: HostCondition {
+            unreachable: agent.peers.reachability().unreachable(now()),
+            time: Some(Time::now()),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             disk_error: own.disk_error.clone(),
             is_avoided: own.probation.is_running(now()),
         },
         troubled: all(first).iter().filter_map(troubled).collect(),
         unreachable_writers: all(first).iter().filter_map(unreachable_writer).collect(),
         daemons: all(first).iter().map(daemons).collect(),
-        unreachable: agent.peers.reachability().unreachable(now()),
         is_ready: agent.has_settings && agent.is_up(agent.own_host()),
         capacity: Some(agent.capacity.clone()),
     }

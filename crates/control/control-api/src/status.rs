@@ -1,6 +1,7 @@
 //! The status of a cluster. Whatever a daemon reports itself is null while it does not answer.
 
 mod daemons;
+mod diagnosis;
 mod volume;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use crate::encryption::Encryption;
 use crate::global::GlobalDatabase;
 use crate::membership::ListedHost;
 pub use daemons::{Agent, Api, Cache, Control, Instance, Isolation, ParallelQuery, Proxy, Role, Scrub, Storage};
+pub use diagnosis::{Bundle, CollectBundle, Diagnose, Diagnosis, Finding, Level};
 pub use volume::{Quorum, Quorums, ReplicationSlot, Segment, SegmentKinds, SegmentMove, SlotState, Volume};
 
 operations! {
@@ -23,6 +25,8 @@ operations! {
         Query GetStatus -> Status;
         Query GetHealth -> Health;
         Query GetTopology -> Topology;
+        Query Diagnose -> Diagnosis;
+        Query CollectBundle -> Bundle;
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: agents of earlier releases understand `list` and `down`, so a new program can stop an old cluster. They get no
 //! other request, because they would carry it out without the fields that they do not know.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use control_api::clusters::ChangeTags;
 use control_api::engine::EngineName;
 use control_api::instances::{EndpointKind, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
 use control_api::scaling::{AutoscalingPolicy, CapacityRange};
+use control_api::time::Time;
 use control_api::{Error, ErrorCode, error, fail, require};
 use local_requests::Limits;
 use local_requests::blocking::Connection;
@@ -241,6 +243,12 @@ pub struct HostCondition {
     pub disk_error: Option<String>,
     /// It has failed recently.
     pub is_avoided: bool,
+    /// The hosts that it cannot reach.
+    pub unreachable: BTreeSet<String>,
+    /// Its wall clock.
+    pub time: Option<Time>,
+    /// Its release of Borealis.
+    pub version: Option<String>,
 }
 
 /// The result of [`AgentRequest::Failover`].

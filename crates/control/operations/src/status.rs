@@ -2,6 +2,8 @@
 //!
 //! Invariant: a daemon that does not answer never fails the query. Its fields stay empty.
 
+mod bundle;
+mod diagnosis;
 mod health;
 pub(crate) mod instances;
 mod storage;
@@ -45,6 +47,8 @@ pub(crate) fn dispatch(context: &Context<'_>, request: StatusRequest) -> Result<
     match request {
         StatusRequest::GetStatus(request) => context.query(*request),
         StatusRequest::GetTopology(request) => context.query(*request),
+        StatusRequest::Diagnose(request) => context.query(*request),
+        StatusRequest::CollectBundle(request) => context.query(*request),
         StatusRequest::GetHealth(request) => context.query(*request),
     }
 }

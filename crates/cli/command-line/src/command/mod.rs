@@ -15,6 +15,7 @@ pub mod config;
 pub mod connection_string;
 pub mod cost;
 pub mod daemon;
+pub mod doctor;
 pub mod down;
 pub mod encryption;
 pub mod endpoint;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 use cluster_records::hosts::Hosts;
@@ -15,7 +16,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::EndEntityCert;
 
 use super::{make_folder, write_secret};
@@ -148,6 +149,21 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
     )?;
     write_secret(&path, signed.trim_end())?;
     Ok(Vec::new())
+}
+
+/// Whether the server's certificate has expired by this time, which only an operator's own can.
+pub fn is_expired_at(directory: &Path, time: SystemTime) -> Result<bool> {
+    let path = directory.join(CERTIFICATES_FOLDER).join(CERTIFICATE_FILE);
+    if !path.try_exists()? {
+        return Ok(false);
+    }
+    let bytes = CertificateDer::from_pem_file(&path).with_context(|| format!("read {}", path.display()))?;
+    let certificate =
+        EndEntityCert::try_from(&bytes).map_err(|error| anyhow::anyhow!("{}: {error:?}", path.display()))?;
+    let time = UnixTime::since_unix_epoch(time.duration_since(SystemTime::UNIX_EPOCH)?);
+    // The period of validity is checked before the search for an issuer, which fails.
+    let verified = certificate.verify_for_usage(&[], &[], &[], time, webpki::KeyUsage::server_auth(), None, None);
+    Ok(matches!(verified, Err(webpki::Error::CertExpired { .. })))
 }
 
 fn authority(name: &str) -> CertificateParams {

@@ -63,7 +63,7 @@ pub(crate) async fn reachable(home: &Layout, hosts: &Hosts) -> Result<BTreeSet<S
 }
 
 /// What those members report. All are asked at once.
-async fn conditions(home: &Layout, hosts: &Hosts) -> Result<BTreeMap<String, HostCondition>> {
+pub(crate) async fn conditions(home: &Layout, hosts: &Hosts) -> Result<BTreeMap<String, HostCondition>> {
     let (mut probes, mut conditions) = (Vec::new(), BTreeMap::new());
     for name in hosts.members.keys() {
         let socket = match *name == hosts.own {

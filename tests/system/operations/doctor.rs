@@ -1,0 +1,52 @@
+//! `borealis doctor` names remedies that work, and its bundle has no secrets.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use harness::{Cluster, run_tool};
+
+#[test]
+fn findings_follow_the_cluster_and_the_bundle_has_no_secret() -> Result<()> {
+    let cluster = Cluster::up("doctor", &["log_statement=all"])?;
+    let doctor = |arguments: &[&str]| -> Result<(Option<i32>, String)> {
+        let output = cluster.borealis_output(&[&["doctor"], arguments].concat())?;
+        Ok((output.status.code(), String::from_utf8(output.stdout)?))
+    };
+    let (_, text) = doctor(&[])?;
+    for expected in [
+        "has no backup",
+        "no alarm has a destination",
+        "does not survive",
+        "ok       certificates",
+    ] {
+        ensure!(text.contains(expected), "{text}");
+    }
+
+    cluster.borealis(&[
+        "alarm",
+        "notify",
+        &format!("http://127.0.0.1:{}/confidential", cluster.port()),
+    ])?;
+    cluster.borealis(&["stop", "storage-1"])?;
+    ensure!(cluster.sql("SELECT 'confidential',\nconfidential.n").is_err());
+    let renewal = "req -x509 -key server.key -out server.crt -subj /CN=localhost -days 5";
+    run_tool(
+        Command::new("openssl")
+            .args(renewal.split(' '))
+            .current_dir(cluster.directory().join("tls")),
+    )?;
+    cluster.log_with("instance-1", "confidential")?;
+    let path = cluster.directory().with_file_name("bundle.json");
+    let (code, text) = doctor(&["--bundle", &path.to_string_lossy()])?;
+    assert_eq!(code, Some(4), "{text}");
+    for expected in ["storage-1 is stopped", "ok       alarms", "expires within 30 days"] {
+        ensure!(text.contains(expected), "{text}");
+    }
+    let bundle = std::fs::read_to_string(&path)?;
+    ensure!(bundle.contains("volume.opened epoch=") && bundle.contains("durable_lsn"));
+    ensure!(!bundle.contains("confidential") && !bundle.contains(cluster.password()));
+
+    cluster.borealis(&["down"])?;
+    ensure!(doctor(&[])?.1.contains("Run `borealis up`."));
+    Ok(())
+}
