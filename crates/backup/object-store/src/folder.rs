@@ -98,6 +98,13 @@ impl Store for Folder {
         names.map_err(|error| self.failed("list", folder, &error))
     }
 
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        let names = self.list("")?.into_iter().map(|name| name[1..].to_owned());
+        Ok(names
+            .filter(|name| name != "lost+found" && self.0.join(name).is_dir())
+            .collect())
+    }
+
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         let removed = self.unless_absent(fs::remove_file(self.0.join(name)), ());
         removed.map_err(|error| self.failed("remove", name, &error))

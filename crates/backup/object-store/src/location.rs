@@ -24,6 +24,17 @@ pub enum Location {
 }
 
 impl Location {
+    /// The location of one of its folders.
+    pub fn join(&self, folder: &str) -> Location {
+        match self {
+            Location::Folder(path) => Location::Folder(path.join(folder)),
+            Location::Bucket { bucket, prefix } => Location::Bucket {
+                bucket: bucket.clone(),
+                prefix: format!("{prefix}{folder}/"),
+            },
+        }
+    }
+
     /// Whether both URLs name one store, possibly through symbolic links or `..`.
     pub fn is_same(&self, other: &Location) -> bool {
         match (self, other) {

@@ -96,6 +96,10 @@ impl<S: Store> Store for Patient<S> {
         self.retry(|| self.store.list(folder))
     }
 
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        self.retry(|| self.store.folders())
+    }
+
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         self.retry(|| self.store.remove(name))
     }

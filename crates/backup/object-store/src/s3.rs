@@ -230,6 +230,14 @@ impl Store for Bucket {
         }
     }
 
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        let listed = self.request("list", "", |s3, path| async move {
+            s3.list_with_delimiter(Some(&path)).await
+        });
+        let prefixes = listed.map_err(|failure| failure.error)?.common_prefixes;
+        Ok(prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         match self.request("remove", name, |s3, path| async move { s3.delete(&path).await }) {
             Err(failure) if failure.object != Some(ObjectState::Absent) => Err(failure.error),

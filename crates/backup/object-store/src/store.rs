@@ -31,6 +31,11 @@ pub trait Store: Send + Sync {
         None
     }
 
+    /// The folders at its top level, each of which may be a store. A store that cannot be searched has none.
+    fn folders(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Whether each request takes a round trip, so that it pays to read objects together that may not be needed.
     fn is_remote(&self) -> bool {
         false

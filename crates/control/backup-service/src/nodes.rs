@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Keys, Left, Look, Ownership, Settings, Shape, Source};
+use cluster_config::description::{self, Description};
 use compute::state::said;
 use metadata_store::message::BackupHold;
 use node_link::Caller;
@@ -55,6 +56,8 @@ pub(super) struct Nodes {
     answering: BTreeSet<String>,
     /// As of the last time that the settings were read.
     pub(super) omitted_files: Vec<OmittedFile>,
+    /// The last description of the cluster that could be read.
+    description: Option<Vec<u8>>,
     /// As it was last read. The archiver reads it before every change.
     ownership: Ownership,
     keys: watch::Receiver<KeyState>,
@@ -77,6 +80,7 @@ impl Nodes {
             descriptor: None,
             answering: BTreeSet::new(),
             omitted_files: Vec::new(),
+            description: None,
             ownership: Ownership::default(),
             keys: keys::follow(layout)?,
         };
@@ -329,9 +333,20 @@ impl Nodes {
             why: why.clone(),
         });
         self.omitted_files = omitted.collect();
+        match Description::of(&self.layout) {
+            Ok(description) => self.description = Some(serde_json::to_vec(&description)?),
+            Err(error) => {
+                tracing::warn!("backup.describe: the data is uploaded without a current description: {error:#}")
+            }
+        }
         let files = bundle
             .into_backup()
             .into_iter()
+            .chain(
+                self.description
+                    .clone()
+                    .map(|text| (description::ENTRY.to_owned(), text)),
+            )
             .map(|(name, text)| (name, text.into()))
             .collect();
         Ok(Settings { files })

@@ -5,6 +5,7 @@ pub mod agent_settings;
 pub mod api;
 pub mod autoscaling;
 pub mod capacity;
+pub mod description;
 pub mod desired;
 pub mod engines;
 pub mod installed;

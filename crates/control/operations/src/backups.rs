@@ -3,6 +3,7 @@
 mod continuous;
 mod default_store;
 mod import;
+mod listing;
 mod pruning;
 mod psql;
 mod repository;
@@ -33,6 +34,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: BackupRequest) -> Result<
         BackupRequest::ForgetStore(request) => context.change(*request),
         BackupRequest::BackUpToDefaultStore(request) => context.change(*request),
         BackupRequest::PruneRepository(request) => context.change(*request),
+        BackupRequest::ListRepositories(request) => context.query(*request),
         BackupRequest::ListSnapshots(request) => context.query(*request),
         BackupRequest::CreateSnapshot(request) => context.change(*request),
         BackupRequest::RemoveSnapshot(request) => context.change(*request),

@@ -9,7 +9,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control_api::backups::{
     BACKLOG_BYTES_MIN, BackUpNow, BackUpToDefaultStore, BackupConfigured, ConfigureBackup, DescribeBackup,
-    DisableBackup, EVERY_SECONDS_MAX, KEEP_SECONDS_MAX, PruneRepository, RepositoryPruned, Verification, VerifyBackup,
+    DisableBackup, EVERY_SECONDS_MAX, KEEP_SECONDS_MAX, ListRepositories, PruneRepository, RepositoryPruned,
+    Verification, VerifyBackup,
 };
 
 use super::stores::{self, AccessArguments};
@@ -51,6 +52,14 @@ enum BackupCommand {
         /// The retention period for point-in-time restores, up to 35d [default: unchanged, or 7d]
         #[arg(long, value_name = "TIME", value_parser = |text: &str| values::seconds_up_to(text, KEEP_SECONDS_MAX))]
         keep: Option<u64>,
+    },
+    /// List the repositories in a store, with their restorable times. It needs no cluster.
+    List {
+        /// A repository, or the folder above several.
+        #[arg(value_name = "URL", value_parser = stores::url)]
+        url: String,
+        #[command(flatten)]
+        access: AccessArguments,
     },
     /// Wait until everything that is committed by now is backed up.
     Now,
@@ -131,6 +140,12 @@ pub fn run(session: &Session, arguments: BackupArguments) -> Result<ExitCode> {
                 drops_history: prune.history,
             };
             session.run(request, print_pruned)
+        }
+        Some(BackupCommand::List { url, access }) => {
+            let store = access.options()?;
+            session.run(ListRepositories { url, store }, |found| {
+                print!("{}", text::repositories(found))
+            })
         }
         Some(BackupCommand::Now) => session.run(BackUpNow, |backup| print!("{}", lines(Some(backup)))),
         Some(BackupCommand::Verify { from, access }) => {

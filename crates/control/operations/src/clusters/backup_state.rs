@@ -87,6 +87,17 @@ impl Choice {
             BackupSource::Store { location, access } => {
                 let store: Arc<dyn Store> = stores::open(location, access)?.into();
                 let catalog = Catalog::load(&*store).map_err(explain)?;
+                // Without the right to list folders, the error below is the better one.
+                if catalog.manifest.number == 0
+                    && let Some(folder) = store
+                        .folders()
+                        .unwrap_or_default()
+                        .iter()
+                        .find(|name| !["data", "manifests", "leases"].contains(&name.as_str()))
+                {
+                    control_api::fail!(NotFound, "the store has no finished backup, but folders such as {}", location.join(folder);
+                        "`borealis backup list {location}` shows the repositories in them");
+                }
                 let planned = catalog.plan_with_doubt(&*store, &self.wanted());
                 remark(&catalog, planned.as_ref().ok().and_then(|(_, doubt)| *doubt));
                 let (plan, _) = planned.map_err(|error| refusal(error, &catalog))?;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_config::description::Description;
 use cluster_config::{engines, setup};
 use cluster_records::engine_name::{EngineFacts, Series};
 use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
@@ -26,9 +27,13 @@ use crate::stores::{RESOLVED_ACCESS, report_outages};
 /// How long the control process may take to start.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
 
+const NEVER_RESTORED: &str = "the values of `borealis config`, IAM authentication, access keys, secrets, alarms, event subscriptions, \
+    registered models, functions and buckets, and the API's list of snapshots";
+
 /// A restore that can begin.
 pub(crate) struct Restoring {
     state: BackupState,
+    description: Description,
     with_jobs: bool,
 }
 
@@ -71,10 +76,18 @@ pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, request: &Star
     if let Some(source) = state.master_key() {
         keys::first_version(context.home, &key_options::parse(context, &source.options())?)?;
     }
+    let description = Description::in_backup(&state.files)?.unwrap_or_else(|| {
+        context.warn("the backup does not describe its cluster, so readers, tags, parameter groups and the master user's name are unknown");
+        Description::default()
+    });
     if !context.is_dry_run && is_interrupted(context.home)? == Some(true) {
         setup::abandon(context.home)?;
     }
-    Ok(Restoring { state, with_jobs })
+    Ok(Restoring {
+        state,
+        description,
+        with_jobs,
+    })
 }
 
 impl Restoring {
@@ -95,6 +108,17 @@ impl Restoring {
         Ok(io::sync_tree(home.directory(), home.directory())?)
     }
 
+    /// Gives the cluster its readers, unless the request has other instances, and its tags and protection.
+    pub(crate) fn bring_description(&self, home: &Layout, cluster: &mut Cluster, request: &StartHost) -> Result<()> {
+        let readers_max = if cluster.has_several_writers() {
+            0
+        } else {
+            request.readers.unwrap_or(usize::MAX)
+        };
+        self.description.apply(home, cluster, readers_max)?;
+        cluster.store(home)
+    }
+
     /// Creates the volume while the agent runs. After an error the caller stops everything.
     pub(crate) fn bring_data(&self, context: &Context<'_>) -> Result<()> {
         let home = context.home;
@@ -107,6 +131,7 @@ impl Restoring {
             self.state.fill(context, home, &mut forking, &mut |_| {}).await
         };
         let progress = report_outages(context, || block_on(fill))?;
+        self.description.restore_api_records(home)?;
         let name = FIRST_NAME.to_owned();
         ask::<()>(home, AgentRequest::ClusterStart { name })?;
         let (what, state) = (
@@ -116,6 +141,16 @@ impl Restoring {
         let origin = self.state.origin();
         context.step(format!(
             "{FIRST_NAME} is restored as {origin}, with {what} {state}, and has no backup yet"
+        ));
+        let omitted = self
+            .description
+            .omitted
+            .iter()
+            .map(String::as_str)
+            .chain([NEVER_RESTORED]);
+        context.note(format!(
+            "not taken from the backup: {}",
+            Vec::from_iter(omitted).join("; ")
         ));
         if progress.done_bytes < progress.total_bytes {
             let left = ByteCount(progress.total_bytes - progress.done_bytes);

@@ -176,6 +176,9 @@ impl Change for StartHost {
         }
         configure(context, &self, &cluster, &checked.network)?;
         writers::apply(home, &mut cluster, &self)?;
+        if let Some(restoring) = &restoring {
+            restoring.bring_description(home, &mut cluster, &self)?;
+        }
         let default_readers = if is_new {
             engine.facts().default_readers_count
         } else {

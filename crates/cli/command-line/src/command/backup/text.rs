@@ -1,6 +1,6 @@
 //! The text that describes a backup, for `backup`, `backup verify` and `status`.
 
-use control_api::backups::{Backup, Damage, DeferredCleanup, Report, Rollback, Span, Verification};
+use control_api::backups::{Backup, Damage, DeferredCleanup, ListedRepository, Report, Rollback, Span, Verification};
 use control_api::time::{age, shown, shown_from};
 use units::ByteCount;
 
@@ -61,6 +61,18 @@ pub(super) fn verification(found: &Verification) -> String {
         out += "this damage is already known, and neither the newest state nor a snapshot depends on it\n";
     }
     out
+}
+
+pub(super) fn repositories(found: &[ListedRepository]) -> String {
+    let describe = |one: &ListedRepository| {
+        let (times, gaps) = times(&one.spans).unwrap_or(("no restorable times".to_owned(), String::new()));
+        let snapshots = String::from_iter(one.snapshots.iter().map(|name| format!("  snapshot {name}\n")));
+        format!("{}  {times}\n{gaps}{snapshots}", one.url)
+    };
+    match found {
+        [] => "the store has no backup repository\n".to_owned(),
+        _ => found.iter().map(describe).collect(),
+    }
 }
 
 /// The restorable period, and a line for each gap in it.
