@@ -11,6 +11,7 @@ pub mod engines;
 pub mod installed;
 pub mod isolation;
 pub mod maintenance;
+pub mod mariadb_self_test;
 pub mod metadata_key;
 pub mod parameters;
 pub mod passwords;

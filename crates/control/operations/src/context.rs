@@ -2,8 +2,9 @@
 
 use anyhow::Result;
 use cluster_config::engines::Libraries;
-use cluster_config::installed;
+use cluster_config::{installed, mariadb_self_test};
 use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
+use control_api::engine::EngineName;
 use control_api::{Notice, Observer, Operation, Plan, require};
 use daemon_clients::audit;
 use serde_json::Value;
@@ -52,6 +53,17 @@ impl<'a> Context<'a> {
         // The search runs programs, whose loader would ignore `$ORIGIN` with the mixed user IDs of `as_owner`.
         let discovered = pg_programs::discover();
         audit::as_owner(self.home, || installed::remember(self.home, discovered))
+    }
+
+    /// Fails unless the installed release of an engine is known to work, or passes its self-test.
+    pub(crate) fn test_engine(&self, engine: EngineName) -> Result<()> {
+        match engine {
+            // Each WAL record is checked before it is shipped.
+            EngineName::Postgresql => Ok(()),
+            EngineName::Mariadb => mariadb_self_test::require(self.home, |version| {
+                self.step(format!("testing MariaDB {version} on a scratch cluster"))
+            }),
+        }
     }
 
     /// The cluster that the call is for.

@@ -14,29 +14,25 @@ pub(crate) const SETTINGS_READER: &str = "/usr/bin/my_print_defaults";
 /// The folder of the statements that make the system tables.
 pub(crate) const STATEMENTS: &str = "/usr/share/mysql";
 
-/// With this in the environment of `up`, another release of the series is taken.
+/// With `1` in this variable, any release of the series is taken without a self-test.
 pub const UNTESTED: &str = "BOREALIS_UNTESTED_MARIADB";
-/// The library depends on how InnoDB uses its log buffers, which no release promises to keep.
-const TESTED: [&str; 1] = ["10.11.19"];
+/// The release that the project's own tests have run on. The library depends on InnoDB's internals, so others need a self-test.
+pub const TESTED: &str = "10.11.19";
 const SERIES: &str = "10.11.";
 
-/// Refuses to begin without the programs of a MariaDB that Borealis knows. The error ends with a hint.
-pub fn check() -> Result<(), String> {
-    check_taking(std::env::var_os(UNTESTED).is_some_and(|value| value == "1"))
-}
-
-/// The same before a start, unless the server's file is the one that was `checked`. An update within the series does not keep a
+/// Runs [`check`] before a start, unless the server's file is the one that was `checked`. An update within the series does not keep a
 /// running cluster from starting again; another series would change its data for good.
 pub(crate) fn check_series(checked: &Cell<Option<SystemTime>>) -> Result<(), String> {
     let changed = std::fs::metadata(SERVER).and_then(|file| file.modified()).ok();
     if changed.is_none() || changed != checked.get() {
-        check_taking(true).map_err(|error| error.replace("\nhint: ", ";"))?;
+        check().map_err(|error| error.replace("\nhint: ", ";"))?;
     }
     checked.set(changed);
     Ok(())
 }
 
-fn check_taking(takes_untested: bool) -> Result<(), String> {
+/// Refuses to begin without the programs of the supported series. The error ends with a hint.
+pub fn check() -> Result<(), String> {
     if let Some(missing) = [SERVER, CLIENT, SETTINGS_READER]
         .iter()
         .find(|program| !Path::new(program).exists())
@@ -48,23 +44,18 @@ fn check_taking(takes_untested: bool) -> Result<(), String> {
     }
     let output = Command::new(SERVER).args(["--no-defaults", "--version"]).output();
     let output = output.map_err(|error| format!("run {SERVER}: {error}"))?;
-    check_version(&String::from_utf8_lossy(&output.stdout), takes_untested)
+    check_version(&String::from_utf8_lossy(&output.stdout))
 }
 
 /// `said` is such as `mariadbd  Ver 10.11.19-MariaDB-0+deb12u1 for …`.
-fn check_version(said: &str, takes_untested: bool) -> Result<(), String> {
+fn check_version(said: &str) -> Result<(), String> {
     let version = said
         .split_once("Ver ")
         .and_then(|(_, rest)| rest.split_once("-MariaDB"));
-    let tested = TESTED.join(", ");
     match version.map(|(version, _)| version) {
-        Some(version) if TESTED.contains(&version) || takes_untested && version.starts_with(SERIES) => Ok(()),
-        Some(version) if version.starts_with(SERIES) => Err(format!(
-            "{SERVER} is MariaDB {version}, and Borealis was tested with {tested}\nhint:  {UNTESTED}=1 in the environment of `borealis up` \
-             tries it anyway"
-        )),
+        Some(version) if version.starts_with(SERIES) => Ok(()),
         _ => Err(format!(
-            "{SERVER} is no MariaDB {SERIES}x, whose log Borealis reads: it says {:?}\nhint:  install MariaDB {tested}, as Debian 12 has it",
+            "{SERVER} is no MariaDB {SERIES}x, whose log Borealis reads: it says {:?}\nhint:  install MariaDB {TESTED}, as Debian 12 has it",
             said.trim()
         )),
     }
@@ -75,22 +66,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_release_is_tried_on_request_and_another_series_never() {
-        let check = |version: &str, allows_untested| {
-            check_version(
-                &format!("mariadbd  Ver {version}-0+deb12u1 for debian"),
-                allows_untested,
-            )
-        };
-        assert_eq!(check("10.11.19-MariaDB", false), Ok(()));
-        assert!(
-            check("10.11.1-MariaDB", false)
-                .unwrap_err()
-                .contains("BOREALIS_UNTESTED_MARIADB=1")
-        );
-        assert_eq!(check("10.11.1-MariaDB", true), Ok(()));
+    fn another_series_is_refused() {
+        let check = |version: &str| check_version(&format!("mariadbd  Ver {version}-0+deb12u1 for debian"));
+        assert_eq!(check("10.11.1-MariaDB"), Ok(()));
         for other in ["11.4.2-MariaDB", "10.110.1-MariaDB", "8.0.36"] {
-            assert!(check(other, true).unwrap_err().contains("no MariaDB 10.11.x"));
+            assert!(check(other).unwrap_err().contains("no MariaDB 10.11.x"));
         }
     }
 }

@@ -80,3 +80,29 @@ fn plugins_prevent_neither_a_start_nor_the_new_password_of_a_clone() -> Result<(
     assert_eq!(clone.sql(state)?, "YES\t1\t77");
     Ok(())
 }
+
+#[test]
+fn a_point_release_is_tested_once_and_a_broken_one_is_refused() -> Result<()> {
+    harness::hosts::isolated(|network| {
+        // The mount is visible only on this host.
+        let host = network.add_host("a")?;
+        let install = |release: &str, edit: &str| {
+            host.shell(&format!(
+                "cd /run/disk; LC_ALL=C sed 's/10\\.11\\.[0-9][0-9]-MariaDB/{release}-MariaDB/g; {edit}' /usr/sbin/mariadbd >{release}
+                 chmod 755 {release}; mount --bind {release} /usr/sbin/mariadbd"
+            ))
+        };
+        host.up(&["--engine", "mariadb"])?;
+        host.sql("CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")?;
+        install("10.11.98", "")?;
+        for is_tested in [true, false] {
+            let output = host.shell("borealis down; env -u BOREALIS_UNTESTED_MARIADB borealis up 2>&1")?;
+            assert_eq!(output.contains("testing MariaDB 10.11.98"), is_tested, "{output}");
+        }
+        assert_eq!(host.sql("SELECT * FROM d.t")?, "7");
+        install("10.11.99", "s/REVERSE/REVERSX/g")?;
+        let refusal = host.shell("borealis down; ! env -u BOREALIS_UNTESTED_MARIADB borealis up 2>&1")?;
+        assert!(refusal.contains("has failed its self-test"), "{refusal}");
+        Ok(())
+    })
+}

@@ -246,6 +246,7 @@ impl Creation {
 
     pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
         context.remember_programs()?;
+        context.test_engine(self.engine)?;
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 

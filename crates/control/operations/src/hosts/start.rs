@@ -29,6 +29,7 @@ use cluster_records::hosts::Hosts;
 use cluster_records::layout::Cluster;
 use cluster_records::network::{Network, PENDING_FILE};
 use control_api::Plan;
+use control_api::engine::EngineName;
 use control_api::hosts::{
     AdditionalCluster, HostStart, PrepareAccount, RunningHost, Scope, ServiceAccount, Setting, StartHost,
 };
@@ -286,6 +287,13 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
 /// Stores the request's settings before any daemon starts.
 fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, network: &Network) -> Result<()> {
     let home = context.home;
+    if home
+        .clusters()?
+        .iter()
+        .any(|(_, cluster)| cluster.exists() && cluster.engine == EngineName::Mariadb)
+    {
+        context.test_engine(EngineName::Mariadb)?;
+    }
     let includes_pending = processes::running_on_host(home)?.is_empty();
     network::apply(context, network)?;
     if includes_pending {
