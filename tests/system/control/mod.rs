@@ -3,6 +3,7 @@
 mod clusters;
 mod jobs;
 mod requests;
+mod sequences;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;

@@ -93,7 +93,7 @@ impl Choice {
                         .folders()
                         .unwrap_or_default()
                         .iter()
-                        .find(|name| !["data", "manifests", "leases"].contains(&name.as_str()))
+                        .find(|name| !["data", "lists", "damage", "shares", "leases"].contains(&name.as_str()))
                 {
                     control_api::fail!(NotFound, "the store has no finished backup, but folders such as {}", location.join(folder);
                         "`borealis backup list {location}` shows the repositories in them");
