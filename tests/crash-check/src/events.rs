@@ -28,8 +28,9 @@ const SIGTERM: &str = "15";
 
 /// These report that a database server was restarted or replaced. `instance.replaced` is not among them, because the writer of
 /// a planned failover can be fenced before its agent ends it, and any other failover logs its cause.
-const SERVER_RESTARTS: [&str; 4] = [
+const SERVER_RESTARTS: [&str; 5] = [
     "writer_epoch.end",
+    "was replaced, because",
     "reader.reopen",
     "writer.silent: it was replaced",
     "terminating any other active server processes",

@@ -128,6 +128,10 @@ fn break_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
     let index = |host: &Host| hosts.iter().position(|one| one == host).context("an unknown host");
     // Any daemon may exit when its disk fails.
     crash_check::expect_restart("");
+    for _ in 0..3 {
+        crash_check::expect_crash("PANIC:  could not write to log file");
+        crash_check::expect_crash("was terminated by signal 6");
+    }
     network.form_cluster(&hosts, &["--engine", engine, "--readers", readers])?;
     let ledger = Ledger::start(network, 3)?;
 

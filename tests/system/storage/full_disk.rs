@@ -11,11 +11,11 @@ const FREE_MEGABYTES: u64 = 1024 + 500;
 fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) -> Result<()> {
     // The cluster has to end before its disk does.
     let disk;
-    let mut cluster = Cluster::prepare("full", &[])?;
+    let cluster = Cluster::prepare("full", &[])?;
     let folder = cluster.directory().parent().context("the test's folder")?;
     disk = Ext4Disk::mount_if_permitted(folder, DISK_MEGABYTES);
     let Some(disk) = &disk else { return Ok(()) };
-    cluster.start_with(&["--engine", engine])?;
+    cluster.borealis(&["up", "--engine", engine, "--port", &cluster.port().to_string()])?;
     let sql = |text: &str| cluster.borealis(&["sql", "--", if engine == "mariadb" { "-Ne" } else { "-qAtc" }, text]);
     sql(&format!(
         "CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE s.other (n int PRIMARY KEY);

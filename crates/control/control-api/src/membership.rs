@@ -104,6 +104,9 @@ pub struct ListedHost {
     pub roles: BTreeSet<HostRole>,
     /// Whether its agent answers.
     pub reachable: bool,
+    /// The hosts that its agent cannot reach.
+    #[serde(default)]
+    pub cannot_reach: BTreeSet<String>,
     /// Why its directory cannot be written.
     #[serde(default)]
     pub disk_error: Option<String>,

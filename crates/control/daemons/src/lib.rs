@@ -18,6 +18,7 @@ mod statuses;
 mod writers;
 
 use std::convert::Infallible;
+use std::io::Write;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -49,7 +50,7 @@ pub type Scanners = Vec<Arc<dyn storage_node::Scanner>>;
 pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners: Scanners) -> ExitCode {
     leave_session();
     if let Err(error) = telemetry::log_to(&layout.log_file(name)) {
-        eprintln!("error: {}: {error}", layout.log_file(name).display());
+        print_error(format_args!("{}: {error}", layout.log_file(name).display()));
         return ExitCode::FAILURE;
     }
     if let Err(error) = raise_files_limit() {
@@ -57,14 +58,14 @@ pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanner
     }
     if let Err(error) = own_name(layout, name) {
         tracing::error!("{error:#}");
-        eprintln!("error: {error:#}");
+        print_error(format_args!("{error:#}"));
         return ExitCode::FAILURE;
     }
     match serve(layout, kind, name, serve_api, scanners) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("process.fail: {error:#}");
-            eprintln!("error: {error:#}");
+            print_error(format_args!("{error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -203,7 +204,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                     Err(compute::InstanceError::OtherEngine) if *stop.borrow() => {}
                     Err(compute::InstanceError::OtherEngine) => match engine_version::start_again(layout)? {},
                     Err(compute::InstanceError::Replaced(why)) => {
-                        eprintln!("error: {why}");
+                        print_error(format_args!("{why}"));
                         return Ok(ExitCode::from(REPLACED));
                     }
                     Err(error) => return Err(error.into()),
@@ -243,4 +244,9 @@ async fn serve_proxy(
     tokio::task::spawn_local(following);
     tokio::task::spawn_local(pausing::resume_on_demand(layout.clone(), config.demand.clone()));
     Ok(proxy::run(config, additional, network, incoming, metrics, stop).await?)
+}
+
+/// Unlike `eprintln!`, this does not panic if the disk of the standard error is full. The exit code still reports the failure.
+fn print_error(error: std::fmt::Arguments<'_>) {
+    drop(writeln!(std::io::stderr(), "error: {error}"));
 }

@@ -89,9 +89,12 @@ async fn serve_member(gateway: &Gateway, mut stream: Stream, service: &Service) 
         return peer.while_reachable(serve_tunnel(gateway, stream)).await;
     }
     // This connection outlives a break of our own heartbeats. Otherwise two gateways would keep disconnecting each other.
-    peer.while_member(tokio::io::copy(&mut stream, &mut tokio::io::sink()))
-        .await
-        .map(drop)
+    let mut sink = tokio::io::sink();
+    tokio::select! {
+        copied = peer.while_member(tokio::io::copy(&mut stream, &mut sink)) => copied.map(drop),
+        // The other gateway then gives up its tunnels too, whose ends wait behind lost packets.
+        () = peer.lossy.notified() => Ok(()),
+    }
 }
 
 async fn serve_tunnel(gateway: &Gateway, mut tunnel: Stream) -> io::Result<()> {

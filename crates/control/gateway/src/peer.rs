@@ -39,6 +39,8 @@ pub(crate) struct Peer {
     idle: RefCell<Vec<(Stream, Instant)>>,
     /// Notified when the heartbeat connection breaks.
     lost: Notify,
+    /// Notified when the link is found to be lossy.
+    pub(crate) lossy: Notify,
     is_removed: watch::Sender<bool>,
     /// Limits the connections that it has open to this gateway.
     pub(crate) incoming: Semaphore,
@@ -53,6 +55,7 @@ impl Peer {
             contact: Cell::new(Contact::Disconnected),
             idle: RefCell::default(),
             lost: Notify::new(),
+            lossy: Notify::new(),
             is_removed: watch::Sender::new(false),
             incoming: Semaphore::new(INCOMING_MAX),
         });
@@ -136,6 +139,9 @@ impl Peer {
             if previous == Contact::Connected || (is_silent && previous != contact) {
                 self.idle.borrow_mut().clear();
                 self.lost.notify_waiters();
+                if contact == Contact::Lossy {
+                    self.lossy.notify_waiters();
+                }
             }
             if previous != contact || (!is_silent && error.to_string() != last_reason) {
                 tracing::warn!(host = self.name, %error, "host.unreachable");

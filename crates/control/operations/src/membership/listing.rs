@@ -45,6 +45,10 @@ pub(crate) async fn list(home: &Layout, hosts: &Hosts) -> Result<Vec<ListedHost>
         address: host.gateway_address(),
         roles: host.roles.clone(),
         reachable: conditions.contains_key(name),
+        cannot_reach: conditions
+            .get(name)
+            .map(|host| host.unreachable.clone())
+            .unwrap_or_default(),
         disk_error: conditions.get(name).and_then(|host| host.disk_error.clone()),
         avoided: conditions.get(name).is_some_and(|host| host.is_avoided),
         draining: host.is_draining,

@@ -172,10 +172,16 @@ fn region_problems(global: &GlobalDatabase) -> Vec<String> {
 fn host_problems(status: &Status) -> Vec<String> {
     let mut reasons = Vec::new();
     for host in &status.hosts {
+        let missed = status
+            .hosts
+            .iter()
+            .find(|other| other.reachable && host.cannot_reach.contains(&other.name));
         if !host.reachable && !host.local {
             reasons.push(format!("{} is unreachable", host.name));
         } else if let Some(error) = &host.disk_error {
             reasons.push(format!("the disk of {} cannot be written ({error})", host.name));
+        } else if let Some(other) = missed {
+            reasons.push(format!("{} cannot reach {}", host.name, other.name));
         } else if status.metadata_hosts.get(&host.name) == Some(&false) {
             reasons.push(format!("the metadata store on {} is not available", host.name));
         }

@@ -458,7 +458,15 @@ impl Peers {
                 });
             }
             let contacts = Vec::from_iter(self.local_contacts().into_values());
-            let is_cut_off = disadvantage.tick(self.reaches_writer(), &contacts)
+            // A writer that only its own host reaches is about to be replaced.
+            let writer = self.writer.borrow().clone();
+            let writers_host = writer.and_then(|writer| self.host_of(&writer));
+            let others = self
+                .local_contacts()
+                .into_iter()
+                .filter(|(host, _)| Some(host) != writers_host.as_ref());
+            let witnesses = Vec::from_iter(others.map(|(_, contact)| contact));
+            let is_cut_off = disadvantage.tick(self.reaches_writer(), &witnesses)
                 || topology.is_cut_off(
                     &contacts,
                     self.writer_host(),
