@@ -42,6 +42,20 @@ pub fn sql(cluster: &Cluster, name: &str, statements: &str) -> Result<String> {
     cluster.sql_at(url.trim(), statements)
 }
 
+/// Runs statements with `borealis sql`, which works with both engines and with the current password.
+pub fn client(cluster: &Cluster, name: &str, is_mariadb: bool, statements: &str) -> Result<String> {
+    let mut command = cluster.borealis_command(&["sql", "--cluster", name]);
+    let output = command
+        .args(["--", if is_mariadb { "-Ne" } else { "-qAtc" }, statements])
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "{statements}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
+
 pub fn pid_of(cluster: &Cluster, daemon: &str) -> Result<String> {
     let text = std::fs::read_to_string(cluster.directory().join(format!("run/{daemon}.pid")))?;
     Ok(text.split(' ').next().context("a pid")?.to_owned())

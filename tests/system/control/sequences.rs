@@ -15,14 +15,15 @@ use chaos::random::Random;
 use harness::{Cluster, SOON, run_tool};
 use serde_json::Value;
 
-use super::{json, list};
+use super::{client, json, list};
 use model::{Choice, Effect, Expected, Model};
 use steps::{STEPS, Step};
 
-const REFUSALS: [&str; 8] = [
+const REFUSALS: [&str; 9] = [
     "already-exists",
     "busy",
     "invalid-argument",
+    "invalid-configuration",
     "invalid-state",
     "limit-exceeded",
     "not-found",
@@ -266,18 +267,18 @@ impl Run {
                 continue;
             }
             if expected.content.rows.is_empty() {
-                sql(
+                client(
                     &self.host,
                     name,
-                    expected,
+                    expected.is_mariadb,
                     "CREATE SCHEMA s; CREATE TABLE s.t (n int PRIMARY KEY)",
                 )?;
             }
             expected.content.setting = Some(compare_content(&self.host, name, expected)?);
-            sql(
+            client(
                 &self.host,
                 name,
-                expected,
+                expected.is_mariadb,
                 &format!("INSERT INTO s.t VALUES ({})", self.number),
             )?;
             expected.content.rows.push(self.number);
@@ -286,14 +287,6 @@ impl Run {
         }
         Ok(())
     }
-}
-
-fn sql(host: &Cluster, name: &str, expected: &Expected, text: &str) -> Result<String> {
-    let options = if expected.is_mariadb { "-Ne" } else { "-qAtc" };
-    Ok(host
-        .borealis(&["sql", "--cluster", name, "--", options, text])?
-        .trim()
-        .to_owned())
 }
 
 fn compare_description(host: &Cluster, name: &str, expected: &Expected) -> Result<()> {
@@ -310,7 +303,12 @@ fn compare_content(host: &Cluster, name: &str, expected: &Expected) -> Result<St
     } else {
         "SHOW "
     };
-    let text = sql(host, name, expected, &format!("{show}{}; {ROWS}", expected.parameter()))?;
+    let text = client(
+        host,
+        name,
+        expected.is_mariadb,
+        &format!("{show}{}; {ROWS}", expected.parameter()),
+    )?;
     let mut lines = text.lines();
     let (setting, rows) = (
         lines.next().context("a setting")?,

@@ -16,7 +16,7 @@ fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) 
     disk = Ext4Disk::mount_if_permitted(folder, DISK_MEGABYTES);
     let Some(disk) = &disk else { return Ok(()) };
     cluster.borealis(&["up", "--engine", engine, "--port", &cluster.port().to_string()])?;
-    let sql = |text: &str| cluster.borealis(&["sql", "--", if engine == "mariadb" { "-Ne" } else { "-qAtc" }, text]);
+    let sql = |text: &str| crate::control::client(&cluster, "main", engine == "mariadb", text);
     sql(&format!(
         "CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE s.other (n int PRIMARY KEY);
          CREATE TABLE s.seed (v {column}); INSERT INTO s.seed {rows}"
@@ -40,7 +40,7 @@ fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) 
         }
         cluster.borealis(&["down"])?;
         cluster.borealis(&["up"])?;
-        assert_eq!(sql("SELECT n FROM s.kept")?.trim(), "7");
+        assert_eq!(sql("SELECT n FROM s.kept")?, "7");
         sql("TRUNCATE s.other; DROP TABLE s.junk")?;
     }
     cluster.wait_for("room for a table", 2 * SOON, |_| {
