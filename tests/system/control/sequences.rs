@@ -118,7 +118,12 @@ impl Run {
                 .pick(snapshots)
                 .cloned()
                 .unwrap_or(("none".to_owned(), Default::default())),
-            name: self.pick(&["one", "two"]).context("a name")?.to_owned(),
+            name: self
+                .pick(&Vec::from_iter(
+                    ["one", "two"].into_iter().filter(|name| *name != cluster),
+                ))
+                .context("a name")?
+                .to_owned(),
             cluster,
         })
     }
@@ -163,13 +168,13 @@ impl Run {
     }
 
     fn take(&mut self, (_, script, effect): Step) -> Result<()> {
-        let choice = self.choose()?;
+        let mut choice = self.choose()?;
         let is_creation = matches!(
             effect,
             Effect::Create(_) | Effect::Clone | Effect::RestoreTime | Effect::RestoreSnapshot
         );
         // Otherwise both names would soon be taken for good, and most steps would meet a stopped cluster.
-        if is_creation && choice.name != choice.cluster && self.model.contains_key(&choice.name) {
+        if is_creation && self.model.contains_key(&choice.name) {
             let subject = Choice {
                 cluster: choice.name.clone(),
                 name: choice.name.clone(),
@@ -190,12 +195,31 @@ impl Run {
                 &choice,
             )?;
         }
+        if script.contains("{snapshot}") && self.model[&choice.cluster].snapshots.is_empty() {
+            choice.snapshot = (
+                format!("s{}", choice.number),
+                self.model[&choice.cluster].content.clone(),
+            );
+            self.perform(
+                &format!("snapshot create {} --cluster {}", choice.snapshot.0, choice.cluster),
+                Effect::Snapshot,
+                &choice,
+            )?;
+        }
         let script = self.expand(script, &choice)?;
-        self.perform(&script, effect, &choice)
+        self.perform(&script, effect, &choice)?;
+        if is_creation {
+            self.command(&format!("backup on --cluster {}", choice.name), false)?;
+        }
+        Ok(())
     }
 
     fn perform(&mut self, script: &str, effect: Effect, choice: &Choice) -> Result<()> {
-        let is_stopped = self.model[&choice.cluster].is_stopped;
+        let subject = self.model.get_mut(&choice.cluster).context("the step's cluster")?;
+        let is_stopped = subject.is_stopped;
+        if script.starts_with("backup off") {
+            subject.snapshots.clear();
+        }
         match script
             .split("; ")
             .try_fold(false, |_, line| self.command(line, is_stopped))?
@@ -355,11 +379,11 @@ fn a_short_sequence_of_operations_follows_the_model() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn a_long_sequence_of_operations_that_begins_with_postgresql_follows_the_model() -> Result<()> {
-    run("postgresql", test_support::scaled(150, 700))
+    run("postgresql", test_support::scaled(150, 900))
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn a_long_sequence_of_operations_that_begins_with_mariadb_follows_the_model() -> Result<()> {
-    run("mariadb", test_support::scaled(150, 700))
+    run("mariadb", test_support::scaled(150, 900))
 }
