@@ -44,7 +44,14 @@ export type AuditEntry = Record<"time" | "action" | "outcome", string> &
   Record<"cluster" | "user" | "database" | "client" | "method" | "object" | "detail" | "statement", string | null>;
 export type Snapshot = { name: string; at: string; bytes: number; is_damaged: boolean };
 export type Segment = { group: number; node: string; is_tail: boolean; is_voting: boolean };
-export type Host = { name: string; zone: string; reachable: boolean; disk_error: string | null; draining: boolean; avoided: boolean };
+export type Host = {
+  name: string;
+  zone: string;
+  reachable: boolean;
+  disk_error: string | null;
+  draining: boolean;
+  avoided: boolean;
+};
 export type StorageNode = { name: string; host?: string; zone: string; state: string; stopped_because: string | null };
 export type Series = { unit: string; times: number[]; values: number[] };
 export type ConfigEntry = { key: string; value: any; takes_effect: string };

@@ -49,7 +49,7 @@ impl Agent {
             self.writer_since = Instant::now();
             self.writer_watch.note_new_writer(None);
             let was_local = before.writer().is_some_and(|writer| self.is_local(&writer.host));
-            if was_local && writer.is_some() && !self.has_local_writer() && !self.failing_over {
+            if was_local && writer.is_some() && !self.has_local_writer() && writer != self.named_writer {
                 self.peers.begin_probation();
             }
             self.notify_instances(&previous.unwrap_or_default())?;

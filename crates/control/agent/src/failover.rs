@@ -310,6 +310,7 @@ impl Execution<'_> {
             let port = instance.with_context(|| format!("{name} was removed meanwhile"))?.port;
             (agent.layout.control(), format!("127.0.0.1:{port}"))
         };
+        self.agent.borrow_mut().named_writer = Some(name.to_owned());
         let named = control.set_writer(name, &address, replaces).await;
         Ok(named.map_or_else(store_failure, |()| Input::Done))
     }

@@ -193,7 +193,7 @@ impl Agent {
                 self.add(Kind::Instance, writer);
                 stored.and(killed)?;
             }
-            Change::EndFailover => self.successor = None,
+            Change::EndFailover => (self.successor, self.named_writer) = (None, None),
             Change::BeginRestart(restart) => {
                 tracing::info!(name = restart.name, "process.restart");
                 self.keep_down(&restart.name, true);

@@ -79,6 +79,8 @@ pub(crate) struct Agent {
     /// When this agent learned of the present writer.
     pub(crate) writer_since: Instant,
     pub(crate) writer_watch: Watch,
+    /// The name that this agent's running failover has sent to the metadata store.
+    pub(crate) named_writer: Option<String>,
     /// The last answer of the writer, if it is on this host.
     pub(crate) own_writer: WriterStatus,
     /// The cluster's settings files have arrived on this host.
@@ -122,6 +124,7 @@ impl Agent {
             rendered_at: Instant::now(),
             writer_since: Instant::now(),
             writer_watch: Watch::default(),
+            named_writer: None,
             own_writer: WriterStatus::default(),
             has_settings: has_settings(layout, &cluster),
             backup_changes_count: 0,
