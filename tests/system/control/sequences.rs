@@ -378,12 +378,8 @@ fn a_short_sequence_of_operations_follows_the_model() -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn a_long_sequence_of_operations_that_begins_with_postgresql_follows_the_model() -> Result<()> {
-    run("postgresql", test_support::scaled(150, 900))
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn a_long_sequence_of_operations_that_begins_with_mariadb_follows_the_model() -> Result<()> {
-    run("mariadb", test_support::scaled(150, 900))
+fn long_sequences_of_operations_on_both_engines_follow_the_model() -> Result<()> {
+    ["postgresql", "mariadb"]
+        .into_iter()
+        .try_for_each(|engine| run(engine, test_support::scaled(150, 900)))
 }

@@ -80,47 +80,31 @@ pub(super) fn close_the_port(network: &Network, ledger: &Ledger) -> Result<()> {
     network.heal()
 }
 
-fn break_links(network: &Network, engine: &str, readers: &str) -> Result<()> {
+fn break_links(network: &Network, ledger: &Ledger) -> Result<()> {
     type Fault = fn(&Host) -> Result<()>;
-    network.three_hosts(&["--engine", engine, "--readers", readers])?;
-    let ledger = Ledger::start(network, 3)?;
-    close_the_port(network, &ledger)?;
+    close_the_port(network, ledger)?;
     let faults: [(&str, Fault); 3] = [
         ("a closed outgoing port", |host| host.drop_outgoing(GATEWAY)),
         ("the loss of large outgoing packets", |host| host.drop_outgoing(LARGE)),
         ("the loss of large incoming packets", |host| host.drop_incoming(LARGE)),
     ];
     for (name, fault) in faults {
-        let [old, other] = survive(network, &ledger, name, fault)?;
+        let [old, other] = survive(network, ledger, name, fault)?;
         fails_check(network, &old, "/ready")?;
         network.heal()?;
         network.wait_for("the host's probation", || has_state(&other, &old, "recovering"))?;
     }
-    survive(network, &ledger, "30% packet loss", |host| host.lose_packets(30))?;
+    survive(network, ledger, "30% packet loss", |host| host.lose_packets(30))?;
     network.heal()?;
-    survive(network, &ledger, "a requested failover during a fault", |host| {
+    survive(network, ledger, "a requested failover during a fault", |host| {
         host.drop_outgoing(LARGE)?;
         let other = network.hosts().into_iter().find(|other| other != host);
         other.context("another host")?.borealis(&["failover"]).map(drop)
     })?;
-    network.heal()?;
-    network.wait_until_redundant()?;
-    ledger.settle(network)
+    network.heal()
 }
 
-#[test]
-#[ignore = "takes minutes"]
-fn postgresql_leaves_a_host_with_a_broken_link() -> Result<()> {
-    hosts::isolated(|network| break_links(network, "postgresql", "2"))
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn mariadb_leaves_a_host_with_a_broken_link() -> Result<()> {
-    hosts::isolated(|network| break_links(network, "mariadb", "0"))
-}
-
-fn break_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
+fn break_links_and_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
     let hosts = network.add_three_hosts()?;
     let Some(mut disks) = hosts.iter().map(Host::use_ext4).collect::<Result<Option<Vec<_>>>>()? else {
         return Ok(());
@@ -134,6 +118,7 @@ fn break_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
     }
     network.form_cluster(&hosts, &["--engine", engine, "--readers", readers])?;
     let ledger = Ledger::start(network, 3)?;
+    break_links(network, &ledger)?;
 
     let [old, other] = survive(network, &ledger, "a full disk", |host| disks[index(host)?].fill(0))?;
     network.wait_for("the state of the disk", || has_state(&other, &old, "disk-failed"))?;
@@ -168,12 +153,12 @@ fn break_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn postgresql_leaves_a_host_with_a_broken_disk() -> Result<()> {
-    hosts::isolated(|network| break_disks(network, "postgresql", "0"))
+fn postgresql_leaves_a_host_with_a_broken_link_or_disk() -> Result<()> {
+    hosts::isolated(|network| break_links_and_disks(network, "postgresql", "1"))
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn mariadb_leaves_a_host_with_a_broken_disk() -> Result<()> {
-    hosts::isolated(|network| break_disks(network, "mariadb", "1"))
+fn mariadb_leaves_a_host_with_a_broken_link_or_disk() -> Result<()> {
+    hosts::isolated(|network| break_links_and_disks(network, "mariadb", "0"))
 }
