@@ -85,7 +85,14 @@ fn break_links(network: &Network, ledger: &Ledger) -> Result<()> {
     close_the_port(network, ledger)?;
     let faults: [(&str, Fault); 3] = [
         ("a closed outgoing port", |host| host.drop_outgoing(GATEWAY)),
-        ("the loss of large outgoing packets", |host| host.drop_outgoing(LARGE)),
+        ("the loss of large outgoing packets", |host| {
+            let mut session = host.connect(Duration::from_secs(2))?;
+            host.drop_outgoing(LARGE)?;
+            // Only this host's storage nodes get this log.
+            let rows = Vec::from_iter((1..500).map(|id| format!("(-{id}, md5('{id}'))"))).join(",");
+            ensure!(session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}")).is_err());
+            Ok(())
+        }),
         ("the loss of large incoming packets", |host| host.drop_incoming(LARGE)),
     ];
     for (name, fault) in faults {

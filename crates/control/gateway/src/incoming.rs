@@ -53,6 +53,10 @@ async fn dispatch(gateway: Rc<Gateway>, mut socket: TcpStream, source: IpAddr) -
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     match route.service.clone() {
+        // Volume recovery would learn of log that only this host has, and could never copy it.
+        Service::Storage { .. } if is_over_lossy_link(&gateway, source) => {
+            tracing::debug!(%source, "connection.refuse: the link is lossy")
+        }
         Service::Storage { .. } | Service::Proxy { .. } => match pass(&gateway, socket, &route).await {
             Ok(()) => PASSED.increment(),
             // The daemon is not running, which `status` reports.
@@ -64,7 +68,7 @@ async fn dispatch(gateway: Rc<Gateway>, mut socket: TcpStream, source: IpAddr) -
             spawn_local(async move {
                 let served = match stream.peer().region() {
                     Some(_) => foreign::relay(&gateway, stream, &service).await,
-                    None => serve_member(&gateway, stream, &service).await,
+                    None => serve_member(&gateway, stream, &service, source).await,
                 };
                 if let Err(error) = served {
                     tracing::debug!(%source, %error, "connection.end");
@@ -75,15 +79,26 @@ async fn dispatch(gateway: Rc<Gateway>, mut socket: TcpStream, source: IpAddr) -
     Ok(())
 }
 
+/// The certificate is not known yet, and several hosts may share an address.
+fn is_over_lossy_link(gateway: &Gateway, source: IpAddr) -> bool {
+    let peers = gateway.peers.borrow();
+    let mut candidates = peers
+        .values()
+        .filter(|peer| peer.source.get() == Some(source))
+        .peekable();
+    candidates.peek().is_some() && candidates.all(|peer| peer.is_lossy())
+}
+
 async fn pass(gateway: &Gateway, socket: TcpStream, route: &Route) -> io::Result<()> {
     let path = gateway.routes.borrow().direct.get(&route.service).cloned();
     route.pass(socket, &path.ok_or(io::ErrorKind::NotFound)?).await
 }
 
-async fn serve_member(gateway: &Gateway, mut stream: Stream, service: &Service) -> io::Result<()> {
+async fn serve_member(gateway: &Gateway, mut stream: Stream, service: &Service, source: IpAddr) -> io::Result<()> {
     let host = &stream.peer().host;
     let peer = gateway.peers.borrow().get(host).cloned();
     let peer = peer.ok_or_else(|| Refusal::NotMember(host.clone()))?;
+    peer.source.set(Some(source));
     let _permit = peer.incoming.try_acquire().map_err(io::Error::other)?;
     if *service == Service::Tunnel {
         return peer.while_reachable(serve_tunnel(gateway, stream)).await;

@@ -6,6 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -35,6 +36,8 @@ pub(crate) struct Peer {
     name: String,
     link: HostLink,
     contact: Cell<Contact>,
+    /// Where its last connection came from.
+    pub(crate) source: Cell<Option<IpAddr>>,
     /// Each with the time at which it was opened.
     idle: RefCell<Vec<(Stream, Instant)>>,
     /// Notified when the heartbeat connection breaks.
@@ -53,6 +56,7 @@ impl Peer {
             name: name.to_owned(),
             link: link.clone(),
             contact: Cell::new(Contact::Disconnected),
+            source: Cell::default(),
             idle: RefCell::default(),
             lost: Notify::new(),
             lossy: Notify::new(),
@@ -67,6 +71,10 @@ impl Peer {
     /// Ends all connections with the host.
     pub(crate) fn remove(&self) {
         self.is_removed.send_replace(true);
+    }
+
+    pub(crate) fn is_lossy(&self) -> bool {
+        self.contact.get() == Contact::Lossy
     }
 
     pub(crate) fn is_reachable(&self) -> bool {
@@ -84,7 +92,7 @@ impl Peer {
 
     /// Runs `work` until the host is removed or becomes unreachable.
     pub(crate) async fn while_reachable<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        if self.contact.get() == Contact::Lossy {
+        if self.is_lossy() {
             return Err(io::ErrorKind::HostUnreachable.into());
         }
         tokio::select! {
@@ -156,7 +164,7 @@ impl Peer {
         stream.set_user_timeout(Some(SILENCE_MAX))?;
         let (began, mut sizes) = (*connected_at.insert(Instant::now()), HEARTBEAT_BYTES);
         loop {
-            let is_on_trial = self.contact.get() == Contact::Lossy && began.elapsed() < LINK_TRIAL;
+            let is_on_trial = self.is_lossy() && began.elapsed() < LINK_TRIAL;
             if !is_on_trial && self.contact.replace(Contact::Connected) != Contact::Connected {
                 tracing::info!(host = self.name, "host.connect");
             }
