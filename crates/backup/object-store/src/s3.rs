@@ -1,5 +1,6 @@
 //! A store in an S3 bucket, on top of the `object_store` library.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -234,8 +235,20 @@ impl Store for Bucket {
         let listed = self.request("list", "", |s3, path| async move {
             s3.list_with_delimiter(Some(&path)).await
         });
-        let prefixes = listed.map_err(|failure| failure.error)?.common_prefixes;
-        Ok(prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        let listed = listed.map_err(|failure| failure.error)?;
+        // A server that ignores the delimiter lists all objects instead.
+        let of_objects = listed
+            .objects
+            .iter()
+            .filter_map(|object| Some(object.location.as_ref().strip_prefix(&self.prefix)?.split_once('/')?.0));
+        let folders = BTreeSet::from_iter(
+            listed
+                .common_prefixes
+                .iter()
+                .filter_map(Path::filename)
+                .chain(of_objects),
+        );
+        Ok(folders.into_iter().map(str::to_owned).collect())
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
