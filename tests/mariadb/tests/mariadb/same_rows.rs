@@ -108,7 +108,7 @@ fn overwrite_memory(pid: &str, old: &[u8], new: &[u8]) -> Result<()> {
         .read(true)
         .write(true)
         .open(format!("/proc/{pid}/mem"))?;
-    let (mut range, mut count) = (0..0, 0);
+    let (mut range, mut addresses) = (0..0, Vec::new());
     for line in fs::read_to_string(format!("/proc/{pid}/smaps"))?.lines() {
         if let Some((start, end)) = line.split(' ').next().and_then(|first| first.split_once('-')) {
             range = u64::from_str_radix(start, 16)?..u64::from_str_radix(end, 16)?;
@@ -116,13 +116,13 @@ fn overwrite_memory(pid: &str, old: &[u8], new: &[u8]) -> Result<()> {
             let mut bytes = vec![0; (range.end - range.start).min(64 << 20) as usize];
             memory.read_exact_at(&mut bytes, range.start)?;
             for at in (0..bytes.len()).filter(|at| bytes[*at] == old[0] && bytes[*at..].starts_with(old)) {
-                memory.write_all_at(new, range.start + at as u64)?;
-                count += 1;
+                addresses.push(range.start + at as u64);
             }
         }
     }
-    ensure!(0 < count, "the row is not in the buffer pool");
-    Ok(())
+    ensure!(!addresses.is_empty(), "the row is not in the buffer pool");
+    // The search takes seconds, in which a repair of the first change would end the process.
+    Ok(addresses.into_iter().try_for_each(|at| memory.write_all_at(new, at))?)
 }
 
 fn a_session_of_the_reader_stays_read_only(Trial { cluster, .. }: &Trial) -> Result<()> {
