@@ -19,6 +19,7 @@ TABS = [
     "performance",
     "metrics",
     "scaling",
+    "storage",
     "recovery",
     "regions",
     "alarms",

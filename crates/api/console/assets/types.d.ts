@@ -23,6 +23,7 @@ export interface Queries {
   ListJobs: { kind: string; cluster: string; state: string; step: string }[];
   ListModels: RegisteredService[];
   ListSnapshots: Snapshot[];
+  MeasureStorageUsage: { clusters: ClusterUsage[]; journal_bytes: number; missing_nodes: string[] };
   ReadLog: { text: string };
   VerifyAuditLog: AuditChain[];
 }
@@ -43,6 +44,7 @@ export type AuditChain = { host: string; state: string; head: string | null; pro
 export type AuditEntry = Record<"time" | "action" | "outcome", string> &
   Record<"cluster" | "user" | "database" | "client" | "method" | "object" | "detail" | "statement", string | null>;
 export type Snapshot = { name: string; at: string; bytes: number; is_damaged: boolean };
+export type ClusterUsage = Record<`${"live" | "history" | "backup" | "replication" | "clone" | "reclaimable"}_bytes`, number>;
 export type Segment = { group: number; node: string; is_tail: boolean; is_voting: boolean };
 export type Host = {
   name: string;
@@ -78,7 +80,7 @@ export interface ListedCluster {
 }
 
 export interface Status {
-  health: { state: string; reasons: string[] };
+  health: { state: string; reasons: string[]; hints?: string[] };
   fault_tolerance: { summary: string } | null;
   hosts?: Host[];
   volume: Volume | null;

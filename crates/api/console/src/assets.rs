@@ -35,6 +35,7 @@ static FILES: &[(&str, &str)] = embedded![
     "pages/settings.js",
     "pages/timeline.js",
     "pages/slots.js",
+    "pages/storage.js",
     "pages/topology.js",
     "route.js",
     "styles/diagrams.css",

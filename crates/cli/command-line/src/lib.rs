@@ -149,11 +149,11 @@ enum Command {
         #[command(subcommand)]
         what: command::daemon::ZoneCommand,
     },
-    /// List, add, replace, drain, scrub or remove storage nodes.
+    /// Show the use of disk space, or list, add, replace, drain, scrub or remove storage nodes.
     #[command(after_help = command::storage::HELP)]
     Storage {
         #[command(subcommand)]
-        what: command::storage::StorageCommand,
+        what: Option<command::storage::StorageCommand>,
     },
     /// Export PostgreSQL's write-ahead log (WAL) from the storage nodes.
     #[command(name = "wal", visible_alias = "log")]

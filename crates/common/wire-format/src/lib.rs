@@ -24,6 +24,7 @@ pub mod scan;
 mod sent_page;
 mod status;
 pub mod stream;
+pub mod usage;
 pub mod versions;
 pub mod writer_epoch;
 

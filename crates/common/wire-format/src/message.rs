@@ -16,6 +16,7 @@ use crate::lease::{Grant, LeaseStatus};
 use crate::log::{Flushes, LogAsked, LogPart};
 use crate::scan::ScanContext;
 pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
+use crate::usage::{Usage, UsageAsked};
 pub use crate::versions::{Outline, VersionCursor, Versions, VersionsAsked};
 use crate::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
 
@@ -272,6 +273,8 @@ pub enum Request {
     ListMembers { segment: SegmentId },
     /// Turn the connection into a [stream](crate::stream) of the volume's batches. It must be the connection's first request.
     OpenStream { volume: VolumeId },
+    /// Estimate what a cluster's layer files are needed for.
+    MeasureUsage { asked: UsageAsked },
 }
 
 impl Request {
@@ -305,6 +308,7 @@ impl Request {
             Request::Status
             | Request::VolumeStatus { .. }
             | Request::OpenStream { .. }
+            | Request::MeasureUsage { .. }
             | Request::Scrub
             | Request::LeaseStatus { .. }
             | Request::ReleaseLease { .. } => None,
@@ -478,4 +482,6 @@ pub enum Response {
     StreamOpened,
     /// The engine's answer for the first `count` pages of a scan request: at least one, and all unless the time ran out.
     Scanned { count: u32, answer: Bytes },
+    /// What a cluster's layer files are needed for.
+    Usage(Usage),
 }

@@ -42,6 +42,7 @@ layout! {
         24 => ListMembers { segment },
         25 => OpenStream { volume },
         26 => ScanPages { segment, epoch, read_point, needed, first, count, context },
+        27 => MeasureUsage { asked },
         40 => FetchHistory { segment, after, through, from, bytes_max },
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },
@@ -74,6 +75,7 @@ layout! {
         20 => Members(members),
         21 => StreamOpened,
         22 => Scanned { count, answer },
+        23 => Usage(usage),
         40 => Flushes(flushes),
         41 => SegmentFilled,
     }

@@ -43,18 +43,18 @@ impl Held {
         let for_slots = self
             .slot_hold
             .advance(for_slots, self.shipping.shipper.sent_end(), durable);
-        process.status.borrow_mut().replication_slots = slots;
-        let needed = limit
+        let for_start = limit.min(D::log_needed_from(durable));
+        let retained = self.gc_horizon.tick(descriptor, durable, for_start);
+        let for_backup = held_for_backup(process.watch.backup_hold.get(), self.shipping.shipper.path(), durable);
+        let floor = retained
+            .min(for_backup)
             .min(D::log_needed_from(for_slots))
-            .min(self.source.lowest_read_point())
             .min(D::log_needed_from(durable.min(for_regions.unwrap_or(Lsn::MAX))))
-            .min(self.feed.held())
-            .min(held_for_backup(
-                process.watch.backup_hold.get(),
-                self.shipping.shipper.path(),
-                durable,
-            ));
-        let floor = self.gc_horizon.tick(descriptor, durable, needed);
+            .min(self.source.lowest_read_point())
+            .min(self.feed.held());
+        let status = &mut *process.status.borrow_mut();
+        (status.retained_from, status.unarchived_from) = (retained.raw(), for_backup.min(durable).raw());
+        status.replication_slots = slots;
         self.shipping.shipper.raise_floor(floor);
         self.shipping.shipper.hold_journals(for_regions);
     }

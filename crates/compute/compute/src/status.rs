@@ -151,6 +151,12 @@ pub struct InstanceStatus {
     /// The same, for the metrics.
     #[serde(skip)]
     pub floor: Lsn,
+    /// Where that LSN would be if only the retention period and the next start needed old versions.
+    #[serde(default)]
+    pub retained_from: u64,
+    /// Where it would be if only the backup did.
+    #[serde(default)]
+    pub unarchived_from: u64,
     /// Bytes sent to storage nodes, framing and all copies included.
     pub log_bytes_shipped: u64,
     /// Bytes of log received from the server.
@@ -204,6 +210,11 @@ impl InstanceStatus {
     /// Whether it is a writer that has been unable to commit for [`STALL_MS_MAX`].
     pub fn is_stalled(&self) -> bool {
         STALL_MS_MAX <= self.stalled_ms
+    }
+
+    /// Whether it is a writer that has lost its write quorum, or is stalled for another reason.
+    pub fn cannot_commit(&self) -> bool {
+        self.is_stalled() || (self.quorum.write == Quorum::Lost && !self.quorum.missing.is_empty())
     }
 
     /// Whether a client would be served, if necessary after a resume.

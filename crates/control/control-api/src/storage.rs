@@ -4,6 +4,7 @@ mod metadata;
 mod nodes;
 mod retention;
 mod scrub;
+mod usage;
 
 pub use metadata::{
     DescribeMetadata, DiscardSecrets, DiscardedSecrets, MetadataMember, MetadataRecovery, MetadataStore,
@@ -15,11 +16,13 @@ pub use nodes::{
 };
 pub use retention::{GetRetention, Retention, SetRetention, describe_retention};
 pub use scrub::{ScrubOutcome, ScrubReport, ScrubStorage, ScrubbedNode, UnreachableNode};
+pub use usage::{ClusterUsage, MeasureStorageUsage, StorageUsage};
 
 operations! {
     /// An operation on storage nodes and volumes.
     StorageRequest {
         Query ListStorageNodes -> StorageList;
+        Query MeasureStorageUsage -> StorageUsage;
         Change AddStorageNode -> StorageNode;
         Change ReplaceStorageNode -> Relocation;
         Change DrainStorageNode -> Relocation;

@@ -5,6 +5,7 @@ mod nodes;
 mod relocation;
 mod retention;
 mod scrub;
+mod usage;
 
 use anyhow::Result;
 use control_api::storage::StorageRequest;
@@ -17,6 +18,7 @@ pub(crate) use retention::set_retention;
 pub(crate) fn dispatch(context: &Context<'_>, request: StorageRequest) -> Result<Value> {
     match request {
         StorageRequest::ListStorageNodes(request) => context.query(*request),
+        StorageRequest::MeasureStorageUsage(request) => context.query(*request),
         StorageRequest::AddStorageNode(request) => context.change(*request),
         StorageRequest::ReplaceStorageNode(request) => context.change(*request),
         StorageRequest::DrainStorageNode(request) => context.change(*request),

@@ -69,6 +69,7 @@ mod store;
 mod tail;
 mod unlocking;
 mod upkeep;
+mod usage;
 mod versions;
 
 pub use activity::Activity;

@@ -67,6 +67,8 @@ pub struct StoreStatus {
     pub cache_bytes: u64,
     /// Bytes of all layer files: one that several segments name counts once.
     pub layer_file_bytes: u64,
+    /// Dead bytes in the layers that are due to be rewritten.
+    pub reclaimable_bytes: u64,
     /// Layer files of all segments.
     pub layers_count: usize,
     /// Why the journal takes nothing more, if so.
@@ -458,14 +460,18 @@ impl PageStore {
         let segments = self.all_segments();
         let mut files = BTreeMap::new();
         for segment in &segments {
-            files.extend(segment.layers().iter().map(|layer| (layer.number, layer.file_bytes)));
+            files.extend(segment.layers().iter().map(|layer| (layer.number, layer.clone())));
         }
         let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
             memtable_bytes: self.memtable_bytes(&segments) as u64,
             cache_bytes: (self.blocks.bytes() + self.indexes.bytes() + self.pages.bytes()) as u64,
-            layer_file_bytes: files.values().sum(),
+            layer_file_bytes: files.values().map(|layer| layer.file_bytes).sum(),
+            reclaimable_bytes: files
+                .values()
+                .map(|layer| layer.reclaimable_bytes.load(Ordering::Relaxed))
+                .sum(),
             layers_count: files.len(),
             closed: journal.closed.clone(),
         }

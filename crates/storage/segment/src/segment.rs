@@ -249,6 +249,7 @@ impl Segment {
             Request::Status
             | Request::VolumeStatus { .. }
             | Request::OpenStream { .. }
+            | Request::MeasureUsage { .. }
             | Request::Scrub
             | Request::RenewLease { .. }
             | Request::LeaseStatus { .. }

@@ -47,6 +47,8 @@ telemetry::metrics! {
     pub(crate) LAYERS: Sampled = Sampled::gauge("storage_layers", &[]);
     /// Size of all layer files.
     pub(crate) LAYER_BYTES: Sampled = Sampled::gauge("storage_layer_bytes", &[]);
+    /// Dead data in the layer files that wait for a compaction to free it.
+    pub(crate) RECLAIMABLE_BYTES: Sampled = Sampled::gauge("storage_reclaimable_bytes", &[]);
     /// Memtables flushed to layer files.
     pub(crate) TABLES_WRITTEN: Sampled = Sampled::counter("storage_tables_written_total", &[]);
     /// Compactions of layer files.

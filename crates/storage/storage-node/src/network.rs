@@ -122,7 +122,11 @@ async fn accept(local: &TcpListener, remote: Option<&mut Listener>) -> (Stream, 
 fn is_log(request: &Request) -> bool {
     let is_told = matches!(
         request,
-        Request::Status | Request::VolumeStatus { .. } | Request::Scrub | Request::TellStanding { .. }
+        Request::Status
+            | Request::VolumeStatus { .. }
+            | Request::Scrub
+            | Request::TellStanding { .. }
+            | Request::MeasureUsage { .. }
     );
     !(is_told || request.is_answered_from_memory() || is_read(request))
 }
@@ -326,6 +330,7 @@ async fn dispatch(served: &Served, reply: ReplyTo, request: Request) -> bool {
         | Request::ExportHistory { .. }
         | Request::ReadFlushes { .. }
         | Request::FillSegment { .. }
+        | Request::MeasureUsage { .. }
         | Request::OutlineSegment { .. } => return served.copies.send(ReadWork { reply, request }).await.is_ok(),
         Request::ShareLayers { .. } => return served.shares.send(ReadWork { reply, request }).await.is_ok(),
         Request::ScanPages { .. } => {

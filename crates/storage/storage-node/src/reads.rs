@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use node_core::reads::refusal;
 use page_store::ReadError;
-use segment::Read;
+use segment::{Read, Segment};
 use tokio::sync::mpsc;
 use units::{Epoch, SegmentId};
 use wire_format::message::{Refusal, Request, Response};
@@ -120,6 +120,13 @@ impl Failure {
 }
 
 fn carry_out(node: &Node, request: &Request) -> Result<Response, Failure> {
+    if let Request::MeasureUsage { asked } = request {
+        let asked = asked.with_segments(|volume| node.segments().of_volume(volume).map(Segment::id).collect());
+        let usage = node.store.measure_usage(&asked);
+        return usage
+            .map(Response::Usage)
+            .map_err(|error| Failure::Read(error, Epoch::ZERO));
+    }
     let (id, read, epoch) = permit(node, request).map_err(Failure::Refused)?;
     let began = Instant::now();
     let response = node_core::reads::carry_out(&node.store, id, read).map_err(|error| Failure::Read(error, epoch))?;

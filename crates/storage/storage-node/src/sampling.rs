@@ -81,6 +81,7 @@ fn store(node: &Node, scrape: &mut Scrape) {
     scrape.set(&metrics::TABLE_BYTES, &[], status.memtable_bytes);
     scrape.set(&metrics::LAYERS, &[], status.layers_count as u64);
     scrape.set(&metrics::LAYER_BYTES, &[], layer_bytes);
+    scrape.set(&metrics::RECLAIMABLE_BYTES, &[], status.reclaimable_bytes);
     scrape.set(&metrics::DISK_USED_BYTES, &[], status.journal_bytes + layer_bytes);
     let pages_read = node.pages_read.load(std::sync::atomic::Ordering::Relaxed);
     scrape.set(&metrics::PAGES_READ, &[], pages_read);

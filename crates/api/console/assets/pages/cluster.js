@@ -24,6 +24,7 @@ import { regionsPage } from "./regions.js";
 import { scalingPage } from "./scaling.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
+import { storagePage } from "./storage.js";
 
 /** @type {Record<string, (cluster: Cluster) => Loaded>} */
 const TABS = {
@@ -31,6 +32,7 @@ const TABS = {
   performance: performancePage,
   metrics: metricsPage,
   scaling: scalingPage,
+  storage: storagePage,
   recovery: recoveryPage,
   regions: regionsPage,
   alarms: alarmsPage,
@@ -49,7 +51,7 @@ export async function clusterPage(name, tab) {
   if (!listed) return () => empty(`There is no cluster ${name}.`);
   const cluster = { ...listed, ...topology };
   const content = await attempt(TABS[tab](cluster));
-  const { state, reasons } = cluster.status.health;
+  const { state, reasons, hints = [] } = cluster.status.health;
   const links = Object.keys(TABS).map((own) =>
     h("a", { href: clusterLink(name, own), "aria-current": own === tab && "page" }, label(own)),
   );
@@ -61,7 +63,7 @@ export async function clusterPage(name, tab) {
     h("nav.tabs", { "aria-label": "Cluster" }, links),
     cluster.state !== "stopped" &&
       reasons.length > 0 &&
-      notice(state === "unavailable" ? "bad" : "warning", `${label(state)}: ${reasons.join("; ")}.`),
+      notice(state === "unavailable" ? "bad" : "warning", `${label(state)}: ${reasons.join("; ")}.`, ...hints),
     h(
       "div.stack",
       { key: tab },

@@ -1,14 +1,15 @@
 //! `borealis storage`: the storage nodes, and the relocation of segments between them.
 
 mod scrub;
+mod usage;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
 use control_api::storage::{
-    AddStorageNode, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, Relocation, RelocationState,
-    RemoveStorageNode, ReplaceStorageNode, ScrubReport, ScrubStorage, StorageList, ZONES,
+    AddStorageNode, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, MeasureStorageUsage, Relocation,
+    RelocationState, RemoveStorageNode, ReplaceStorageNode, ScrubReport, ScrubStorage, StorageList, ZONES,
 };
 use control_api::word;
 
@@ -22,6 +23,7 @@ drained, the writer rebuilds its segments on a spare in the same zone, a few at 
 work continues if the command is interrupted or the writer fails over.
 
 Examples:
+  borealis storage                    show what the disk space is used for
   borealis storage list
   borealis storage add --zone b       add a spare, storage-7
   borealis storage replace storage-3  rebuild its segments on storage-7";
@@ -67,6 +69,9 @@ The command fails while any segment is assigned to the node, even a lost one. Ru
 /// The subcommands of `borealis storage`.
 #[derive(Subcommand)]
 pub enum StorageCommand {
+    /// Show what each cluster's disk space is used for. This is the default.
+    #[command(after_help = usage::HELP)]
+    Usage,
     /// List the storage nodes with their segments and their desired states.
     #[command(after_help = LIST_HELP)]
     List,
@@ -129,8 +134,9 @@ pub enum StorageCommand {
 }
 
 /// Runs the command.
-pub fn run(session: &Session, command: StorageCommand) -> Result<ExitCode> {
-    match command {
+pub fn run(session: &Session, command: Option<StorageCommand>) -> Result<ExitCode> {
+    match command.unwrap_or(StorageCommand::Usage) {
+        StorageCommand::Usage => session.run(MeasureStorageUsage, |usage| print!("{}", usage::table(usage))),
         StorageCommand::List => session.run(ListStorageNodes, |list| print!("{}", table(list))),
         StorageCommand::Add { zone, host, disk } => session.run(AddStorageNode { zone, host, disk }, |node| {
             println!("{} is being started in zone {} as a spare", node.name, node.zone);

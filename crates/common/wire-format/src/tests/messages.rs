@@ -193,6 +193,17 @@ fn request() -> impl Strategy<Value = Request> {
         any::<[u8; 16]>().prop_map(|bytes| Request::VolumeStatus {
             volume: units::VolumeId::from_bytes(bytes)
         }),
+        (any::<Vec<[u8; 16]>>(), lsn(), lsn()).prop_map(|(volumes, retained_from, unarchived_from)| {
+            let mut volumes = volumes.into_iter().map(units::VolumeId::from_bytes);
+            let asked = crate::usage::UsageAsked {
+                current: volumes.by_ref().take(1).collect(),
+                abandoned: volumes.by_ref().take(2).collect(),
+                older: volumes.collect(),
+                retained_from,
+                unarchived_from,
+            };
+            Request::MeasureUsage { asked }
+        }),
         Just(Request::Status),
         Just(Request::Scrub),
         (segment(), epoch(), any::<Option<u64>>()).prop_map(|(segment, epoch, volume_time_us)| Request::RenewLease {

@@ -1,7 +1,8 @@
 //! The space of truncated pages and of abandoned timelines is freed once no read can need it.
 
 use bytes::Bytes;
-use units::SegmentId;
+use units::{Lsn, SegmentId};
+use wire_format::usage::UsageAsked;
 
 use super::toy::*;
 use super::world::World;
@@ -56,6 +57,43 @@ fn truncated_pages_are_freed_after_the_retention_period_and_a_restart() {
     world.announce(0, true);
     assert_eq!(reclaim(&world, 0), before, "the rest does not fit");
     assert!(reclaim(&world, u64::MAX) < before / 3);
+}
+
+#[test]
+fn a_measurement_names_what_keeps_truncated_pages() {
+    let (mut world, before) = loaded();
+    let measure = |world: &World, retained_from, unarchived_from| {
+        let asked = UsageAsked {
+            current: vec![SEGMENT],
+            abandoned: Vec::new(),
+            older: Vec::new(),
+            retained_from,
+            unarchived_from,
+        };
+        let usage = world.store.measure_usage(&asked).expect("a good disk");
+        let parts = [
+            usage.live,
+            usage.history,
+            usage.backup,
+            usage.replication,
+            usage.clones,
+            usage.reclaimable,
+        ];
+        assert_eq!(parts.iter().sum::<u64>(), world.store.status().layer_file_bytes);
+        parts
+            .map(|bytes| before / 2 < bytes)
+            .iter()
+            .position(|is_most| *is_most)
+    };
+    assert_eq!(measure(&world, Lsn::ZERO, Lsn::MAX), Some(0));
+    truncate(&mut world, 3);
+    world.announce(20, true);
+    let present = Lsn::from_raw(u64::MAX - 1);
+    assert_eq!(measure(&world, Lsn::ZERO, present), Some(1));
+    assert_eq!(measure(&world, present, Lsn::ZERO), Some(2));
+    assert_eq!(measure(&world, present, present), Some(3));
+    world.announce(0, true);
+    assert_eq!(measure(&world, Lsn::ZERO, Lsn::ZERO), Some(5));
 }
 
 #[test]

@@ -189,6 +189,16 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
                 }
             }
         ),
+        any::<[u64; 6]>().prop_map(|[live, history, backup, replication, clones, reclaimable]| {
+            Response::Usage(crate::usage::Usage {
+                live,
+                history,
+                backup,
+                replication,
+                clones,
+                reclaimable,
+            })
+        }),
         node_status().prop_map(Response::Status),
         refusal().prop_map(Response::Refused),
     ]
