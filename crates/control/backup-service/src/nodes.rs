@@ -57,7 +57,7 @@ pub(super) struct Nodes {
     /// As of the last time that the settings were read.
     pub(super) omitted_files: Vec<OmittedFile>,
     /// The last description of the cluster that could be read.
-    description: Option<Vec<u8>>,
+    description: Option<Description>,
     /// As it was last read. The archiver reads it before every change.
     ownership: Ownership,
     keys: watch::Receiver<KeyState>,
@@ -333,23 +333,32 @@ impl Nodes {
             why: why.clone(),
         });
         self.omitted_files = omitted.collect();
-        match Description::of(&self.layout) {
-            Ok(description) => self.description = Some(serde_json::to_vec(&description)?),
+        match self.describe() {
+            Ok(description) => self.description = Some(description),
             Err(error) => {
                 tracing::warn!("backup.describe: the data is uploaded without a current description: {error:#}")
             }
         }
+        let description = self.description.as_ref().map(serde_json::to_vec).transpose()?;
         let files = bundle
             .into_backup()
             .into_iter()
-            .chain(
-                self.description
-                    .clone()
-                    .map(|text| (description::ENTRY.to_owned(), text)),
-            )
+            .chain(description.map(|text| (description::ENTRY.to_owned(), text)))
             .map(|(name, text)| (name, text.into()))
             .collect();
         Ok(Settings { files })
+    }
+
+    fn describe(&self) -> Result<Description> {
+        let retention_seconds = self.descriptor.as_ref().map(|descriptor| descriptor.retention_seconds);
+        let mut description = Description::of(&self.layout, retention_seconds)?;
+        let records = &mut description.api_records;
+        records.add_snapshots(&self.layout, &self.settings.location.to_string())?;
+        if let KeyState::Ready(ready) = self.keys.borrow().clone() {
+            let previous = self.description.as_ref().map(|previous| &previous.api_records);
+            records.add_secret(&self.layout, &ready.keys, previous)?;
+        }
+        Ok(description)
     }
 }
 

@@ -19,6 +19,7 @@ pub mod settings_bundle;
 pub mod setup;
 pub mod shared_files;
 mod shared_volumes;
+pub mod stored_settings;
 pub mod this_host;
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub(crate) mod first_restore;
 mod group_backtrack;
 pub mod jobs;
 mod lifecycle;
+mod reconfiguration;
 pub(crate) mod surplus;
 mod timelines;
 

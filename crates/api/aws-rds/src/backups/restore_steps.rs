@@ -73,6 +73,7 @@ fn call(host: &Host, name: &str, record: &ClusterRecord, restore: &Restore) -> C
                 options,
                 source,
                 with_jobs,
+                with_configuration: false,
             })
         }
     };

@@ -25,6 +25,7 @@ Examples:
   borealis restore before --at '2026-12-16 09:00'
   borealis restore release --snapshot before-2.0
   borealis restore other --from s3://backups/shop
+  borealis restore shop --from s3://backups/shop --with-configuration   in place of a cluster that is lost
   borealis restore gift --from - < link     what `borealis snapshot share` has printed
   borealis up --restore s3://backups/shop   in a new directory, when nothing else is left";
 
@@ -37,6 +38,9 @@ pub struct RestoreArguments {
     /// A backup's URL, or - for a link on standard input [default: the cluster's backup]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
+    /// Also bring back the readers, endpoints, options, tags, deletion protection and API records of the original.
+    #[arg(long)]
+    with_configuration: bool,
     #[command(flatten)]
     state: StateArguments,
 }
@@ -137,6 +141,14 @@ pub fn run(session: &Session, arguments: RestoreArguments) -> Result<ExitCode> {
         options: arguments.copy.new.options(),
         source: arguments.state.source(arguments.from.as_deref())?,
         with_jobs: arguments.copy.with_jobs,
+        with_configuration: arguments.with_configuration,
     };
-    session.run(request, print_created)
+    session.run(request, |created| {
+        print_created(created);
+        if arguments.from.is_some() && !arguments.with_configuration {
+            crate::output::remark(
+                "note: readers, endpoints, options, tags and protection are restored only with --with-configuration\n",
+            );
+        }
+    })
 }

@@ -65,6 +65,9 @@ pub struct RestoreCluster {
     pub source: RestoreSource,
     /// Its subscriptions and scheduled jobs run.
     pub with_jobs: bool,
+    /// It also gets the instances, options, tags and protection that the backup describes.
+    #[serde(default)]
+    pub with_configuration: bool,
 }
 
 /// A state of a backup, and how that is reached.

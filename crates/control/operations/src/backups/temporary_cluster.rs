@@ -59,5 +59,6 @@ fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
             store: StoreOptions::stored(),
         },
         with_jobs: false,
+        with_configuration: false,
     }
 }

@@ -7,6 +7,7 @@ use archive::{ArchiveError, Catalog, Plan, Wanted, WrappedKeys};
 use backup_service::protocol::{self, Request};
 use backup_service::restore::VolumeRestore;
 use backup_service::{config, error_code, explain, random};
+use cluster_config::description::Description;
 use cluster_config::engines::Files;
 use cluster_records::backup::{self, BackupSource};
 use cluster_records::engine_name::Series;
@@ -50,6 +51,8 @@ pub(crate) struct BackupState {
     restore: VolumeRestore,
     /// The volume of the backup's newest state, if that was looked up.
     newest_volume: Option<VolumeId>,
+    /// The names of the repository's snapshots, if they were looked up.
+    snapshots: Vec<String>,
     pub(super) choice: Choice,
     pub(super) series: Series,
     /// Its settings files.
@@ -159,14 +162,16 @@ impl BackupState {
         {
             catch_up(context, layout, choice.at);
         }
-        let mut newest_volume = None;
+        let (mut newest_volume, mut snapshots) = (None, Vec::new());
         let opened = choice.open(|catalog, doubt| {
             newest_volume = catalog.last().map(|last| last.volume);
+            snapshots.extend(catalog.manifest.snapshots.iter().map(|snapshot| snapshot.name.clone()));
             catalog.unread.iter().for_each(|lost| context.warn(lost.to_string()));
             doubt.into_iter().for_each(|doubt| warn_of_doubt(context, doubt));
         })?;
         let state = BackupState {
             newest_volume,
+            snapshots,
             ..BackupState::of(context.home, choice, opened)?
         };
         if let Some(BackupSource::Store { access, .. }) = state.lazy_source() {
@@ -200,10 +205,29 @@ impl BackupState {
         Ok(BackupState {
             restore,
             newest_volume: None,
+            snapshots: Vec::new(),
             choice: Choice { found, ..choice },
             series,
             files,
         })
+    }
+
+    /// What the backup says about its cluster. The error does not keep the data from being restored.
+    pub(super) fn description(&self) -> Result<Description> {
+        let description = Description::in_backup(&self.files)?;
+        let mut description = description.context("the backup is of a release that did not describe its cluster")?;
+        let url = match &self.choice.source {
+            BackupSource::Store { location, .. } => location.to_string(),
+            BackupSource::Link { .. } => String::new(),
+        };
+        description.api_records.locate_snapshots(&url, &self.snapshots);
+        Ok(description)
+    }
+
+    /// The same for a restore that is to bring back the configuration.
+    pub(super) fn description_or_warning(&self, context: &Context<'_>) -> Option<Description> {
+        let warn = |error| context.warn(format!("only the data and the settings files are restored: {error:#}"));
+        self.description().map_err(warn).ok()
     }
 
     /// Completes "NAME is created as …".

@@ -5,6 +5,7 @@ mod fresh;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use cluster_config::description::ApiRecords;
 use cluster_config::installed;
 use cluster_config::setup::additional;
 use cluster_records::engine_name::{EngineFacts, Major, Series, stored_major};
@@ -27,6 +28,7 @@ use units::Epoch;
 use super::backup_state::{BackupState, Choice};
 use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal};
+use super::reconfiguration::Reconfiguration;
 use super::timelines::{ForkPoint, Timelines};
 use crate::context::{Change, Context, block_on};
 use crate::key_options;
@@ -59,6 +61,9 @@ pub(super) struct Creation {
     key: Option<KeySource>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     writers_count: Option<usize>,
+    /// What it takes over from its original once it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reconfiguration: Option<Reconfiguration>,
 }
 
 /// Where its data comes from.
@@ -174,7 +179,11 @@ pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster)
     if series != Cluster::load(&original)?.series() {
         installed::require(context.home, series)?;
     }
-    let creation = Creation::new(context, &request.options, series, request.with_jobs, origin, content)?;
+    let records = ApiRecords::of(&original, &Cluster::load(&original)?)?;
+    let creation = Creation {
+        reconfiguration: Some(Reconfiguration::of_master_user(&records)),
+        ..Creation::new(context, &request.options, series, request.with_jobs, origin, content)?
+    };
     Ok((creation, Source::Timelines(timelines.into())))
 }
 
@@ -197,14 +206,12 @@ fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(C
         like: like.name().to_owned(),
         choice: state.choice.clone().into(),
     };
-    let creation = Creation::new(
-        context,
-        &request.options,
-        state.series,
-        request.with_jobs,
-        state.origin(),
-        content,
-    )?;
+    let reconfiguration = Reconfiguration::of_restore(context, request, &state);
+    let (options, origin) = (&request.options, state.origin());
+    let creation = Creation {
+        reconfiguration,
+        ..Creation::new(context, options, state.series, request.with_jobs, origin, content)?
+    };
     Ok((creation, Source::Backup(state.into())))
 }
 
@@ -227,6 +234,7 @@ impl Creation {
             origin,
             content,
             writers_count: None,
+            reconfiguration: None,
             key: key_options::verified(context, options.encryption.as_ref())?,
         })
     }
@@ -422,6 +430,9 @@ impl Creation {
             for _ in cluster.readers().count()..readers_count {
                 ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None, host: None })?;
             }
+        }
+        if let Some(reconfiguration) = &self.reconfiguration {
+            reconfiguration.apply(context, &layout)?;
         }
         let mut started = lifecycle::wait_for_endpoints(&layout)?;
         if matches!(self.kind(), JobKind::Clone | JobKind::Restore) {

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use cluster_config::description::Description;
 use cluster_config::{engines, setup};
 use cluster_records::engine_name::{EngineFacts, Series};
-use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
+use cluster_records::files::remove_file;
+use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage, write_atomically};
 use compute::fork::Forking;
 use control_api::clusters::RestoreSource;
 use control_api::fail;
@@ -20,6 +21,7 @@ use daemon_clients::wait::Wait;
 use units::{ByteCount, Epoch};
 
 use super::backup_state::{self, BackupState};
+use super::reconfiguration::{Extent, Reconfiguration};
 use crate::context::{Context, block_on};
 use crate::key_options;
 use crate::stores::{RESOLVED_ACCESS, report_outages};
@@ -27,13 +29,13 @@ use crate::stores::{RESOLVED_ACCESS, report_outages};
 /// How long the control process may take to start.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
 
-const NEVER_RESTORED: &str = "the values of `borealis config`, IAM authentication, access keys, secrets, alarms, event subscriptions, \
-    registered models, functions and buckets, and the API's list of snapshots";
+/// Has the ID of the restored cluster and its [`Reconfiguration`], from before the first start until that is applied.
+const PENDING_FILE: &str = "reconfiguration.json";
 
 /// A restore that can begin.
 pub(crate) struct Restoring {
     state: BackupState,
-    description: Description,
+    description: Option<Description>,
     with_jobs: bool,
 }
 
@@ -76,10 +78,18 @@ pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, request: &Star
     if let Some(source) = state.master_key() {
         keys::first_version(context.home, &key_options::parse(context, &source.options())?)?;
     }
-    let description = Description::in_backup(&state.files)?.unwrap_or_else(|| {
-        context.warn("the backup does not describe its cluster, so readers, tags, parameter groups and the master user's name are unknown");
-        Description::default()
-    });
+    let mut description = state.description_or_warning(context);
+    if let Some(described) = &mut description {
+        // The options of the command take precedence.
+        let is_given = |key| request.settings.iter().any(|given| given.key() == key);
+        described.settings.retain(|setting| !is_given(setting.key()));
+        let readers_count = request
+            .readers
+            .or(request.writers.filter(|count| 1 < *count).map(|_| 0));
+        described
+            .instances
+            .truncate(readers_count.map_or(usize::MAX, |count| count + 1));
+    }
     if !context.is_dry_run && is_interrupted(context.home)? == Some(true) {
         setup::abandon(context.home)?;
     }
@@ -88,6 +98,25 @@ pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, request: &Star
         description,
         with_jobs,
     })
+}
+
+/// Gives a restored cluster its configuration, unless an earlier `up` has done so. Its writer must answer.
+pub(crate) fn complete(context: &Context<'_>) -> Result<()> {
+    let (home, file) = (context.home, context.home.directory().join(PENDING_FILE));
+    if !file.try_exists()? {
+        return Ok(());
+    }
+    let read = || {
+        anyhow::Ok(serde_json::from_slice::<(String, Reconfiguration)>(&std::fs::read(
+            &file,
+        )?)?)
+    };
+    let (id, reconfiguration) = read().with_context(|| format!("read {}", file.display()))?;
+    let cluster = Cluster::load(home)?;
+    if cluster.exists() && cluster.identity.id == id {
+        reconfiguration.apply(context, home)?;
+    }
+    remove_file(&file)
 }
 
 impl Restoring {
@@ -108,15 +137,9 @@ impl Restoring {
         Ok(io::sync_tree(home.directory(), home.directory())?)
     }
 
-    /// Gives the cluster its readers, unless the request has other instances, and its tags and protection.
-    pub(crate) fn bring_description(&self, home: &Layout, cluster: &mut Cluster, request: &StartHost) -> Result<()> {
-        let readers_max = if cluster.has_several_writers() {
-            0
-        } else {
-            request.readers.unwrap_or(usize::MAX)
-        };
-        self.description.apply(home, cluster, readers_max)?;
-        cluster.store(home)
+    /// Whether the backup says which readers the cluster has.
+    pub(crate) fn is_described(&self) -> bool {
+        self.description.is_some()
     }
 
     /// Creates the volume while the agent runs. After an error the caller stops everything.
@@ -131,7 +154,14 @@ impl Restoring {
             self.state.fill(context, home, &mut forking, &mut |_| {}).await
         };
         let progress = report_outages(context, || block_on(fill))?;
-        self.description.restore_api_records(home)?;
+        if let Some(description) = self.description.clone() {
+            let extent = Extent::Directory;
+            let pending = (
+                Cluster::load(home)?.identity.id,
+                Reconfiguration { description, extent },
+            );
+            write_atomically(&home.directory().join(PENDING_FILE), &serde_json::to_vec(&pending)?)?;
+        }
         let name = FIRST_NAME.to_owned();
         ask::<()>(home, AgentRequest::ClusterStart { name })?;
         let (what, state) = (
@@ -141,16 +171,6 @@ impl Restoring {
         let origin = self.state.origin();
         context.step(format!(
             "{FIRST_NAME} is restored as {origin}, with {what} {state}, and has no backup yet"
-        ));
-        let omitted = self
-            .description
-            .omitted
-            .iter()
-            .map(String::as_str)
-            .chain([NEVER_RESTORED]);
-        context.note(format!(
-            "not taken from the backup: {}",
-            Vec::from_iter(omitted).join("; ")
         ));
         if progress.done_bytes < progress.total_bytes {
             let left = ByteCount(progress.total_bytes - progress.done_bytes);

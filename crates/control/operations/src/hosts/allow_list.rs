@@ -26,15 +26,6 @@ pub(super) fn parse(values: &[String]) -> Result<AllowList> {
     })
 }
 
-/// The form that [`parse`] reads.
-pub(super) fn values(list: &AllowList) -> Vec<String> {
-    let inherited = (!list.is_exclusive).then(|| INHERIT.to_owned());
-    inherited
-        .into_iter()
-        .chain(list.networks.iter().map(ToString::to_string))
-        .collect()
-}
-
 /// Stores the list, which the proxies follow, and has PostgreSQL read the matching rules of `pg_hba.conf`.
 pub(super) fn set(context: &Context<'_>, layout: &Layout, cluster: &Cluster, values: &[String]) -> Result<()> {
     let request = AgentRequest::EndpointAllow { list: parse(values)? };

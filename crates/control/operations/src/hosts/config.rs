@@ -14,13 +14,13 @@ use cluster_config::api::ApiConfig;
 use cluster_config::capacity::CapacityConfig;
 use cluster_config::setup::configuration::HostSettings;
 use cluster_config::setup::{self, configuration};
+use cluster_config::stored_settings::Stored;
 use cluster_records::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_records::hosts::Hosts;
+use cluster_records::iam;
 use cluster_records::layout::{Cluster, Layout};
-use cluster_records::network::{AllowList, Network};
-use cluster_records::{iam, validation};
+use cluster_records::network::Network;
 use compute::config::TRANSFER_BYTES_PER_SECOND_MIN;
-use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{
     Activation, ConfigEntry, GetConfig, ListConfig, RETENTION_SECONDS_MAX, ResetConfig, Scope, SetConfig, Setting,
     SettingKey,
@@ -29,10 +29,9 @@ use control_api::{Plan, error, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask, ask_host};
 use daemon_clients::wait::Wait;
 use daemon_clients::{daemon, probe};
-use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use serde::de::IgnoredAny;
-use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
+use volume::retention::WINDOW_MAX;
 
 use super::{allow_list, network, processes};
 use crate::context::{Change, Context, Query, block_on};
@@ -66,7 +65,7 @@ impl Query for ListConfig {
                 context.note("retention is not listed, because the cluster is not running");
                 continue;
             }
-            match Stored::load(&layout, &cluster, key) {
+            match load(&layout, &cluster, key) {
                 Err(error) if key == SettingKey::IamAuthentication => {
                     context.note(format!("iam-authentication is not listed: {error}"))
                 }
@@ -80,7 +79,7 @@ impl Query for ListConfig {
 impl Query for GetConfig {
     fn run(self, context: &Context<'_>) -> Result<ConfigEntry> {
         let (layout, cluster) = subject(context, self.key)?;
-        Ok(entry(Stored::load(&layout, &cluster, self.key)?.setting(self.key)))
+        Ok(entry(load(&layout, &cluster, self.key)?.setting(self.key)))
     }
 }
 
@@ -89,7 +88,7 @@ impl Change for SetConfig {
         let key = self.setting.key();
         let (layout, cluster) = subject(context, key)?;
         validate(&self.setting, cluster.engine)?;
-        let stored = Stored::load(&layout, &cluster, key)?;
+        let stored = load(&layout, &cluster, key)?;
         let changed = || network::with_setting(stored.network.clone(), &self.setting);
         match self.setting {
             Setting::Listen(_) => network::check_addresses(&changed()?)?,
@@ -127,7 +126,7 @@ impl Change for SetConfig {
         if is_shared {
             propagation::synchronize(&layout).context("the setting is unchanged")?;
         }
-        let before = Stored::load(&layout, &cluster, key)?;
+        let before = load(&layout, &cluster, key)?;
         match &self.setting {
             Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
             Setting::IamAuthentication(is_on) => iam::set_enabled(&layout.store()?, &cluster.identity.id, *is_on)?,
@@ -144,7 +143,7 @@ impl Change for SetConfig {
             }
             setting => store(&layout, &cluster, setting)?,
         }
-        let mut entry = entry(Stored::load(&layout, &cluster, key)?.setting(key));
+        let mut entry = entry(load(&layout, &cluster, key)?.setting(key));
         let is_changed = entry.setting != before.setting(key);
         if is_shared {
             apply_on_other_hosts(context, &layout, is_changed && is_of_control(&self.setting))?;
@@ -279,112 +278,13 @@ pub(super) fn is_of_control(setting: &Setting) -> bool {
     matches!(setting, Setting::ReplaceAfter(_) | Setting::Rebalancing(_))
 }
 
-/// The places in which settings are stored.
-struct Stored {
-    agent: AgentConfig,
-    api: ApiConfig,
-    capacity: CapacityConfig,
-    control: ControlConfig,
-    network: Network,
-    allow_list: AllowList,
-    proxy: ProxyConfig,
-    cache_disk_bytes: u64,
-    retention_seconds: u64,
-    has_iam_authentication: bool,
-}
-
-impl Stored {
-    fn defaults() -> Result<Stored> {
-        Ok(Stored {
-            agent: AgentConfig::default(),
-            api: ApiConfig::default(),
-            capacity: CapacityConfig::default(),
-            control: ControlConfig::default(),
-            network: Network::default(),
-            allow_list: AllowList::default(),
-            proxy: serde_json::from_str("{}")?,
-            cache_disk_bytes: 0,
-            retention_seconds: WINDOW_USUAL.as_secs(),
-            has_iam_authentication: true,
-        })
+/// Reads only the place of this key.
+fn load(layout: &Layout, cluster: &Cluster, key: SettingKey) -> Result<Stored> {
+    let mut stored = Stored::load(layout, cluster, key)?;
+    if key == SettingKey::Retention {
+        stored.retention_seconds = retention_seconds(layout)?;
     }
-
-    /// Reads only the place of this key, so that a damaged file or a stopped daemon does not hide other settings.
-    fn load(layout: &Layout, cluster: &Cluster, key: SettingKey) -> Result<Stored> {
-        let (home, mut stored) = (layout.home(), Stored::defaults()?);
-        match key {
-            SettingKey::InstanceMemory | SettingKey::Cgroup => stored.capacity = CapacityConfig::load(&home)?,
-            SettingKey::ApiPort | SettingKey::ApiRemote => stored.api = ApiConfig::load(&home)?,
-            SettingKey::ApiRegion
-            | SettingKey::AuditRetention
-            | SettingKey::AuditMaxSize
-            | SettingKey::GlobalTransferRate
-            | SettingKey::FailureTimeout
-            | SettingKey::Isolation
-            | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
-            SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
-                stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
-            }
-            SettingKey::EndpointAllow => stored.allow_list = Cluster::load(layout)?.allow,
-            SettingKey::Listen
-            | SettingKey::Advertise
-            | SettingKey::Allow
-            | SettingKey::EndpointAddresses
-            | SettingKey::RequireTls => {
-                stored.network = Network::load_for_next_start(home.directory())?;
-            }
-            SettingKey::Pooling | SettingKey::MaxClientConnections | SettingKey::ReaderFallback => {
-                stored.proxy = configuration::read(layout, "proxy")?;
-            }
-            SettingKey::CacheDisk => {
-                let writer = validation::writer(cluster)?;
-                stored.cache_disk_bytes = configuration::read::<InstanceConfig>(layout, &writer.name)?.cache_disk_bytes;
-            }
-            SettingKey::IamAuthentication => {
-                stored.has_iam_authentication = iam::is_enabled(&layout.store()?, layout.name(), &cluster.identity.id)?;
-            }
-            SettingKey::Retention => stored.retention_seconds = retention_seconds(layout)?,
-        }
-        Ok(stored)
-    }
-
-    fn setting(&self, key: SettingKey) -> Setting {
-        match key {
-            SettingKey::FailureTimeout => {
-                Setting::FailureTimeout(self.agent.failure_timeout_seconds.map(NonZeroU64::get))
-            }
-            SettingKey::ReplaceAfter => Setting::ReplaceAfter(self.control.replace_after_seconds),
-            SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
-            SettingKey::Isolation => Setting::Isolation(self.agent.isolation),
-            SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
-            SettingKey::AuditRetention => Setting::AuditRetention(self.agent.audit_retention_seconds),
-            SettingKey::AuditMaxSize => Setting::AuditMaxSize(self.agent.audit_bytes_max),
-            SettingKey::GlobalTransferRate => Setting::GlobalTransferRate(self.agent.transfer_bytes_per_second),
-            SettingKey::InstanceMemory => Setting::InstanceMemory(self.capacity.instance_memory_bytes),
-            SettingKey::Cgroup => Setting::Cgroup(self.capacity.cgroup.as_ref().map(|path| path.display().to_string())),
-            SettingKey::ApiPort => Setting::ApiPort(self.api.port),
-            SettingKey::ApiRemote => Setting::ApiRemote(self.api.remote),
-            SettingKey::ApiRegion => Setting::ApiRegion(self.agent.api_region.clone()),
-            SettingKey::Listen => Setting::Listen(self.network.listen.iter().map(ToString::to_string).collect()),
-            SettingKey::Advertise => Setting::Advertise(self.network.advertise.clone()),
-            SettingKey::Allow => Setting::Allow(self.network.allow.iter().map(ToString::to_string).collect()),
-            SettingKey::EndpointAllow => Setting::EndpointAllow(allow_list::values(&self.allow_list)),
-            SettingKey::EndpointAddresses => Setting::EndpointAddresses(
-                self.network
-                    .endpoint_addresses
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect(),
-            ),
-            SettingKey::RequireTls => Setting::RequireTls(self.network.require_tls),
-            SettingKey::IamAuthentication => Setting::IamAuthentication(self.has_iam_authentication),
-            SettingKey::Retention => Setting::Retention(self.retention_seconds),
-            SettingKey::CacheDisk => Setting::CacheDisk(self.cache_disk_bytes),
-            SettingKey::Pooling => Setting::Pooling(self.proxy.pooling),
-            SettingKey::MaxClientConnections => Setting::MaxClientConnections(self.proxy.connections_max),
-            SettingKey::ReaderFallback => Setting::ReaderFallback(self.proxy.readers_fall_back),
-        }
-    }
+    Ok(stored)
 }
 
 /// The cluster that a setting applies to. A setting of the host does not need `main` to exist.

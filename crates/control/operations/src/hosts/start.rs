@@ -177,10 +177,7 @@ impl Change for StartHost {
         }
         configure(context, &self, &cluster, &checked.network)?;
         writers::apply(home, &mut cluster, &self)?;
-        if let Some(restoring) = &restoring {
-            restoring.bring_description(home, &mut cluster, &self)?;
-        }
-        let default_readers = if is_new {
+        let default_readers = if is_new && !restoring.as_ref().is_some_and(first_restore::Restoring::is_described) {
             engine.facts().default_readers_count
         } else {
             0
@@ -209,6 +206,7 @@ impl Change for StartHost {
             launch::start_agent(home)?;
         }
         launch::wait_until_ready(context, || false)?;
+        first_restore::complete(context)?;
         launch::apply_retention(context, retention_seconds(&self))?;
         wait_for_endpoints(context).map(|host| HostStart::Running(RunningHost { import, ..host }))
     }
@@ -277,6 +275,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
     environment::keep(context, engines::of(checked.series.engine()).environment()?)?;
     launch::retry_failed_writer(home)?;
     launch::wait_until_ready(context, || false)?;
+    first_restore::complete(context)?;
     Ok(RunningHost {
         directory: home.directory().to_owned(),
         cluster_endpoint: Some(home.url(Cluster::load(home)?.port)?),

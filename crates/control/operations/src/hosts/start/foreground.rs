@@ -70,6 +70,7 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
 /// Completes a start whose cluster answers, and reports it to the user and to systemd.
 fn announce(context: &Context<'_>, retention_seconds: Option<u64>) -> Result<()> {
     let (home, cluster) = (context.home, Cluster::load(context.home)?);
+    crate::clusters::first_restore::complete(context)?;
     launch::apply_retention(context, retention_seconds)?;
     if cluster.exists() {
         let url = match systemd::is_output_journaled() {
