@@ -338,3 +338,6 @@ def test_statuses_show_a_failed_creation_and_a_lost_quorum():
             for number in [1, 2, 3]:
                 borealis.run("--yes", command, f"storage-{number}")
             until(f"main is {status}", lambda status=status: cluster(rds, "main")["Status"] == status)
+        for command, status in [("stop", "rebooting"), ("start", "available")]:
+            borealis.run("--yes", command, "proxy")
+            until(f"main is {status}", lambda status=status: cluster(rds, "main")["Status"] == status)

@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
-use harness::{Cluster, run_tool};
+use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, run_tool};
+
+use crate::control::json;
 
 #[test]
 fn findings_follow_the_cluster_and_the_bundle_has_no_secret() -> Result<()> {
@@ -47,6 +49,37 @@ fn findings_follow_the_cluster_and_the_bundle_has_no_secret() -> Result<()> {
     ensure!(!bundle.contains("confidential") && !bundle.contains(cluster.password()));
 
     cluster.borealis(&["down"])?;
-    ensure!(doctor(&[])?.1.contains("Run `borealis up`."));
+    ensure!(doctor(&[])?.1.contains("`borealis up` starts it"));
+    Ok(())
+}
+
+#[test]
+fn the_commands_in_the_hints_make_a_cluster_healthy() -> Result<()> {
+    let mut cluster = Cluster::prepare("hints", &[])?;
+    cluster.take_more_ports();
+    cluster.start()?;
+    cluster.borealis(&["clone", "copy"])?;
+    for (name, faults) in [
+        ("main", "stop reader-1; pause storage-1; az fail b"),
+        ("main", "stop control; stop storage-6"),
+        ("copy", "stop proxy --cluster copy; stop writer --cluster copy"),
+        ("copy", "cluster stop copy"),
+        ("main", "down"),
+    ] {
+        let run = |line: &str| cluster.borealis(&Vec::from_iter(line.split(' '))).map(drop);
+        faults.split("; ").try_for_each(run)?;
+        let health = json(&cluster, &["status", "--cluster", name])?["health"].clone();
+        for hint in health["hints"].as_array().with_context(|| health.to_string())? {
+            let command = hint
+                .as_str()
+                .and_then(|hint| hint.split('`').nth(1)?.strip_prefix("borealis "));
+            run(command.with_context(|| hint.to_string())?)?;
+        }
+        cluster.wait_for(&format!("health after {faults}"), SOON, |cluster| {
+            cluster
+                .borealis(&["status", "--check", "--cluster", name])
+                .map(|_| true)
+        })?;
+    }
     Ok(())
 }

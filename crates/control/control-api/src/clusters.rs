@@ -91,7 +91,7 @@ pub enum ClusterState {
     Available,
     /// It is idle, and its servers are stopped until a client needs one.
     AutoPaused,
-    /// Its writer runs, but has no write quorum.
+    /// Its writer runs, but cannot commit.
     Unavailable,
     /// Its writer is starting.
     Starting,

@@ -104,6 +104,12 @@ pub struct Status {
 }
 
 impl Status {
+    /// Whether the host of a daemon is a member that answers. A daemon of a single host names none.
+    pub fn has_reachable_host(&self, name: Option<&str>) -> bool {
+        let answers = |host: &ListedHost| host.reachable || host.local;
+        name.is_none_or(|name| self.hosts.iter().any(|host| host.name == name && answers(host)))
+    }
+
     /// Whether no process runs, as after `borealis down`.
     pub fn is_down(&self) -> bool {
         !self.agent.running
@@ -121,6 +127,9 @@ pub struct Health {
     pub state: HealthState,
     /// Why the cluster is not healthy, the most serious reason first.
     pub reasons: Vec<String>,
+    /// What an operator can do in this state. A fault that ends by itself has no hint.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
     /// With several hosts: their number, and which failures the cluster survives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,

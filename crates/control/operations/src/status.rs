@@ -5,6 +5,7 @@
 mod bundle;
 mod diagnosis;
 mod health;
+mod hints;
 pub(crate) mod instances;
 mod storage;
 mod survey;

@@ -1,9 +1,9 @@
 //! The statuses that clients see. A resource is `available` only while its server says so, or is paused.
 
-use cluster_records::layout::InstanceEntry;
-use compute::status::Quorum;
+use cluster_records::layout::{Cluster, InstanceEntry};
 use daemon_clients::keys::{self, KeyState};
 use daemon_clients::probe::instance_status_blocking;
+use supervision::Listener;
 
 use crate::model::db_cluster::DbCluster;
 use crate::model::records::InstanceRecord;
@@ -17,6 +17,7 @@ pub(crate) fn of_cluster(cluster: &DbCluster) -> Status {
     let mut others = cluster.actual.iter().flat_map(|actual| actual.readers());
     let is_served = cluster.has_several_writers() && others.any(|other| probe(cluster, other) == Status::Available);
     match cluster.status() {
+        Status::Available if !cluster.record.is_dormant && lacks_endpoint(cluster) => Status::Rebooting,
         Status::Available if !cluster.record.is_dormant && !is_served => {
             writer.map_or(Status::FailingOver, |writer| probe(cluster, writer))
         }
@@ -59,9 +60,8 @@ pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
         .map(|layout| instance_status_blocking(layout, &entry.name))
     {
         Ok(Ok(report)) if report.failure.is_some() => Status::IncompatibleParameters,
-        Ok(Ok(report)) if !entry.reader && report.quorum.write == Quorum::Lost && !report.quorum.missing.is_empty() => {
-            Status::StorageFailure
-        }
+        Ok(Ok(report)) if !entry.reader && report.cannot_commit() => Status::StorageFailure,
+        Ok(Ok(report)) if report.accepts_clients() && report.is_full => Status::StorageFull,
         Ok(Ok(report)) if report.accepts_clients() => Status::Available,
         _ if matches!(cluster.layout().and_then(keys::current), Ok(KeyState::Waiting(_))) => {
             Status::InaccessibleEncryptionCredentialsRecoverable
@@ -69,4 +69,11 @@ pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
         // The agent restarts an instance that does not answer.
         _ => Status::Rebooting,
     }
+}
+
+/// Whether nothing listens on the cluster endpoint of a single host. With several, clients try the others.
+fn lacks_endpoint(cluster: &DbCluster) -> bool {
+    let is_alone = cluster.layout().is_ok_and(|layout| !layout.hosts_file().exists());
+    let listener = |actual: &Cluster| Listener::at(([127, 0, 0, 1], actual.port).into());
+    is_alone && matches!(cluster.actual.as_ref().map(listener), Some(Ok(None)))
 }

@@ -31,6 +31,7 @@ pub(crate) enum Status {
     Stopped,
     Stopping,
     StorageFailure,
+    StorageFull,
     Upgrading,
 }
 

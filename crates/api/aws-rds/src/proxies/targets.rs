@@ -163,7 +163,7 @@ fn targets(host: &Host, cluster: &DbCluster) -> Result<Vec<Value>> {
 
 fn target_health(status: Status) -> Value {
     match status {
-        Status::Available => json!({"State": "AVAILABLE"}),
+        Status::Available | Status::StorageFull => json!({"State": "AVAILABLE"}),
         Status::Creating => json!({"State": "REGISTERING"}),
         _ => {
             json!({"State": "UNAVAILABLE", "Reason": "UNREACHABLE", "Description": format!("Its status is {status}.")})

@@ -3,4 +3,5 @@
 mod actions_page;
 mod cli_page;
 mod limits_page;
+mod mentions;
 mod metrics_page;

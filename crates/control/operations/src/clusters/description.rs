@@ -8,7 +8,7 @@ use cluster_records::engine_name::Series;
 use cluster_records::events;
 use cluster_records::identity::Identity;
 use cluster_records::layout::{Cluster, Layout, Stage};
-use compute::status::{InstanceState, InstanceStatus, Quorum};
+use compute::status::{InstanceState, InstanceStatus};
 use control_api::clusters::{
     ChangeTags, ClusterDescription, ClusterState, DescribeCluster, Described, Event, Job, ListClusters, ListEvents,
     ListJobs, ListTags, ListedCluster,
@@ -130,8 +130,7 @@ async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
         .unwrap_or_default();
     // `status` of that cluster says why its writer does not answer.
     let status = instance_status(&layout, writer).await.ok();
-    let quorum = status.as_ref().map(|status| &status.quorum);
-    let lacks_quorum = quorum.is_some_and(|quorum| quorum.write == Quorum::Lost && !quorum.missing.is_empty());
+    let cannot_commit = status.as_ref().is_some_and(InstanceStatus::cannot_commit);
     let endpoint = match layout.url(cluster.port) {
         // Its password may be gone already.
         Err(_) if cluster.stage() == Stage::Removed => String::new(),
@@ -142,7 +141,7 @@ async fn list(layout: Layout, cluster: Cluster) -> Result<ListedCluster> {
         engine: cluster.engine,
         engine_version: Some(cluster.series().version()),
         state: match state_of(&cluster, status.as_ref()) {
-            ClusterState::Available | ClusterState::AutoPaused if lacks_quorum => ClusterState::Unavailable,
+            ClusterState::Available | ClusterState::AutoPaused if cannot_commit => ClusterState::Unavailable,
             state => state,
         },
         endpoint,

@@ -109,10 +109,9 @@ impl Query for Diagnose {
 }
 
 fn health(Facts { status, .. }: &Facts<'_>, problems: &mut Problems) -> Result<()> {
-    let remedy = match status.health.state {
-        _ if !status.agent.running => "Run `borealis up`.",
-        HealthState::Stopped => "Run `borealis cluster start NAME`.",
-        _ => "`borealis logs NAME` shows why a daemon fails, and `borealis start NAME` starts one that was stopped.",
+    let remedy = match &status.health.hints[..] {
+        [] => "This may end by itself. `borealis status` has the details.".to_owned(),
+        hints => format!("{}.", hints.join("; ")),
     };
     if status.health.state != HealthState::Healthy {
         problems.error(status.health.to_string(), remedy);

@@ -37,6 +37,7 @@ pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
     Health {
         state,
         reasons,
+        hints: super::hints::of(status, state),
         summary,
     }
 }
@@ -85,14 +86,7 @@ fn impairments(status: &Status) -> Vec<String> {
         reasons.extend(state_problem("the API process", status.api.state, None));
     }
     // One reason stands for all daemons of a host that is unreachable or was removed.
-    let is_present = |name: &Option<String>| {
-        name.iter().all(|name| {
-            status
-                .hosts
-                .iter()
-                .any(|host| host.name == *name && (host.reachable || host.local))
-        })
-    };
+    let is_present = |name: &Option<String>| status.has_reachable_host(name.as_deref());
     let is_missing = |node: &Storage| volume.is_some_and(|volume| volume.quorum.missing.contains(&node.name));
     reasons.extend(
         status

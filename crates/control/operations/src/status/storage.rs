@@ -233,10 +233,10 @@ fn lost_quorum_hint(descriptor: &VolumeDescriptor, voting: &BTreeSet<SegmentId>)
         count => format!("{count} protection groups have"),
     };
     Some(match short.iter().all(|group| group.membership().fenced(voting)) {
-        false => format!("{groups} too few segments for reads; start {names}"),
+        false => format!("{groups} too few segments for reads until {names} return"),
         true => format!(
-            "{groups} too few segments for writes; start {names}. If their segments are lost permanently, run `borealis storage \
-             replace {first}`, and likewise for each of the others"
+            "{groups} too few segments for writes until {names} return. If their segments are lost permanently, run `borealis storage \
+             replace {first}`, and likewise for each of the others. A node that does not run needs a spare in its zone"
         ),
     })
 }

@@ -43,6 +43,7 @@ pub(super) fn of(status: &Status) -> String {
     out.extend(status.endpoints.iter().map(endpoints));
     out.extend(status.api.url.iter().map(|url| format!("API and console: {url}\n")));
     out.extend(status.network.summary().map(|line| line + "\n"));
+    out.extend(status.health.hints.iter().map(|hint| format!("hint:  {hint}\n")));
     out
 }
 
@@ -57,14 +58,14 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
         word(&volume.engine_version),
     );
     out += &match status.is_down() {
-        true => "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned(),
+        true => "quorum: write -, read -; the cluster is stopped\n".to_owned(),
         false => quorums(volume),
     };
     if let Some(window_ms @ 1..) = volume.async_commit_window_ms {
         out += &format!("durability: relaxed; a crash can lose {window_ms} ms of asynchronous commits\n");
     }
     if volume.is_full == Some(true) {
-        out += "to resume writes, drop or truncate a table, or enlarge the disks that `borealis storage list` shows as full\n";
+        out += "the storage is full, so tables cannot grow\n";
     }
     if volume.is_retention_reduced == Some(true) {
         out += "a storage node's disk is nearly full, so old versions are deleted before the retention period ends\n";
