@@ -35,6 +35,10 @@ fn supervise(first: &Shared, is_member: bool) {
         // The daemon exits by itself, and the last look reaps it.
         Some(index) if !is_member && !agent.components[index].is_alive() => {
             agent.components.remove(index).look(agent.began.elapsed());
+            // No command could undo the stop of a daemon that does not exist, and it would keep a later member down.
+            if agent.cluster.stopped.iter().any(|name| name == ETCD) {
+                super::processes::set_stopped(agent, ETCD, false);
+            }
         }
         _ => {}
     }

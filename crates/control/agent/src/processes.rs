@@ -74,7 +74,7 @@ fn not_running(name: &str) -> control_api::Error {
     error!(InvalidState, "{name} is not running"; "`borealis start {name}` starts it, if it was stopped")
 }
 
-fn set_stopped(agent: &mut Agent, name: &str, stopped: bool) {
+pub(super) fn set_stopped(agent: &mut Agent, name: &str, stopped: bool) {
     for component in agent.components.iter_mut().filter(|component| component.name == name) {
         component.stopped = stopped;
         if !stopped {
