@@ -3,33 +3,25 @@
 //! Each command succeeds, or is refused with a clear code. Afterwards every cluster equals the model, which a refusal does not change.
 
 mod model;
+mod outcome;
+mod regions;
 mod steps;
 
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::random::Random;
 use harness::{Cluster, SOON, run_tool};
-use serde_json::Value;
 
 use super::{client, json, list};
 use model::{Choice, Effect, Expected, Model};
+use outcome::judge;
 use steps::{STEPS, Step};
 
-const REFUSALS: [&str; 9] = [
-    "already-exists",
-    "busy",
-    "invalid-argument",
-    "invalid-configuration",
-    "invalid-state",
-    "limit-exceeded",
-    "not-found",
-    "not-restorable",
-    "unsupported",
-];
 const ROWS: &str = "SELECT n FROM s.t ORDER BY n";
 
 struct Run {
@@ -88,20 +80,7 @@ impl Run {
             .borealis_command(&arguments)
             .stdin(File::open(input)?)
             .output()?;
-        let text = String::from_utf8(output.stderr)?;
-        let error: Value = serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or_default();
-        let code = error["error"]["code"].as_str().unwrap_or("ok");
-        eprintln!(
-            "{}: {line}: {code} {}",
-            self.number,
-            error["error"]["message"].as_str().unwrap_or_default()
-        );
-        let is_refusal = REFUSALS.contains(&code) || (is_stopped && code == "unavailable");
-        ensure!(
-            output.status.success() || (output.status.code() == Some(1) && is_refusal),
-            "{line}: {text}"
-        );
-        Ok(output.status.success())
+        judge(&format!("{}: {line}", self.number), output, is_stopped)
     }
 
     fn choose(&mut self) -> Result<Choice> {
@@ -171,7 +150,7 @@ impl Run {
         let mut choice = self.choose()?;
         let is_creation = matches!(
             effect,
-            Effect::Create(_) | Effect::Clone | Effect::RestoreTime | Effect::RestoreSnapshot
+            Effect::Create(_) | Effect::Clone | Effect::RestoreTime | Effect::RestoreSnapshot | Effect::RestoreAll
         );
         // Otherwise both names would soon be taken for good, and most steps would meet a stopped cluster.
         if is_creation && self.model.contains_key(&choice.name) {
@@ -317,6 +296,8 @@ fn compare_description(host: &Cluster, name: &str, expected: &Expected) -> Resul
     let found = json(host, &["cluster", "describe", name])?;
     ensure!(found["tags"]["step"].as_str() == expected.tag.as_deref(), "{found}");
     ensure!(found["has_deletion_protection"] == expected.is_protected, "{found}");
+    let option = json(host, &["config", "get", "max-client-connections", "--cluster", name])?;
+    ensure!(expected.option.is_none_or(|known| option["value"] == known), "{option}");
     Ok(())
 }
 
@@ -347,11 +328,11 @@ fn compare_content(host: &Cluster, name: &str, expected: &Expected) -> Result<St
 }
 
 /// A third of the steps change the model. The others take turns, so that a long run has them all.
-fn run(engine: &str, steps_count: usize) -> Result<()> {
+fn run(engine: &str, steps_count: usize, duration_min: Duration) -> Result<()> {
     let mut run = Run::start(engine)?;
     let (changing, mut others): (Vec<Step>, Vec<Step>) = STEPS.iter().partition(|(.., effect)| *effect != Effect::None);
-    let mut turn = 0;
-    for _ in 0..steps_count {
+    let (mut turn, began) = (0, Instant::now());
+    for _ in (0..).take_while(|step| *step < steps_count || began.elapsed() < duration_min) {
         run.check()?;
         match run.random.below(10) {
             0 => run.disrupt()?,
@@ -373,13 +354,22 @@ fn run(engine: &str, steps_count: usize) -> Result<()> {
 
 #[test]
 fn a_short_sequence_of_operations_follows_the_model() -> Result<()> {
-    run("postgresql", 20)
+    run("postgresql", 20, Duration::ZERO)
+}
+
+/// Both engines together take 50 minutes at the full scale.
+fn run_long(engine: &str) -> Result<()> {
+    run(engine, 150, Duration::from_secs(test_support::scaled(0, 25 * 60)))
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn long_sequences_of_operations_on_both_engines_follow_the_model() -> Result<()> {
-    ["postgresql", "mariadb"]
-        .into_iter()
-        .try_for_each(|engine| run(engine, test_support::scaled(150, 900)))
+fn a_long_sequence_of_operations_on_postgresql_follows_the_model() -> Result<()> {
+    run_long("postgresql")
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_long_sequence_of_operations_on_mariadb_follows_the_model() -> Result<()> {
+    run_long("mariadb")
 }

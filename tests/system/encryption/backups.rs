@@ -168,7 +168,6 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn the_snapshots_of_a_removed_encrypted_cluster_are_copied_restored_exported_and_pruned() -> Result<()> {
     let (shelf, marker) = (Shelf::new("encrypted-copies")?, marker::random());
     let cluster = with_marker("removal", &marker)?;

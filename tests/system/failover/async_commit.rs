@@ -214,7 +214,6 @@ fn an_operation_that_would_lack_acknowledged_commits_is_refused() -> Result<()> 
 }
 
 #[test]
-#[ignore = "takes a minute"]
 fn kills_under_load_leave_a_prefix_and_planned_failovers_leave_everything() -> Result<()> {
     let cluster = with_table(
         "async-load",

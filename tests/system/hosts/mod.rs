@@ -1,6 +1,7 @@
 //! Clusters that span several hosts, which `harness::hosts` builds from namespaces.
 
 mod addresses;
+mod chaos;
 pub(crate) mod encryption;
 mod failures;
 mod faults;
@@ -13,4 +14,5 @@ mod partial_failures;
 mod placement;
 mod read_quorum;
 pub mod sessions;
+mod site;
 pub(crate) mod upgrades;

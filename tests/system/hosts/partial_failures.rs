@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::ext4::Ext4Disk;
 use harness::hosts::{self, Host, Ledger, Network};
 use serde_json::Value;
 
-const LARGE: &str = "ip length > 1400";
-const GATEWAY: &str = "tcp dport 5480";
+use super::site::{FAULTS, Fault, GATEWAY, LARGE, Site};
+
 const COMMITS_COUNT: usize = 20;
 
 fn writer(observer: &Host) -> Result<Value> {
@@ -80,82 +79,92 @@ pub(super) fn close_the_port(network: &Network, ledger: &Ledger) -> Result<()> {
     network.heal()
 }
 
-fn break_links(network: &Network, ledger: &Ledger) -> Result<()> {
-    type Fault = fn(&Host) -> Result<()>;
-    close_the_port(network, ledger)?;
-    let faults: [(&str, Fault); 3] = [
-        ("a closed outgoing port", |host| host.drop_outgoing(GATEWAY)),
-        ("the loss of large outgoing packets", |host| {
-            let mut session = host.connect(Duration::from_secs(2))?;
-            host.drop_outgoing(LARGE)?;
-            // Only this host's storage nodes get this log.
-            let rows = Vec::from_iter((1..500).map(|id| format!("(-{id}, md5('{id}'))"))).join(",");
-            ensure!(session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}")).is_err());
-            Ok(())
-        }),
-        ("the loss of large incoming packets", |host| host.drop_incoming(LARGE)),
-    ];
-    for (name, fault) in faults {
-        let [old, other] = survive(network, ledger, name, fault)?;
-        fails_check(network, &old, "/ready")?;
-        network.heal()?;
-        network.wait_for("the host's probation", || has_state(&other, &old, "recovering"))?;
+/// Only the storage nodes of this host get the log of a large statement.
+fn lose_large_commits(host: &Host) -> Result<()> {
+    let mut session = host.connect(Duration::from_secs(2))?;
+    host.drop_outgoing(LARGE)?;
+    let rows = Vec::from_iter((1..500).map(|id| format!("(-{id}, md5('{id}'))"))).join(",");
+    std::thread::spawn(move || session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}")));
+    Ok(())
+}
+
+/// A commit waits for no local sync, so this writer may stay.
+fn slow_down_the_disk(network: &Network, site: &mut Site, ledger: &Ledger) -> Result<()> {
+    network.wait_until_redundant()?;
+    let host = network.writer_host()?;
+    site.inject(&host, Fault::SlowDisk)?;
+    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    while began.elapsed() < Duration::from_secs(20) {
+        longest = longest.max(ledger.wait_for_more(1)?);
     }
-    survive(network, ledger, "30% packet loss", |host| host.lose_packets(30))?;
-    network.heal()?;
-    survive(network, ledger, "a requested failover during a fault", |host| {
+    eprintln!("SlowDisk: the longest wait for a commit is {longest:.1?}");
+    site.repair(&host, Fault::SlowDisk)
+}
+
+fn break_links_and_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
+    let Some(mut site) = Site::start(network, engine, readers)? else {
+        return Ok(());
+    };
+    let ledger = Ledger::start(network, 3)?;
+    for fault in FAULTS.into_iter().filter(|fault| *fault != Fault::SlowDisk) {
+        let [old, other] = survive(network, &ledger, &format!("{fault:?}"), |host| match fault {
+            Fault::LostLargeOutgoingPackets => lose_large_commits(host),
+            _ => site.inject(host, fault),
+        })?;
+        fails_check(network, &old, "/writer")?;
+        match fault {
+            Fault::FullDisk => network.wait_for("the state of the disk", || has_state(&other, &old, "disk-failed"))?,
+            Fault::ClosedOutgoingPort | Fault::LostLargeIncomingPackets | Fault::LostLargeOutgoingPackets => {
+                fails_check(network, &old, "/ready")?;
+                old.heal()?;
+                network.wait_for("the host's probation", || has_state(&other, &old, "recovering"))?;
+            }
+            _ => {}
+        }
+        site.repair(&old, fault)?;
+    }
+    survive(network, &ledger, "a requested failover during a fault", |host| {
         host.drop_outgoing(LARGE)?;
         let other = network.hosts().into_iter().find(|other| other != host);
         other.context("another host")?.borealis(&["failover"]).map(drop)
     })?;
-    network.heal()
-}
-
-fn break_links_and_disks(network: &Network, engine: &str, readers: &str) -> Result<()> {
-    let hosts = network.add_three_hosts()?;
-    let Some(mut disks) = hosts.iter().map(Host::use_ext4).collect::<Result<Option<Vec<_>>>>()? else {
-        return Ok(());
-    };
-    let index = |host: &Host| hosts.iter().position(|one| one == host).context("an unknown host");
-    // Any daemon may exit when its disk fails.
-    crash_check::expect_restart("");
-    for _ in 0..3 {
-        crash_check::expect_crash("PANIC:  could not write to log file");
-        crash_check::expect_crash("was terminated by signal 6");
-    }
-    network.form_cluster(&hosts, &["--engine", engine, "--readers", readers])?;
-    let ledger = Ledger::start(network, 3)?;
-    break_links(network, &ledger)?;
-
-    let [old, other] = survive(network, &ledger, "a full disk", |host| disks[index(host)?].fill(0))?;
-    network.wait_for("the state of the disk", || has_state(&other, &old, "disk-failed"))?;
-    disks[index(&old)?].free()?;
-    for (name, fault) in [
-        ("a failed disk", Ext4Disk::fail as fn(&_) -> _),
-        ("a read-only disk", Ext4Disk::make_read_only),
-    ] {
-        let [old, _] = survive(network, &ledger, name, |host| fault(&disks[index(host)?]))?;
-        fails_check(network, &old, "/writer")?;
-        old.kill()?;
-        disks[index(&old)?].repair()?;
-        old.reboot()?;
-    }
-
-    // A commit waits for no local sync, so this writer may stay.
-    network.wait_until_redundant()?;
-    let slow = &mut disks[index(&network.writer_host()?)?];
-    if let Err(why) = slow.throttle(10) {
-        test_support::skip(format_args!("it needs to throttle a loop device: {why:#}"));
-    } else {
-        let (began, mut longest) = (Instant::now(), Duration::ZERO);
-        while began.elapsed() < Duration::from_secs(20) {
-            longest = longest.max(ledger.wait_for_more(1)?);
-        }
-        eprintln!("a slow disk: the longest wait for a commit is {longest:.1?}");
-        slow.throttle(0)?;
-    }
+    network.heal()?;
+    slow_down_the_disk(network, &mut site, &ledger)?;
     network.wait_until_redundant()?;
     ledger.settle(network)
+}
+
+/// The processes compete with all daemons of both clusters, and a transaction stays open throughout.
+#[test]
+#[ignore = "takes minutes"]
+fn saturated_cpus_and_a_long_transaction_cause_no_failover() -> Result<()> {
+    hosts::isolated(|network| {
+        let [host, ..] = network.three_hosts(&[])?;
+        host.borealis(&["cluster", "create", "other", "--engine", "mariadb"])?;
+        network.wait_until_redundant()?;
+        let epochs = || {
+            let status = |name| host.borealis(&["status", "--json", "--cluster", name]);
+            let epoch = |name| anyhow::Ok(serde_json::from_str::<Value>(&status(name)?)?["volume"]["epoch"].as_u64());
+            ["main", "other"]
+                .map(|name| epoch(name)?.context("an epoch"))
+                .into_iter()
+                .collect::<Result<Vec<_>>>()
+        };
+        let (ledger, before) = (Ledger::start(network, 6)?, epochs()?);
+        let mut transaction = host.connect(harness::SOON)?;
+        transaction.sql("BEGIN; INSERT INTO ledger.entry VALUES (-1, '')")?;
+        let (seconds, count) = (
+            test_support::scaled(30, 600),
+            4 * std::thread::available_parallelism()?.get(),
+        );
+        network.writer_host()?.shell(&format!(
+            "for n in $(seq {count}); do setsid -w timeout {seconds} sh -c 'while :; do :; done' & done; wait"
+        ))?;
+        transaction.sql("COMMIT")?;
+        network.wait_until_redundant()?;
+        assert_eq!(epochs()?, before);
+        ledger.settle(network)
+    })
 }
 
 #[test]

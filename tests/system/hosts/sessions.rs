@@ -209,7 +209,6 @@ fn sessions_survive_the_silent_death_of_the_writers_host() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn mariadb_sees_the_address_of_a_forwarded_client() -> Result<()> {
     hosts::isolated(|network| {
         let [a, b] = [network.add_host("a")?, network.add_host("b")?];

@@ -326,7 +326,6 @@ fn check_placement(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn a_recovery_conflict_cancels_a_scan_on_a_reader() -> Result<()> {
     let settings = [
         &SETTINGS[..],

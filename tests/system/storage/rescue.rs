@@ -96,7 +96,6 @@ fn check(cluster: &Cluster, ledger: Ledger, sums: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn a_lost_zone_and_one_more_node_are_replaced_by_hand() -> Result<()> {
     let (cluster, ledger, sums) = loaded("rescue", &[])?;
     lose(&cluster, [wipe; 3])?;

@@ -244,7 +244,6 @@ fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() 
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn ten_backtracks_that_are_killed_have_each_happened_once_or_not_at_all() -> Result<()> {
     kill_amid_backtracks(test_support::scaled(4, 10))
 }

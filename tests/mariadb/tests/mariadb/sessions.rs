@@ -116,7 +116,6 @@ fn three_drivers_pass_twenty_crashes() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes a minute"]
 fn a_session_of_the_reader_endpoint_returns_to_its_reader_and_never_reads_older_data() -> Result<()> {
     let cluster = up("m-moves", &[], &["--readers", "1"])?;
     sql(&cluster, "CREATE DATABASE shop; CREATE TABLE shop.t AS SELECT 0 n")?;

@@ -12,6 +12,7 @@ pub(super) enum Effect {
     Set,
     RestoreSettings,
     Tag,
+    Configure,
     Protect(bool),
     Stop(bool),
     Snapshot,
@@ -21,6 +22,8 @@ pub(super) enum Effect {
     Clone,
     RestoreTime,
     RestoreSnapshot,
+    /// The latest state, with its configuration.
+    RestoreAll,
     Remove,
 }
 
@@ -36,6 +39,8 @@ pub(super) struct Expected {
     pub(super) is_mariadb: bool,
     pub(super) content: Content,
     pub(super) tag: Option<String>,
+    /// The value of `max-client-connections`, once a step has set it.
+    pub(super) option: Option<u64>,
     pub(super) is_protected: bool,
     pub(super) is_stopped: bool,
     /// Earlier contents, with their times and with the names of their snapshots.
@@ -73,6 +78,7 @@ pub(super) fn apply(model: &mut Model, effect: Effect, choice: &Choice) -> Resul
         Effect::Set => subject.content.setting = Some(choice.number.to_string()),
         Effect::RestoreSettings => subject.content.setting = None,
         Effect::Tag => subject.tag = Some(choice.number.to_string()),
+        Effect::Configure => subject.option = Some(choice.number),
         Effect::Protect(is_protected) => subject.is_protected = is_protected,
         Effect::Stop(is_stopped) => subject.is_stopped = is_stopped,
         Effect::Snapshot => subject
@@ -80,7 +86,7 @@ pub(super) fn apply(model: &mut Model, effect: Effect, choice: &Choice) -> Resul
             .push((format!("s{}", choice.number), subject.content.clone())),
         Effect::Backtrack => subject.content.rows.clone_from(&choice.time.1.rows),
         Effect::Create(is_mariadb) => created = Some((is_mariadb, Content::default())),
-        Effect::Clone => created = Some((subject.is_mariadb, subject.content.clone())),
+        Effect::Clone | Effect::RestoreAll => created = Some((subject.is_mariadb, subject.content.clone())),
         // Settings are saved with each upload, and not with each commit.
         Effect::RestoreTime => {
             created = Some((
@@ -95,9 +101,13 @@ pub(super) fn apply(model: &mut Model, effect: Effect, choice: &Choice) -> Resul
         Effect::Remove => ensure!(model.remove(&choice.name).is_some_and(|removed| !removed.is_protected)),
     }
     if let Some((is_mariadb, content)) = created {
+        let original = model.get(&choice.cluster).filter(|_| effect == Effect::RestoreAll);
         let new = Expected {
             is_mariadb,
             content,
+            tag: original.and_then(|original| original.tag.clone()),
+            option: original.and_then(|original| original.option),
+            is_protected: original.is_some_and(|original| original.is_protected),
             ..Expected::default()
         };
         ensure!(

@@ -36,6 +36,7 @@ pub(super) const STEPS: &[Step] = &[
     ("CloneCluster", "clone {name} --from {cluster} --at {time}", Effect::RestoreTime),
     ("RestoreCluster", "restore {name} --at {time} @", Effect::RestoreTime),
     ("RestoreCluster", "restore {name} --snapshot {snapshot} @", Effect::RestoreSnapshot),
+    ("RestoreCluster", "restore {name} --with-configuration @", Effect::RestoreAll),
     ("ExportDataDirectory", "export --to {folder}/data @", Effect::None),
     ("StopCluster", "cluster stop {cluster}", Effect::Stop(true)),
     ("StartCluster", "cluster start {cluster}", Effect::Stop(false)),
@@ -52,6 +53,7 @@ pub(super) const STEPS: &[Step] = &[
     ("SetDefaultMasterKey", "encryption default-key --key file:{key}", Effect::None),
     ("Upgrade", "upgrade", Effect::None),
     ("SetConfig", "config set failure-timeout 10s", Effect::None),
+    ("SetConfig", "config set max-client-connections {n} @", Effect::Configure),
     ("ResetConfig", "config reset failure-timeout", Effect::None),
     ("AddReader", "reader add @", Effect::None),
     ("SetPromotionTier", "reader tier {reader} 3 @", Effect::None),
@@ -101,7 +103,7 @@ pub(super) const STEPS: &[Step] = &[
     ("ScrubStorage", "storage scrub {node} --wait", Effect::None),
     ("DiscardSecrets", "metadata discard-secrets", Effect::None),
     ("SetRetention", "retention {n}s @", Effect::None),
-    // A single host refuses most of these.
+    // A single host refuses most of these. They succeed in the sequences of `regions.rs`.
     ("RecoverMetadata", "metadata recover", Effect::None),
     ("InviteHost RevokeTokens RotateAuthority", "host invite; host revoke-tokens; ca rotate", Effect::None),
     ("DrainHost KeepHost RemoveHost", "host drain host-1; host keep host-1; host remove host-1", Effect::None),
