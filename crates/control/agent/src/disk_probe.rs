@@ -29,11 +29,15 @@ impl DiskProbe {
             next_at: Instant::now(),
         });
         std::thread::spawn(move || {
+            let mut is_full = false;
             while !outcomes.is_closed() {
                 let began = Instant::now();
-                let error = write(&file).err().map(|error| error.to_string());
+                let error = write(&file, is_full).err();
+                is_full = error
+                    .as_ref()
+                    .is_some_and(|error| error.kind() == io::ErrorKind::StorageFull);
                 outcomes.send_replace(Outcome {
-                    error,
+                    error: error.map(|error| error.to_string()),
                     latency: began.elapsed(),
                     next_at: Instant::now() + INTERVAL,
                 });
@@ -58,12 +62,15 @@ impl DiskProbe {
     }
 }
 
-fn write(path: &Path) -> io::Result<()> {
+fn write(path: &Path, was_full: bool) -> io::Result<()> {
     let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
     file.write_all(&[0; 4096])?;
     file.sync_data()?;
     let space = rustix::fs::fstatvfs(&file)?;
-    match space.f_bavail.saturating_mul(space.f_frsize) < FREE_BYTES_MIN {
+    let [free_bytes, total_bytes] = [space.f_bavail, space.f_blocks].map(|count| count.saturating_mul(space.f_frsize));
+    // The exit of a replaced writer frees a little, and the next one would take that again.
+    let margin_bytes = u64::from(was_full) * units::disk_reserve_bytes(total_bytes) / 4;
+    match free_bytes < FREE_BYTES_MIN.max(margin_bytes) {
         true => Err(io::ErrorKind::StorageFull.into()),
         false => Ok(()),
     }
