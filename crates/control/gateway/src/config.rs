@@ -23,6 +23,8 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const HEARTBEAT_BYTES: [usize; 4] = [9216, 1, 1, 1];
 /// A link that times out within this time of connecting is not used again until a connection has lasted this long.
 pub(crate) const LINK_TRIAL: Duration = Duration::from_secs(4);
+/// After this time, the kernel repeats the first packet of a connection.
+pub(crate) const RETRANSMISSION_DELAY: Duration = Duration::from_secs(1);
 /// A host whose kernel does not acknowledge a heartbeat for this long is unreachable.
 pub const SILENCE_MAX: Duration = Duration::from_secs(2);
 

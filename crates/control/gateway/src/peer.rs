@@ -16,7 +16,8 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::config::{
-    HEARTBEAT_BYTES, HEARTBEAT_INTERVAL, IDLE_TUNNELS_MAX, INCOMING_MAX, LINK_TRIAL, SILENCE_MAX, TUNNEL_AGE_MAX,
+    HEARTBEAT_BYTES, HEARTBEAT_INTERVAL, IDLE_TUNNELS_MAX, INCOMING_MAX, LINK_TRIAL, RETRANSMISSION_DELAY, SILENCE_MAX,
+    TUNNEL_AGE_MAX,
 };
 use crate::metrics::TUNNELS_OPENED;
 use crate::routes::Target;
@@ -133,16 +134,17 @@ impl Peer {
 
     async fn monitor(&self) -> io::Result<Infallible> {
         use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-        let mut last_reason = String::new();
+        let (mut last_reason, mut has_timed_out) = (String::new(), false);
         loop {
             let mut connected_at = None;
-            let Err(error) = self.send_heartbeats(&mut connected_at).await;
+            let Err(error) = self.send_heartbeats(&mut connected_at, has_timed_out).await;
             let is_silent = matches!(error.kind(), HostUnreachable | NetworkUnreachable | TimedOut);
             let contact = match connected_at {
                 _ if !is_silent => Contact::Disconnected,
                 Some(at) if at.elapsed() < LINK_TRIAL => Contact::Lossy,
                 _ => Contact::Silent,
             };
+            has_timed_out = is_silent && connected_at.is_some();
             let previous = self.contact.replace(contact);
             if previous == Contact::Connected || (is_silent && previous != contact) {
                 self.idle.borrow_mut().clear();
@@ -159,8 +161,21 @@ impl Peer {
         }
     }
 
-    async fn send_heartbeats(&self, connected_at: &mut Option<Instant>) -> io::Result<Infallible> {
+    /// `has_timed_out` says that the previous connection has just done so.
+    async fn send_heartbeats(&self, connected_at: &mut Option<Instant>, has_timed_out: bool) -> io::Result<Infallible> {
+        let dialed_at = Instant::now();
         let mut stream = self.link.dial(&self.name, &Service::Heartbeat).await?;
+        // If the next one succeeds without a retransmission, the link has lost only some packets.
+        if has_timed_out
+            && dialed_at.elapsed() < RETRANSMISSION_DELAY
+            && self.contact.replace(Contact::Lossy) != Contact::Lossy
+        {
+            tracing::warn!(
+                host = self.name,
+                "host.lossy: the link is not used until it has worked for a while"
+            );
+            self.lossy.notify_waiters();
+        }
         stream.set_user_timeout(Some(SILENCE_MAX))?;
         let (began, mut sizes) = (*connected_at.insert(Instant::now()), HEARTBEAT_BYTES);
         loop {

@@ -18,13 +18,15 @@ use crate::hosts::link::{Connection, Frame, read_chunk, unexpected};
 use crate::hosts::mirror::{Effect, Mirror, Portable};
 use crate::hosts::peers::{Tunnel, becomes};
 use crate::hosts::regions::{Regions, foreign_region};
-use crate::hosts::topology::{Contact, Liveness};
+use crate::hosts::topology::{Contact, Liveness, Topology};
 use crate::metrics::{FORWARDED, INTERRUPTED};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::shutdown::TRANSACTION_GRACE;
 
 /// How long the host of a replaced writer may take to return a client. It may not have learnt of the failover.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a sound proxy may take to learn that a new writer works. It polls that writer, and then tells its peers.
+const NEWS_DELAY: Duration = Duration::from_millis(1500);
 
 /// An instance whose proxy has agreed to take a client.
 pub(super) struct Remote {
@@ -165,6 +167,23 @@ impl Endpoint {
         Ok(listed)
     }
 
+    /// Returns if a successor of the instance commits, and the instance's proxy does not reach it, as behind a broken link.
+    async fn misses_failover(&self, instance: &Instance, mut contact: watch::Receiver<Contact>) -> Option<()> {
+        let mut topology =
+            Some(self.peers.network.topology.clone()).filter(|_| foreign_region(&instance.name).is_none())?;
+        let has_successor = |topology: &Topology| {
+            let latest = topology.latest_writer.as_ref();
+            topology.reaches_working_writer && latest.is_some_and(|(_, writer)| writer.name != instance.name)
+        };
+        topology
+            .wait_for(|now| now.as_ref().is_some_and(has_successor))
+            .await
+            .map(drop)
+            .ok()?;
+        sleep(NEWS_DELAY).await;
+        contact.wait_for(|contact| !contact.reaches_writer).await.map(drop).ok()
+    }
+
     /// Returns when the instance's proxy is no longer waited for, and why.
     async fn abandoned(&self, instance: &Instance, contact: watch::Receiver<Contact>) -> &'static str {
         let (mut writer, is_lost) = (self.writer.clone(), becomes(contact.clone(), Liveness::Lost));
@@ -178,6 +197,7 @@ impl Endpoint {
                     tokio::select! {
                         Ok(_) = writer.wait_for(is_writer) => continue,
                         _ = timeout(RETURN_TIMEOUT, becomes(contact.clone(), Liveness::Silent)) => return,
+                        Some(()) = self.misses_failover(instance, contact.clone()) => return,
                     }
                 };
                 spread.left(instance).await;
