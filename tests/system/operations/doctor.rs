@@ -1,5 +1,7 @@
 //! `borealis doctor` names remedies that work, and its bundle has no secrets.
 
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -51,6 +53,27 @@ fn findings_follow_the_cluster_and_the_bundle_has_no_secret() -> Result<()> {
     cluster.borealis(&["down"])?;
     ensure!(doctor(&[])?.1.contains("`borealis up` starts it"));
     Ok(())
+}
+
+#[test]
+fn the_writer_check_of_a_single_host_follows_the_write_quorum() -> Result<()> {
+    let cluster = Cluster::up_without_reader("checks", &[])?;
+    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    cluster.configure("proxy", |proxy| proxy["health_port"] = port.into())?;
+    cluster.borealis(&["restart", "proxy"])?;
+    let wait_for = |code: &str| {
+        cluster.wait_for(code, SOON, |_| {
+            let (mut stream, mut answer) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
+            stream.write_all(b"GET /writer HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut answer)?;
+            Ok(answer.contains(code))
+        })
+    };
+    wait_for(" 200 ")?;
+    cluster.lose_quorum()?;
+    wait_for(" 503 ")?;
+    cluster.regain_quorum()?;
+    wait_for(" 200 ").map(drop)
 }
 
 #[test]

@@ -46,6 +46,7 @@ pub(crate) async fn follow(
     let (admitted, polling) = (&config.access.admission, &config.polling);
     let mut statuses = Statuses::new(polling.clone());
     let mut leading = LeadingWriter::default();
+    let has_checks = config.health_port.is_some_and(|port| port != 0);
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
@@ -57,9 +58,15 @@ pub(crate) async fn follow(
                 }
                 let answers = match &hosts {
                     Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
-                    None => ask_all(&layout, &cluster).await,
+                    None => ask_all(&layout, &cluster, has_checks).await,
                 };
-                polling.set_activity(activity(&layout, &cluster, hosts.as_ref(), &answers));
+                polling.set_activity(activity(&layout, &cluster, hosts.as_ref(), &answers, has_checks));
+                let is_working = |(_, status): &Answer<'_>| {
+                    status.role == Some(Role::Writer) && status.accepts_clients() && !status.cannot_commit()
+                };
+                config
+                    .is_writer_blocked
+                    .send_replace(hosts.is_none() && !answers.iter().any(is_working));
                 let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
                 located.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let available = eligible(&answers, primary.is_remote());
@@ -102,14 +109,22 @@ pub(crate) fn follow_signals(polling: Polling) -> Result<()> {
     Ok(())
 }
 
-fn activity(layout: &Layout, cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>]) -> Activity {
+fn activity(
+    layout: &Layout,
+    cluster: &Cluster,
+    hosts: Option<&Hosts>,
+    answers: &[Answer<'_>],
+    has_checks: bool,
+) -> Activity {
     let is_paused_writer = |(entry, status): &Answer<'_>| !entry.reader && status.is_paused;
     match hosts {
         Some(_) if answers.iter().any(is_paused_writer) => Activity::Paused(PAUSED_INTERVAL_WITH_HOSTS),
         None if is_paused_here(layout, cluster, None) => Activity::Paused(PAUSED_INTERVAL),
         // The agent does not signal the steps of a switchover between regions.
         Some(_) if cluster_records::global::file(layout).exists() => Activity::Changing,
-        _ if cluster.is_stopped || are_all_healthy(polled(cluster, hosts).count(), answers) => Activity::Steady,
+        _ if cluster.is_stopped || are_all_healthy(polled(cluster, hosts.is_some() || has_checks).count(), answers) => {
+            Activity::Steady
+        }
         _ => Activity::Changing,
     }
 }
@@ -124,13 +139,13 @@ fn are_all_healthy(polled_count: usize, answers: &[Answer<'_>]) -> bool {
     answers.len() == polled_count && answers.iter().all(is_healthy)
 }
 
-/// The instances whose status the proxy needs.
-fn polled<'a>(cluster: &'a Cluster, hosts: Option<&Hosts>) -> impl Iterator<Item = &'a InstanceEntry> + Clone {
+/// The instances whose status the proxy needs. For a single writer, only several hosts and the health checks have that need.
+fn polled(cluster: &Cluster, needs_writer: bool) -> impl Iterator<Item = &InstanceEntry> + Clone {
     let has_members = cluster.reader_port.is_some() || !cluster.endpoints.is_empty() || cluster.has_several_writers();
     cluster
         .instances
         .iter()
-        .filter(move |entry| (has_members || hosts.is_some()) && !entry.retired)
+        .filter(move |entry| (has_members || needs_writer) && !entry.retired)
 }
 
 /// What the files say, before any instance has answered.
@@ -177,7 +192,7 @@ fn latest_answers<'a>(
     hosts: &Hosts,
     statuses: &mut Statuses,
 ) -> Vec<Answer<'a>> {
-    let entries = polled(cluster, Some(hosts));
+    let entries = polled(cluster, true);
     let wanted = entries
         .clone()
         .map(|entry| match hosts::is_local(Some(hosts), &entry.host) {
@@ -188,13 +203,13 @@ fn latest_answers<'a>(
     latest.filter_map(|(entry, status)| Some((entry, status?))).collect()
 }
 
-async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
+async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster, has_checks: bool) -> Vec<Answer<'a>> {
     // All at once: one that hangs does not add its patience to that of the others.
     let ask = |entry: &InstanceEntry| {
         let (layout, name) = (layout.clone(), entry.name.clone());
         tokio::spawn(async move { instance_status(&layout, &name).await })
     };
-    let asked: Vec<_> = polled(cluster, None).map(|entry| (entry, ask(entry))).collect();
+    let asked: Vec<_> = polled(cluster, has_checks).map(|entry| (entry, ask(entry))).collect();
     let mut answers = Vec::new();
     for (entry, answer) in asked {
         if let Ok(Ok(status)) = answer.await {

@@ -110,6 +110,9 @@ pub struct ProxyConfig {
     /// Which of several writers the cluster endpoint leads to. Not a setting.
     #[serde(skip)]
     pub leading_writer: Option<watch::Sender<Option<metadata_store::message::Instance>>>,
+    /// Whether the writer of a single host does not answer or cannot commit. Not a setting.
+    #[serde(skip)]
+    pub is_writer_blocked: watch::Sender<bool>,
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
@@ -242,6 +245,7 @@ async fn serve(
         is_main,
         config.access.clone(),
         peers.clone(),
+        config.is_writer_blocked.subscribe(),
     ));
     let following = tokio::spawn(follow_writer(
         control,

@@ -265,6 +265,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     let config = super::ProxyConfig {
         connection_ids: Arc::default(),
         leading_writer: None,
+        is_writer_blocked: Default::default(),
         access: Arc::default(),
         demand: Arc::default(),
         polling: crate::Polling::default(),

@@ -186,6 +186,7 @@ fn configure_daemons(layout: &Layout, cluster: &mut Cluster, like: &Layout) -> R
     // Two proxies cannot listen on one port.
     let proxy = ProxyConfig {
         health_port: None,
+        is_writer_blocked: Default::default(),
         ..configuration::read(like, "proxy")?
     };
     write_unsynced(&layout.config_file("proxy"), &to_vec_pretty(&proxy)?)

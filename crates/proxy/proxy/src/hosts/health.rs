@@ -9,6 +9,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use telemetry::http::{self, Limits};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::peers::Peers;
@@ -24,7 +25,13 @@ const LIMITS: Limits = Limits {
 };
 
 /// Serves the checks until it is dropped. Returns if this cluster has none.
-pub(crate) async fn serve(configured: Option<u16>, is_main: bool, access: Arc<Access>, peers: Arc<Peers>) {
+pub(crate) async fn serve(
+    configured: Option<u16>,
+    is_main: bool,
+    access: Arc<Access>,
+    peers: Arc<Peers>,
+    is_writer_blocked: watch::Receiver<bool>,
+) {
     let mut topology = peers.network.topology.clone();
     let port = match configured {
         Some(port @ 1..) => port,
@@ -36,7 +43,7 @@ pub(crate) async fn serve(configured: Option<u16>, is_main: bool, access: Arc<Ac
             request.method(),
             request.uri().path(),
             *peers.is_public.borrow(),
-            peers.has_writer(),
+            peers.has_writer() && !*is_writer_blocked.borrow(),
         );
         let mut response = Response::new(format!("{text}\n"));
         *response.status_mut() = status;
