@@ -48,7 +48,13 @@ fn every_command_that_is_named_exists() {
             r"`(borealis) \K[^`]+(?=`)",
         ])
         // The formats quote byte strings that begin with the same word.
-        .args(["--exclude-dir=formats", "--exclude-dir=node_modules", "crates", "docs", "README.md"])
+        .args([
+            "--exclude-dir=formats",
+            "--exclude-dir=node_modules",
+            "crates",
+            "docs",
+            "README.md",
+        ])
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.."))
         .output()
         .expect("grep runs");

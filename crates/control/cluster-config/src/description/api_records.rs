@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::records;
+use daemon_clients::keys;
 use encryption::{KeySet, Purpose, Salt};
 use metadata_store::Store;
 use serde::{Deserialize, Serialize};
@@ -181,7 +182,16 @@ impl ApiRecords {
     }
 
     /// Writes the records for a new cluster, unless the API itself is creating that. Returns what it has left out, in words.
-    pub fn restore(&self, layout: &Layout, keys: Option<&KeySet>) -> Result<Vec<String>> {
+    pub fn restore(&self, layout: &Layout) -> Result<Vec<String>> {
+        if self.cluster.is_empty() && self.snapshots.is_empty() {
+            return Ok(Vec::new());
+        }
+        let keys = self
+            .secret
+            .as_ref()
+            .map(|_| keys::require(layout))
+            .transpose()?
+            .flatten();
         let (store, cluster) = (layout.store()?, Cluster::load(layout)?);
         let own_key = format!("{CLUSTERS}{}", layout.name());
         records::transact(&store, |transaction| {
@@ -217,7 +227,7 @@ impl ApiRecords {
             let is_taken = |name: &Value| others.iter().any(|other| other.value.contains(&name.to_string()));
             let mut record = self.cluster_record(&cluster, is_taken, &mut omitted);
             if let Some(key) = self.secret_key() {
-                match keys.and_then(|keys| self.secret_for(layout, keys)) {
+                match keys.as_ref().and_then(|cluster| self.secret_for(layout, &cluster.keys)) {
                     Some(secret) if insert(key, &secret)? => record["master_secret"] = json!(self.secret_arn),
                     _ => omitted.push("the master user's managed secret".to_owned()),
                 }

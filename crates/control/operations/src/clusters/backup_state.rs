@@ -215,7 +215,7 @@ impl BackupState {
     /// What the backup says about its cluster. The error does not keep the data from being restored.
     pub(super) fn description(&self) -> Result<Description> {
         let description = Description::in_backup(&self.files)?;
-        let mut description = description.context("the backup is of a release that did not describe its cluster")?;
+        let mut description = description.context("the backup does not describe its cluster")?;
         let url = match &self.choice.source {
             BackupSource::Store { location, .. } => location.to_string(),
             BackupSource::Link { .. } => String::new(),

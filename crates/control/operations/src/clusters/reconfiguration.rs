@@ -15,7 +15,6 @@ use control_api::hosts::{Activation, GetConfig, Scope, SetConfig, Setting, Setti
 use control_api::instances::{AddEndpoint, AddReader, RestartDaemons, SetPromotionTier};
 use control_api::parameters::{ChangeParameters, SetInstanceClass};
 use control_api::scaling::{SetAutoscaling, SetCapacity};
-use daemon_clients::keys;
 use serde::{Deserialize, Serialize};
 
 use super::backup_state::BackupState;
@@ -121,8 +120,7 @@ impl Reconfiguration {
             let name = name.map(str::to_owned);
             run.change("the restart that applies the settings", RestartDaemons { name });
         }
-        let cluster_keys = keys::require(layout)?.map(|cluster| cluster.keys);
-        match described.api_records.restore(layout, cluster_keys.as_ref()) {
+        match described.api_records.restore(layout) {
             Ok(omitted) => run.omitted.extend(omitted),
             Err(error) => run.fail("the records of the API", error),
         }
