@@ -45,6 +45,7 @@ fn survive(
         .find(|query| other.sql(query).is_ok());
     let server = server.context("the writer does not answer")?;
     let (before, began) = (other.sql(server)?, Instant::now());
+    eprintln!("{name} begins at {}", old.shell("date -u +%T.%3N")?.trim());
     inject(&old)?;
     let mut elapsed = Duration::ZERO;
     network.wait_for(&format!("a commit of another writer after {name}"), || {
@@ -83,7 +84,7 @@ pub(super) fn close_the_port(network: &Network, ledger: &Ledger) -> Result<()> {
 fn lose_large_commits(host: &Host) -> Result<()> {
     let mut session = host.connect(Duration::from_secs(2))?;
     host.drop_outgoing(LARGE)?;
-    let rows = Vec::from_iter((1..500).map(|id| format!("(-{id}, md5('{id}'))"))).join(",");
+    let rows = Vec::from_iter((1_000_000_001..1_000_000_500).map(|id| format!("({id}, md5('{id}'))"))).join(",");
     std::thread::spawn(move || session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}")));
     Ok(())
 }
@@ -152,7 +153,7 @@ fn saturated_cpus_and_a_long_transaction_cause_no_failover() -> Result<()> {
         };
         let (ledger, before) = (Ledger::start(network, 6)?, epochs()?);
         let mut transaction = host.connect(harness::SOON)?;
-        transaction.sql("BEGIN; INSERT INTO ledger.entry VALUES (-1, '')")?;
+        transaction.sql("BEGIN; INSERT INTO ledger.entry VALUES (1000000000, '')")?;
         let (seconds, count) = (
             test_support::scaled(30, 600),
             4 * std::thread::available_parallelism()?.get(),

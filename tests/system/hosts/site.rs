@@ -66,7 +66,9 @@ impl Site {
     pub(super) fn inject(&mut self, host: &Host, fault: Fault) -> Result<()> {
         if matches!(fault, Fault::FullDisk | Fault::FailedDisk | Fault::ReadOnlyDisk) {
             // Any daemon may exit when it cannot write, and PostgreSQL aborts if that is its WAL.
-            crash_check::expect_restart("");
+            "agent api control etcd gateway instance proxy storage"
+                .split(' ')
+                .for_each(crash_check::expect_restart);
             crash_check::expect_crash("PANIC:  could not");
             crash_check::expect_crash("was terminated by signal 6");
         }

@@ -41,7 +41,7 @@ const STEPS: &[Step] = &[
     Step::Anywhere("global rpo 60s", Effect::None),
     Step::Anywhere("global rpo off", Effect::None),
     Step::Anywhere("global rename g{n}", Effect::Rename),
-    Step::Anywhere("global protect; global remove {secondary}; global unprotect", Effect::None),
+    Step::Anywhere("global protect; global unprotect", Effect::None),
     Step::Anywhere("parameter set {parameter}={n}", Effect::Set),
     Step::Anywhere("failover", Effect::None),
     Step::Anywhere("restart", Effect::None),
