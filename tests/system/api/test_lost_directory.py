@@ -92,7 +92,7 @@ def test_the_store_and_the_key_are_enough_to_restore_a_cluster_and_its_descripti
             )
             restored.wait("db_cluster_available", DBClusterIdentifier="past")
 
-            # Beside another cluster, a restore takes nothing that this one has, and only the master user unless it is asked.
+            # An additional cluster takes nothing from the first, and only the master user unless it is asked to.
             restored.run("restore", "twin", "--from", repository["url"], "--with-configuration")
             restored.run("restore", "drill", "--from", repository["url"])
             twin, drill = describe(restored, "twin"), describe(restored, "drill")
