@@ -38,7 +38,7 @@ pub struct RestoreArguments {
     /// A backup's URL, or - for a link on standard input [default: the cluster's backup]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
-    /// Also bring back the readers, endpoints, options, tags, deletion protection and API records of the original.
+    /// Also bring back the original's readers, endpoints, options, tags and protection.
     #[arg(long)]
     with_configuration: bool,
     #[command(flatten)]
