@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use harness::ext4::Ext4Disk;
 use harness::{Cluster, SOON};
+use serde_json::Value;
 
 const DISK_MEGABYTES: u64 = 5000;
 /// The reserve, and room for a small table.
@@ -22,6 +23,14 @@ fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) 
          CREATE TABLE s.seed (v {column}); INSERT INTO s.seed {rows}"
     ))?;
     disk.fill(FREE_MEGABYTES)?;
+    // The alarm takes a minute.
+    if test_support::is_long() {
+        cluster.wait_for("the alarm, while tables can still grow", SOON, |cluster| {
+            let alarms = crate::control::list(cluster, &["alarm"])?;
+            let is_raised = |alarm: &Value| alarm["name"] == "storage-disk-full" && alarm["state"] == "alarm";
+            Ok(alarms.iter().any(is_raised) && cluster.status()?["volume"]["is_full"] == false)
+        })?;
+    }
     let grow = || sql("INSERT INTO s.junk SELECT * FROM s.seed");
     let is_full = || anyhow::Ok(cluster.status()?["volume"]["is_full"] == true);
     for _ in 0..test_support::scaled(1, 5) {

@@ -134,7 +134,10 @@ impl Row<'_> {
 pub(crate) fn add(path: &Path, resolution: Resolution, time: i64, sample: &Sample) -> io::Result<()> {
     let values = Vec::from_iter(sample.values.iter().map(|&(metric, value)| (metric as usize, value)));
     let ring = Ring::for_writing(path, resolution, time)?;
-    sections(Metric::ALL.len()).try_for_each(|section| add_to_section(&ring, section, time, sample, &values))
+    // A file has a further section only if it has one of that section's metrics.
+    let is_used = |section: &usize| *section == 0 || values.iter().any(|(at, _)| at / SECTION_COLUMNS == *section);
+    let mut used = sections(Metric::ALL.len()).filter(is_used);
+    used.try_for_each(|section| add_to_section(&ring, section, time, sample, &values))
 }
 
 /// `values` are those of the sample, by their columns.

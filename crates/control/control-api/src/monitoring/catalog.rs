@@ -183,6 +183,8 @@ catalog! {
     ParallelQueryLocalPages: "Borealis", Instance, CountPerSecond;
     /// Pages that parallel query has evaluated in storage nodes. PostgreSQL only.
     ParallelQueryStoragePages: "Borealis", Instance, CountPerSecond;
+    /// Like StorageDiskUtilization, but without the disk's reserve. Tables cannot grow at 100.
+    StorageCapacityUtilization: "Borealis", Hosts, Percent;
 }
 
 impl std::str::FromStr for Metric {

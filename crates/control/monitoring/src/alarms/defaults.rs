@@ -96,8 +96,8 @@ const DEFAULTS: &[DefaultAlarm] = &[
     DefaultAlarm {
         name: "storage-disk-full",
         description: "A storage node's disk is nearly full.",
-        breach: (Maximum, Metric::StorageDiskUtilization, Above, 90.0),
-        minutes: 5,
+        breach: (Maximum, Metric::StorageCapacityUtilization, Above, 85.0),
+        minutes: 1,
     },
     DefaultAlarm {
         name: "host-unreachable",

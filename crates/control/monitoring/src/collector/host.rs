@@ -16,6 +16,13 @@ use crate::ring::Sample;
 pub(super) struct Space {
     pub(super) free_bytes: f64,
     used_bytes: f64,
+    reserve_bytes: f64,
+}
+
+impl Space {
+    fn percent_without(&self, reserve_bytes: f64) -> f64 {
+        100.0 * self.used_bytes / (self.used_bytes + (self.free_bytes - reserve_bytes).max(0.0))
+    }
 }
 
 /// The metrics that all instances of the host have in common.
@@ -43,6 +50,7 @@ pub(super) fn space(directory: &Path) -> Option<Space> {
     Some(Space {
         free_bytes: bytes(system.f_bavail),
         used_bytes: bytes(system.f_blocks) - bytes(system.f_bfree),
+        reserve_bytes: units::disk_reserve_bytes(system.f_blocks.saturating_mul(system.f_frsize)) as f64,
     })
 }
 
@@ -52,10 +60,15 @@ pub(super) fn sample(home: &Layout, first: &Cluster, hosts: Option<&Hosts>, dead
     for node in first.storage.iter().filter(|node| hosts::is_local(hosts, &node.host)) {
         spaces.extend(space(&configuration::of_storage(home, first, &node.name)?.directory));
     }
-    let percentages = spaces
-        .iter()
-        .map(|space| 100.0 * space.used_bytes / (space.used_bytes + space.free_bytes));
-    sample.set(Metric::StorageDiskUtilization, percentages.reduce(f64::max));
+    let fullest = |percent: fn(&Space) -> f64| spaces.iter().map(percent).reduce(f64::max);
+    sample.set(
+        Metric::StorageDiskUtilization,
+        fullest(|space| space.percent_without(0.0)),
+    );
+    sample.set(
+        Metric::StorageCapacityUtilization,
+        fullest(|space| space.percent_without(space.reserve_bytes)),
+    );
     if let Some(hosts) = hosts {
         // Without its gateway, this host reaches no other.
         let gateway = PendingScrape::send(home, first, "gateway").and_then(|pending| pending.receive(deadline));
