@@ -1,5 +1,6 @@
 //! The writer's host stays up, but its disk or its link fails. Commits resume without an operator, and none is lost.
 
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -81,12 +82,13 @@ pub(super) fn close_the_port(network: &Network, ledger: &Ledger) -> Result<()> {
 }
 
 /// Only the storage nodes of this host get the log of a large statement.
-fn lose_large_commits(host: &Host) -> Result<()> {
+fn lose_large_commit(host: &Host) -> Result<JoinHandle<Result<String>>> {
     let mut session = host.connect(Duration::from_secs(2))?;
     host.drop_outgoing(LARGE)?;
     let rows = Vec::from_iter((1_000_000_001..1_000_000_500).map(|id| format!("({id}, md5('{id}'))"))).join(",");
-    std::thread::spawn(move || session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}")));
-    Ok(())
+    Ok(std::thread::spawn(move || {
+        session.sql(&format!("INSERT INTO ledger.entry VALUES {rows}"))
+    }))
 }
 
 /// A commit waits for no local sync, so this writer may stay.
@@ -108,11 +110,16 @@ fn break_links_and_disks(network: &Network, engine: &str, readers: &str) -> Resu
     };
     let ledger = Ledger::start(network, 3)?;
     for fault in FAULTS.into_iter().filter(|fault| *fault != Fault::SlowDisk) {
+        let mut insert = None;
         let [old, other] = survive(network, &ledger, &format!("{fault:?}"), |host| match fault {
-            Fault::LostLargeOutgoingPackets => lose_large_commits(host),
+            Fault::LostLargeOutgoingPackets => lose_large_commit(host).map(|thread| insert = Some(thread)),
             _ => site.inject(host, fault),
         })?;
         fails_check(network, &old, "/writer")?;
+        if let Some(insert) = insert {
+            let result = insert.join().expect("the session does not panic");
+            ensure!(result.is_err(), "a commit without a quorum was acknowledged");
+        }
         match fault {
             Fault::FullDisk => network.wait_for("the state of the disk", || has_state(&other, &old, "disk-failed"))?,
             Fault::ClosedOutgoingPort | Fault::LostLargeIncomingPackets | Fault::LostLargeOutgoingPackets => {

@@ -10,6 +10,7 @@ use crate::control::{client, json};
 
 /// Each table has this much, and cannot be compressed.
 const TABLE_BYTES: u64 = 20_000_000;
+const ROWS: &str = "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(1, 320000) AS n GROUP BY n / 16";
 const FULL_SEGMENTS_COUNT: u64 = 3;
 
 /// What `borealis storage` says about `main`, in tables.
@@ -60,23 +61,42 @@ fn hold_and_free(engine: &str, create: &[&str], remove: &[&str]) -> Result<()> {
     eprintln!("the space is free after {:.0?}", began.elapsed());
     cluster.kill_everything()?;
     cluster.borealis(&["up"])?;
-    assert_eq!(
-        client(&cluster, "main", engine == "mariadb", "SELECT n FROM s.kept")?,
-        "7"
-    );
+    let query = |text| client(&cluster, "main", engine == "mariadb", text);
+    assert_eq!(query("SELECT n FROM s.kept")?, "7");
+    assert_eq!(query("SELECT count(*) FROM s.truncated")?, "0");
+    Ok(())
+}
+
+#[test]
+fn dropped_and_truncated_tables_free_their_layers() -> Result<()> {
+    let mut cluster = Cluster::prepare("freed", &[])?;
+    cluster.start_with(&["--retention", "0"])?;
+    cluster.sql(&format!(
+        "CREATE TABLE dropped AS {ROWS}; CREATE TABLE kept AS SELECT 7; CREATE TABLE truncated AS TABLE dropped"
+    ))?;
+    // A shutdown writes the memtables to layers.
+    cluster.borealis(&["down"])?;
+    cluster.start()?;
+    let before = layer_bytes(&cluster)?;
+    cluster.sql("DROP TABLE dropped; TRUNCATE truncated")?;
+    cluster.wait_for("90% of both tables to be freed", 2 * SOON, |cluster| {
+        Ok(layer_bytes(cluster)? + 2 * TABLE_BYTES * 9 / 10 < before)
+    })?;
+    cluster.kill_everything()?;
+    cluster.start()?;
+    assert_eq!(cluster.sql("SELECT (TABLE kept), count(*) FROM truncated")?, "7|0");
     Ok(())
 }
 
 #[test]
 fn postgresql_frees_dropped_truncated_and_rewritten_tables_after_their_last_clone() -> Result<()> {
     let create = [
-        "CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE dropped AS
-         SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(1, 320000) AS n GROUP BY n / 16",
+        &format!("CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE dropped AS {ROWS}"),
         "CREATE DATABASE other TEMPLATE postgres",
-        "CREATE TABLE truncated AS TABLE dropped; CREATE TABLE rewritten AS TABLE dropped",
+        "CREATE TABLE s.truncated AS TABLE dropped; CREATE TABLE rewritten AS TABLE dropped",
     ];
     let remove = [
-        "DROP TABLE dropped; TRUNCATE truncated; DELETE FROM rewritten",
+        "DROP TABLE dropped; TRUNCATE s.truncated; DELETE FROM rewritten",
         "VACUUM FULL rewritten",
         "DROP DATABASE other",
     ];
