@@ -2,12 +2,11 @@
 
 use anyhow::Result;
 use api_service::{ApiError, Host};
+use cluster_records::api_keys::SECRETS as PREFIX;
 use cluster_records::records;
 use control_api::time::Time;
 
 use crate::secret::{MANAGED_PREFIX, Secret};
-
-const PREFIX: &str = "api/secrets/";
 
 pub(crate) fn list(host: &Host) -> Result<Vec<Secret>> {
     records::list(&host.home.store()?, PREFIX)

@@ -61,7 +61,7 @@ pub enum ForkError {
         floor: Lsn,
     },
     /// New groups cannot be placed.
-    #[error("a zone has fewer than two storage nodes with free space")]
+    #[error("a zone has fewer than two storage nodes that have free space and are not drained")]
     NoRoom,
     /// Too many nodes are away, damaged or behind.
     #[error("too few segments of protection group {group} are available; missing: {}", missing.join(", "))]

@@ -42,7 +42,7 @@ impl Settings {
 
 /// Reads the setting of one cluster.
 pub fn is_enabled(store: &dyn Store, name: &str, id: &str) -> Result<bool> {
-    let record = records::get::<ApiRecord>(store, &format!("api/rds/clusters/{name}"))?;
+    let record = records::get::<ApiRecord>(store, &format!("{}{name}", crate::api_keys::CLUSTERS))?;
     let own = record.filter(|(record, _)| record.cluster_id.as_deref().is_none_or(|known| known == id));
     let resource_id = own.map(|(record, _)| record.resource_id);
     Ok(Settings::read(store)?.is_enabled(id, resource_id.as_deref()))

@@ -123,6 +123,13 @@ pub struct ListedHost {
     pub instances: Vec<String>,
 }
 
+impl ListedHost {
+    /// Whether commands reach it.
+    pub fn answers(&self) -> bool {
+        self.reachable || self.local
+    }
+}
+
 /// Moves all segments and instances away from a host. The work continues if the caller ends.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DrainHost {

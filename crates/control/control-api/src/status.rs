@@ -106,8 +106,7 @@ pub struct Status {
 impl Status {
     /// Whether the host of a daemon is a member that answers. A daemon of a single host names none.
     pub fn has_reachable_host(&self, name: Option<&str>) -> bool {
-        let answers = |host: &ListedHost| host.reachable || host.local;
-        name.is_none_or(|name| self.hosts.iter().any(|host| host.name == name && answers(host)))
+        name.is_none_or(|name| self.hosts.iter().any(|host| host.name == name && host.answers()))
     }
 
     /// Whether no process runs, as after `borealis down`.

@@ -61,9 +61,7 @@ pub(crate) async fn follow(
                     None => ask_all(&layout, &cluster, has_checks).await,
                 };
                 polling.set_activity(activity(&layout, &cluster, hosts.as_ref(), &answers, has_checks));
-                let is_working = |(_, status): &Answer<'_>| {
-                    status.role == Some(Role::Writer) && status.accepts_clients() && !status.cannot_commit()
-                };
+                let is_working = |(_, status): &Answer<'_>| is_working_writer(status) && status.accepts_clients();
                 config
                     .is_writer_blocked
                     .send_replace(hosts.is_none() && !answers.iter().any(is_working));
@@ -160,9 +158,7 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
     let writers = answers.iter().filter(|(_, status)| status.role == Some(Role::Writer));
     let latest = writers.clone().max_by_key(|(_, status)| status.epoch);
     let current = writers.filter(|_| cluster.has_several_writers()).chain(latest);
-    let working = Vec::from_iter(current.filter(|(_, status)| {
-        status.quorum.write == Quorum::Ok && status.holds_lease != Some(false) && !status.is_stalled()
-    }));
+    let working = Vec::from_iter(current.filter(|(_, status)| is_working_writer(status)));
     Topology {
         has_endpoint_role: hosts.has_role(HostRole::Endpoint),
         peers: peers.map(|(name, _)| name.clone()).collect(),
@@ -173,6 +169,11 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
         has_working_writer: working.iter().any(|(entry, _)| is_local(entry)),
         reaches_working_writer: !working.is_empty(),
     }
+}
+
+fn is_working_writer(status: &InstanceStatus) -> bool {
+    let can_commit = status.quorum.write == Quorum::Ok && status.holds_lease != Some(false) && !status.is_stalled();
+    status.role == Some(Role::Writer) && can_commit
 }
 
 /// The port of an instance on another host means nothing here, so its host stands for its address.

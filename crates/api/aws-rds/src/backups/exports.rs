@@ -28,7 +28,7 @@ const RECORD_BYTES_MAX: usize = 16 << 10;
 const ATTEMPTS_MAX: u32 = 3;
 const IDENTIFIER: &str = "ExportTaskIdentifier";
 
-pub(super) const EXPORTS: Table<Export> = Table::new("exports");
+pub(super) const EXPORTS: Table<Export> = Table::new("api/rds/exports/");
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::write("StartExportTask", start, "ExportTaskIdentifier SourceArn S3BucketName S3Prefix KmsKeyId ExportOnly").differs(

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Host, refuse};
+use cluster_records::api_keys;
 use cluster_records::place;
 use control_api::backups::{Snapshot, Span};
 use control_api::encryption::MasterKeyOptions;
@@ -23,11 +24,11 @@ use crate::model::{names, zones};
 const RETAINED_BACKUPS_MAX: usize = 1000;
 
 /// By their identifiers.
-pub(super) const SNAPSHOTS: Table<SnapshotRecord> = Table::new("snapshots");
+pub(super) const SNAPSHOTS: Table<SnapshotRecord> = Table::new(api_keys::SNAPSHOTS);
 /// The deleted snapshots that their repositories may still have, by unique IDs.
-pub(super) const DISPOSALS: Table<(Place, Owner)> = Table::new("deleted-snapshots");
+pub(super) const DISPOSALS: Table<(Place, Owner)> = Table::new("api/rds/deleted-snapshots/");
 /// By the resource IDs of their clusters.
-pub(super) const RETAINED: Table<AutomatedBackup> = Table::new("retained-backups");
+pub(super) const RETAINED: Table<AutomatedBackup> = Table::new("api/rds/retained-backups/");
 
 /// The cluster that was backed up. It is not `Debug`, because it may hold a password.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, Host, refuse};
+use cluster_records::api_keys;
 use cluster_records::identity::new_id;
 use cluster_records::layout::CLUSTERS_MAX;
 use cluster_records::records;
@@ -61,7 +62,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
     }
     let source = input.text("SourceDBClusterIdentifier").filter(|text| !text.is_empty());
     let attributes = Attributes {
-        resource_id: clusters::resource_id(&new_id()?),
+        resource_id: api_keys::cluster_resource_id(&new_id()?),
         is_protected: input.flag("DeletionProtection") == Some(true),
         ..requested_attributes(call, source)?
     };

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Account, ApiError, Host, tagging};
+use cluster_records::api_keys;
 use control_api::engine::EngineName;
 use control_api::global::{DescribeGlobalDatabase, GlobalDatabase, Region, RegionRole, RegionState};
 use daemon_clients::keys::KeyFile;
@@ -20,7 +21,7 @@ use crate::networking::addresses::Addresses;
 
 pub(super) const INVALID_STATE: &str = "InvalidGlobalClusterStateFault";
 /// The global clusters that are not global databases yet, or not any more.
-pub(super) const EMPTY: Table<Attributes> = Table::new("global-clusters");
+pub(super) const EMPTY: Table<Attributes> = Table::new("api/rds/global-clusters/");
 
 /// What a global cluster has besides its members.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -47,7 +48,9 @@ impl Attributes {
     pub(super) fn of(host: &Host, cluster: &DbCluster) -> Result<Attributes> {
         let shared = cluster.global.as_ref().map(|record| &record.shared);
         Ok(Attributes {
-            resource_id: shared.map(|shared| resource_id(&shared.id)).unwrap_or_default(),
+            resource_id: shared
+                .map(|shared| api_keys::cluster_resource_id(&shared.id))
+                .unwrap_or_default(),
             engine: cluster.record.engine,
             engine_version: engine_versions::of(host, cluster)?,
             database_name: cluster.record.database_name.clone(),
@@ -148,10 +151,6 @@ pub(super) fn get(host: &Host, reference: &str) -> Result<Option<GlobalCluster>>
 
 pub(crate) fn find(host: &Host, reference: &str) -> Result<GlobalCluster> {
     get(host, reference)?.ok_or_else(|| Kind::GlobalCluster.not_found(reference))
-}
-
-pub(super) fn resource_id(id: &str) -> String {
-    format!("cluster-{}", id.to_uppercase())
 }
 
 pub(super) fn member_arn(host: &Host, region: &str, cluster: &str) -> String {

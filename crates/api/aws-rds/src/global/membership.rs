@@ -3,6 +3,7 @@
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
 use cluster_config::installed;
+use cluster_records::api_keys;
 use cluster_records::engine_name::Series;
 use control_api::engine::EngineName;
 use control_api::global::ProtectGlobalDatabase;
@@ -151,7 +152,12 @@ pub(crate) fn found(step: &Step<'_>, name: &str) -> Result<()> {
             step.run(ProtectGlobalDatabase { is_enabled: true })?;
         }
         let tags = tag_sets::get(host, Kind::GlobalCluster, &empty.resource_id)?;
-        tag_sets::replace(host, Kind::GlobalCluster, &clusters::resource_id(&created.id), &tags)?;
+        tag_sets::replace(
+            host,
+            Kind::GlobalCluster,
+            &api_keys::cluster_resource_id(&created.id),
+            &tags,
+        )?;
         EMPTY.delete(host, name)?;
         tag_sets::delete(host, Kind::GlobalCluster, &empty.resource_id)?;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
 use cluster_config::setup::additional;
+use cluster_records::api_keys;
 use cluster_records::engine_name::{EngineName, Series};
 use cluster_records::identity::new_id;
 use cluster_records::layout::{CLUSTERS_MAX, FIRST_NAME};
@@ -34,7 +35,7 @@ pub(crate) fn begin(
     task: Task,
 ) -> Result<Value> {
     let record = ClusterRecord {
-        resource_id: format!("cluster-{}", new_id()?.to_uppercase()),
+        resource_id: api_keys::cluster_resource_id(&new_id()?),
         created_at: Some(Time::now()),
         port: call.input.integer_within("Port", PORT_MIN, u16::MAX)?,
         is_dormant: true,

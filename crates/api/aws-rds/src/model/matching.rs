@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_config::autoscaling;
+use cluster_records::api_keys;
 use cluster_records::layout::{Cluster, InstanceEntry};
 use global_state::Record;
 
@@ -73,7 +74,7 @@ fn is_current(record: &ClusterRecord, actual: Option<&Cluster>) -> bool {
 
 fn default_record(cluster: &Cluster) -> ClusterRecord {
     ClusterRecord {
-        resource_id: format!("cluster-{}", cluster.identity.id.to_uppercase()),
+        resource_id: api_keys::cluster_resource_id(&cluster.identity.id),
         engine: cluster.engine,
         created_at: cluster.identity.created_at(),
         ..ClusterRecord::default()

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_records::api_keys;
 use control_api::encryption::MasterKeyOptions;
 use control_api::engine::EngineName;
 use control_api::time::Time;
@@ -16,7 +17,7 @@ use crate::model::scalable_target::TargetRecord;
 use crate::model::store::Table;
 use crate::model::tasks::{Task, Work};
 
-pub(crate) const CLUSTERS: Table<ClusterRecord> = Table::new("clusters");
+pub(crate) const CLUSTERS: Table<ClusterRecord> = Table::new(api_keys::CLUSTERS);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -12,21 +12,21 @@ use serde::de::DeserializeOwned;
 
 /// The records of one type, by their names.
 pub(crate) struct Table<T> {
-    folder: &'static str,
+    prefix: &'static str,
     record: PhantomData<T>,
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// The table under `api/rds/FOLDER/`.
-    pub(crate) const fn new(folder: &'static str) -> Table<T> {
+    /// The table whose keys begin with `prefix`.
+    pub(crate) const fn new(prefix: &'static str) -> Table<T> {
         Table {
-            folder,
+            prefix,
             record: PhantomData,
         }
     }
 
     pub(crate) fn key(&self, name: &str) -> String {
-        format!("api/rds/{}/{name}", self.folder)
+        format!("{}{name}", self.prefix)
     }
 
     pub(crate) fn get(&self, host: &Host, name: &str) -> Result<Option<T>> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use api_service::errors::Recode;
 use api_service::{Host, Input, refuse};
+use cluster_records::api_keys;
 use cluster_records::identity::Identity;
 use control_api::ErrorCode;
 use control_api::clusters::{ChangeTags, Resource};
@@ -16,7 +17,7 @@ use crate::model::store::Table;
 pub(crate) type Tags = BTreeMap<String, String>;
 
 /// The tags of the other resources, by [`Kind::resource`].
-pub(crate) const TAGS: Table<Tags> = Table::new("tags");
+pub(crate) const TAGS: Table<Tags> = Table::new(api_keys::TAGS);
 
 /// Tags to set and keys to remove. As in RDS, removing an absent key is no error.
 #[derive(Clone, Default, Serialize, Deserialize)]

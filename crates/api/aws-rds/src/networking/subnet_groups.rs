@@ -37,7 +37,7 @@ pub(crate) const ACTIONS: &[Action] = &[
 pub(crate) const NETWORK_TYPE: &str = "IPV4";
 /// The group with all subnets, which is not stored.
 const DEFAULT: &str = "default";
-const GROUPS: Table<SubnetGroup> = Table::new("subnet-groups");
+const GROUPS: Table<SubnetGroup> = Table::new("api/rds/subnet-groups/");
 const GROUPS_MAX: usize = 200;
 /// A group's name, and its description.
 const TEXT_BYTES_MAX: usize = 255;

@@ -17,7 +17,7 @@ use crate::model::store::Table;
 
 /// The name of every proxy's target group, and of its first endpoint.
 pub(super) const DEFAULT: &str = "default";
-const TABLE: Table<Vec<Proxy>> = Table::new("proxies");
+const TABLE: Table<Vec<Proxy>> = Table::new("api/rds/proxies/");
 const RECORD: &str = "all";
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cluster_records::api_keys::{self, CLUSTERS, SECRETS, SNAPSHOTS, TAGS};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::records;
 use daemon_clients::keys;
@@ -18,10 +19,6 @@ use metadata_store::Store;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-const CLUSTERS: &str = "api/rds/clusters/";
-const SNAPSHOTS: &str = "api/rds/snapshots/";
-const TAGS: &str = "api/rds/tags/";
-const SECRETS: &str = "api/secrets/";
 const SECRET_CONTEXT: &[u8] = b"the master user's secret in a backup";
 const SECRET_OWNER_TAG: &str = "aws:rds:primaryDBClusterArn";
 
@@ -90,8 +87,8 @@ struct Tagged {
 
 /// The prefix of a table, and the kind in the keys of its tags.
 type Table = (&'static str, &'static str);
-const CLUSTER_GROUPS: Table = ("api/rds/cluster-parameter-groups/", "cluster-pg");
-const INSTANCE_GROUPS: Table = ("api/rds/parameter-groups/", "pg");
+const CLUSTER_GROUPS: Table = (api_keys::CLUSTER_PARAMETER_GROUPS, "cluster-pg");
+const INSTANCE_GROUPS: Table = (api_keys::PARAMETER_GROUPS, "pg");
 const SNAPSHOT_TABLE: Table = (SNAPSHOTS, "cluster-snapshot");
 
 impl ApiRecords {
@@ -261,7 +258,7 @@ impl ApiRecords {
             }
         }
         let own = json!({
-            "resource_id": format!("cluster-{resource}"),
+            "resource_id": api_keys::cluster_resource_id(&cluster.identity.id),
             "cluster_id": cluster.identity.id,
             "engine": cluster.engine,
             "created_at": cluster.identity.created_at(),

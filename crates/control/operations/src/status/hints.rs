@@ -24,7 +24,7 @@ pub(super) fn of(status: &Status, state: HealthState) -> Vec<String> {
 }
 
 fn of_hosts(status: &Status) -> Vec<String> {
-    let (present, absent): (Vec<_>, Vec<_>) = status.hosts.iter().partition(|host| host.reachable || host.local);
+    let (present, absent): (Vec<_>, Vec<_>) = status.hosts.iter().partition(|host| host.answers());
     let mut hints = Vec::new();
     if let Some(first) = absent.first() {
         let names = Vec::from_iter(absent.iter().map(|host| host.name.as_str())).join(" and ");
@@ -124,7 +124,9 @@ fn can_change_volume(status: &Status) -> bool {
 fn of_volume(status: &Status, option: &str) -> Vec<String> {
     let mut hints = Vec::new();
     let space = match status.control.state {
-        State::Available => "; `borealis storage` shows what takes the space",
+        State::Available => {
+            "; `borealis storage list` shows which are full, and `borealis storage` what takes the space"
+        }
         _ => "",
     };
     if let Some(volume) = &status.volume

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
+use cluster_records::api_keys;
 use cluster_records::engine_name::{Series, stored_major};
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::global::RPO_SECONDS_MAX;
@@ -28,12 +29,12 @@ pub(super) const GLOBAL_RPO: &str = "rds.global_db_rpo";
 pub(crate) const CLUSTER: Level = Level {
     kind: Kind::ClusterParameterGroup,
     noun: "DBClusterParameterGroup",
-    table: Table::new("cluster-parameter-groups"),
+    table: Table::new(api_keys::CLUSTER_PARAMETER_GROUPS),
 };
 pub(crate) const INSTANCE: Level = Level {
     kind: Kind::ParameterGroup,
     noun: "DBParameterGroup",
-    table: Table::new("parameter-groups"),
+    table: Table::new(api_keys::PARAMETER_GROUPS),
 };
 
 /// The groups of clusters, or those of instances.
