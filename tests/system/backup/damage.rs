@@ -64,11 +64,14 @@ fn a_request_waits_for_a_process_that_is_slow_to_listen(cluster: &Cluster) -> Re
 }
 
 fn the_store_goes_back(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
+    // The process may be deleting the objects of a removed snapshot, which would make `cp` fail.
+    cluster.borealis(&["stop", "backup"])?;
     run_tool(
         Command::new("cp")
             .arg("-a")
             .args([shelf.path("shop"), shelf.path("replica")]),
     )?;
+    cluster.borealis(&["start", "backup"])?;
     for _ in 0..3 {
         change(cluster, 10)?;
         cluster.borealis(&["backup", "now"])?;

@@ -323,7 +323,9 @@ fn what_cannot_be_had_is_refused_and_changes_nothing() -> Result<()> {
         &["--to", "2h"],
         "before the retention period: old versions are kept for 1h",
     )?;
-    refuses(&["--to", "50m"], "what is kept begins at")?;
+    // The cluster's history begins with its template, which is as old as the test run.
+    cluster.borealis(&["retention", "3d"])?;
+    refuses(&["--to", "2d"], "what is kept begins at")?;
     refuses(&["--to", "0/10"], "what is kept begins at")?;
     refuses(&["--to", "FF/0"], "the log ends at")?;
     refuses(&["--undo"], "no backtrack to undo")?;
