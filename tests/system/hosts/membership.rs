@@ -132,6 +132,8 @@ fn a_host_is_drained_and_another_one_is_lost_and_both_are_replaced_under_load() 
         let d = network.add_host("a")?;
         d.join(&c, &[])?;
         b.borealis(&["host", "drain", "host-1", "--no-wait"])?;
+        // This withdraws the learner that host-4 may just be starting, and etcd exits if it is not a member.
+        harness::expect_restart("etcd");
         b.borealis(&["host", "keep", "host-1"])?;
         ensure!(b.status()?["hosts"][0]["draining"] == false);
         ensure!(b.borealis(&["host", "drain", "host-1"])?.contains("host-1 is empty"));
