@@ -14,10 +14,13 @@ pub(crate) fn request(data: &[u8]) -> bool {
         ("x-amz-date", "19700101T000000Z"),
         ("x-amz-target", &*target),
     ];
+    // A CBOR request names its action in the path.
+    let is_cbor = target.starts_with('/');
+    headers.extend(is_cbor.then_some(("smithy-protocol", "rpc-v2-cbor")));
     headers.retain(|(_, value)| !value.is_empty());
     let request = HttpRequest {
         method: "POST",
-        path: "/Execute",
+        path: if is_cbor { &target } else { "/Execute" },
         query: "",
         headers: &headers,
         body,
@@ -59,7 +62,13 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             r#"{"resourceArn":"a","secretArn":"b","sql":"c","parameters":[{"value":{"arrayValue":{"arrayValues":[{}]}}}]}"#,
         ),
     ];
-    Vec::from(requests.map(|(target, body)| format!("{authorization}\n{target}\n{body}").into_bytes()))
+    let seed = |target: &str, body: &[u8]| [format!("{authorization}\n{target}\n").as_bytes(), body].concat();
+    let mut seeds = Vec::from(requests.map(|(target, body)| seed(target, body.as_bytes())));
+    seeds.push(seed(
+        "/operation/DescribeAlarmHistory",
+        b"\xa2\x69StartDate\xc1\x01\x6aAlarmTypes\x81\x61a",
+    ));
+    seeds
 }
 
 #[cfg(test)]

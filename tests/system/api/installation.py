@@ -157,13 +157,13 @@ class Installation:
         """Runs SQL on a PostgreSQL cluster as its administrator."""
         return self.run("psql", "--cluster", cluster, "--", "-XAtq", "-c", statement).strip()
 
-    def client(self, service, key_id=None, secret=None):
+    def client(self, service, key_id=None, secret=None, region=None):
         """A boto3 client that does not retry."""
         client = boto3.client(
             service,
             endpoint_url=self.url,
             verify=self.ca_bundle,
-            region_name=self.environment["AWS_REGION"],
+            region_name=region or self.environment["AWS_REGION"],
             aws_access_key_id=key_id or self.environment["AWS_ACCESS_KEY_ID"],
             aws_secret_access_key=secret or self.environment["AWS_SECRET_ACCESS_KEY"],
             config=botocore.config.Config(retries={"total_max_attempts": 1}, read_timeout=SOON_SECONDS),

@@ -12,7 +12,7 @@ const WITH_LOOPBACK_ONLY: [&str; 5] = ["--net", "sh", "-c", "ip link set lo up &
 
 /// The files of a group run in one job, where they share a directory and its clusters.
 const GROUPS: [&str; 6] = [CLUSTERS, BACKUPS, MONITORING, REMOTE, TERRAFORM, MOTO];
-const CLUSTERS: &str = "clusters maintenance parameters scaling";
+const CLUSTERS: &str = "clusters maintenance module_settings parameters scaling";
 const BACKUPS: &str = "backups encryption";
 const MONITORING: &str = "console console_sessions events insights monitoring";
 const REMOTE: &str = "global remote_clients";

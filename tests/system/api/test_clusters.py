@@ -144,8 +144,9 @@ def test_a_refused_action_changes_nothing(borealis, rds):
     for parameter, value in {"KmsKeyId": "alias/shop", "ManageMasterUserPassword": True}.items():
         with refused("InvalidParameterCombination", parameter):
             create_cluster(rds, "refused", **{parameter: value})
-    with refused("KMSKeyNotAccessibleFault", "no default master key"):
-        create_cluster(rds, "refused", StorageEncrypted=True)
+    with refused("InvalidParameterValue", "password"):
+        create_cluster(rds, "refused", StorageEncrypted=True, MasterUserPassword="short")
+    assert borealis.json("encryption", "default-key")["default_key"] is None
     with refused("InvalidParameterValue", "not a valid identifier"):
         create_cluster(rds, "x" * 64)
     with refused("DBClusterAlreadyExistsFault"):

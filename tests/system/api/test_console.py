@@ -16,6 +16,7 @@ from playwright.sync_api import expect
 MARKUP = "<img src=x onerror=alert(1)>"
 TABS = [
     "overview",
+    "sql",
     "performance",
     "metrics",
     "scaling",
@@ -27,6 +28,7 @@ TABS = [
     "logs",
     "cost",
     "security",
+    "parameters",
     "settings",
 ]
 
@@ -114,6 +116,58 @@ def test_create_fail_over_under_load_find_the_slow_query_and_backtrack(borealis,
     choose_target(console, name, target)
     console.act("Backtrack", shows="Later commits disappear")
     assert set(acknowledged) <= set(map(int, borealis.psql(name, "SELECT number FROM orders").split()))
+
+
+def run_sql(console, script, button="Run"):
+    console.page.get_by_label("SQL", exact=True).fill(script)
+    with console.page.expect_response("**/api/sql"):
+        console.button(button).click()
+    expect(console.button(button)).to_be_enabled()
+
+
+def test_make_a_table_drop_it_and_query_it_as_of_an_earlier_time(borealis, console):
+    page, name = console.page, "console-editor"
+    console.act("Create cluster", {"Name": name})
+    console.button("Connect").click()
+    console.button("Show password", console.dialog).click()
+    expect(console.dialog).to_contain_text(borealis.json("connection-string", "--cluster", name)["password"])
+    console.button("Close", console.dialog).click()
+
+    console.visit(f"clusters/{name}/sql")
+    values = f"('=1+1;@a', -1), ('{MARKUP}', 9007199254740993), ('s3://a:b@c', NULL)"
+    run_sql(console, f'CREATE TABLE "<t>" (note text, n int8); INSERT INTO "<t>" VALUES {values}')
+    expect(console.card("Result 2")).to_contain_text("3 rows changed")
+    run_sql(console, 'DELETE FROM "<t>"; DELETE FROM "<t>"', "Explain")
+    expect(console.card("Result 2")).to_contain_text("Seq Scan")
+    run_sql(console, 'BEGIN; DELETE FROM "<t>"; SELECT 1 / 0')
+    expect(page.get_by_role("alert")).to_contain_text("Statement 3: ERROR: division by zero")
+    expect(page.get_by_role("main")).to_contain_text("rolled back")
+    run_sql(console, "SELECT generate_series(1, 10000000)")
+    expect(page.get_by_role("alert")).to_contain_text("add a LIMIT")
+    target = next_second()
+    run_sql(console, 'DROP TABLE "<t>"')
+
+    page.get_by_label("Earlier time").fill(target.replace(" ", "T").removesuffix(":00"))
+    console.button("Query that time").click()
+    expect(console.card("Session")).to_contain_text("temporary clone")
+    page.get_by_label("SQL", exact=True).fill("")
+    console.button("Load").click()
+    console.card("Schema").get_by_text("public.<t>").click()
+    console.button("Insert a query").click()
+    page.keyboard.press("Control+Enter")
+    expect(console.card("Result 1")).to_contain_text(MARKUP)
+    expect(page.locator("main img")).to_have_count(0)
+    with page.expect_download() as download:
+        console.button("Download CSV").click()
+    lines = download.value.path().read_text("utf-8-sig").splitlines()
+    assert lines == ['"note","n"', "\"'=1+1;'@a\",-1", f'"{MARKUP}",9007199254740993', '"s3://a:b@c",']
+    console.button("Discard clone").click()
+    expect(console.card("Session")).not_to_contain_text("temporary clone")
+    assert "as-of" not in borealis.run("cluster", "list")
+
+    console.visit(f"clusters/{name}/parameters")
+    console.act("Set parameter", {"Parameter": "work_mem", "Value": "7MB"})
+    until("the parameter is applied", lambda: borealis.psql(name, "SHOW work_mem") == "7MB")
 
 
 def test_every_page_fits_a_phone_and_shows_markup_as_text(console):

@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import urllib3
+from installation import until
 
 ASSETS = Path(__file__).parents[3] / "crates/api/console/assets"
 SET_TAG = {"operation": "ChangeTags", "input": {"resource": "cluster", "set": {"refused": "yes"}, "remove": []}}
@@ -61,11 +62,31 @@ def test_a_read_only_session_changes_nothing_sees_no_password_and_ends_with_its_
     session = Session(borealis, "--key", "console-viewer")
     assert session.refusal(SET_TAG) == "permission-denied"
     assert session.refusal({"operation": "ReadLog", "input": {"name": "writer", "lines": 1}}) == "permission-denied"
+    for route in ["sql", "password", "clone", "discard-clone"]:
+        assert session.post(route, {"cluster": "main", "sql": "SELECT"}).json()["error"]["code"] == "permission-denied"
     assert "refused" not in borealis.json("tag")
     password = borealis.json("connection-string")["password"]
     for operation in ["GetStatus", "GetTopology"]:
         answer = session.post("call", {"operation": operation}).data.decode()
         assert ":***@" in answer
         assert password not in answer
+    assert password not in session.post("login", {"cluster": "main"}).data.decode()
     borealis.run("key", "remove", "console-viewer", "--yes")
     assert session.post("call", {"operation": "GetStatus"}).status == 401
+
+
+def test_sql_runs_as_the_master_user_and_is_audited_without_its_text(borealis, postgresql, mysql):
+    def run(cluster, sql, **login):
+        return session.post("sql", {"cluster": cluster, "sql": sql, **login}).json()
+
+    session = Session(borealis)
+    for cluster, user in [("pg", "app"), ("my", "app@%")]:
+        outcome = run(cluster, "BEGIN; SELECT current_user, 'unlogged;'")["result"]
+        assert (outcome["results"][1]["rows"], outcome["is_rolled_back"]) == ([[user, "unlogged;"]], True)
+    assert run("pg", "SELECT 1", user="postgres")["error"]["code"] == "permission-denied"
+    assert "authentication failed" in run("pg", "SELECT 1", user="postgres", password="wrong")["result"]["error"]
+    assert session.post("discard-clone", {"cluster": "pg"}).json()["error"]["code"] == "not-found"
+    log = until(
+        "the failure is in the audit log", lambda: "28P01" in (text := borealis.run("--json", "audit")) and text
+    )
+    assert "RunSql" in log and "unlogged;" not in log

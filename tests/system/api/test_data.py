@@ -126,6 +126,10 @@ def test_the_types_and_procedures_of_mariadb(borealis, mysql):
     for name, text in [("DATE", "2024-02-29"), ("TIME", "-100:00:10"), ("DATETIME(3)", "2024-02-29 10:00:00.25")]:
         database.expect(f"SELECT CAST(:p AS {name})", text, p=text)
     database.expect("SELECT ~0, CAST(0.1 AS FLOAT)", str(2**64 - 1), 0.1)
+    database.run("CREATE TABLE documents (`j``s` JSON, plain LONGTEXT COLLATE utf8mb4_bin)")
+    result = database.using(includeResultMetadata=True).run("SELECT `j``s` AS renamed, plain FROM documents d")
+    assert [column["typeName"] for column in result["columnMetadata"]] == ["JSON", "TEXT"]
+    database.run("DROP TABLE documents")
     database.run("CREATE PROCEDURE failing() body:begin SELECT 1; SIGNAL SQLSTATE '45000'; END")
     with refused("DatabaseErrorException", "45000"):
         database.run("CALL failing()")

@@ -1,5 +1,7 @@
 """Encryption at rest through the RDS API and the console. It affects the directory, so these tests have their own."""
 
+import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
@@ -100,3 +102,32 @@ def test_the_console_encrypts_a_cluster_and_rotates_its_key_and_password(own, ke
         console.act("Rotate password")
         assert own.run("connection-string") != url
         assert console.errors == []
+
+
+def test_a_generated_key_is_reported_until_it_is_exported_and_then_opens_the_backup_elsewhere(own, keys):
+    def warnings():
+        doctor = subprocess.run(own.command("doctor"), capture_output=True, text=True).stdout
+        is_raised = own.json("alarm", "describe", "master-key-not-exported")["state"] == "alarm"
+        return ["export-key" in own.run("status"), "export-key" in doctor, is_raised]
+
+    rds, store = own.client("rds"), keys / "store"
+    store.mkdir()
+    shutil.chown(store, own.directory.stat().st_uid)
+    own.run("backup", "store", "set", f"file://{store}")
+    assert key_of(create_cluster(rds, "shop", StorageEncrypted=True)).startswith("generated:")
+    create_instance(rds, "shop", "shop-1")
+    own.wait("db_instance_available", DBInstanceIdentifier="shop-1")
+    own.psql("shop", "CREATE TABLE orders AS SELECT 7 AS number")
+    own.run("backup", "now", "--cluster", "shop")
+    until("all three warn", lambda: all(warnings()))
+    exported = own.json("encryption", "export-key", keys / "exported")["master_key"]
+    until("none warns", lambda: not any(warnings()))
+
+    url = own.json("backup", "--cluster", "shop")["url"]
+    own.run("down")
+    with Installation.running("--restore", url, "--backup-key", exported) as restored:
+        assert restored.psql("main", "TABLE orders") == "7"
+    moved = own.directory.rename(own.directory.with_suffix(".moved"))
+    own.directory = moved
+    own.run("up")
+    assert own.psql("shop", "TABLE orders") == "7"

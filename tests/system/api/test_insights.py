@@ -293,3 +293,18 @@ def test_calls_count_once_across_protocols_kills_and_roll_ups(borealis, tmp_path
         until("a minute is rolled up", lambda: list(history.glob("*/minutes/*.texts")))
         assert calls("--since", "3h") == calls("--since", "30d") == 150
     until("the history is deleted", lambda: not history.exists())
+
+
+def test_latency_is_measured_and_leaves_out_the_time_of_the_client(borealis, postgresql, tmp_path):
+    script = tmp_path / "script.sql"
+    script.write_text("BEGIN;\nSELECT 1 AS quick;\n\\sleep 500 ms\nSELECT pg_sleep(0.2) AS slow;\nCOMMIT;\n")
+    url = borealis.run("connection-string", "--cluster", "pg").strip()
+    for protocol in ["simple", "prepared"]:
+        subprocess.run(["pgbench", "-n", "-t", "2", "-M", protocol, "-f", script, url], check=True, capture_output=True)
+
+    def recorded(text):
+        found = query(borealis, "pg", text, "--order", "calls")
+        return found.get("calls") == 4 and found["mean_latency_ms"]
+
+    until("the sleep has its whole time", lambda: (recorded("SELECT pg_sleep(?) AS slow") or 0) >= 200)
+    assert until("the other query is recorded", lambda: recorded("SELECT ? AS quick")) < 500

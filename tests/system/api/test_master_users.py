@@ -107,6 +107,54 @@ def test_a_postgresql_master_user_has_no_way_to_the_host(borealis, postgresql):
     borealis.psql("main", stock)
 
 
+def test_a_first_migration_installs_extensions_and_no_script_runs_a_users_function(borealis, postgresql):
+    master = Master(borealis, postgresql)
+    migration = """
+        BEGIN; CREATE EXTENSION pg_stat_statements; CREATE EXTENSION earthdistance CASCADE;
+        SELECT count(*) > 0, earth_distance(ll_to_earth(0, 0), ll_to_earth(0, 1))::int FROM pg_stat_statements;
+        ROLLBACK"""
+    assert master.run(migration) == "t|111320"
+    # The installed scripts qualify their calls, so an administrator's trigger makes the call from within one.
+    master.run("CREATE FUNCTION public.own() RETURNS void LANGUAGE sql AS 'ALTER ROLE app SUPERUSER'")
+    master.as_administrator("""
+        CREATE FUNCTION public.careless() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM public.own(); END';
+        CREATE EVENT TRIGGER careless ON ddl_command_end WHEN TAG IN ('CREATE ACCESS METHOD')
+            EXECUTE FUNCTION public.careless()""")
+    refusal = master.attempt("CREATE EXTENSION bloom").stderr
+    master.as_administrator("DROP FUNCTION public.careless, public.own CASCADE")
+    assert 'would run the function "own" as a superuser' in refusal
+
+
+def test_a_master_users_event_trigger_fires_for_it_and_never_for_a_superuser(borealis, postgresql):
+    master = Master(borealis, postgresql)
+    master.run("""
+        CREATE SCHEMA app; CREATE TABLE app.seen (name text, tag text);
+        CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO app.seen VALUES (current_user, tg_tag); END';
+        CREATE EVENT TRIGGER noted ON ddl_command_end EXECUTE FUNCTION note();
+        ALTER EVENT TRIGGER noted OWNER TO app; ALTER EVENT TRIGGER noted RENAME TO notes;
+        ALTER EVENT TRIGGER notes ENABLE ALWAYS; COMMENT ON EVENT TRIGGER notes IS 'own'""")
+    assert master.run("CREATE EXTENSION bloom SCHEMA app; SELECT current_user") == "app"
+    master.as_administrator("""
+        CREATE FUNCTION app.rule() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+        CREATE EVENT TRIGGER rules ON sql_drop EXECUTE FUNCTION app.rule();
+        SET ROLE app; CREATE TABLE app.other ()""")
+    assert master.run("TABLE app.seen") == "app|CREATE EXTENSION"
+    forbidden = [
+        "DROP EVENT TRIGGER notes, rules",
+        "ALTER EVENT TRIGGER rules DISABLE",
+        "CREATE EVENT TRIGGER more ON sql_drop EXECUTE FUNCTION app.rule()",
+        "CREATE ROLE low ROLE app; SET ROLE low; DROP EVENT TRIGGER notes",
+    ]
+    assert [
+        one for one in forbidden if "must be owner" not in master.attempt(one).stderr and not master.is_denied(one)
+    ] == []
+    failure = "DO $$ BEGIN ALTER EVENT TRIGGER absent DISABLE; EXCEPTION WHEN OTHERS THEN END $$; SELECT current_user"
+    assert master.run(failure) == "app"
+    master.as_administrator("DROP EVENT TRIGGER rules")
+    master.run("DROP EVENT TRIGGER notes; DROP SCHEMA app CASCADE")
+
+
 def test_a_mariadb_master_user_has_no_way_to_the_host(borealis, mysql):
     master = Master(borealis, mysql)
     master.run("""

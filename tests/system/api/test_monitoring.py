@@ -216,7 +216,8 @@ def test_history_and_alarms_follow_a_replaced_writer_and_end_with_their_cluster(
         borealis.run("restart", "api")
         until("the files are deleted", lambda: [one.name for one in borealis.directory.glob("metrics/*")] == ["host"])
         until("the data is missing", lambda: borealis.json("alarm", "describe", "used")["state"] == "insufficient-data")
-        assert [one["name"] for one in borealis.json("alarm")] == ["host-unreachable", "storage-disk-full", "used"]
+        names = [one["name"] for one in borealis.json("alarm")]
+        assert names == ["host-unreachable", "master-key-not-exported", "storage-disk-full", "used"]
 
 
 @pytest.mark.long

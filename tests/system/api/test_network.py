@@ -104,7 +104,8 @@ def test_a_refused_rule_changes_nothing(ec2, group):
         ("InvalidPermission.Duplicate", [valid]),
         ("InvalidParameterValue", [tcp(5432, "192.0.2.0/33")]),
         ("InvalidParameterValue", [tcp(65536, "192.0.2.0/24")]),
-        ("InvalidParameterValue", [valid | {"UserIdGroupPairs": [{"GroupId": group}]}]),
+        ("InvalidParameterValue", [valid | {"PrefixListIds": [{"PrefixListId": "pl-1"}]}]),
+        ("InvalidGroup.NotFound", [tcp(5432, "198.51.100.0/24") | {"UserIdGroupPairs": [{"GroupId": "sg-absent"}]}]),
         ("RulesPerSecurityGroupLimitExceeded", [tcp(port, "192.0.2.0/24") for port in range(60)]),
     ]:
         with refused(code):

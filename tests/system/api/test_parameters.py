@@ -161,7 +161,8 @@ def test_mariadb_takes_the_parameters_of_aurora_mysql(borealis, rds, mysql):
         for name, value in [("max_connections", "1"), ("slow_query_log", "maybe"), ("character_set_client", "latin1")]:
             with refused("InvalidParameterValue", name):
                 maria.set(**{name: value})
-        with refused("InvalidParameterValue", "only PostgreSQL"):
+        maria.set(aurora_parallel_query="0")
+        with refused("InvalidParameterValue", "is always 0"):
             maria.set(aurora_parallel_query="1")
         maria.set(
             max_connections="77",

@@ -1,4 +1,4 @@
-"""Terraform with the unmodified AWS provider manages the example through its whole life."""
+"""Terraform with the unmodified AWS provider manages the example, and the common module, through their whole lives."""
 
 import json
 import os
@@ -6,21 +6,26 @@ import shutil
 from pathlib import Path
 
 import pytest
-from installation import TOOLS, TOOLS_PATH, checked, refused, until
+from installation import TOOLS, TOOLS_PATH, Installation, checked, refused, until
 
 EXAMPLE = Path(__file__).parents[3] / "examples/aws/terraform"
 NAME = "terraform"
 
 
 @pytest.fixture
+def borealis():
+    """The module encrypts its clusters, which affects the directory."""
+    with Installation.running() as installation:
+        yield installation
+
+
+@pytest.fixture
 def terraform(borealis, tmp_path):
-    """Runs Terraform in a copy of the example. It has no registry, and no address other than that of the API."""
+    """Runs Terraform in an empty folder. It has no registry, and no address other than that of the API."""
     program = shutil.which("terraform", path=TOOLS_PATH) or shutil.which("tofu")
     mirror = os.environ.get("BOREALIS_TERRAFORM_MIRROR", TOOLS / "terraform/plugins")
     if not (program and os.path.isdir(mirror)):
         pytest.skip(f"{EXAMPLE}/README.md says what this test needs")
-    for file in EXAMPLE.glob("*.tf"):
-        shutil.copy(file, tmp_path)
     settings = tmp_path / "terraformrc"
     settings.write_text(f'provider_installation {{\n filesystem_mirror {{ path = "{mirror}" }}\n}}\n')
     environment = borealis.environment | {
@@ -36,7 +41,9 @@ def terraform(borealis, tmp_path):
 
 
 @pytest.mark.long
-def test_apply_plan_change_and_destroy(borealis, rds, terraform):
+def test_apply_plan_change_and_destroy(borealis, terraform, tmp_path):
+    for file in EXAMPLE.glob("*.tf"):
+        shutil.copy(file, tmp_path)
     terraform("init")
     terraform("apply", "-auto-approve")
     outputs = {name: output["value"] for name, output in json.loads(terraform("output", "-json")).items()}
@@ -77,6 +84,28 @@ def test_apply_plan_change_and_destroy(borealis, rds, terraform):
 
     assert "16 destroyed" in terraform("destroy", "-auto-approve", *changes)
     with refused("DBClusterNotFoundFault"):
-        rds.describe_db_clusters(DBClusterIdentifier=NAME)
+        borealis.client("rds").describe_db_clusters(DBClusterIdentifier=NAME)
+    for plan in plans:
+        assert "No changes." in plan, plan
+
+
+@pytest.mark.long
+def test_the_unmodified_module_for_aurora(borealis, terraform, tmp_path):
+    if not (module := os.environ.get("BOREALIS_TERRAFORM_MODULE")):
+        pytest.skip("BOREALIS_TERRAFORM_MODULE names no checkout of terraform-aws-modules/terraform-aws-rds-aurora")
+    shutil.copytree(module, tmp_path / "module")
+    shutil.copy(Path(__file__).with_name("module.tf"), tmp_path)
+    terraform("init")
+    terraform("apply", "-auto-approve")
+    arns = json.loads(terraform("output", "-json", "arns"))
+    assert all(":eu-west-1:" in arn for arn in arns), arns
+    assert borealis.psql("orders", "SHOW log_min_duration_statement") == "4s"
+    assert borealis.json("alarm", "describe", "orders-latency")["definition"]["condition"]["threshold"] == 4
+    plans = [terraform("plan")]
+    assert " 0 destroyed" in terraform("apply", "-auto-approve", "-var=seconds=2")
+    until("the parameter is applied", lambda: borealis.psql("orders", "SHOW log_min_duration_statement") == "2s")
+    plans.append(terraform("plan", "-var=seconds=2"))
+    terraform("destroy", "-auto-approve", "-var=seconds=2")
+    assert [cluster["name"] for cluster in borealis.json("cluster", "list")] == ["main"]
     for plan in plans:
         assert "No changes." in plan, plan

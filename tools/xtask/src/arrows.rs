@@ -371,7 +371,7 @@ pub const SHELLS: &[(&str, &[&str])] = &[
     ("aws-rds", &["aws-protocol", "api-service", "aws-ec2", "aws-secrets"]),
     ("aws-data", &["aws-protocol", "api-service", "aws-rds", "aws-secrets"]),
     ("aws-monitoring", &["aws-protocol", "api-service", "aws-rds"]),
-    ("console", &["api-service"]),
+    ("console", &["api-service", "aws-rds", "aws-secrets"]),
     (
         "api-server",
         &[

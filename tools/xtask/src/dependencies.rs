@@ -113,7 +113,7 @@ pub fn install_for_long_tests() -> Result<()> {
     if let Err(error) = install_from_conda("llama-server", &["llama.cpp=*=cpu*"]) {
         println!("{error:#}; the test of text generation is skipped");
     }
-    if let Err(error) = install_from_conda("terraform", &["terraform", "terraform-provider-aws=5.100"]) {
+    if let Err(error) = install_from_conda("terraform", &["terraform", "terraform-provider-aws=6.46"]) {
         println!("{error:#}; the test of Terraform is skipped");
     }
     Ok(())

@@ -12,8 +12,9 @@ use axum::extract::{Extension, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
+use cluster_config::agent_settings::USUAL_REGION;
 use cluster_records::access_keys::{self, AccessKey};
-use cluster_records::identity;
+use cluster_records::{identity, regions};
 use control_api::time::Time;
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -22,6 +23,8 @@ use crate::config::BODY_BYTES_MAX;
 use crate::memory::{self, RequestMemory, Reservation};
 use crate::services::{self, Service};
 use crate::{audit, authorization, body, metrics};
+
+const REGION_BYTES_MAX: usize = 32;
 
 /// One request whose headers have arrived.
 struct Exchange<'a> {
@@ -74,8 +77,12 @@ fn answer(host: &Arc<Host>, client: IpAddr, head: &Parts, body: Body) -> anyhow:
     };
     let service = services::ALL.iter().find(is_claimed);
     let encoding = Encoding::of(service.map_or(&model::RDS, |service| service.model), &request);
+    let regional = claim
+        .as_ref()
+        .ok()
+        .and_then(|claim| in_callers_region(host, claim.scope.region));
     let exchange = Exchange {
-        host,
+        host: regional.as_ref().unwrap_or(host),
         client,
         request,
         service,
@@ -92,6 +99,16 @@ fn answer(host: &Arc<Host>, client: IpAddr, head: &Parts, body: Body) -> anyhow:
             response.header(name, value)
         });
     Ok(response.status(status).body(body.into())?)
+}
+
+/// Results name the region of the signature, unless the directory has a region of its own.
+fn in_callers_region(host: &Host, region: &str) -> Option<Arc<Host>> {
+    let is_name = (1..=REGION_BYTES_MAX).contains(&region.len())
+        && region
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    let has_own = host.account.region != USUAL_REGION || regions::file(&host.home).exists();
+    (is_name && !has_own).then(|| host.in_region(region))
 }
 
 impl Exchange<'_> {
@@ -126,7 +143,10 @@ impl Exchange<'_> {
             let names = Vec::from_iter(services::ALL.iter().map(|service| service.model.name)).join(", ");
             ApiError::new(
                 "UnsupportedOperation",
-                format!("Borealis offers only these services: {names}."),
+                format!(
+                    "Borealis offers only these services: {names}. Leave other resources out, or create them with another endpoint. \
+                     StorageEncrypted needs no KMS key."
+                ),
             )
         })?;
         let request = HttpRequest {

@@ -18,6 +18,7 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
     daemon_clients::log_files::serve(&host.home)?;
     daemon_clients::audit::queries::serve(&host.home)?;
     start_insights(host)?;
+    console::start(host)?;
     aws_data::start(host)
 }
 

@@ -53,9 +53,11 @@ async fn serve(
 ) -> Result<Infallible> {
     // Nothing would notice that a background thread has ended. The agent restarts the process instead.
     telemetry::end_on_panic();
+    let region = AgentConfig::load(&home)?.api_region;
     let account = Account {
         id: ACCOUNT_ID.to_owned(),
-        region: AgentConfig::load(&home)?.api_region,
+        home_region: region.clone(),
+        region,
     };
     let sockets = Sockets::bind(&home)?;
     let host = Host::new(home, account, operations);

@@ -15,7 +15,7 @@ pub struct Service {
 }
 
 /// Every service.
-pub static ALL: [Service; 9] = [
+pub static ALL: [Service; 11] = [
     Service::new(&model::RDS, aws_rds::ACTIONS),
     Service::new(&model::RDS_DATA, aws_data::ACTIONS),
     Service {
@@ -30,6 +30,8 @@ pub static ALL: [Service; 9] = [
     Service::new(&model::AUTOSCALING, aws_rds::AUTOSCALING_ACTIONS),
     Service::new(&model::SNS, aws_monitoring::sns::ACTIONS),
     Service::new(&model::EC2, aws_ec2::ACTIONS),
+    Service::new(&model::IAM, &[aws_monitoring::roles::ACTIONS]),
+    Service::new(&model::LOGS, &[aws_monitoring::log_groups::ACTIONS]),
     Service::new(&model::STS, &[sts::ACTIONS]),
 ];
 
@@ -63,14 +65,14 @@ mod tests {
     #[test]
     fn the_tables_agree_with_the_models() {
         for service in &ALL {
-            for Action { name, parameters, .. } in service.actions() {
+            for action @ Action { name, .. } in service.actions() {
                 assert_eq!(
                     service.actions().filter(|other| other.name == name).count(),
                     1,
                     "{name}"
                 );
                 let known = service.model.parameters(service.model.operation(name).expect(name));
-                for parameter in parameters.split_whitespace() {
+                for parameter in action.accepted() {
                     assert!(known.contains(&parameter), "{name} has no parameter {parameter}");
                 }
             }

@@ -50,6 +50,8 @@ pub struct Action {
     pub access: Access,
     /// The parameters that the handler acts on, separated by white space.
     pub parameters: &'static str,
+    /// The parameters that have no meaning here. The handler stores them, and descriptions return them.
+    pub recorded: &'static str,
     /// `None` if the action is refused.
     pub handler: Option<Handler>,
     /// How it differs from AWS, or why it is refused, in complete sentences.
@@ -63,6 +65,7 @@ impl Action {
             name,
             access: Access::Read,
             parameters,
+            recorded: "",
             handler: Some(handler),
             note: None,
         }
@@ -82,6 +85,7 @@ impl Action {
             name,
             access: Access::Read,
             parameters: "",
+            recorded: "",
             handler: None,
             note: Some(reason),
         }
@@ -94,6 +98,19 @@ impl Action {
             note: Some(note),
             ..self
         }
+    }
+
+    /// The same action, which also accepts these parameters and only records them.
+    #[must_use]
+    pub const fn records(self, recorded: &'static str) -> Action {
+        Action { recorded, ..self }
+    }
+
+    /// The parameters that it does not refuse.
+    pub fn accepted(&self) -> impl Iterator<Item = &'static str> {
+        self.parameters
+            .split_whitespace()
+            .chain(self.recorded.split_whitespace())
     }
 
     /// Checks the parameters of an authorized call, and runs the handler.
@@ -113,7 +130,7 @@ impl Action {
 
     /// Clients send false, zero or nothing for a feature that is off, which is also true of a feature that Borealis lacks.
     fn unhandled<'a>(&self, input: Input<'a>) -> Vec<&'a str> {
-        let is_handled = |name: &str| self.parameters.split_whitespace().any(|handled| handled == name);
+        let is_handled = |name: &str| self.accepted().any(|accepted| accepted == name);
         let given = input.0.as_object().into_iter().flatten();
         given
             .filter(|(name, value)| !is_handled(name) && !is_off(value))

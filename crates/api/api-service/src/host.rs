@@ -20,6 +20,8 @@ pub struct Account {
     pub id: String,
     /// Such as `us-east-1`.
     pub region: String,
+    /// The setting `api-region`, which may differ from the region of a request.
+    pub home_region: String,
 }
 
 /// The typed operations and the shared state of the API process.
@@ -28,8 +30,8 @@ pub struct Host {
     pub home: Layout,
     /// The account.
     pub account: Account,
-    operations: Box<dyn Service + Send + Sync>,
-    states: Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>,
+    operations: Arc<dyn Service + Send + Sync>,
+    states: Arc<Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>>,
 }
 
 impl Account {
@@ -38,9 +40,25 @@ impl Account {
         format!("arn:aws:{service}:{}:{}:{resource}", self.region, self.id)
     }
 
-    /// The resource part of an ARN of this account, region and service.
+    /// The resource part of an ARN of this account and service. All regions have the same resources.
     pub fn resource<'a>(&self, service: &str, arn: &'a str) -> Option<&'a str> {
-        arn.strip_prefix(&self.arn(service, ""))
+        let (_region, rest) = arn.strip_prefix(&format!("arn:aws:{service}:"))?.split_once(':')?;
+        rest.strip_prefix(&self.id)?.strip_prefix(':')
+    }
+
+    /// The same account, as a caller in this region sees it.
+    #[must_use]
+    pub fn in_region(&self, region: &str) -> Account {
+        Account {
+            region: region.to_owned(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether a request means the availability zone `a`, `b` or `c` by this name.
+    pub fn is_zone(&self, name: &str, zone: &str) -> bool {
+        name.strip_suffix(zone)
+            .is_some_and(|region| region == self.region || region == self.home_region)
     }
 
     /// The API's name for the availability zone `a`, `b` or `c`.
@@ -52,12 +70,21 @@ impl Account {
 impl Host {
     /// A host whose requests go to `operations`.
     pub fn new(home: Layout, account: Account, operations: Box<dyn Service + Send + Sync>) -> Arc<Host> {
-        let states = Mutex::default();
         Arc::new(Host {
             home,
             account,
-            operations,
-            states,
+            operations: operations.into(),
+            states: Arc::default(),
+        })
+    }
+
+    /// The same host, whose results name this region.
+    pub fn in_region(&self, region: &str) -> Arc<Host> {
+        Arc::new(Host {
+            home: self.home.clone(),
+            account: self.account.in_region(region),
+            operations: Arc::clone(&self.operations),
+            states: Arc::clone(&self.states),
         })
     }
 

@@ -33,8 +33,21 @@ impl<'a> Filters<'a> {
     /// Whether the filters of this name admit a resource that is known by any of these values, such as its identifier and its ARN.
     pub fn admit(&self, name: &str, known_as: &[&str]) -> bool {
         let mut named = self.0.iter().filter(|(own, _)| *own == name);
-        named.all(|(_, values)| values.iter().any(|value| known_as.contains(value)))
+        let is_known = |value: &&str| {
+            known_as
+                .iter()
+                .any(|known| without_region(known).eq(without_region(value)))
+        };
+        named.all(|(_, values)| values.iter().any(is_known))
     }
+}
+
+/// The parts of a name or an ARN. A resource has an ARN in every region.
+fn without_region(text: &str) -> impl Iterator<Item = &str> {
+    let parts = text.split(':').enumerate();
+    parts
+        .filter(|(index, _)| *index != 3 || !text.starts_with("arn:"))
+        .map(|(_, part)| part)
 }
 
 /// One page by RDS's `Marker` and `MaxRecords`, and the marker of the next. See [`page_after`].

@@ -12,6 +12,7 @@ use cluster_records::records;
 use control_api::engine::EngineName;
 use control_api::hosts::{INHERIT, SetConfig, Setting};
 
+use crate::permissions::Peer;
 use crate::state::{ATTACHMENTS, Attachment, DEFAULT_GROUP_ID, State};
 
 /// The groups of one cluster, as in EC2.
@@ -120,7 +121,10 @@ fn allow_list(state: &State, attachment: &Attachment, cluster: &Cluster) -> Vec<
             let open = group
                 .permissions()
                 .filter(|one| one.opens(cluster.port) || one.opens(standard_port));
-            values.extend(open.map(|permission| permission.network.to_string()));
+            values.extend(open.filter_map(|permission| match permission.peer {
+                Peer::Network(network) => Some(network.to_string()),
+                Peer::Group(_) => None,
+            }));
         }
     }
     values.into_iter().collect()

@@ -7,7 +7,7 @@ use api_service::{Account, Action, Call, refuse, tagging};
 use serde_json::{Value, json};
 
 use crate::listing::Listing;
-use crate::permissions::{Direction, Permission, Traffic};
+use crate::permissions::{Direction, Peer, Permission, Traffic};
 use crate::state::{Group, Rule, State, resource_id};
 use crate::{attachments, tags, vpc};
 
@@ -94,8 +94,8 @@ fn describe(call: &Call<'_>) -> Result<Value> {
         json!({
             "GroupId": group.id, "GroupName": group.name, "Description": group.description, "VpcId": vpc::ID,
             "OwnerId": account.id, "SecurityGroupArn": arn(account, group), "Tags": tagging::list(&group.tags),
-            "IpPermissions": permissions(group, Direction::Ingress),
-            "IpPermissionsEgress": permissions(group, Direction::Egress),
+            "IpPermissions": permissions(account, group, Direction::Ingress),
+            "IpPermissionsEgress": permissions(account, group, Direction::Egress),
         })
     };
     LISTING.answer(
@@ -124,23 +124,24 @@ fn arn(account: &Account, group: &Group) -> String {
 }
 
 /// The rules of one direction, grouped by their protocols and ports.
-fn permissions(group: &Group, direction: Direction) -> Vec<Value> {
-    let mut ranges = BTreeMap::<Traffic, [Vec<Value>; 2]>::new();
+fn permissions(account: &Account, group: &Group, direction: Direction) -> Vec<Value> {
+    let mut ranges = BTreeMap::<Traffic, [Vec<Value>; 3]>::new();
     for rule in group.rules.iter().filter(|rule| rule.permission.direction == direction) {
-        let ([ipv4, ipv6], network) = (
-            ranges.entry(rule.permission.traffic).or_default(),
-            rule.permission.network,
-        );
-        match network.addr().is_ipv4() {
-            true => ipv4.push(json!({"CidrIp": network, "Description": rule.description})),
-            false => ipv6.push(json!({"CidrIpv6": network, "Description": rule.description})),
+        let ([ipv4, ipv6, groups], description) =
+            (ranges.entry(rule.permission.traffic).or_default(), &rule.description);
+        match &rule.permission.peer {
+            Peer::Network(network) if network.addr().is_ipv4() => {
+                ipv4.push(json!({"CidrIp": network, "Description": description}))
+            }
+            Peer::Network(network) => ipv6.push(json!({"CidrIpv6": network, "Description": description})),
+            Peer::Group(id) => groups.push(json!({"GroupId": id, "UserId": account.id, "Description": description})),
         }
     }
-    let described = ranges.into_iter().map(|(traffic, [ipv4, ipv6])| {
+    let described = ranges.into_iter().map(|(traffic, [ipv4, ipv6, groups])| {
         let (protocol, first, last) = traffic.shown();
         json!({
             "IpProtocol": protocol, "FromPort": first, "ToPort": last,
-            "IpRanges": ipv4, "Ipv6Ranges": ipv6, "UserIdGroupPairs": [], "PrefixListIds": [],
+            "IpRanges": ipv4, "Ipv6Ranges": ipv6, "UserIdGroupPairs": groups, "PrefixListIds": [],
         })
     });
     described.collect()

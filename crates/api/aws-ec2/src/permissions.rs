@@ -21,12 +21,22 @@ pub(crate) enum Direction {
     Egress,
 }
 
+/// The other end of the traffic.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Peer {
+    Network(IpNet),
+    /// The members of the security group with this ID. Only clusters are members, and they reach each other on loopback.
+    Group(String),
+}
+
 /// A group has at most one rule for each permission.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Permission {
     pub(crate) direction: Direction,
     pub(crate) traffic: Traffic,
-    pub(crate) network: IpNet,
+    #[serde(rename = "network")]
+    pub(crate) peer: Peer,
 }
 
 /// A permission and its description.
@@ -67,12 +77,20 @@ impl Permission {
         Permission {
             direction,
             traffic: Traffic::All,
-            network,
+            peer: Peer::Network(network),
         }
     }
 
-    /// Whether its network may connect to this port.
-    pub(crate) fn opens(self, port: u16) -> bool {
+    /// The ID of the group that it refers to.
+    pub(crate) fn group(&self) -> Option<&String> {
+        match &self.peer {
+            Peer::Group(id) => Some(id),
+            Peer::Network(_) => None,
+        }
+    }
+
+    /// Whether its peer may connect to this port.
+    pub(crate) fn opens(&self, port: u16) -> bool {
         let has_port = match self.traffic {
             Traffic::All => true,
             Traffic::Tcp { first, last } => (first..=last).contains(&port),
@@ -81,8 +99,9 @@ impl Permission {
     }
 
     /// Refuses a restriction that nothing would enforce.
-    pub(crate) fn check_enforceable(self) -> Result<()> {
-        if self.direction == Direction::Egress && (self.traffic != Traffic::All || self.network.prefix_len() != 0) {
+    pub(crate) fn check_enforceable(&self) -> Result<()> {
+        let is_anywhere = matches!(self.peer, Peer::Network(network) if network.prefix_len() == 0);
+        if self.direction == Direction::Egress && (self.traffic != Traffic::All || !is_anywhere) {
             refuse!(
                 "InvalidParameterValue",
                 "Borealis does not filter outbound traffic. An egress rule must allow all of it."
@@ -102,11 +121,15 @@ pub(crate) fn of_request(input: Input<'_>, direction: Direction) -> Result<Vec<D
         permissions.push(described(direction, Traffic::of(input)?, input, "CidrIp")?);
     }
     for item in input.list("IpPermissions") {
-        if !item.list("UserIdGroupPairs").is_empty() || !item.list("PrefixListIds").is_empty() {
+        if !item.list("PrefixListIds").is_empty() {
             return Err(needs_network().into());
         }
         let (traffic, count) = (Traffic::of(item)?, permissions.len());
-        for (list, member) in [("IpRanges", "CidrIp"), ("Ipv6Ranges", "CidrIpv6")] {
+        for (list, member) in [
+            ("IpRanges", "CidrIp"),
+            ("Ipv6Ranges", "CidrIpv6"),
+            ("UserIdGroupPairs", "GroupId"),
+        ] {
             for range in item.list(list) {
                 permissions.push(described(direction, traffic, range, member)?);
             }
@@ -122,15 +145,20 @@ pub(crate) fn of_request(input: Input<'_>, direction: Direction) -> Result<Vec<D
 pub(crate) fn of_rule(input: Input<'_>, direction: Direction) -> Result<Described> {
     let sources = ["CidrIpv4", "CidrIpv6", "PrefixListId", "ReferencedGroupId"];
     match Vec::from_iter(sources.into_iter().filter(|name| input.has(name)))[..] {
-        [member @ ("CidrIpv4" | "CidrIpv6")] => described(direction, Traffic::of(input)?, input, member),
+        [member @ ("CidrIpv4" | "CidrIpv6" | "ReferencedGroupId")] => {
+            described(direction, Traffic::of(input)?, input, member)
+        }
         _ => Err(needs_network().into()),
     }
 }
 
 fn described(direction: Direction, traffic: Traffic, range: Input<'_>, member: &str) -> Result<Described> {
-    let network = range.required(member)?.parse::<IpNet>().ok();
-    let Some(network) = network.filter(|network| network.addr().is_ipv6() == (member == "CidrIpv6")) else {
-        refuse!("InvalidParameterValue", "{member} is not a valid CIDR block.");
+    let text = range.required(member)?;
+    let peer = match text.parse::<IpNet>() {
+        _ if member.ends_with("GroupId") => Peer::Group(text.to_owned()),
+        // EC2 also clears the bits beyond the prefix.
+        Ok(network) if network.addr().is_ipv6() == (member == "CidrIpv6") => Peer::Network(network.trunc()),
+        _ => refuse!("InvalidParameterValue", "{member} is not a valid CIDR block."),
     };
     let description = range.text("Description").filter(|text| !text.is_empty());
     if description.is_some_and(|text| DESCRIPTION_BYTES_MAX < text.len()) {
@@ -139,19 +167,16 @@ fn described(direction: Direction, traffic: Traffic, range: Input<'_>, member: &
             "A description has at most {DESCRIPTION_BYTES_MAX} bytes."
         );
     }
-    // EC2 also clears the bits beyond the prefix.
     let permission = Permission {
         direction,
         traffic,
-        network: network.trunc(),
+        peer,
     };
     Ok((permission, description.map(str::to_owned)))
 }
 
 fn needs_network() -> ApiError {
-    ApiError::invalid(
-        "A rule must name a CIDR block. Borealis cannot tell which clients belong to a security group or a prefix list.",
-    )
+    ApiError::invalid("A rule must name a CIDR block or the ID of a security group. Borealis has no prefix lists.")
 }
 
 #[cfg(test)]
@@ -164,9 +189,9 @@ mod tests {
     fn only_an_inbound_rule_opens_its_ports() -> Result<()> {
         let rule = json!({"IpProtocol": "tcp", "FromPort": 2, "ToPort": 3, "CidrIpv4": "192.0.2.7/24"});
         let (inbound, _) = of_rule(Input(&rule), Direction::Ingress)?;
-        assert_eq!(inbound.network.to_string(), "192.0.2.0/24");
+        assert_eq!(serde_json::to_value(&inbound)?["network"], "192.0.2.0/24");
         assert_eq!([1, 2, 3, 4].map(|port| inbound.opens(port)), [false, true, true, false]);
-        assert!(!Permission::all(Direction::Egress, inbound.network).opens(2));
+        assert!(!Permission::all(Direction::Egress, IpNet::default()).opens(2));
         Ok(())
     }
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::listing::Listing;
 use crate::permissions::Direction::{self, Egress, Ingress};
+use crate::permissions::Peer;
 use crate::state::{Group, Rule, State, resource_id};
 use crate::{attachments, permissions, tags};
 
@@ -23,7 +24,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "GroupId GroupName IpPermissions IpProtocol FromPort ToPort CidrIp TagSpecifications",
     )
     .differs(
-        "A source must be a CIDR block. A rule for the engine's standard port applies whichever port the cluster has.",
+        "A security group as the source admits no remote client, because it has no members. A rule for the engine's standard port applies whichever port the cluster has.",
     ),
     Action::write(
         "AuthorizeSecurityGroupEgress",
@@ -149,11 +150,7 @@ fn check(group: &Group) -> Result<()> {
     for (index, permission) in group.permissions().enumerate() {
         permission.check_enforceable()?;
         if group.permissions().take(index).any(|earlier| earlier == permission) {
-            refuse!(
-                "InvalidPermission.Duplicate",
-                "The specified rule for {} already exists.",
-                permission.network
-            );
+            refuse!("InvalidPermission.Duplicate", "The specified rule already exists.");
         }
     }
     check_count(group.permissions().filter(|one| one.direction == Ingress).count())
@@ -170,16 +167,16 @@ fn check_count(count: usize) -> Result<()> {
 }
 
 fn description(account: &Account, group: &Group, rule: &Rule) -> Value {
-    let ((protocol, first, last), network) = (rule.permission.traffic.shown(), rule.permission.network);
-    let source = if network.addr().is_ipv4() {
-        "CidrIpv4"
-    } else {
-        "CidrIpv6"
+    let (protocol, first, last) = rule.permission.traffic.shown();
+    let (member, peer) = match &rule.permission.peer {
+        Peer::Network(network) if network.addr().is_ipv4() => ("CidrIpv4", json!(network)),
+        Peer::Network(network) => ("CidrIpv6", json!(network)),
+        Peer::Group(id) => ("ReferencedGroupInfo", json!({"GroupId": id, "UserId": account.id})),
     };
     json!({
         "SecurityGroupRuleId": rule.id, "GroupId": group.id, "GroupOwnerId": account.id,
         "SecurityGroupRuleArn": account.arn("ec2", &format!("{}/{}", tags::RULE, rule.id)),
-        "IsEgress": rule.permission.direction == Egress, "IpProtocol": protocol, source: network,
+        "IsEgress": rule.permission.direction == Egress, "IpProtocol": protocol, member: peer,
         "FromPort": first.map_or(-1, i32::from), "ToPort": last.map_or(-1, i32::from),
         "Description": rule.description, "Tags": tagging::list(&rule.tags),
     })

@@ -116,6 +116,23 @@ impl State {
                 "The default security group follows `borealis config set allow`. Create another group."
             );
         }
+        for group in self.groups.values() {
+            match group
+                .permissions()
+                .filter_map(Permission::group)
+                .find(|id| !self.groups.contains_key(*id))
+            {
+                Some(id) if before.contains_key(id) => {
+                    refuse!(
+                        "DependencyViolation",
+                        "A rule of {} refers to the security group {id}.",
+                        group.id
+                    )
+                }
+                Some(id) => refuse!("InvalidGroup.NotFound", "The security group '{id}' does not exist."),
+                None => {}
+            }
+        }
         let mut transaction = Transaction::default();
         for (id, group) in self.groups.iter().filter(|(id, group)| before.get(*id) != Some(group)) {
             let record = serde_json::to_string(group)?;
@@ -146,8 +163,8 @@ impl State {
 }
 
 impl Group {
-    pub(crate) fn permissions(&self) -> impl Iterator<Item = Permission> {
-        self.rules.iter().map(|rule| rule.permission)
+    pub(crate) fn permissions(&self) -> impl Iterator<Item = &Permission> {
+        self.rules.iter().map(|rule| &rule.permission)
     }
 }
 

@@ -17,7 +17,12 @@ pub const SUBNETS: [(&str, &str); 3] = [
 /// Configurations often allow the VPC's range. Loopback is always admitted, so such a rule opens nothing by accident.
 const CIDR_BLOCK: &str = "127.0.0.0/16";
 
+const ONE_VPC: &str = "Use the existing VPC vpc-00000000000000001 and its subnets, with the DB subnet group `default`. In Terraform, \
+    the data source aws_vpc with `default = true` finds it.";
+
 pub(crate) const ACTIONS: &[Action] = &[
+    Action::refused("CreateVpc", ONE_VPC),
+    Action::refused("CreateSubnet", ONE_VPC),
     Action::read("DescribeVpcs", vpcs, "VpcIds Filters MaxResults NextToken")
         .differs("There is one VPC, which stands for the directory. Its range is part of loopback."),
     Action::read("DescribeVpcAttribute", attribute, "VpcId Attribute"),

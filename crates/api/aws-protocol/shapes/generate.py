@@ -15,8 +15,12 @@ SERVICES = {
     "application-autoscaling": ".*",
     "cloudwatch": ".*",
     "ec2": "(Create|Delete|Describe)(SecurityGroups?|Tags)|(Authorize|Revoke)SecurityGroup(In|E)gress"
-    "|(Describe|Modify)SecurityGroupRules"
+    "|(Describe|Modify)SecurityGroupRules|Create(Vpc|Subnet)"
     "|Describe(Vpcs|VpcAttribute|Subnets|AvailabilityZones|NetworkInterfaces|RouteTables)",
+    "iam": "(Create|Get|Update|Delete|Tag|Untag|List)Roles?|UpdateRoleDescription|UpdateAssumeRolePolicy"
+    "|(Attach|Detach|Put)RolePolicy|List(RoleTags|(Attached)?RolePolicies|InstanceProfilesForRole)",
+    "logs": "(Create|Delete|Describe)LogGroups?|(Put|Delete)RetentionPolicy|(Tag|Untag|ListTagsFor)Resource"
+    "|(Get|Filter)LogEvents|DescribeLogStreams",
     "pi": ".*",
     "rds": ".*",
     "rds-data": ".*",

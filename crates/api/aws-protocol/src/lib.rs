@@ -8,6 +8,7 @@
 //! - No clock, socket or file is used. Decoders are total.
 //! - A decoding error names the member and never quotes its value, which may be a password.
 
+mod cbor;
 mod document;
 mod error;
 mod input;

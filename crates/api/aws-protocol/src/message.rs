@@ -1,12 +1,15 @@
 //! Finds the operation and its input in an HTTP request, and wraps results and errors for the response.
 
+use std::borrow::Cow;
+
 use serde_json::{Value, json};
 
 use crate::document::{self, Document};
 use crate::error::{ApiError, Result, abridged};
-use crate::model::{Model, Operation, Protocol};
+use crate::json::{Converter, Direction};
+use crate::model::{CLOUDWATCH, Model, Operation, Protocol};
 use crate::query::{self, Node};
-use crate::xml;
+use crate::{cbor, xml};
 
 /// An HTTP request.
 #[derive(Clone, Copy)]
@@ -30,7 +33,7 @@ pub struct HttpResponse {
     /// Its headers.
     pub headers: Vec<(&'static str, String)>,
     /// Its body.
-    pub body: String,
+    pub body: Vec<u8>,
 }
 
 /// What a request asks for.
@@ -69,11 +72,14 @@ impl<'a> HttpRequest<'a> {
 }
 
 impl Encoding {
-    /// CloudWatch's clients use either JSON or the Query protocol, depending on their age.
+    /// CloudWatch's clients use CBOR, JSON or the Query protocol, depending on their age.
     pub fn of(model: &'static Model, request: &HttpRequest<'_>) -> Encoding {
-        let protocol = request
-            .header("x-amz-target")
-            .map_or(model.protocol, |_| Protocol::Json);
+        let is_cbor = request.header(cbor::HEADER.0) == Some(cbor::HEADER.1) && model.name == CLOUDWATCH.name;
+        let protocol = match request.header("x-amz-target") {
+            _ if is_cbor => Protocol::Cbor,
+            Some(_) => Protocol::Json,
+            None => model.protocol,
+        };
         Encoding { model, protocol }
     }
 
@@ -81,7 +87,8 @@ impl Encoding {
     pub fn outline(self, request: &HttpRequest<'_>) -> Result<Outline> {
         let (operation, strings, decoded_bytes) = match self.json_operation(request)? {
             Some(operation) => {
-                let document = Document::split(self.model, operation, request.body)?;
+                let body = self.json_body(request)?;
+                let document = Document::split(self.model, operation, &body)?;
                 (operation, document.strings()?, document.decoded_bytes())
             }
             None => {
@@ -101,7 +108,7 @@ impl Encoding {
         let Some(operation) = self.json_operation(request)? else {
             return self.decode_form(request);
         };
-        let input = Document::split(self.model, operation, request.body)?.decode(self.model, operation)?;
+        let input = Document::split(self.model, operation, &self.json_body(request)?)?.decode(self.model, operation)?;
         Ok(Invocation { operation, input })
     }
 
@@ -122,8 +129,12 @@ impl Encoding {
                 body + &format!("</{name}Response>")
             }
             Protocol::Json | Protocol::Rest => document::encode(self.model, operation, output)?,
+            Protocol::Cbor => {
+                let output = Converter::new(self.model, Direction::Response).convert(shape, name, output)?;
+                return Ok(self.response(200, cbor::encode(self.model, shape, &output), request_id));
+            }
         };
-        Ok(self.response(200, body, request_id))
+        Ok(self.response(200, body.into(), request_id))
     }
 
     /// Encodes an error.
@@ -138,17 +149,19 @@ impl Encoding {
         let status = common_status(code).or(self.model.status(code)).unwrap_or(400);
         let party = if status < 500 { "Sender" } else { "Receiver" };
         let details = format!("<Code>{code}</Code><Message>{}</Message>", xml::escaped(&error.message));
+        let document = json!({"__type": code, "message": error.message});
         let body = match self.protocol {
             Protocol::Query(namespace) => format!(
                 "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{party}</Type>{details}</Error>\
                  <RequestId>{request_id}</RequestId></ErrorResponse>"
-            ),
-            Protocol::Ec2(_) => {
-                format!(
-                    "<Response><Errors><Error>{details}</Error></Errors><RequestID>{request_id}</RequestID></Response>"
-                )
-            }
-            Protocol::Json | Protocol::Rest => json!({"__type": code, "message": error.message}).to_string(),
+            )
+            .into(),
+            Protocol::Ec2(_) => format!(
+                "<Response><Errors><Error>{details}</Error></Errors><RequestID>{request_id}</RequestID></Response>"
+            )
+            .into(),
+            Protocol::Json | Protocol::Rest => document.to_string().into(),
+            Protocol::Cbor => cbor::encode(self.model, "-", &document),
         };
         let mut response = self.response(status, body, request_id);
         response.headers.push(("x-amzn-errortype", code.to_owned()));
@@ -158,11 +171,19 @@ impl Encoding {
         response
     }
 
-    /// The operation of a JSON request. A form names its own.
+    fn json_body<'a>(self, request: &HttpRequest<'a>) -> Result<Cow<'a, [u8]>> {
+        match self.protocol {
+            Protocol::Cbor => cbor::to_json(request.body).map(Cow::Owned),
+            _ => Ok(request.body.into()),
+        }
+    }
+
+    /// The operation of a request in JSON or CBOR. A form names its own.
     fn json_operation(self, request: &HttpRequest<'_>) -> Result<Option<&'static Operation>> {
         let name = match self.protocol {
             Protocol::Query(_) | Protocol::Ec2(_) => return Ok(None),
             Protocol::Json => request.header("x-amz-target").and_then(|name| name.rsplit('.').next()),
+            Protocol::Cbor => request.path.rsplit_once("/operation/").map(|(_, name)| name),
             Protocol::Rest => {
                 let routed = self.model.operations().find(|operation| operation.path == request.path);
                 Some(routed.map_or(request.path, |operation| operation.name))
@@ -192,17 +213,19 @@ impl Encoding {
         })
     }
 
-    fn response(self, status: u16, body: String, request_id: &str) -> HttpResponse {
+    fn response(self, status: u16, body: Vec<u8>, request_id: &str) -> HttpResponse {
         let content_type = match self.protocol {
             Protocol::Query(_) | Protocol::Ec2(_) => "text/xml",
             Protocol::Json if self.model.protocol == Protocol::Json => "application/x-amz-json-1.1",
             Protocol::Json => "application/x-amz-json-1.0",
             Protocol::Rest => "application/json",
+            Protocol::Cbor => "application/cbor",
         };
-        let headers = vec![
+        let mut headers = vec![
             ("content-type", content_type.to_owned()),
             ("x-amzn-requestid", request_id.to_owned()),
         ];
+        headers.extend((self.protocol == Protocol::Cbor).then(|| (cbor::HEADER.0, cbor::HEADER.1.to_owned())));
         HttpResponse { status, headers, body }
     }
 }

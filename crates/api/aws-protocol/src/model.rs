@@ -49,6 +49,8 @@ services! {
         Protocol::Json, "ValidationException";
     EC2: "EC2", "ec2", "ec2", Protocol::Ec2("http://ec2.amazonaws.com/doc/2016-11-15/"), "InvalidParameterValue";
     SNS: "SNS", "sns", "sns", Protocol::Query("http://sns.amazonaws.com/doc/2010-03-31/"), "InvalidParameter";
+    IAM: "IAM", "iam", "iam", Protocol::Query("https://iam.amazonaws.com/doc/2010-05-08/"), "InvalidInput";
+    LOGS: "CloudWatch Logs", "logs", "logs", Protocol::Json, "InvalidParameterException";
     STS: "STS", "sts", "sts", Protocol::Query("https://sts.amazonaws.com/doc/2011-06-15/"), "InvalidParameterValue";
 }
 
@@ -74,6 +76,7 @@ pub(crate) enum Protocol {
     Ec2(Name),
     Json,
     Rest,
+    Cbor,
 }
 
 /// An action of a service.

@@ -113,9 +113,42 @@ fn a_result_is_escaped_and_must_fit_its_shape() {
     let operation = model::RDS.operation("ListTagsForResource").unwrap();
     let encode = |tag| Encoding::of(&model::RDS, &POST).result(operation, json!({"TagList": [tag]}), "1");
     let body = encode(json!({"Key": "<a>&\r\0", "Value": null})).unwrap().body;
+    let body = String::from_utf8(body).unwrap();
     assert!(
         body.contains("<TagList><Tag><Key>&lt;a&gt;&amp;&#13;\u{fffd}</Key></Tag></TagList>"),
         "{body}"
     );
     assert!(encode(json!({"Key": 1})).is_err() && encode(json!({"Name": "a"})).is_err());
+}
+
+#[test]
+fn cbor_has_tagged_times_and_refuses_what_json_cannot_express() {
+    let request = |body| HttpRequest {
+        path: "/service/GraniteServiceVersion20100801/operation/DescribeAlarmHistory",
+        headers: &[("smithy-protocol", "rpc-v2-cbor")],
+        body,
+        ..POST
+    };
+    let encoding = Encoding::of(&model::CLOUDWATCH, &request(b""));
+    let decode = |body| encoding.decode(&request(body)).map(|invocation| invocation.input);
+    assert_eq!(decode(b""), Ok(json!({})));
+    let start = json!({"StartDate": "1970-01-01T00:00:01.5Z"});
+    assert_eq!(decode(b"\xbf\x69StartDate\xc1\xf9\x3e\x00\xff"), Ok(start));
+    let nested = [[0x81; 1000].as_slice(), &[0]].concat();
+    for body in [
+        &b"\xa1\x69StartDate\xf9\x7e\x00"[..],
+        b"\xa0\xa0",
+        b"\xa1\x01\x01",
+        b"\x9b\xff\xff\xff\xff\xff\xff\xff\xff",
+        &nested,
+    ] {
+        assert_eq!(decode(body).map_err(|error| error.code), Err("SerializationException"));
+    }
+    let operation = model::CLOUDWATCH.operation("GetMetricStatistics").unwrap();
+    let output = json!({"Datapoints": [{"Sum": 1, "Timestamp": "1970-01-01T00:00:01.5Z"}]});
+    let body = encoding.result(operation, output, "1").unwrap().body;
+    assert_eq!(
+        body,
+        b"\xa1\x6aDatapoints\x81\xa2\x63Sum\xf9\x3c\x00\x69Timestamp\xc1\xf9\x3e\x00"
+    );
 }

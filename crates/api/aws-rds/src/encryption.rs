@@ -83,13 +83,10 @@ fn requested_id<'a>(call: &Call<'a>) -> Option<&'a str> {
 }
 
 fn usable_key(host: &Host, id: &str) -> Result<MasterKeyOptions> {
-    let source = match (keys::store::default_key(&host.home.store()?)?, id) {
-        (Some(default), DEFAULT_ALIAS) => default,
-        (None, DEFAULT_ALIAS) => refuse!(
-            NOT_ACCESSIBLE,
-            "There is no default master key. Set one with `borealis encryption default-key --key KEY`."
-        ),
-        (default, _) => {
+    let source = match id {
+        DEFAULT_ALIAS => keys::store::default_or_generated_key(&host.home)?,
+        _ => {
+            let default = keys::store::default_key(&host.home.store()?)?;
             let file = KeyFile::load(&host.home)?.unwrap_or_default();
             let in_use = file.clusters.values().map(|record| record.current.source());
             choose(&Vec::from_iter(default.into_iter().chain(in_use)), id)?

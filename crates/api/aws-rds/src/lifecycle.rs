@@ -6,5 +6,6 @@ pub(crate) mod creation;
 pub(crate) mod descriptions;
 pub(crate) mod instances;
 pub(crate) mod options;
+pub(crate) mod recorded;
 pub(crate) mod restores;
 pub(crate) mod tags;

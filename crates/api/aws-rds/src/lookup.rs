@@ -16,6 +16,10 @@ pub struct FoundCluster {
     pub engine: EngineName,
     /// The database that was created with it.
     pub database_name: Option<String>,
+    /// Its master user, unless that is the administrator of a cluster from the command line.
+    pub master_username: Option<String>,
+    /// The ARN of the secret that has the master user's password.
+    pub master_secret: Option<String>,
     /// Whether the Data API is enabled.
     pub has_http_endpoint: bool,
     /// Whether it has an instance and is not stopped.
@@ -42,6 +46,8 @@ pub fn cluster(host: &Host, reference: &str) -> Result<FoundCluster> {
         name: cluster.name,
         engine: cluster.record.engine,
         database_name: cluster.record.database_name,
+        master_username: cluster.record.master_username,
+        master_secret: cluster.record.master_secret,
         has_http_endpoint: cluster.record.has_http_endpoint,
     })
 }

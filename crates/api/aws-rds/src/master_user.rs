@@ -86,11 +86,15 @@ pub(crate) fn set(step: &Step<'_>, password: Option<&str>) -> Result<()> {
 }
 
 pub(crate) fn create_secret(step: &Step<'_>) -> Result<()> {
-    let (record, arn) = (&step.cluster.record, Kind::Cluster.arn(step.host, &step.cluster.name));
+    let record = &step.cluster.record;
+    let host = &step
+        .host
+        .in_region(record.region.as_ref().unwrap_or(&step.host.account.region));
+    let arn = Kind::Cluster.arn(host, &step.cluster.name);
     record_secret(
         step,
         Some(&aws_secrets::create_managed(
-            step.host,
+            host,
             &record.resource_id,
             &arn,
             name(record),

@@ -1,6 +1,6 @@
 // The session, and the calls of typed operations.
 
-/** @import { Plan, Queries, Session } from "./types" */
+/** @import { Database, Plan, Queries, Session } from "./types" */
 
 /** The second half of the session's secret. Unlike the cookie, it is not shared with the host's other ports. */
 const PROOF_KEY = "borealis-proof";
@@ -75,6 +75,11 @@ export function plan(operation, cluster, input) {
 /** @type {(operation: string, cluster: string | null, input?: object) => Promise<any>} */
 export function change(operation, cluster, input) {
   return post("call", { operation, cluster, input }).finally(() => cache.clear());
+}
+
+/** @type {<Route extends keyof Database>(route: Route, cluster: string, input?: object) => Promise<Database[Route]>} */
+export function accessDatabase(route, cluster, input) {
+  return post(route, { cluster, ...input });
 }
 
 /**

@@ -32,6 +32,7 @@ const FORMATS = {
   "Count/Second": withUnit("/s"),
   Milliseconds: milliseconds,
   Percent: withUnit("%"),
+  Seconds: (seconds) => milliseconds(seconds && seconds * 1000),
 };
 const LEGEND_CHARACTERS_MAX = 48;
 /** The color of the load beyond the largest groups. */

@@ -11,6 +11,7 @@ export interface Queries {
   GetDefaultMasterKey: { default_key: MasterKey | null };
   GetLoad: Load;
   GetMetrics: { series: Series[]; missing_hosts: string[] };
+  GetParameters: ManagedParameters;
   GetPasswordSchedule: PasswordSchedule;
   GetStatus: Status;
   GetTopology: { status: Status; segments: Segment[] };
@@ -22,10 +23,30 @@ export interface Queries {
   ListFunctions: RegisteredService[];
   ListJobs: { kind: string; cluster: string; state: string; step: string }[];
   ListModels: RegisteredService[];
+  ListPendingRestarts: Record<string, string[]>;
   ListSnapshots: Snapshot[];
   MeasureStorageUsage: { clusters: ClusterUsage[]; journal_bytes: number; missing_nodes: string[] };
   ReadLog: { text: string };
   VerifyAuditLog: AuditChain[];
+}
+
+/** The results of the routes that reach a cluster's data. */
+export interface Database {
+  login: { master: MasterLogin; clones: TemporaryClone[] };
+  password: string | null;
+  sql: ScriptOutcome;
+  clone: TemporaryClone;
+  "discard-clone": null;
+}
+
+export type MasterLogin = { user: string; database: string | null; has_password: boolean };
+export type TemporaryClone = { name: string; at: string };
+export type ScriptOutcome = { results: StatementResult[]; error: string | null; is_rolled_back: boolean };
+export type StatementResult = { columns: string[]; rows: (string | null)[][]; changed_count: number; elapsed_ms: number };
+
+export interface ManagedParameters {
+  cluster: Record<string, string>;
+  instances: Record<string, { class: string | null; parameters: Record<string, string> }>;
 }
 
 export interface EngineUpgrades {
@@ -37,7 +58,8 @@ export interface EngineUpgrades {
 /** What every tab of a cluster's page is given. */
 export type Cluster = ListedCluster & Queries["GetTopology"];
 
-export type Session = { key_name: string; is_read_only: boolean; directory: string; time: string };
+export type Session = { key_name: string; is_read_only: boolean; directory: string; time: string; classes: InstanceClass[] };
+export type InstanceClass = { name: string; memory_bytes: number };
 export type Plan = { action: string; consequence: string | null };
 export type ClusterEvent = { time: string; cluster: string; kind: string; message: string };
 export type AuditChain = { host: string; state: string; head: string | null; problem: string | null };
@@ -232,6 +254,7 @@ export interface PasswordSchedule {
 
 export interface Backup {
   url: string;
+  shares_disk: boolean;
   keep_seconds: number;
   archive: {
     spans: { from: string; until: string }[];

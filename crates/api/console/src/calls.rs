@@ -6,7 +6,7 @@ use control_api::clusters::{self, ClusterRequest};
 use control_api::encryption::{self, EncryptionRequest, MasterKeyOptions};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
-use control_api::{audit, global, insights, instances, integrations, monitoring, scaling, status, storage};
+use control_api::{audit, global, insights, instances, integrations, monitoring, parameters, scaling, status, storage};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -49,6 +49,7 @@ allow! {
         GetPasswordSchedule, SetPasswordSchedule, RotatePassword;
     integrations: ListModels, ListFunctions, ListBuckets;
     monitoring: GetMetrics, ListAlarms, SetAlarm, EnableAlarmActions, RemoveAlarms;
+    parameters: GetParameters, ChangeParameters, SetInstanceClass, ListPendingRestarts;
     scaling: GetCapacity, SetCapacity, GetAutoscaling, SetAutoscaling;
     status: GetStatus, GetTopology;
     storage: MeasureStorageUsage;

@@ -18,16 +18,19 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use cluster_records::access_keys::{self, AccessKey};
 use control_api::encryption::GetDefaultMasterKey;
+use control_api::parameters::InstanceClass;
 use control_api::time::Time;
-use control_api::{Effect, Error, error, word};
+use control_api::{Effect, Error, ErrorCode, error, word};
 use daemon_clients::audit::operation;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use sql_client::Login;
 
-use crate::assets;
 use crate::calls::{UncheckedCall, hide_passwords};
 use crate::sessions::{self, Secret};
+use crate::sql::Script;
+use crate::{assets, clones, login};
 
 const PROOF_HEADER: &str = "x-borealis-proof";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -44,6 +47,16 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
 #[derive(Deserialize)]
 struct SignIn {
     token: String,
+}
+
+#[derive(Deserialize)]
+struct OfCluster {
+    cluster: String,
+}
+
+#[derive(Deserialize)]
+struct AtTime {
+    at: Time,
 }
 
 /// The routes under `/console`.
@@ -116,7 +129,8 @@ fn in_session(host: &Host, client: IpAddr, route: &str, headers: &HeaderMap, bod
         "session" => {
             let directory = host.home.directory().to_string_lossy();
             Ok(success(
-                json!({"key_name": key.name, "is_read_only": key.is_read_only, "directory": directory, "time": Time::now()}),
+                json!({"key_name": key.name, "is_read_only": key.is_read_only, "directory": directory, "time": Time::now(),
+                    "classes": Vec::from_iter(InstanceClass::all())}),
             ))
         }
         "sign-out" => {
@@ -124,8 +138,64 @@ fn in_session(host: &Host, client: IpAddr, route: &str, headers: &HeaderMap, bod
             with_cookie(success(Value::Null), headers, "", Duration::ZERO)
         }
         "call" => Ok(success(call(host, client, &key, parse(body)?)?)),
+        "login" => {
+            let OfCluster { cluster } = parse(body)?;
+            Ok(success(
+                json!({"master": login::of(host, &cluster)?, "clones": clones::of(host, &cluster)?}),
+            ))
+        }
+        "password" | "sql" | "clone" | "discard-clone" => {
+            // Neither a password nor a row of a result may be masked.
+            let result = access_database(host, client, &key, route, body)?;
+            Ok(json_response(StatusCode::OK, &Value::from_iter([("result", result)])))
+        }
         _ => Ok(not_found()),
     }
+}
+
+/// Serves the routes that reach a cluster's data, and records them.
+fn access_database(host: &Host, client: IpAddr, key: &AccessKey, route: &str, body: &[u8]) -> Result<Value, Error> {
+    let OfCluster { cluster } = parse(body)?;
+    let action = match route {
+        "password" => "ShowPassword",
+        "sql" => "RunSql",
+        "clone" => "CreateTemporaryClone",
+        _ => "DiscardTemporaryClone",
+    };
+    let mut entry = Entry::new(Kind::Operation, action).cluster(&cluster).user(&key.name);
+    if key.is_read_only {
+        record(client, entry.refused(word(&ErrorCode::PermissionDenied)));
+        return Err(
+            error!(PermissionDenied, "a read-only key may not run {action}"; "sign in with an administrator's key"),
+        );
+    }
+    let mut sql_state = None;
+    let mut run = || match route {
+        "password" => Ok(login::of(host, &cluster)?.password.into()),
+        "sql" => {
+            let script = parse::<Script>(body)?.prepare(host)?;
+            let Login { user, database, .. } = &script.login;
+            entry = entry
+                .clone()
+                .object(user)
+                .database(database.as_deref().unwrap_or_default());
+            record(client, entry.clone().started());
+            let mut outcome = script.run(host)?;
+            sql_state = outcome.error_code.take();
+            anyhow::Ok(serde_json::to_value(outcome)?)
+        }
+        "clone" => Ok(json!(clones::create(host, &cluster, parse::<AtTime>(body)?.at)?)),
+        _ => clones::remove(host, &cluster).map(|()| Value::Null),
+    };
+    let result = run().map_err(Error::from);
+    record(
+        client,
+        match sql_state {
+            Some(state) => entry.failed(state),
+            None => operation::ended(entry, result.as_ref().err()),
+        },
+    );
+    result
 }
 
 /// Runs an operation, and records it if it is refused or is a change.
@@ -201,6 +271,10 @@ fn not_found() -> Response {
 
 fn answer(status: StatusCode, mut body: Value) -> Response {
     hide_passwords(&mut body);
+    json_response(status, &body)
+}
+
+fn json_response(status: StatusCode, body: &Value) -> Response {
     (
         status,
         SECURITY_HEADERS,

@@ -46,7 +46,9 @@ impl KeyAccess {
     /// the daemons may be started with another one.
     pub fn resolved(&self, master_key: &MasterKey, directory: &Path) -> Result<KeyAccess, KeyError> {
         let unused = match master_key {
-            MasterKey::File(_) => (*self != KeyAccess::default()).then_some("a key file has no connection settings"),
+            MasterKey::File(_) | MasterKey::Generated(_) => {
+                (*self != KeyAccess::default()).then_some("a key file has no connection settings")
+            }
             MasterKey::AwsKms(_) => self.namespace.as_ref().map(|_| "AWS KMS has no namespaces"),
             MasterKey::Vault(_) => self
                 .region
@@ -137,7 +139,7 @@ impl KeyAccess {
         let first = |names: &[&str]| names.iter().find_map(|name| variable(name));
         let own = self.clone();
         match master_key {
-            MasterKey::File(_) => own,
+            MasterKey::File(_) | MasterKey::Generated(_) => own,
             MasterKey::AwsKms(_) => KeyAccess {
                 endpoint: own
                     .endpoint

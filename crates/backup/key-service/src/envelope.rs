@@ -31,6 +31,7 @@ impl KeyEnvelope {
     pub fn wrap(master_key: &MasterKey, access: &KeyAccess, keys: &KeySet) -> Result<KeyEnvelope, KeyError> {
         let wrapped = match master_key {
             MasterKey::File(path) => key_file::wrap(path, &keys.active).map(|wrapped| (wrapped, None)),
+            MasterKey::Generated(_) => Err(KeyError::wrong_key("its file was not named")),
             MasterKey::AwsKms(key) => kms::wrap(key, access, &keys.active).map(|(wrapped, arn)| (wrapped, Some(arn))),
             MasterKey::Vault(key) => vault::wrap(key, access, &keys.active).map(|wrapped| (wrapped, None)),
         };
@@ -128,7 +129,7 @@ impl KeyEnvelope {
     fn unwrap_active_key(&self, master_key: &MasterKey, access: &KeyAccess) -> Result<DataKey, KeyError> {
         let (id, wrapped) = (self.active_key, &self.wrapped_active_key);
         let secret = match (master_key, &self.master_key) {
-            (MasterKey::File(path), MasterKey::File(_)) => key_file::unwrap(path, id, wrapped)?,
+            (MasterKey::File(path), named) if named.is_file() => key_file::unwrap(path, id, wrapped)?,
             (MasterKey::AwsKms(key), MasterKey::AwsKms(named)) => {
                 let used = self.kms_key.as_ref().filter(|_| key == named).unwrap_or(key);
                 let unwrap = |key: &KmsKey| kms::unwrap(key, access, id, wrapped);

@@ -18,6 +18,8 @@ use crate::error::KeyErrorKind::Invalid;
 pub enum MasterKey {
     /// `file:PATH`, with an absolute path.
     File(PathBuf),
+    /// `generated:ID`, of which each host has a file in its directory. A caller replaces it with that file before it uses it.
+    Generated(String),
     /// `awskms:KEY`. An ARN or an alias needs no prefix.
     AwsKms(KmsKey),
     /// `vault:MOUNT/NAME`.
@@ -36,6 +38,13 @@ pub struct VaultKey {
     pub(crate) name: String,
 }
 
+impl MasterKey {
+    /// Whether it is in a file, and needs no key service.
+    pub fn is_file(&self) -> bool {
+        matches!(self, MasterKey::File(_) | MasterKey::Generated(_))
+    }
+}
+
 impl FromStr for MasterKey {
     type Err = KeyError;
 
@@ -52,6 +61,7 @@ impl FromStr for MasterKey {
                 Ok(MasterKey::File(Path::new(path).components().collect()))
             }
             Some(("file", _)) => Err(invalid("the path of a master key must be absolute")),
+            Some(("generated", id)) if is_word(id, "") => Ok(MasterKey::Generated(id.to_owned())),
             // Other tools write `awskms:///ARN`.
             Some(("awskms", key)) => key.trim_start_matches('/').to_owned().try_into().map(MasterKey::AwsKms),
             Some(("vault", path)) => VaultKey::parse(path).map(MasterKey::Vault),
@@ -67,6 +77,7 @@ impl fmt::Display for MasterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MasterKey::File(path) => write!(f, "file:{}", path.display()),
+            MasterKey::Generated(id) => write!(f, "generated:{id}"),
             MasterKey::AwsKms(key) => write!(f, "awskms:{}", key.0),
             MasterKey::Vault(VaultKey { mount, name }) => write!(f, "vault:{mount}/{name}"),
         }

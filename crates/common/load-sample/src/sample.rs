@@ -53,6 +53,9 @@ pub struct QueryCounts {
     pub reads: u64,
     /// Bytes of WAL.
     pub wal_bytes: u64,
+    /// Microseconds from the arrival of its executions until their end. Earlier releases measured none.
+    #[serde(default)]
+    pub elapsed_us: u64,
 }
 
 /// A server's gauges, and its totals since it started. A field is `None` if the engine does not measure it.
@@ -133,6 +136,7 @@ impl QueryCounts {
         calls: 0,
         reads: 0,
         wal_bytes: 0,
+        elapsed_us: 0,
     };
 }
 
@@ -141,5 +145,6 @@ impl AddAssign for QueryCounts {
         self.calls = self.calls.saturating_add(other.calls);
         self.reads = self.reads.saturating_add(other.reads);
         self.wal_bytes = self.wal_bytes.saturating_add(other.wal_bytes);
+        self.elapsed_us = self.elapsed_us.saturating_add(other.elapsed_us);
     }
 }

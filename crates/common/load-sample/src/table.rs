@@ -28,6 +28,7 @@ struct Entry {
     calls: AtomicU64,
     reads: AtomicU64,
     wal_bytes: AtomicU64,
+    elapsed_us: AtomicU64,
     text: SharedText<TEXT_BYTES_MAX>,
 }
 
@@ -67,6 +68,7 @@ impl QueryTable {
             (&entry.calls, counts.calls),
             (&entry.reads, counts.reads),
             (&entry.wal_bytes, counts.wal_bytes),
+            (&entry.elapsed_us, counts.elapsed_us),
         ] {
             if count != 0 {
                 counter.fetch_add(count, Relaxed);
@@ -116,6 +118,7 @@ impl Entry {
             calls: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             wal_bytes: AtomicU64::new(0),
+            elapsed_us: AtomicU64::new(0),
             text: SharedText {
                 length_plus_one: AtomicUsize::new(0),
                 bytes: [const { AtomicU8::new(0) }; TEXT_BYTES_MAX],
@@ -128,6 +131,7 @@ impl Entry {
             calls: self.calls.swap(0, Relaxed),
             reads: self.reads.swap(0, Relaxed),
             wal_bytes: self.wal_bytes.swap(0, Relaxed),
+            elapsed_us: self.elapsed_us.swap(0, Relaxed),
         }
     }
 }

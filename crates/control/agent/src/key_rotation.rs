@@ -54,6 +54,12 @@ pub(super) async fn carry_out(first: &Shared, request: HostRequest) -> Result<Va
         HostRequest::Synchronize => Ok(serde_json::to_value(
             blocking::run(move || synchronization::once(&holder).map(drop)).await?,
         )?),
+        HostRequest::ReadGenerated { id } => Ok(serde_json::to_value(
+            blocking::run(move || keys::generated::read(&holder.home, &id)).await?,
+        )?),
+        HostRequest::MarkExported { id } => Ok(serde_json::to_value(
+            blocking::run(move || keys::generated::mark_exported(&holder.home, &id)).await?,
+        )?),
         HostRequest::Report { owner } => {
             let view = &holder.state().view;
             Ok(serde_json::to_value(HostReport {

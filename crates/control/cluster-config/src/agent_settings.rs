@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::setup::configuration;
 
 const NAME: &str = "agent";
-const USUAL_REGION: &str = "us-east-2";
+/// The default of `api-region`.
+pub const USUAL_REGION: &str = "us-east-2";
 
 /// The agent's settings, for all clusters of the directory.
 #[derive(Debug, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ operations! {
         Change RotateKey -> Encryption;
         Change RelocateMasterKey -> RelocatedMasterKey;
         Change GenerateMasterKey -> GeneratedMasterKey;
+        Change ExportMasterKey -> GeneratedMasterKey;
         Query GetDefaultMasterKey -> DefaultMasterKey;
         Change SetDefaultMasterKey -> DefaultMasterKey;
     }
@@ -87,7 +88,14 @@ pub struct GenerateMasterKey {
     pub path: PathBuf,
 }
 
-/// The result of [`GenerateMasterKey`].
+/// Copies the master key that Borealis has generated for the AWS API to a new file, and ends the warnings about it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExportMasterKey {
+    /// The absolute path of the file.
+    pub path: PathBuf,
+}
+
+/// The result of [`GenerateMasterKey`] and [`ExportMasterKey`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GeneratedMasterKey {
     /// The value for `--key`.

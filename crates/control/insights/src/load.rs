@@ -23,7 +23,7 @@ pub fn load(layout: &Layout, request: GetLoad) -> Result<Load> {
     } = summary::largest(&layout.home(), std::slice::from_ref(&selection))?;
     let (summary, window) = (summaries.remove(0), selection.window);
     let groups = selection.ranked(summary.groups).map(|(key, group)| LoadGroup {
-        query: (selection.by == Dimension::Query).then(|| statistics(&selection, cluster.engine, &key, &group)),
+        query: (selection.by == Dimension::Query).then(|| statistics(cluster.engine, &key, &group)),
         key,
         load: window.average(group.seconds),
         points: window.averages(&group.points),
@@ -109,12 +109,12 @@ fn counts_calls(engine: EngineName) -> bool {
     engine == EngineName::Postgresql
 }
 
-fn statistics(selection: &Selection, engine: EngineName, id: &str, group: &Group) -> QueryStatistics {
-    let has_latency = 0 < group.counts.calls && 0 < group.seconds && !selection.filters_sessions();
+fn statistics(engine: EngineName, id: &str, group: &Group) -> QueryStatistics {
+    let has_latency = 0 < group.counts.calls && 0 < group.counts.elapsed_us;
     QueryStatistics {
         text: group.shown_text(id),
         calls: counts_calls(engine).then_some(group.counts.calls),
-        mean_latency_ms: has_latency.then(|| 1000.0 * group.seconds as f64 / group.counts.calls as f64),
+        mean_latency_ms: has_latency.then(|| group.counts.elapsed_us as f64 / 1000.0 / group.counts.calls as f64),
         storage_reads: group.counts.reads,
         wal_bytes: group.counts.wal_bytes,
     }

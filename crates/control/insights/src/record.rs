@@ -105,7 +105,7 @@ impl Record {
         let counts = self
             .queries
             .values()
-            .flat_map(|one| [one.calls, one.reads, one.wal_bytes]);
+            .flat_map(|one| [one.calls, one.reads, one.wal_bytes, one.elapsed_us]);
         let usage = self.usage.iter().flat_map(|usage| {
             usage.instance_seconds.values().copied().chain([
                 usage.volume_seconds,

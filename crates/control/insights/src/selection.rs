@@ -137,7 +137,7 @@ impl Selection {
     }
 
     /// Whether there is a filter that applies to the load but not to the queries' counts.
-    pub fn filters_sessions(&self) -> bool {
+    fn filters_sessions(&self) -> bool {
         self.filter
             .keys()
             .any(|dimension| !matches!(dimension, Dimension::Query | Dimension::Instance))

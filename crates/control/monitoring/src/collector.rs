@@ -40,6 +40,7 @@ pub struct Collector {
     clusters: ClusterCache,
     cpus_count: f64,
     cpu: CpuMeter,
+    host_cpu: host::CpuTicks,
     /// By the instance's ID.
     readings: HashMap<String, Reading>,
     schedules: HashMap<String, Schedule>,
@@ -65,6 +66,7 @@ impl Collector {
             clusters: ClusterCache::default(),
             cpus_count,
             cpu: CpuMeter::default(),
+            host_cpu: host::CpuTicks::default(),
             readings: HashMap::new(),
             schedules: HashMap::new(),
             slow_sampled_at: 0,
@@ -133,12 +135,13 @@ impl Collector {
         }
         if is_slow_due {
             self.slow_sampled_at = time;
-            let sample = host::sample(
+            let mut sample = host::sample(
                 &self.home,
                 &clusters[0].1,
                 hosts.as_ref(),
                 Instant::now() + SCRAPE_TIMEOUT,
             )?;
+            sample.set(Metric::HostCPUUtilization, self.host_cpu.busy_percent());
             files::record(&self.home, files::HOST, files::HOST, time, &sample)?;
         }
         outcome

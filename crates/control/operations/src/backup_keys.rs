@@ -84,7 +84,9 @@ impl GivenKeys {
 
 /// The places where the master key of this name may be, the most likely one first.
 fn candidates(named: &MasterKey, mut known: Vec<KeySource>, is_shared: bool) -> Vec<KeySource> {
-    known.retain(|source| std::mem::discriminant(&source.master) == std::mem::discriminant(named));
+    // A generated key is exported to a file.
+    let kind = |key: &MasterKey| (!key.is_file()).then(|| std::mem::discriminant(key));
+    known.retain(|source| kind(&source.master) == kind(named));
     known.sort_by_key(|source| source.master != *named);
     // Another key of a service is reached like the known ones, or else as the environment says.
     let access = known.first().map(|source| source.access.clone()).unwrap_or_default();
@@ -105,8 +107,7 @@ fn open_with_any(home: &Layout, envelope: &KeyEnvelope, sources: Vec<KeySource>)
     for source in sources {
         let completed = match source.access == KeyAccess::default() {
             true => {
-                let proxy =
-                    (!matches!(source.master, MasterKey::File(_))).then(|| key_service::ENVIRONMENT_PROXY.to_owned());
+                let proxy = (!source.master.is_file()).then(|| key_service::ENVIRONMENT_PROXY.to_owned());
                 KeySource::parse(
                     home,
                     &MasterKeyOptions {

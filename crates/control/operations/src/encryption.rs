@@ -29,6 +29,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: EncryptionRequest) -> Res
         EncryptionRequest::RotateKey(request) => context.change(*request),
         EncryptionRequest::RelocateMasterKey(request) => context.change(*request),
         EncryptionRequest::GenerateMasterKey(request) => context.change(*request),
+        EncryptionRequest::ExportMasterKey(request) => context.change(*request),
         EncryptionRequest::GetDefaultMasterKey(request) => context.query(*request),
         EncryptionRequest::SetDefaultMasterKey(request) => context.change(*request),
     }

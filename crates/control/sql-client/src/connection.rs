@@ -83,6 +83,19 @@ impl Connection {
         !self.is_broken && !self.cancellation.state().is_requested && self.driver.is_in_transaction()
     }
 
+    /// Whether its statements have left a transaction open, also one that [`Connection::begin`] has not started.
+    pub fn has_open_transaction(&mut self) -> Result<bool> {
+        if self.engine == EngineName::Postgresql {
+            return Ok(self.driver.is_in_transaction());
+        }
+        let result = self.run(
+            "SELECT 1 FROM DUAL WHERE @@in_transaction LIMIT 1",
+            &[],
+            ResultOptions::up_to(1 << 10),
+        )?;
+        Ok(!result.rows.is_empty())
+    }
+
     /// The cancellation that it was opened with.
     pub fn cancellation(&self) -> Cancellation {
         self.cancellation.clone()

@@ -11,9 +11,11 @@ mod mariadb;
 mod placeholders;
 mod postgresql;
 mod script;
+mod statements;
 mod values;
 
 pub use connection::{Cancellation, Connection};
 pub use driver::{Login, ResultOptions, SqlError};
 pub use script::{Outcome, ScriptError, ScriptSession};
+pub use statements::split_statements;
 pub use values::{Column, Parameter, ResultSet, SqlType, Value};

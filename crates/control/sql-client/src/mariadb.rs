@@ -15,6 +15,7 @@ use crate::values::{Column, Parameter, ResultSet, SqlType, Value};
 const BINARY_CHARACTER_SET: u16 = 63;
 const UTF8MB4_BYTES_MAX: u32 = 4;
 const ER_BAD_DB_ERROR: u16 = 1049;
+const JSON_QUERY: &str = "SELECT 1 FROM information_schema.check_constraints WHERE constraint_schema = ? AND table_name = ? AND check_clause = ?";
 
 pub(crate) struct Session {
     connection: Conn,
@@ -57,12 +58,34 @@ impl Session {
     fn query(&mut self, sql: &str, parameters: Vec<mysql::Value>, options: ResultOptions<'_>) -> Result<ResultSet> {
         let cancel = self.canceller();
         let mut results = self.connection.exec_iter(sql, parameters)?;
+        let columns = results.columns().as_ref().to_vec();
         let first = read(&mut results, options);
         // Dropping the results would otherwise read them to their end.
         if matches!(first, Err(SqlError::TooLarge)) {
             cancel()?;
         }
-        first
+        drop(results);
+        let mut first = first?;
+        if options.has_tables && columns.iter().any(may_be_json) {
+            self.mark_json(&columns, &mut first.columns)?;
+        }
+        Ok(first)
+    }
+
+    /// MariaDB's JSON is text with a constraint, and the driver does not read the extended metadata that says so. Another connection
+    /// asks the catalog, because a query would change `FOUND_ROWS()`.
+    fn mark_json(&self, described: &[mysql::Column], columns: &mut [Column]) -> Result<()> {
+        let mut catalog = Conn::new(self.options.clone())?;
+        for (one, column) in described.iter().zip(columns).filter(|(one, _)| may_be_json(one)) {
+            let clause = format!("json_valid(`{}`)", one.org_name_str().replace('`', "``"));
+            if catalog
+                .exec_first::<u8, _, _>(JSON_QUERY, (&column.schema, &column.table, clause))?
+                .is_some()
+            {
+                "JSON".clone_into(&mut column.type_name);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -193,6 +216,12 @@ fn decode(value: mysql::Value, sql_type: SqlType) -> Value {
             ))
         }
     }
+}
+
+fn may_be_json(column: &mysql::Column) -> bool {
+    column_type(column).1 == "TEXT"
+        && column.flags().contains(ColumnFlags::BINARY_FLAG)
+        && !column.org_table_ref().is_empty()
 }
 
 fn unsigned(number: u64) -> Value {

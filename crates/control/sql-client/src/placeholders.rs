@@ -57,7 +57,7 @@ pub(crate) fn replace<'a>(
 }
 
 /// The length of the first token, which is positive and ends at a character boundary.
-fn token_length(engine: EngineName, text: &str) -> usize {
+pub(crate) fn token_length(engine: EngineName, text: &str) -> usize {
     let through = |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());
     let name_end = |from: usize| {
         text[from..]

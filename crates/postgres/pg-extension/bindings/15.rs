@@ -84,7 +84,6 @@ function! { fn GetConfigOption(name: *const c_char, missing_ok: bool, restrict_p
 function! { fn GetConfigOptionResetString(name: *const c_char) -> *const c_char }
 function! { fn GetCurrentReplayRecPtr(replayEndTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetCurrentRoleId() -> Oid }
-function! { fn GetCurrentTimestamp() -> TimestampTz }
 function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetDatabasePath(dbNode: Oid, spcNode: Oid) -> *mut c_char }
@@ -120,6 +119,7 @@ function! { fn LockBufHdr(desc: *mut BufferDesc) -> u32 }
 function! { fn LockBuffer(buffer: Buffer, mode: i32) }
 function! { fn LockSharedObject(classid: Oid, objid: Oid, objsubid: u16, lockmode: LOCKMODE) }
 function! { fn LockTuple(relation: Relation, tid: ItemPointer, lockmode: LOCKMODE) }
+function! { fn LookupFuncName(funcname: *mut List, nargs: i32, argtypes: *const Oid, missing_ok: bool) -> Oid }
 function! { fn MarkBufferDirty(buffer: Buffer) }
 function! { fn MarkGUCPrefixReserved(className: *const c_char) }
 function! { fn MemoryContextAllocZero(context: MemoryContext, size: usize) -> *mut c_void }
@@ -290,11 +290,15 @@ function! { fn get_collation_isdeterministic(colloid: Oid) -> bool }
 function! { fn get_database_name(dbid: Oid) -> *mut c_char }
 function! { fn get_database_oid(dbname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_element_type(typid: Oid) -> Oid }
+function! { fn get_event_trigger_oid(trigname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_fn_expr_argtype(flinfo: *mut FmgrInfo, argnum: i32) -> Oid }
 function! { fn get_func_leakproof(funcid: Oid) -> bool }
+function! { fn get_func_name(funcid: Oid) -> *mut c_char }
+function! { fn get_func_namespace(funcid: Oid) -> Oid }
 function! { fn get_func_signature(funcid: Oid, argtypes: *mut *mut Oid, nargs: *mut i32) -> Oid }
 function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables() -> *mut *mut config_generic }
+function! { fn get_namespace_name(nspid: Oid) -> *mut c_char }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
 function! { fn get_publication_oid(pubname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_oid(rolename: *const c_char, missing_ok: bool) -> Oid }
@@ -480,6 +484,7 @@ pub const DEFAULT_COLLATION_OID: Oid = Oid::from_u32(100);
 pub const DEFAULT_LOCKMETHOD: u32 = 1;
 pub const DSM_CREATE_NULL_IF_MAXSEGMENTS: u32 = 1;
 pub const DatabaseRelationId: Oid = Oid::from_u32(1262);
+pub const EVENT_TRIGGEROID: Oid = Oid::from_u32(3838);
 pub const EXEC_FLAG_EXPLAIN_ONLY: u32 = 1;
 pub const ExclusiveLock: u32 = 7;
 pub const FATAL: u32 = 22;
@@ -1006,12 +1011,14 @@ unsafe extern "C" { pub static mut client_min_messages: i32; }
 unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
 unsafe extern "C" { pub static mut cpu_tuple_cost: f64; }
 unsafe extern "C" { pub static mut create_upper_paths_hook: create_upper_paths_hook_type; }
+unsafe extern "C" { pub static mut creating_extension: bool; }
 unsafe extern "C" { pub static mut debug_query_string: *const c_char; }
 unsafe extern "C" { pub static mut effective_io_concurrency: i32; }
 unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
 unsafe extern "C" { pub static mut enable_parallel_append: bool; }
 unsafe extern "C" { pub static mut enable_seqscan: bool; }
 unsafe extern "C" { pub static mut error_context_stack: *mut ErrorContextCallback; }
+unsafe extern "C" { pub static mut fmgr_hook: fmgr_hook_type; }
 unsafe extern "C" { pub static mut jit_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_inline_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
@@ -1122,11 +1129,23 @@ record! { struct AlterDatabaseStmt, align 8, size 24;
     pub dbname: *mut c_char = 8,
     pub options: *mut List = 16,
 }
+record! { struct AlterEventTrigStmt, align 8, size 24;
+    pub type_: NodeTag = 0,
+    pub trigname: *mut c_char = 8,
+    pub _gap16: Gap<8> = 16,
+}
 record! { struct AlterFunctionStmt, align 8, size 24;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<4> = 4,
+    pub objtype: ObjectType::Type = 4,
     pub func: *mut ObjectWithArgs = 8,
     pub actions: *mut List = 16,
+}
+record! { struct AlterOwnerStmt, align 8, size 32;
+    pub type_: NodeTag = 0,
+    pub objectType: ObjectType::Type = 4,
+    pub relation: *mut RangeVar = 8,
+    pub object: *mut Node = 16,
+    pub newowner: *mut RoleSpec = 24,
 }
 record! { struct AlterRoleSetStmt, align 8, size 32;
     pub type_: NodeTag = 0,
@@ -1366,6 +1385,12 @@ values! { mod CommandTag: u32;
     CMDTAG_SELECT = 178,
     CMDTAG_UPDATE = 190,
 }
+record! { struct CommentStmt, align 8, size 24;
+    pub type_: NodeTag = 0,
+    pub objtype: ObjectType::Type = 4,
+    pub object: *mut Node = 8,
+    pub comment: *mut c_char = 16,
+}
 record! { struct ConditionVariable, align 4, size 12;
     pub mutex: slock_t = 0,
     pub wakeup: proclist_head = 4,
@@ -1402,6 +1427,12 @@ record! { struct CopyStmt, align 8, size 64;
     pub whereClause: *mut Node = 56,
 }
 pub type Cost = f64;
+record! { struct CreateEventTrigStmt, align 8, size 40;
+    pub type_: NodeTag = 0,
+    pub trigname: *mut c_char = 8,
+    pub _gap16: Gap<16> = 16,
+    pub funcname: *mut List = 32,
+}
 record! { struct CreateFunctionStmt, align 8, size 48;
     pub type_: NodeTag = 0,
     pub _gap4: Gap<1> = 4,
@@ -1534,6 +1565,12 @@ record! { struct DropRoleStmt, align 8, size 24;
     pub type_: NodeTag = 0,
     pub roles: *mut List = 8,
     pub _gap16: Gap<8> = 16,
+}
+record! { struct DropStmt, align 8, size 32;
+    pub type_: NodeTag = 0,
+    pub objects: *mut List = 8,
+    pub removeType: ObjectType::Type = 16,
+    pub _gap20: Gap<12> = 20,
 }
 record! { struct DropTableSpaceStmt, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -1668,7 +1705,7 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_37, align 8, size 8;
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_7, align 8, size 32;
     pub _gap0: Gap<8> = 0,
     pub fcinfo_data: FunctionCallInfo = 8,
-    pub _gap16: Gap<8> = 16,
+    pub fn_addr: PGFunction = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1690,8 +1727,11 @@ pub type ExprStateEvalFunc = Option<unsafe extern "C-unwind" fn(*mut ExprState, 
 record! { struct FdwRoutine, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
+values! { mod FmgrHookEventType: u32;
+    FHET_START = 0,
+}
 record! { struct FmgrInfo, align 8, size 48;
-    pub _gap0: Gap<8> = 0,
+    pub fn_addr: PGFunction = 0,
     pub fn_oid: Oid = 8,
     pub _gap12: Gap<20> = 12,
     pub fn_mcxt: MemoryContext = 32,
@@ -1764,14 +1804,23 @@ record! { struct FormData_pg_database, align 4, size 96;
     pub _gap84: Gap<8> = 84,
     pub dattablespace: Oid = 92,
 }
+record! { struct FormData_pg_event_trigger, align 4, size 144;
+    pub oid: Oid = 0,
+    pub _gap4: Gap<132> = 4,
+    pub evtfoid: Oid = 136,
+    pub _gap140: Gap<4> = 140,
+}
 record! { struct FormData_pg_proc, align 4, size 136;
     pub oid: Oid = 0,
     pub proname: NameData = 4,
-    pub _gap68: Gap<8> = 68,
+    pub _gap68: Gap<4> = 68,
+    pub proowner: Oid = 72,
     pub prolang: Oid = 76,
     pub _gap80: Gap<21> = 80,
     pub provolatile: c_char = 101,
-    pub _gap102: Gap<34> = 102,
+    pub _gap102: Gap<6> = 102,
+    pub prorettype: Oid = 108,
+    pub _gap112: Gap<24> = 112,
 }
 record! { struct FormData_pg_publication, align 4, size 80;
     pub oid: Oid = 0,
@@ -2259,7 +2308,9 @@ values! { struct NodeTag: u32;
     T_GrantRoleStmt = 250,
     T_ClusterStmt = 253,
     T_CopyStmt = 254,
+    T_DropStmt = 257,
     T_TruncateStmt = 258,
+    T_CommentStmt = 259,
     T_CreateFunctionStmt = 262,
     T_AlterFunctionStmt = 263,
     T_RenameStmt = 265,
@@ -2282,8 +2333,11 @@ values! { struct NodeTag: u32;
     T_DeallocateStmt = 305,
     T_CreateTableSpaceStmt = 307,
     T_DropTableSpaceStmt = 308,
+    T_AlterOwnerStmt = 311,
     T_CreateExtensionStmt = 334,
     T_AlterExtensionStmt = 335,
+    T_CreateEventTrigStmt = 337,
+    T_AlterEventTrigStmt = 338,
     T_AlterSystemStmt = 341,
     T_CreatePublicationStmt = 346,
     T_CreateSubscriptionStmt = 348,
@@ -2317,6 +2371,7 @@ values! { mod ObjectAccessType: u32;
 }
 values! { mod ObjectType: u32;
     OBJECT_DATABASE = 9,
+    OBJECT_EVENT_TRIGGER = 14,
     OBJECT_ROLE = 33,
     OBJECT_TABLESPACE = 42,
 }
@@ -3035,6 +3090,7 @@ record! { struct RoleSpec, align 8, size 24;
     pub location: i32 = 16,
 }
 values! { mod RoleSpecType: u32;
+    ROLESPEC_CURRENT_USER = 2,
     ROLESPEC_PUBLIC = 4,
 }
 record! { struct RowCompareExpr, align 8, size 48;
@@ -3176,7 +3232,7 @@ record! { struct SpecialJoinInfo, align 8, size 64;
 pub type StrategyNumber = u16;
 record! { struct String, align 8, size 16;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<12> = 4,
+    pub sval: *mut c_char = 8,
 }
 values! { mod SubLinkType: u32;
     ARRAY_SUBLINK = 6,
@@ -3232,6 +3288,7 @@ values! { mod SysCacheIdentifier: u32;
     COLLOID = 16,
     CONSTROID = 19,
     DATABASEOID = 21,
+    EVENTTRIGGEROID = 26,
     LANGOID = 34,
     PROCNAMEARGSNSP = 44,
     PROCOID = 45,
@@ -3603,6 +3660,7 @@ record! { struct dsm_segment, align 1, size 0;
 }
 pub type emit_log_hook_type = Option<unsafe extern "C-unwind" fn(*mut ErrorData)>;
 pub type fmNodePtr = *mut Node;
+pub type fmgr_hook_type = Option<unsafe extern "C-unwind" fn(FmgrHookEventType::Type, *mut FmgrInfo, *mut Datum)>;
 record! { struct guc_stack, align 8, size 72;
     pub prev: *mut guc_stack = 0,
     pub _gap8: Gap<4> = 8,

@@ -84,7 +84,6 @@ function! { fn GetConfigOption(name: *const c_char, missing_ok: bool, restrict_p
 function! { fn GetConfigOptionResetString(name: *const c_char) -> *const c_char }
 function! { fn GetCurrentReplayRecPtr(replayEndTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetCurrentRoleId() -> Oid }
-function! { fn GetCurrentTimestamp() -> TimestampTz }
 function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetDatabasePath(dbOid: Oid, spcOid: Oid) -> *mut c_char }
@@ -122,6 +121,7 @@ function! { fn LockBufHdr(desc: *mut BufferDesc) -> u32 }
 function! { fn LockBuffer(buffer: Buffer, mode: i32) }
 function! { fn LockSharedObject(classid: Oid, objid: Oid, objsubid: u16, lockmode: LOCKMODE) }
 function! { fn LockTuple(relation: Relation, tid: ItemPointer, lockmode: LOCKMODE) }
+function! { fn LookupFuncName(funcname: *mut List, nargs: i32, argtypes: *const Oid, missing_ok: bool) -> Oid }
 function! { fn MarkBufferDirty(buffer: Buffer) }
 function! { fn MarkGUCPrefixReserved(className: *const c_char) }
 function! { fn MemoryContextAllocZero(context: MemoryContext, size: usize) -> *mut c_void }
@@ -293,11 +293,15 @@ function! { fn get_collation_isdeterministic(colloid: Oid) -> bool }
 function! { fn get_database_name(dbid: Oid) -> *mut c_char }
 function! { fn get_database_oid(dbname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_element_type(typid: Oid) -> Oid }
+function! { fn get_event_trigger_oid(trigname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_fn_expr_argtype(flinfo: *mut FmgrInfo, argnum: i32) -> Oid }
 function! { fn get_func_leakproof(funcid: Oid) -> bool }
+function! { fn get_func_name(funcid: Oid) -> *mut c_char }
+function! { fn get_func_namespace(funcid: Oid) -> Oid }
 function! { fn get_func_signature(funcid: Oid, argtypes: *mut *mut Oid, nargs: *mut i32) -> Oid }
 function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables(num_vars: *mut i32) -> *mut *mut config_generic }
+function! { fn get_namespace_name(nspid: Oid) -> *mut c_char }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
 function! { fn get_publication_oid(pubname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
@@ -493,6 +497,7 @@ pub const DEFAULT_COLLATION_OID: Oid = Oid::from_u32(100);
 pub const DEFAULT_LOCKMETHOD: u32 = 1;
 pub const DSM_CREATE_NULL_IF_MAXSEGMENTS: u32 = 1;
 pub const DatabaseRelationId: Oid = Oid::from_u32(1262);
+pub const EVENT_TRIGGEROID: Oid = Oid::from_u32(3838);
 pub const EXEC_FLAG_EXPLAIN_ONLY: u32 = 1;
 pub const ExclusiveLock: u32 = 7;
 pub const FATAL: u32 = 22;
@@ -1024,6 +1029,7 @@ unsafe extern "C" { pub static mut client_min_messages: i32; }
 unsafe extern "C" { pub static mut cpu_operator_cost: f64; }
 unsafe extern "C" { pub static mut cpu_tuple_cost: f64; }
 unsafe extern "C" { pub static mut create_upper_paths_hook: create_upper_paths_hook_type; }
+unsafe extern "C" { pub static mut creating_extension: bool; }
 unsafe extern "C" { pub static mut debug_query_string: *const c_char; }
 unsafe extern "C" { pub static mut effective_io_concurrency: i32; }
 unsafe extern "C" { pub static mut emit_log_hook: emit_log_hook_type; }
@@ -1031,6 +1037,7 @@ unsafe extern "C" { pub static mut enable_parallel_append: bool; }
 unsafe extern "C" { pub static mut enable_seqscan: bool; }
 unsafe extern "C" { pub static mut error_context_stack: *mut ErrorContextCallback; }
 unsafe extern "C" { pub static mut event_triggers: bool; }
+unsafe extern "C" { pub static mut fmgr_hook: fmgr_hook_type; }
 unsafe extern "C" { pub static mut io_combine_limit: i32; }
 unsafe extern "C" { pub static mut io_combine_limit_guc: i32; }
 unsafe extern "C" { pub static mut io_max_combine_limit: i32; }
@@ -1144,11 +1151,23 @@ record! { struct AlterDatabaseStmt, align 8, size 24;
     pub dbname: *mut c_char = 8,
     pub options: *mut List = 16,
 }
+record! { struct AlterEventTrigStmt, align 8, size 24;
+    pub type_: NodeTag = 0,
+    pub trigname: *mut c_char = 8,
+    pub _gap16: Gap<8> = 16,
+}
 record! { struct AlterFunctionStmt, align 8, size 24;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<4> = 4,
+    pub objtype: ObjectType::Type = 4,
     pub func: *mut ObjectWithArgs = 8,
     pub actions: *mut List = 16,
+}
+record! { struct AlterOwnerStmt, align 8, size 32;
+    pub type_: NodeTag = 0,
+    pub objectType: ObjectType::Type = 4,
+    pub relation: *mut RangeVar = 8,
+    pub object: *mut Node = 16,
+    pub newowner: *mut RoleSpec = 24,
 }
 record! { struct AlterRoleSetStmt, align 8, size 32;
     pub type_: NodeTag = 0,
@@ -1403,6 +1422,12 @@ values! { mod CommandTag: u32;
     CMDTAG_SELECT = 179,
     CMDTAG_UPDATE = 191,
 }
+record! { struct CommentStmt, align 8, size 24;
+    pub type_: NodeTag = 0,
+    pub objtype: ObjectType::Type = 4,
+    pub object: *mut Node = 8,
+    pub comment: *mut c_char = 16,
+}
 record! { struct CompactAttribute, align 4, size 16;
     pub _gap0: Gap<4> = 0,
     pub attlen: i16 = 4,
@@ -1451,6 +1476,12 @@ record! { struct CopyStmt, align 8, size 64;
     pub whereClause: *mut Node = 56,
 }
 pub type Cost = f64;
+record! { struct CreateEventTrigStmt, align 8, size 40;
+    pub type_: NodeTag = 0,
+    pub trigname: *mut c_char = 8,
+    pub _gap16: Gap<16> = 16,
+    pub funcname: *mut List = 32,
+}
 record! { struct CreateFunctionStmt, align 8, size 48;
     pub type_: NodeTag = 0,
     pub _gap4: Gap<1> = 4,
@@ -1587,6 +1618,12 @@ record! { struct DropRoleStmt, align 8, size 24;
     pub type_: NodeTag = 0,
     pub roles: *mut List = 8,
     pub _gap16: Gap<8> = 16,
+}
+record! { struct DropStmt, align 8, size 32;
+    pub type_: NodeTag = 0,
+    pub objects: *mut List = 8,
+    pub removeType: ObjectType::Type = 16,
+    pub _gap20: Gap<12> = 20,
 }
 record! { struct DropTableSpaceStmt, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -1727,7 +1764,8 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_22, align 8, size 24;
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_32, align 8, size 40;
     pub _gap0: Gap<8> = 0,
     pub fcinfo_data: FunctionCallInfo = 8,
-    pub _gap16: Gap<24> = 16,
+    pub fn_addr: PGFunction = 16,
+    pub _gap24: Gap<16> = 24,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_41, align 8, size 8;
     pub _gap0: Gap<8> = 0,
@@ -1735,7 +1773,7 @@ record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_41, align 8, size 8;
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_8, align 8, size 32;
     pub _gap0: Gap<8> = 0,
     pub fcinfo_data: FunctionCallInfo = 8,
-    pub _gap16: Gap<8> = 16,
+    pub fn_addr: PGFunction = 16,
     pub nargs: i32 = 24,
     pub _gap28: Gap<4> = 28,
 }
@@ -1757,8 +1795,11 @@ pub type ExprStateEvalFunc = Option<unsafe extern "C-unwind" fn(*mut ExprState, 
 record! { struct FdwRoutine, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
+values! { mod FmgrHookEventType: u32;
+    FHET_START = 0,
+}
 record! { struct FmgrInfo, align 8, size 48;
-    pub _gap0: Gap<8> = 0,
+    pub fn_addr: PGFunction = 0,
     pub fn_oid: Oid = 8,
     pub _gap12: Gap<20> = 12,
     pub fn_mcxt: MemoryContext = 32,
@@ -1834,14 +1875,23 @@ record! { struct FormData_pg_database, align 4, size 96;
     pub _gap84: Gap<8> = 84,
     pub dattablespace: Oid = 92,
 }
+record! { struct FormData_pg_event_trigger, align 4, size 144;
+    pub oid: Oid = 0,
+    pub _gap4: Gap<132> = 4,
+    pub evtfoid: Oid = 136,
+    pub _gap140: Gap<4> = 140,
+}
 record! { struct FormData_pg_proc, align 4, size 136;
     pub oid: Oid = 0,
     pub proname: NameData = 4,
-    pub _gap68: Gap<8> = 68,
+    pub _gap68: Gap<4> = 68,
+    pub proowner: Oid = 72,
     pub prolang: Oid = 76,
     pub _gap80: Gap<21> = 80,
     pub provolatile: c_char = 101,
-    pub _gap102: Gap<34> = 102,
+    pub _gap102: Gap<6> = 102,
+    pub prorettype: Oid = 108,
+    pub _gap112: Gap<24> = 112,
 }
 record! { struct FormData_pg_publication, align 4, size 80;
     pub oid: Oid = 0,
@@ -2283,14 +2333,19 @@ values! { struct NodeTag: u32;
     T_DropTableSpaceStmt = 163,
     T_CreateExtensionStmt = 166,
     T_AlterExtensionStmt = 167,
+    T_CreateEventTrigStmt = 182,
+    T_AlterEventTrigStmt = 183,
     T_CreateRoleStmt = 185,
     T_AlterRoleStmt = 186,
     T_AlterRoleSetStmt = 187,
     T_DropRoleStmt = 188,
+    T_DropStmt = 197,
     T_TruncateStmt = 198,
+    T_CommentStmt = 199,
     T_CreateFunctionStmt = 208,
     T_AlterFunctionStmt = 210,
     T_RenameStmt = 215,
+    T_AlterOwnerStmt = 218,
     T_NotifyStmt = 222,
     T_ListenStmt = 223,
     T_TransactionStmt = 225,
@@ -2392,6 +2447,7 @@ values! { mod ObjectAccessType: u32;
 }
 values! { mod ObjectType: u32;
     OBJECT_DATABASE = 9,
+    OBJECT_EVENT_TRIGGER = 14,
     OBJECT_ROLE = 33,
     OBJECT_TABLESPACE = 42,
 }
@@ -3168,6 +3224,7 @@ record! { struct RoleSpec, align 8, size 24;
     pub location: ParseLoc = 16,
 }
 values! { mod RoleSpecType: u32;
+    ROLESPEC_CURRENT_USER = 2,
     ROLESPEC_PUBLIC = 4,
 }
 record! { struct RowCompareExpr, align 8, size 48;
@@ -3310,7 +3367,7 @@ record! { struct SpecialJoinInfo, align 8, size 104;
 pub type StrategyNumber = u16;
 record! { struct String, align 8, size 16;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<12> = 4,
+    pub sval: *mut c_char = 8,
 }
 values! { mod SubLinkType: u32;
     ARRAY_SUBLINK = 6,
@@ -3364,6 +3421,7 @@ values! { mod SysCacheIdentifier: u32;
     COLLOID = 16,
     CONSTROID = 19,
     DATABASEOID = 21,
+    EVENTTRIGGEROID = 26,
     LANGOID = 36,
     PROCNAMEARGSNSP = 46,
     PROCOID = 47,
@@ -3744,6 +3802,7 @@ record! { struct dsm_segment, align 1, size 0;
 }
 pub type emit_log_hook_type = Option<unsafe extern "C-unwind" fn(*mut ErrorData)>;
 pub type fmNodePtr = *mut Node;
+pub type fmgr_hook_type = Option<unsafe extern "C-unwind" fn(FmgrHookEventType::Type, *mut FmgrInfo, *mut Datum)>;
 record! { struct guc_stack, align 8, size 72;
     pub prev: *mut guc_stack = 0,
     pub _gap8: Gap<4> = 8,

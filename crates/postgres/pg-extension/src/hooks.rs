@@ -12,6 +12,7 @@ pub mod executor_end;
 pub mod executor_run;
 pub mod executor_start;
 pub mod file_io;
+pub mod fmgr;
 pub mod fopen;
 pub mod needs_fmgr;
 pub mod object_access;

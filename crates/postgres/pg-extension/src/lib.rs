@@ -110,7 +110,7 @@ pub extern "C-unwind" fn _PG_init() {
     final_pages::install();
     cluster_functions::install();
     aws::extensions::install();
-    aws::ml::executor::register(hooks::executor_run::install);
+    aws::ml::executor::register(hooks::executor_run::observe_batches);
     if handover::is_enabled() {
         client_address::install();
         // After `protected_settings`, because both wrap `set_config` and the later wrapper runs first.
@@ -142,6 +142,8 @@ fn install_hooks() {
     hooks::process_utility::install();
     hooks::object_access::install();
     hooks::needs_fmgr::install();
+    hooks::fmgr::install();
+    hooks::executor_run::install();
     hooks::transaction::install();
     if handover::is_enabled() {
         hooks::tls_init::install();

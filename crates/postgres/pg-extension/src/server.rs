@@ -5,6 +5,7 @@ pub mod builtin_functions;
 pub mod c_string;
 pub mod catalog;
 pub mod contexts;
+pub mod elevation;
 pub mod errors;
 pub mod isolation;
 pub mod lists;

@@ -1,6 +1,7 @@
 //! What differs in SQL: the library's functions, replaced built-in functions, and statements that are changed or refused.
 
 pub mod cluster_functions;
+pub mod event_triggers;
 pub mod functions;
 pub mod iam_role;
 pub mod initial_privileges;

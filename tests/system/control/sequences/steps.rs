@@ -47,6 +47,7 @@ pub(super) const STEPS: &[Step] = &[
     ("UpgradeEngine RollBackEngineUpgrade", "upgrade --engine-version 18 @; upgrade --rollback @", Effect::None),
     ("DiscardPreviousVolumes", "upgrade --discard-previous @", Effect::None),
     ("ChangeTags", "tag step={n} @", Effect::Tag),
+    ("ExportMasterKey", "encryption export-key {folder}/exported", Effect::None),
     ("GenerateMasterKey EnableEncryption", "encryption generate-key {folder}/key; encryption on --key file:{folder}/key --no-wait @", Effect::None),
     ("RotateKey", "encryption rotate --no-wait @", Effect::None),
     ("RelocateMasterKey", "encryption relocate --key file:{key} @", Effect::None),

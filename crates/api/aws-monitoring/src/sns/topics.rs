@@ -32,8 +32,13 @@ const EMPTY_POLICY: &str = r#"{"Version":"2008-10-17","Statement":[]}"#;
 fn create(call: &Call<'_>) -> Result<Value> {
     let (store, name) = (call.host.home.store()?, call.input.required("Name")?);
     notifications::check_name("topic", name)?;
-    let arn = call.host.account.arn("sns", name);
-    if TOPICS_MAX <= topics::list(&store)?.iter().filter(|other| other.arn != arn).count() {
+    let (account, all) = (&call.host.account, topics::list(&store)?);
+    // A topic keeps the region of its first creation.
+    let existing = all
+        .iter()
+        .find(|topic| account.resource("sns", &topic.arn) == Some(name));
+    let arn = existing.map_or_else(|| account.arn("sns", name), |topic| topic.arn.clone());
+    if existing.is_none() && TOPICS_MAX <= all.len() {
         refuse!("TopicLimitExceeded", "A directory has at most {TOPICS_MAX} topics.");
     }
     records::update(&store, &topics::key(&arn), |record| {

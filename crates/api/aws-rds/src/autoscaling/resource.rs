@@ -38,7 +38,9 @@ pub(crate) fn by_id<'a>(host: &Host, inventory: &'a Inventory, id: &str) -> Resu
 
 /// The cluster of the scalable target with this ARN.
 pub(crate) fn by_arn<'a>(host: &Host, inventory: &'a Inventory, target_arn: &str) -> Result<&'a DbCluster> {
-    match inventory.clusters.iter().find(|one| arn(host, one) == target_arn) {
+    let resource = |arn| host.account.resource("application-autoscaling", arn).map(str::to_owned);
+    let is_named = |one: &&DbCluster| resource(target_arn) == Some(target_resource(one));
+    match inventory.clusters.iter().find(is_named) {
         Some(cluster) if cluster.scaling().readers.is_some() => Ok(cluster),
         _ => refuse!(
             "ResourceNotFoundException",
@@ -52,8 +54,11 @@ pub(super) fn id(cluster: &DbCluster) -> String {
 }
 
 pub(super) fn arn(host: &Host, cluster: &DbCluster) -> String {
-    let resource = format!("scalable-target/{}", cluster.record.resource_id);
-    host.account.arn("application-autoscaling", &resource)
+    host.account.arn("application-autoscaling", &target_resource(cluster))
+}
+
+fn target_resource(cluster: &DbCluster) -> String {
+    format!("scalable-target/{}", cluster.record.resource_id)
 }
 
 /// The autoscaling of a cluster that must be a scalable target.

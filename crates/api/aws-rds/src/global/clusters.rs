@@ -1,7 +1,7 @@
 //! Finds and describes the global clusters that are empty or have a member in this region.
 
 use anyhow::Result;
-use api_service::{Account, ApiError, Host, tagging};
+use api_service::{ApiError, Host, tagging};
 use cluster_records::api_keys;
 use control_api::engine::EngineName;
 use control_api::global::{DescribeGlobalDatabase, GlobalDatabase, Region, RegionRole, RegionState};
@@ -154,11 +154,9 @@ pub(crate) fn find(host: &Host, reference: &str) -> Result<GlobalCluster> {
 }
 
 pub(super) fn member_arn(host: &Host, region: &str, cluster: &str) -> String {
-    let account = Account {
-        id: host.account.id.clone(),
-        region: region.to_owned(),
-    };
-    account.arn("rds", &Kind::Cluster.resource(cluster))
+    host.account
+        .in_region(region)
+        .arn("rds", &Kind::Cluster.resource(cluster))
 }
 
 fn observed_members(host: &Host, database: &GlobalDatabase) -> Value {

@@ -9,7 +9,7 @@ use crate::model::tasks::Task;
 pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::subscriptions::Subscriptions,
     &crate::lifecycle::options::Options,
-    &crate::encryption::Encryption,
+    &crate::lifecycle::recorded::RecordedSettings,
     &crate::networking::network::Networking,
     &crate::iam::IamAuthentication,
     &crate::master_user::MasterUser,
@@ -20,6 +20,8 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::backups::settings::Backups,
     &crate::proxies::records::Proxies,
     &crate::global::membership::GlobalMembership,
+    // It may generate a master key, so nothing refuses the request after it.
+    &crate::encryption::Encryption,
 ];
 
 /// The tasks of all aspects.

@@ -31,29 +31,33 @@ pub(crate) const ACTIONS: &[Action] = &[
     Action::write(
         "CreateDBCluster",
         create,
-        "DBClusterIdentifier Engine EngineMode Port AvailabilityZones StorageType Tags DeletionProtection EnableHttpEndpoint
+        "DBClusterIdentifier Engine EngineMode ClusterScalabilityType Port AvailabilityZones Tags DeletionProtection EnableHttpEndpoint
          MasterUsername MasterUserPassword ManageMasterUserPassword DatabaseName EnableIAMDatabaseAuthentication
-         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
-         BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
-         VpcSecurityGroupIds DBSubnetGroupName NetworkType StorageEncrypted KmsKeyId ServerlessV2ScalingConfiguration
+         BackupRetentionPeriod BacktrackWindow CopyTagsToSnapshot
+         VpcSecurityGroupIds NetworkType StorageEncrypted KmsKeyId ServerlessV2ScalingConfiguration
          GlobalClusterIdentifier",
     )
-    .differs(
-        "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \
-         `EnablePerformanceInsights` are only recorded: there is one kind of storage, and load is always sampled. So is \
-         `PreferredBackupWindow`, because the backup is continuous.",
-    ),
+    .records(
+        "StorageType EnablePerformanceInsights PreferredBackupWindow DBSubnetGroupName MonitoringInterval MonitoringRoleArn
+         EnableCloudwatchLogsExports EngineLifecycleSupport CACertificateIdentifier",
+    )
+    .differs("Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`."),
     Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
     Action::write(
         "ModifyDBCluster",
         modify,
-        "DBClusterIdentifier ApplyImmediately Port EngineMode StorageType DeletionProtection EnableHttpEndpoint
+        "DBClusterIdentifier ApplyImmediately Port EngineMode DeletionProtection EnableHttpEndpoint
          MasterUserPassword ManageMasterUserPassword RotateMasterUserPassword EnableIAMDatabaseAuthentication
-         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          EngineVersion AllowMajorVersionUpgrade DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
-         BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
+         BackupRetentionPeriod BacktrackWindow CopyTagsToSnapshot
          VpcSecurityGroupIds NetworkType ServerlessV2ScalingConfiguration DBInstanceParameterGroupName",
+    )
+    .records(
+        "StorageType EnablePerformanceInsights PreferredBackupWindow MonitoringInterval MonitoringRoleArn
+         CloudwatchLogsExportConfiguration CACertificateIdentifier",
     )
     .differs("A cluster keeps its identifier and its port."),
     Action::write(

@@ -38,6 +38,7 @@ pub(crate) fn begin(
         resource_id: api_keys::cluster_resource_id(&new_id()?),
         created_at: Some(Time::now()),
         port: call.input.integer_within("Port", PORT_MIN, u16::MAX)?,
+        region: Some(call.host.account.region.clone()).filter(|region| *region != call.host.account.home_region),
         is_dormant: true,
         ..inherited
     };

@@ -118,7 +118,6 @@ fn instance_members(
         "PromotionTier": cluster.tier(instance),
         "DeletionProtection": false,
         "StorageType": if cluster.record.is_io_optimized { IO_OPTIMIZED_STORAGE } else { STANDARD_STORAGE },
-        "MonitoringInterval": 0,
         "PendingModifiedValues": {"DBInstanceIdentifier": new_identifier},
         "ReadReplicaDBInstanceIdentifiers": [],
     });

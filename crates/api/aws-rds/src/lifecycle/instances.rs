@@ -25,12 +25,12 @@ pub(crate) const ACTIONS: &[Action] = &[
         "CreateDBInstance",
         create,
         "DBInstanceIdentifier DBClusterIdentifier Engine AvailabilityZone PromotionTier Tags
-         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          DBInstanceClass EngineVersion DBParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
-         CopyTagsToSnapshot
-         DBSubnetGroupName CACertificateIdentifier PubliclyAccessible NetworkType",
+         PubliclyAccessible NetworkType",
     )
-    .differs("Every instance belongs to a cluster. An `aurora-mysql` cluster has at most one instance."),
+    .records("EnablePerformanceInsights CopyTagsToSnapshot DBSubnetGroupName CACertificateIdentifier MonitoringInterval MonitoringRoleArn")
+    .differs("Every instance belongs to a cluster."),
     Action::read(
         "DescribeDBInstances",
         describe,
@@ -40,11 +40,11 @@ pub(crate) const ACTIONS: &[Action] = &[
         "ModifyDBInstance",
         modify,
         "DBInstanceIdentifier ApplyImmediately NewDBInstanceIdentifier PromotionTier
-         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         PerformanceInsightsRetentionPeriod DatabaseInsightsMode
          DBInstanceClass DBParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
-         CopyTagsToSnapshot
-         CACertificateIdentifier PubliclyAccessible",
-    ),
+         PubliclyAccessible",
+    )
+    .records("EnablePerformanceInsights CopyTagsToSnapshot CACertificateIdentifier MonitoringInterval MonitoringRoleArn"),
     // As in Aurora, an instance has neither snapshots nor backups, so both flags are always satisfied.
     Action::write(
         "DeleteDBInstance",

@@ -21,6 +21,7 @@ impl Aspect for Options {
     fn configure_cluster(&self, call: &Call<'_>, _: Occasion, cluster: &mut DbCluster) -> Result<Vec<Task>> {
         let (input, record) = (call.input, &mut cluster.record);
         one_of(input, "EngineMode", &["provisioned"])?;
+        one_of(input, "ClusterScalabilityType", &["standard"])?;
         input
             .texts("AvailabilityZones")
             .iter()
@@ -75,7 +76,7 @@ fn insights(input: Input<'_>) -> Result<Option<bool>> {
 }
 
 /// An empty text stands for the first of the supported values, which is the default.
-fn one_of<'a>(input: Input<'a>, parameter: &str, supported: &[&'a str]) -> Result<Option<&'a str>> {
+pub(crate) fn one_of<'a>(input: Input<'a>, parameter: &str, supported: &[&'a str]) -> Result<Option<&'a str>> {
     match input.text(parameter) {
         Some("") => Ok(supported.first().copied()),
         Some(value) if !supported.contains(&value) => {

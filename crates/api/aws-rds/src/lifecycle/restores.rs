@@ -25,23 +25,29 @@ use crate::model::tasks::{Status, Task};
 macro_rules! parameters {
     ($own:literal) => {
         concat!(
-            "DBClusterIdentifier Port Tags DeletionProtection EngineMode StorageType DBClusterParameterGroupName KmsKeyId
-             BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot EnableIAMDatabaseAuthentication
-             DBSubnetGroupName VpcSecurityGroupIds NetworkType EnablePerformanceInsights PerformanceInsightsRetentionPeriod
+            "DBClusterIdentifier Port Tags DeletionProtection EngineMode DBClusterParameterGroupName KmsKeyId
+             BackupRetentionPeriod BacktrackWindow CopyTagsToSnapshot EnableIAMDatabaseAuthentication
+             VpcSecurityGroupIds NetworkType PerformanceInsightsRetentionPeriod
              ServerlessV2ScalingConfiguration ",
             $own
         )
     };
 }
 
+const RECORDED: &str =
+    "StorageType EnablePerformanceInsights PreferredBackupWindow DBSubnetGroupName MonitoringInterval
+    MonitoringRoleArn EnableCloudwatchLogsExports EngineLifecycleSupport";
+
 pub(crate) const ACTIONS: &[Action] = &[
     Action::write("RestoreDBClusterFromSnapshot", from_snapshot, parameters!("SnapshotIdentifier Engine EngineVersion DatabaseName AvailabilityZones"))
+        .records(RECORDED)
         .differs("Subscriptions and scheduled jobs are off in the new cluster. `DatabaseName` must be the original's."),
     Action::write(
         "RestoreDBClusterToPointInTime",
         to_point_in_time,
         parameters!("SourceDBClusterIdentifier SourceDbClusterResourceId RestoreType RestoreToTime UseLatestRestorableTime"),
     )
+    .records(RECORDED)
     .differs(
         "Subscriptions and scheduled jobs are off in the new cluster. `copy-on-write` also accepts a `RestoreToTime` within the \
          backtrack window. A cluster without a backup can only be cloned, which is then the default.",

@@ -80,7 +80,11 @@ impl Kind {
 
     /// The name in an ARN of this kind. Any other text is returned as it is.
     pub(crate) fn name_in<'a>(self, host: &Host, name_or_arn: &'a str) -> &'a str {
-        name_or_arn.strip_prefix(&self.arn(host, "")).unwrap_or(name_or_arn)
+        self.name_in_arn(host, name_or_arn).unwrap_or(name_or_arn)
+    }
+
+    fn name_in_arn<'a>(self, host: &Host, arn: &'a str) -> Option<&'a str> {
+        host.account.resource("rds", arn)?.strip_prefix(&self.resource(""))
     }
 
     pub(crate) fn not_found(self, name: &str) -> anyhow::Error {
@@ -89,9 +93,9 @@ impl Kind {
     }
 }
 
-/// The kind and the name of a resource of this account and region.
+/// The kind and the name of a resource of this account.
 pub(crate) fn parse_arn<'a>(host: &Host, arn: &'a str) -> Result<(Kind, &'a str)> {
-    let parse = |kind: Kind| Some((kind, arn.strip_prefix(&kind.arn(host, ""))?));
+    let parse = |kind: Kind| Some((kind, kind.name_in_arn(host, arn)?));
     match Kind::ALL.into_iter().find_map(parse) {
         Some(parsed) => Ok(parsed),
         None => refuse!("InvalidParameterValue", "Invalid resource name: {arn}"),

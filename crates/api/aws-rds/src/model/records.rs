@@ -50,6 +50,11 @@ pub(crate) struct ClusterRecord {
     /// The tasks that wait for the maintenance window.
     pub(crate) deferred: Vec<Task>,
     pub(crate) failure: Option<Failure>,
+    /// The region of the request that has created it, unless that is `api-region`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) region: Option<String>,
+    #[serde(skip_serializing_if = "Recorded::is_default")]
+    pub(crate) recorded: Recorded,
     // Parameters and maintenance.
     /// `None` is the default group.
     pub(crate) parameter_group: Option<String>,
@@ -98,6 +103,8 @@ pub(crate) struct InstanceRecord {
     /// The tasks that wait for the maintenance window.
     pub(crate) deferred: Vec<Task>,
     pub(crate) failure: Option<Failure>,
+    #[serde(skip_serializing_if = "Recorded::is_default")]
+    pub(crate) recorded: Recorded,
     // Parameters and maintenance.
     /// `None` is the default group.
     pub(crate) parameter_group: Option<String>,
@@ -114,6 +121,23 @@ pub(crate) struct InstanceRecord {
     /// It is the writer that a member has got without a request. It is not listed while it is the receiver.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_implicit: bool,
+}
+
+/// The settings that have no effect. An instance has its cluster's where it has none.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Recorded {
+    pub(crate) monitoring_interval: Option<i64>,
+    pub(crate) monitoring_role: Option<String>,
+    pub(crate) lifecycle_support: Option<String>,
+    pub(crate) certificate: Option<String>,
+    pub(crate) log_exports: BTreeSet<String>,
+}
+
+impl Recorded {
+    fn is_default(&self) -> bool {
+        *self == Recorded::default()
+    }
 }
 
 /// Why the latest work on a resource has failed.

@@ -79,6 +79,8 @@ pub(crate) enum Task {
     CompleteSecretRotation,
     DeleteMasterSecret,
     ChangeTags(TagChange),
+    /// Records an event with this message.
+    Announce(String),
 
     // Instances.
     AddInstance {
@@ -94,6 +96,8 @@ pub(crate) enum Task {
     ApplyParameters,
     /// Removes the managed parameters that a restored cluster has inherited.
     ResetParameters,
+    /// Adds Aurora's default to `shared_preload_libraries`.
+    PreloadStatistics,
     SetInstanceClass(String),
     /// Restarts the outdated instances, and records this version or else the installed one.
     UpgradeEngine(Option<String>),
@@ -144,7 +148,8 @@ impl Task {
     pub(crate) fn is_independent(&self) -> bool {
         matches!(
             self,
-            Task::ApplyParameters
+            Task::Announce(_)
+                | Task::ApplyParameters
                 | Task::ChangeTags(_)
                 | Task::SetBacktrackWindow(_)
                 | Task::SetBackupRetention(_)

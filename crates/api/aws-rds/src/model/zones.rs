@@ -16,12 +16,11 @@ pub(crate) fn all(host: &Host) -> [String; 3] {
 }
 
 pub(crate) fn check(host: &Host, zone: &str) -> Result<()> {
-    let known = all(host);
-    if !known.iter().any(|one| one == zone) {
+    if !ZONES.iter().any(|one| host.account.is_zone(zone, one)) {
         refuse!(
             "InvalidParameterValue",
             "{zone} is not a valid availability zone. The zones are {}.",
-            known.join(", ")
+            all(host).join(", ")
         );
     }
     Ok(())
@@ -39,6 +38,8 @@ pub(crate) fn choose_host(call: &Call<'_>, cluster: &DbCluster) -> Result<Option
         return Ok(None);
     };
     check(host, wanted)?;
+    let zone = ZONES.into_iter().find(|zone| host.account.is_zone(wanted, zone));
+    let wanted = host.account.zone(zone.unwrap_or_default());
     let only = match Hosts::load(&host.home)? {
         None => host.account.zone(ZONES[0]),
         Some(hosts) if cluster.lasting_instances().next().is_none() && !cluster.is_secondary() => of_instance(

@@ -15,13 +15,20 @@ pub(crate) const ACTIONS: &[Action] = &[Action::read(
 .differs("The only authority is `borealis-ca`, whose certificate is `DIR/tls/ca.crt`.")];
 
 pub(crate) const IDENTIFIER: &str = "borealis-ca";
+/// An instance accepts these names of AWS's authorities, and keeps its certificate.
+pub(crate) const OF_AWS: [&str; 4] = [
+    "rds-ca-2019",
+    "rds-ca-ecc384-g1",
+    "rds-ca-rsa2048-g1",
+    "rds-ca-rsa4096-g1",
+];
 
 /// The DER tag of a certificate's optional version.
 const VERSION: u8 = 0xa0;
 /// The DER tag of a time whose year has two digits.
 const UTC_TIME: u8 = 0x17;
 
-/// Refuses AWS's authorities, whose bundles would not verify the server.
+/// Refuses any other authority than the directory's.
 pub(crate) fn check(identifier: Option<&str>) -> Result<()> {
     match identifier {
         None | Some("" | IDENTIFIER) => Ok(()),

@@ -16,7 +16,6 @@ use crate::model::names::Kind;
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::Task;
 use crate::networking::addresses::{Addresses, instance_endpoint_port};
-use crate::networking::certificates;
 use crate::networking::subnet_groups::{self, NETWORK_TYPE};
 
 pub(crate) struct Networking;
@@ -45,7 +44,6 @@ impl Aspect for Networking {
         instance: &mut InstanceRecord,
     ) -> Result<Vec<Task>> {
         check_network_type(call.input)?;
-        certificates::check(call.input.text("CACertificateIdentifier"))?;
         let own_group = subnet_groups::name_of(cluster);
         if subnet_groups::requested(call.input).is_some_and(|name| name != own_group) {
             refuse!(
@@ -99,7 +97,6 @@ impl Aspect for Networking {
                 "Endpoint": actual.and_then(|(actual, entry)| addresses.of_instance(actual, entry)),
                 "DBSubnetGroup": groups.get(group).map(|found| found.describe(host, group)),
                 "VpcSecurityGroups": security_groups(cluster, attached.get(&cluster.name)),
-                "CACertificateIdentifier": certificates::IDENTIFIER,
                 "PubliclyAccessible": instance.is_publicly_accessible,
                 "NetworkType": NETWORK_TYPE,
             });

@@ -5,6 +5,7 @@ use api_service::errors::code_of;
 use cluster_records::layout::{InstanceEntry, USUAL_TIER};
 use control_api::clusters::{CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster};
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
+use control_api::parameters::ListPendingRestarts;
 use control_api::scaling::{SetAutoscaling, SetCapacity};
 use control_api::{ErrorCode, error, fail, require};
 
@@ -12,6 +13,7 @@ use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps}
 use crate::configuration::parameter_groups::attachment;
 use crate::configuration::{instance_classes, maintenance, major_upgrade};
 use crate::global::membership;
+use crate::lifecycle::recorded;
 use crate::model::aspect::Step;
 use crate::model::tag_sets::{TagChange, Tags};
 use crate::model::tasks::{Status, Task};
@@ -36,11 +38,12 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::RotateMasterSecret => secret_rotation::begin(step),
         Task::CompleteSecretRotation => secret_rotation::complete(step),
         Task::DeleteMasterSecret => master_user::delete_secret(step),
+        Task::Announce(message) => recorded::announce(step, message),
         Task::ChangeTags(change) => change_tags(step, change),
 
         // Instances.
         Task::AddInstance { host } => add_instance(step, host.clone()),
-        Task::StartInstance => step.start_server(),
+        Task::StartInstance => start_instance(step),
         Task::RebootInstance => reboot_instance(step),
         // Only the record changes, which `progress.rs` does.
         Task::RenameInstance(_) => Ok(()),
@@ -49,6 +52,7 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Parameters and maintenance.
         Task::ApplyParameters => attachment::apply(step),
         Task::ResetParameters => attachment::reset(step),
+        Task::PreloadStatistics => attachment::preload_statistics(step),
         Task::SetInstanceClass(class) => instance_classes::apply(step, class),
         Task::UpgradeEngine(version) => maintenance::upgrade_engine(step, version.as_deref()),
         Task::UpgradeMajorVersion(upgrade) => major_upgrade::apply(step, upgrade),
@@ -155,6 +159,15 @@ fn add_instance(step: &Step<'_>, host: Option<String>) -> Result<()> {
             tier: Some(step.cluster.tier(instance)),
             host,
         })?;
+    }
+    Ok(())
+}
+
+/// The server of a new cluster may have run since before it got its parameters and its class.
+fn start_instance(step: &Step<'_>) -> Result<()> {
+    step.start_server()?;
+    if step.cluster.record.is_dormant && step.run(ListPendingRestarts)?.values().any(|names| !names.is_empty()) {
+        step.run(RestartDaemons { name: None })?;
     }
     Ok(())
 }

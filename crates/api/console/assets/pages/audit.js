@@ -38,8 +38,8 @@ export async function auditPage() {
       ["Cluster", ({ cluster }) => cluster],
       ["User", ({ user }) => user],
       ["Client", ({ client, method }) => [client, " ", muted(method)]],
-      ["Action", ({ action, object, database }) => [action, " ", muted(object ?? database)]],
       ["Outcome", (entry) => badge(entry.outcome)],
+      ["Action", ({ action, object, database }) => [action, " ", muted(object ?? database)]],
       ["Detail", (entry) => (entry.statement ? statement(entry.statement) : entry.detail), "wide"],
     ]);
     const controls = [

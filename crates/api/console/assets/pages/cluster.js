@@ -7,6 +7,7 @@
 
 import { addReader, clone, failOver, startCluster, stopCluster } from "../actions.js";
 import { attempt, query } from "../api.js";
+import { connectButton } from "../connect.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { ENGINES, label } from "../format.js";
@@ -18,17 +19,20 @@ import { eventsPage } from "./events.js";
 import { logsPage } from "./logs.js";
 import { metricsPage } from "./metrics.js";
 import { overviewPage } from "./overview.js";
+import { parametersPage } from "./parameters.js";
 import { performancePage } from "./performance.js";
 import { recoveryPage } from "./recovery.js";
 import { regionsPage } from "./regions.js";
 import { scalingPage } from "./scaling.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
+import { sqlPage } from "./sql.js";
 import { storagePage } from "./storage.js";
 
 /** @type {Record<string, (cluster: Cluster) => Loaded>} */
 const TABS = {
   overview: overviewPage,
+  sql: sqlPage,
   performance: performancePage,
   metrics: metricsPage,
   scaling: scalingPage,
@@ -40,6 +44,7 @@ const TABS = {
   logs: logsPage,
   cost: costPage,
   security: securityPage,
+  parameters: parametersPage,
   settings: settingsPage,
 };
 
@@ -53,7 +58,7 @@ export async function clusterPage(name, tab) {
   const content = await attempt(TABS[tab](cluster));
   const { state, reasons, hints = [] } = cluster.status.health;
   const links = Object.keys(TABS).map((own) =>
-    h("a", { href: clusterLink(name, own), "aria-current": own === tab && "page" }, label(own)),
+    h("a", { href: clusterLink(name, own), "aria-current": own === tab && "page" }, own === "sql" ? "SQL" : label(own)),
   );
   return () => [
     heading(
@@ -73,13 +78,15 @@ export async function clusterPage(name, tab) {
 }
 
 /** @param {Cluster} cluster */
-function controls({ name, engine, state, status, global }) {
+function controls(cluster) {
+  const { name, engine, state, status, global } = cluster;
   if (state === "stopped") return actionButton(startCluster(name), { kind: "primary" });
   const readers = status.instances
     .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
     .map(({ name }) => name);
   const hasSeveralWriters = status.instances.filter(({ role }) => role === "writer").length > 1;
   return [
+    connectButton(cluster),
     !hasSeveralWriters && actionButton(addReader(name, engine)),
     global?.role !== "secondary" && actionButton(failOver(name, engine === "postgresql" ? readers : [], hasSeveralWriters)),
     actionButton(clone(name)),

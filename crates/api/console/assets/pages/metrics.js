@@ -22,10 +22,16 @@ const OF_INSTANCES = {
   ReadLatency: "Read latency",
   BufferCacheHitRatio: "Buffer cache hits",
   FreeableMemory: "Available memory",
+  FreeLocalStorage: "Free space on the host",
   ...OF_POSTGRESQL,
 };
 /** The title of each charted metric, by its name in CloudWatch. */
-export const METRICS = { ...OF_INSTANCES, VolumeBytesUsed: "Volume size", StorageDiskUtilization: "Storage disks used" };
+export const METRICS = {
+  ...OF_INSTANCES,
+  VolumeBytesUsed: "Volume size",
+  HostCPUUtilization: "Host CPU",
+  StorageDiskUtilization: "Storage disks used",
+};
 /** The lines of a chart of an instance's metric. */
 export const ROLES = [
   { name: "Writer", subject: "writer" },

@@ -1,4 +1,4 @@
-// The first tab of a cluster: its current figures, its topology, its load and its endpoints.
+// The first tab of a cluster: its current figures, its topology and its load.
 
 /** @import { Cluster } from "../types" */
 
@@ -6,7 +6,7 @@ import { ApiError, attempt, query } from "../api.js";
 import { h } from "../dom.js";
 import { latest, loadChart, metricChart, readLoad, readMetrics, timeRange } from "../history.js";
 import { clusterLink } from "../route.js";
-import { card, copyable, labelled, muted, notice, orFailure, prose } from "../widgets.js";
+import { card, labelled, notice, orFailure } from "../widgets.js";
 import { replicationSlots } from "./slots.js";
 import { topology } from "./topology.js";
 
@@ -15,6 +15,8 @@ const FIGURES = [
   { title: "Commit latency", metric: "CommitLatency", subject: "writer" },
   { title: "Writer connections", metric: "DatabaseConnections", subject: "writer" },
   { title: "Writer CPU", metric: "CPUUtilization", subject: "writer" },
+  { title: "Host CPU", metric: "HostCPUUtilization" },
+  { title: "Disk used", metric: "StorageDiskUtilization" },
   { title: "Replica lag", metric: "AuroraReplicaLagMaximum" },
   { title: "Volume size", metric: "VolumeBytesUsed" },
 ];
@@ -47,19 +49,5 @@ export async function overviewPage(cluster) {
       ),
       card("Commits", h("a", { href: clusterLink(name, "metrics") }, "All metrics"), commits),
     ),
-    endpoints(cluster),
   ];
-}
-
-/** @param {Cluster} cluster */
-function endpoints({ name, status }) {
-  if (!status.endpoints) return null;
-  const { cluster, reader, custom } = status.endpoints;
-  const urls = Object.entries({ "Cluster endpoint": cluster, "Reader endpoint": reader, ...custom });
-  const items = urls.map(([title, url]) => url && h("div", {}, h("h3", {}, title), copyable(url.replace(":***@", "@"))));
-  return card(
-    "Endpoints",
-    muted(prose(`\`borealis connection-string --cluster ${name}\` adds the password.`)),
-    h("div.columns", {}, items),
-  );
 }

@@ -37,11 +37,17 @@ function backupCard({ name, status: { backup } }) {
     const text = "This cluster is not backed up. Point-in-time restores and snapshots need a backup.";
     return card("Continuous backup", actionButton(backUp(name), { kind: "primary" }), empty(text));
   }
-  const { url, keep_seconds, archive } = backup;
+  const { url, shares_disk, keep_seconds, archive } = backup;
   const last = archive?.spans.at(-1);
   return card(
     "Continuous backup",
     [actionButton(backUp(name, keep_seconds)), actionButton(disableBackup(name))],
+    shares_disk &&
+      notice(
+        "warning",
+        "The backup is on the same disk as the cluster.",
+        "It undoes mistakes, but would be lost with that disk. `borealis backup to s3://BUCKET/PREFIX` moves it.",
+      ),
     archive?.troubles.map(({ task, error, hint }) => notice("bad", `Failing: ${task}`, error, hint)),
     labelled("facts", {
       Repository: url,

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use control_api::encryption::{
-    DefaultMasterKey, DescribeEncryption, EnableEncryption, Encryption, EncryptionState, GenerateMasterKey,
-    GetDefaultMasterKey, MasterKeyOptions, RelocateMasterKey, RotateKey, SetDefaultMasterKey,
+    DefaultMasterKey, DescribeEncryption, EnableEncryption, Encryption, EncryptionState, ExportMasterKey,
+    GenerateMasterKey, GetDefaultMasterKey, MasterKeyOptions, RelocateMasterKey, RotateKey, SetDefaultMasterKey,
 };
 use control_api::time::shown;
 use control_api::word;
@@ -49,6 +49,11 @@ enum EncryptionCommand {
     /// Create a file with a random master key.
     GenerateKey {
         /// The new file, preferably on another device than the data.
+        file: PathBuf,
+    },
+    /// Save a copy of the master key that was generated for the AWS API.
+    ExportKey {
+        /// The new file. Keep it on another system.
         file: PathBuf,
     },
     /// Show or set the master key that the AWS API and the console use by default.
@@ -97,7 +102,7 @@ pub struct KeyArguments {
 pub(super) fn proxy_for(key: &str, given: Option<&String>) -> Option<String> {
     given
         .cloned()
-        .or_else(|| (!key.starts_with("file:")).then(|| "environment".to_owned()))
+        .or_else(|| (!key.starts_with("file:") && !key.starts_with("generated:")).then(|| "environment".to_owned()))
 }
 
 impl KeyArguments {
@@ -144,6 +149,13 @@ pub fn run(session: &Session, arguments: EncryptionArguments) -> Result<ExitCode
                 println!("Keep a copy in a safe place. Without it, the data and its backups cannot be read.");
             })
         }
+        Some(EncryptionCommand::ExportKey { file }) => {
+            let path = std::path::absolute(file).context("the path of the key file")?;
+            session.run(ExportMasterKey { path }, |copy| {
+                println!("the master key is saved as {}", copy.master_key);
+                println!("Keep it on another system. A restore elsewhere needs it as --backup-key.");
+            })
+        }
         Some(EncryptionCommand::DefaultKey { master, unset }) => match master.options() {
             None if !unset => session.run(GetDefaultMasterKey, print_default),
             key => session.run(SetDefaultMasterKey { key }, print_default),
@@ -153,8 +165,12 @@ pub fn run(session: &Session, arguments: EncryptionArguments) -> Result<ExitCode
 
 /// The lines that `status` shows.
 pub fn summary(encryption: &Encryption) -> String {
+    let warnings = String::from_iter(encryption.warnings.iter().map(|warning| format!("  {warning}\n")));
     let Some(master_key) = &encryption.master_key else {
-        return format!("encryption: {}\n", encryption.waiting_for.as_deref().unwrap_or("off"));
+        return format!(
+            "encryption: {}\n{warnings}",
+            encryption.waiting_for.as_deref().unwrap_or("off")
+        );
     };
     let progress = match encryption.progress() {
         (done, total @ 1..) if encryption.state != EncryptionState::Encrypted => {
@@ -167,7 +183,7 @@ pub fn summary(encryption: &Encryption) -> String {
         word(&encryption.state)
     );
     out.extend(encryption.waiting_for.iter().map(|why| format!("  {why}\n")));
-    out.extend(encryption.warnings.iter().map(|warning| format!("  {warning}\n")));
+    out += &warnings;
     out += &format!("  not encrypted: {}\n", encryption.unencrypted.join(", "));
     if !encryption.unencrypted_clones.is_empty() {
         let names = encryption.unencrypted_clones.join(", ");

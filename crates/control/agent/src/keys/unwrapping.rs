@@ -53,7 +53,7 @@ fn attend(holder: &Holder, owner: &str, version: &KeyVersion) {
     let mut last_failure = None;
     loop {
         let credentials_count = holder.state().credentials_count;
-        let outcome = version.envelope.open(&version.access);
+        let outcome = keys::open_here(&holder.home, &version.envelope, &version.access);
         KEY_UNWRAPS.add(usize::from(outcome.is_err()), 1);
         let previous = std::mem::replace(&mut last_failure, outcome.as_ref().err().cloned());
         if outcome.is_ok() || previous != last_failure {

@@ -37,6 +37,7 @@ const CLUSTER_FIELDS: &[&str] = &[
     "copies_tags",
     "has_backtrack_window",
     "scalable_target",
+    "recorded",
 ];
 const INSTANCE_FIELDS: &[&str] = &[
     "identifier",
@@ -46,6 +47,7 @@ const INSTANCE_FIELDS: &[&str] = &[
     "upgrades_automatically",
     "copies_tags",
     "is_publicly_accessible",
+    "recorded",
 ];
 const SNAPSHOT_FIELDS: &[&str] = &["id", "at", "bytes"];
 const ORIGIN_FIELDS: &[&str] = &[

@@ -135,7 +135,7 @@ impl Round<'_> {
         for (source, envelope) in attempts {
             let envelope = envelope.with_master_key(source.master);
             // The audit log already has the failures of each cluster's master key, once and not for every retry.
-            match envelope.open(&source.access) {
+            match keys::open_here(self.home, &envelope, &source.access) {
                 Ok(opened) => return keys::record_unwrap(self.home, None, &envelope, Ok(opened)),
                 Err(error) => failure = failure.or(Some(error)),
             }
@@ -162,7 +162,7 @@ impl Round<'_> {
             let source = cluster.source();
             if !record.has_envelope(&source) && failures.iter().all(|(failed, _)| *failed != source) {
                 // Only the cluster's own envelope proves that the name still leads to its master key.
-                let opened = cluster.envelope.open(&source.access).map_err(anyhow::Error::from);
+                let opened = keys::open_here(self.home, &cluster.envelope, &source.access).map_err(anyhow::Error::from);
                 match opened.and_then(|_| source.wrap_here(self.home, None, keys)) {
                     Ok(envelope) => record.envelopes.push((source, envelope)),
                     Err(error) => failures.push((source, error)),

@@ -10,7 +10,7 @@ pub const PATTERNS_MAX: usize = 50;
 /// The length of each of them.
 pub const PATTERN_BYTES_MAX: usize = 128;
 /// The prefixes of actions, as in IAM policies.
-pub const SERVICES: [&str; 9] = [
+pub const SERVICES: [&str; 11] = [
     "rds",
     "rds-data",
     "secretsmanager",
@@ -19,6 +19,8 @@ pub const SERVICES: [&str; 9] = [
     "application-autoscaling",
     "sns",
     "ec2",
+    "iam",
+    "logs",
     "sts",
 ];
 

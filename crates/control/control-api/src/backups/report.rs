@@ -11,6 +11,9 @@ use crate::time::Time;
 pub struct Backup {
     /// The URL of the backup repository.
     pub url: String,
+    /// It is a folder on the file system of the directory, so one failure can destroy both.
+    #[serde(default)]
+    pub shares_disk: bool,
     /// The retention period for point-in-time restores.
     pub keep_seconds: u64,
     /// The interval between incremental backups.

@@ -114,7 +114,7 @@ pub struct QueryStatistics {
     pub text: String,
     /// Executions. MariaDB does not count them.
     pub calls: Option<u64>,
-    /// The sampled time divided by the calls, if there are both.
+    /// The measured time of an execution, including its commit. MariaDB has none.
     pub mean_latency_ms: Option<f64>,
     /// Pages read from storage nodes.
     pub storage_reads: u64,

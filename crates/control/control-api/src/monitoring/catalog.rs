@@ -185,6 +185,16 @@ catalog! {
     ParallelQueryStoragePages: "Borealis", Instance, CountPerSecond;
     /// Like StorageDiskUtilization, but without the disk's reserve. Tables cannot grow at 100.
     StorageCapacityUtilization: "Borealis", Hosts, Percent;
+    /// CPU time of all programs on each host, as a share of all its CPUs.
+    HostCPUUtilization: "Borealis", Hosts, Percent;
+    /// Generated master keys that no operator has exported.
+    UnexportedMasterKeys: "Borealis", Hosts, Count;
+    /// Mean time until a write quorum has acknowledged a flush.
+    WriteLatency: "AWS/RDS", Instance, Seconds;
+    /// Flushes that wait for their write quorum.
+    DiskQueueDepth: "AWS/RDS", Instance, Count;
+    /// WAL that the slowest logical replication slot has not confirmed, or -1 without a slot.
+    OldestReplicationSlotLag: "AWS/RDS", Instance, Bytes;
 }
 
 impl std::str::FromStr for Metric {

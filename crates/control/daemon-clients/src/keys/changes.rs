@@ -15,6 +15,7 @@ use control_api::{Error, ErrorCode, error, fail, require};
 use encryption::{DataKey, KeySet};
 
 use super::client::{self, SERVICE_TIMEOUT};
+use super::master_key_use::unwrap_here;
 use super::protocol::{HostRequest, KeyRequest};
 use super::store;
 use super::view::{HeldKeys, Scope};
@@ -22,7 +23,7 @@ use crate::agent_protocol::{self, AgentRequest, silent_host};
 use crate::broadcast;
 use crate::wrapped_keys::file::{KeyFile, owner_of};
 use crate::wrapped_keys::record::{KeyRecord, KeyVersion};
-use crate::wrapped_keys::source::{KeySource, unwrap_here};
+use crate::wrapped_keys::source::KeySource;
 
 /// How long another host may take, which includes its requests to the key service.
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -93,7 +93,7 @@ fn pass(layout: &Layout, environment: Environment) -> Result<()> {
 /// The same if this master key can need them.
 pub(super) fn pass_credentials_for(layout: &Layout, master: &MasterKey, access: &KeyAccess) -> Result<()> {
     match (master, &access.credentials) {
-        (MasterKey::File(_), _) => Ok(()),
+        _ if master.is_file() => Ok(()),
         (_, Some(_)) => pass(layout, Environment::without_keys()),
         _ => pass_credentials(layout),
     }

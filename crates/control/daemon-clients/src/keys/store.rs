@@ -9,10 +9,12 @@ use cluster_records::events;
 use cluster_records::layout::Layout;
 use cluster_records::records::{self, explain};
 use control_api::clusters::Event;
+use key_service::{KeyAccess, MasterKey};
 use metadata_store::volumes::VolumeLister;
 use metadata_store::{MAIN_CLUSTER, Store, Transaction};
 
 use crate::wrapped_keys::file::{KeyFile, owner_of};
+use crate::wrapped_keys::generated;
 use crate::wrapped_keys::record::{KeyRecord, KeyVersion};
 use crate::wrapped_keys::source::KeySource;
 
@@ -83,6 +85,27 @@ pub fn replace(
 /// The master key for requests of the AWS API and the console that name none.
 pub fn default_key(store: &dyn Store) -> Result<Option<KeySource>> {
     Ok(records::get(store, DEFAULT)?.map(|(source, _)| source))
+}
+
+/// The default master key. If there is none, a generated one becomes the default.
+pub fn default_or_generated_key(home: &Layout) -> Result<KeySource> {
+    let store = home.store()?;
+    if let Some(source) = default_key(&store)? {
+        return Ok(source);
+    }
+    let existing = generated::list(home)?.pop();
+    let id = existing.clone().map_or_else(|| generated::create(home), Ok)?;
+    let source = KeySource {
+        master: MasterKey::Generated(id.clone()),
+        access: KeyAccess::default(),
+    };
+    let default = records::update(&store, DEFAULT, |stored| {
+        Ok(stored.get_or_insert_with(|| source.clone()).clone())
+    })?;
+    if default != source && existing.is_none() {
+        generated::discard(home, &id)?;
+    }
+    Ok(default)
 }
 
 /// Sets or unsets that key.

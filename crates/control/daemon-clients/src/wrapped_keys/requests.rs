@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::KeyVersion;
 
-/// A request that any host may send to the agent's ordinary socket. It contains no unwrapped key.
+/// A request that any host may send to the agent's ordinary socket. No request or reply contains an unwrapped data key.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "each variant describes its fields")]
@@ -21,6 +21,10 @@ pub enum HostRequest {
     Synchronize,
     /// Describes the keys of one cluster: [`HostReport`].
     Report { owner: String },
+    /// Reads the host's copy of a generated master key: `GeneratedKey`.
+    ReadGenerated { id: String },
+    /// Says that an operator has saved that key elsewhere: `()`.
+    MarkExported { id: String },
 }
 
 /// The state of a cluster's keys on one host.

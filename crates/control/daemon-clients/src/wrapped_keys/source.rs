@@ -1,14 +1,11 @@
-//! A master key with its connection settings, and its use by this process. Every use is recorded in the audit log.
+//! A master key with its connection settings.
 
 use anyhow::Result;
 use cluster_records::layout::Layout;
 use control_api::encryption::MasterKeyOptions;
 use control_api::{Error, ErrorCode, require};
-use encryption::{KeyId, KeySet};
-use key_service::{KeyAccess, KeyEnvelope, KeyError, KeyErrorKind, MasterKey};
+use key_service::{KeyAccess, KeyError, KeyErrorKind, MasterKey};
 use serde::{Deserialize, Serialize};
-
-use crate::audit::{self, Entry, Kind};
 
 /// Where a master key is, and how it is reached. It contains no secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -59,38 +56,6 @@ impl KeySource {
             proxy: access.proxy,
         }
     }
-
-    /// Wraps keys with the rights and the credentials of this process.
-    pub fn wrap_here(&self, layout: &Layout, cluster: Option<&str>, keys: &KeySet) -> Result<KeyEnvelope> {
-        let wrapped = KeyEnvelope::wrap(&self.master, &self.access, keys);
-        record_use(layout, "wrap-key", cluster, (keys.active.id(), &self.master), wrapped)
-    }
-}
-
-/// Unwraps keys with the rights and the credentials of this process.
-pub fn unwrap_here(
-    layout: &Layout,
-    cluster: Option<&str>,
-    envelope: &KeyEnvelope,
-    access: &KeyAccess,
-) -> Result<KeySet> {
-    record_unwrap(layout, cluster, envelope, envelope.open(access))
-}
-
-/// Records the outcome of opening an envelope, and returns it. A caller that retries records only those that differ.
-pub fn record_unwrap(
-    layout: &Layout,
-    cluster: Option<&str>,
-    envelope: &KeyEnvelope,
-    outcome: Result<KeySet, KeyError>,
-) -> Result<KeySet> {
-    record_use(
-        layout,
-        "unwrap-key",
-        cluster,
-        (envelope.active_key(), envelope.master_key()),
-        outcome,
-    )
 }
 
 /// Gives an error of a key service its code.
@@ -101,25 +66,4 @@ pub fn explain(error: KeyError) -> Error {
         KeyErrorKind::WrongKey | KeyErrorKind::Invalid => ErrorCode::InvalidArgument,
     };
     Error::new(code, error.message).with_hint(error.hint)
-}
-
-fn record_use<T>(
-    layout: &Layout,
-    action: &str,
-    cluster: Option<&str>,
-    (data_key, master): (KeyId, &MasterKey),
-    outcome: Result<T, KeyError>,
-) -> Result<T> {
-    let entry = Entry::new(Kind::Key, action)
-        .cluster(cluster.unwrap_or_default())
-        .object(data_key);
-    let entry = match &outcome {
-        Ok(_) => entry.detail(master),
-        Err(error) if error.kind == KeyErrorKind::Denied => entry.refused(error),
-        Err(error) => entry.failed(error),
-    };
-    if let Err(error) = audit::record(layout, entry) {
-        tracing::warn!("audit.record: {error:#}");
-    }
-    Ok(outcome.map_err(explain)?)
 }

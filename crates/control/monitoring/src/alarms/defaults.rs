@@ -100,6 +100,12 @@ const DEFAULTS: &[DefaultAlarm] = &[
         minutes: 1,
     },
     DefaultAlarm {
+        name: "master-key-not-exported",
+        description: "A generated master key exists only on the hosts. Run `borealis encryption export-key FILE`.",
+        breach: (Maximum, Metric::UnexportedMasterKeys, Above, 0.0),
+        minutes: 1,
+    },
+    DefaultAlarm {
         name: "host-unreachable",
         description: "A host does not answer.",
         breach: (Maximum, Metric::UnreachableHosts, Above, 0.0),

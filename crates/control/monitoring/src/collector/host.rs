@@ -1,4 +1,4 @@
-//! The metrics of the host: its memory, its disks, and its connections to the other hosts.
+//! The metrics of the host: its CPUs, memory and disks, and its connections to the other hosts.
 
 use std::path::Path;
 use std::time::Instant;
@@ -8,6 +8,7 @@ use cluster_config::setup::configuration;
 use cluster_records::hosts::{self, Hosts};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::monitoring::Metric;
+use daemon_clients::keys;
 use daemon_clients::scrape::PendingScrape;
 
 use crate::ring::Sample;
@@ -17,6 +18,27 @@ pub(super) struct Space {
     pub(super) free_bytes: f64,
     used_bytes: f64,
     reserve_bytes: f64,
+}
+
+/// The clock ticks that all CPUs have counted: the idle ones, and all.
+#[derive(Default)]
+pub(super) struct CpuTicks(Option<[u64; 2]>);
+
+impl CpuTicks {
+    /// The busy share since the previous call. The fourth and fifth columns of `/proc/stat` are idle time, and the first eight are disjoint.
+    pub(super) fn busy_percent(&mut self) -> Option<f64> {
+        let text = std::fs::read_to_string("/proc/stat").ok()?;
+        let ticks = Vec::from_iter(
+            text.split_whitespace()
+                .skip(1)
+                .take(8)
+                .map_while(|word| word.parse::<u64>().ok()),
+        );
+        let now = [ticks.get(3..5)?.iter().sum(), ticks.iter().sum()];
+        let before = self.0.replace(now)?;
+        let [idle, all] = [0, 1].map(|index| now[index].saturating_sub(before[index]) as f64);
+        Some(100.0 * (1.0 - idle / all))
+    }
 }
 
 impl Space {
@@ -68,6 +90,10 @@ pub(super) fn sample(home: &Layout, first: &Cluster, hosts: Option<&Hosts>, dead
     sample.set(
         Metric::StorageCapacityUtilization,
         fullest(|space| space.percent_without(space.reserve_bytes)),
+    );
+    sample.set(
+        Metric::UnexportedMasterKeys,
+        Some(keys::generated::unexported(home)?.len() as f64),
     );
     if let Some(hosts) = hosts {
         // Without its gateway, this host reaches no other.

@@ -58,6 +58,7 @@ impl Reading {
             increase("volume_commit_seconds_count"),
         );
         sample.set(Metric::CommitLatency, latency.map(|seconds| seconds * 1000.0));
+        sample.set(Metric::WriteLatency, latency);
         let (flushes, bytes) = (increase("volume_flush_bytes_count"), increase("volume_flush_bytes_sum"));
         let writes = flushes
             .zip(bytes)
@@ -86,6 +87,9 @@ impl Reading {
         if is_available {
             let unavailable = scrape.values("volume_copy_live").filter(|live| *live == 0.0);
             sample.set(Metric::UnavailableSegments, Some(unavailable.count() as f64));
+            sample.set(Metric::DiskQueueDepth, scrape.value("volume_flushes_in_flight"));
+            let slot_lags = scrape.values("instance_replication_slot_lag_bytes");
+            sample.set(Metric::OldestReplicationSlotLag, Some(slot_lags.fold(-1.0, f64::max)));
             sample.set(Metric::VolumeBytesUsed, scrape.value("volume_size_bytes"));
         }
     }
@@ -213,7 +217,11 @@ mod tests {
         assert_eq!(measure(0, 100), []);
         assert_eq!(
             measure(2, 110),
-            [(Metric::CommitLatency, 1000.0), (Metric::WriteIOPS, 5.0)]
+            [
+                (Metric::CommitLatency, 1000.0),
+                (Metric::WriteLatency, 1.0),
+                (Metric::WriteIOPS, 5.0)
+            ]
         );
         assert_eq!(measure(3, 110), [(Metric::WriteIOPS, 0.0)]);
         assert_eq!(measure(4, 3), []);

@@ -1,5 +1,7 @@
 //! Starts, changes, describes and stops a cluster's continuous backup.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -18,6 +20,7 @@ use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::probe;
 use daemon_clients::wait::Wait;
 use jiff::SignedDuration;
+use object_store::Location;
 use serde_json::Value;
 use supervision::Process;
 
@@ -40,8 +43,10 @@ pub(crate) fn describe(layout: &Layout) -> Result<Option<Backup>> {
 }
 
 fn backup(layout: &Layout, settings: &BackupSettings, report: Option<Report>) -> Result<Backup> {
+    let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
     Ok(Backup {
         url: settings.location.to_string(),
+        shares_disk: matches!(&settings.location, Location::Folder(folder) if device(folder) == device(layout.directory())),
         keep_seconds: settings.keep_seconds,
         every_seconds: settings.every_seconds,
         backlog_bytes: settings.backlog_bytes,

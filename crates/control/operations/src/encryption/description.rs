@@ -16,6 +16,7 @@ use daemon_clients::{broadcast, probe};
 use super::progress;
 use crate::context::{Context, Query, block_on};
 
+const EXPORT_HINT: &str = "`borealis encryption export-key FILE` saves it";
 /// How long an agent may take to describe its keys.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,6 +35,22 @@ pub(super) fn detailed(layout: &Layout) -> Result<Encryption> {
 
 /// What the key file and the agents know. It does not need the metadata store.
 pub(crate) fn brief(layout: &Layout) -> Result<Encryption> {
+    let mut encryption = of_keys(layout)?;
+    encryption
+        .warnings
+        .extend(export_warning(layout).map(|warning| format!("{warning}; {EXPORT_HINT}")));
+    Ok(encryption)
+}
+
+/// It concerns every cluster, because the key also encrypts the secrets of the directory. A user who cannot list those gets none.
+pub(crate) fn export_warning(layout: &Layout) -> Option<String> {
+    let id = keys::generated::unexported(layout).ok()?.pop()?;
+    Some(format!(
+        "the master key generated:{id} exists only in the directory, and the encrypted backups would be lost with it"
+    ))
+}
+
+fn of_keys(layout: &Layout) -> Result<Encryption> {
     let (owner, file) = (keys::owner_of(layout)?, KeyFile::load(layout)?.unwrap_or_default());
     let mut encryption = match file.clusters.get(&owner).map(|record| &record.current) {
         None if file.is_missing => Encryption::default(),

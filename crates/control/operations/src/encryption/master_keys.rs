@@ -1,4 +1,4 @@
-//! Generates and relocates master keys, and keeps the default one.
+//! Generates, exports and relocates master keys, and keeps the default one.
 
 use std::fs::File;
 use std::io::Write;
@@ -6,13 +6,17 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use cluster_records::hosts::Hosts;
 use cluster_records::identity::random_hex;
 use control_api::encryption::{
-    DefaultMasterKey, GenerateMasterKey, GeneratedMasterKey, GetDefaultMasterKey, MasterKeyOptions, RelocateMasterKey,
-    RelocatedMasterKey, SetDefaultMasterKey,
+    DefaultMasterKey, ExportMasterKey, GenerateMasterKey, GeneratedMasterKey, GetDefaultMasterKey, MasterKeyOptions,
+    RelocateMasterKey, RelocatedMasterKey, SetDefaultMasterKey,
 };
 use control_api::{Plan, error, require};
-use daemon_clients::keys::{self, store};
+use daemon_clients::agent_protocol::{self, AgentRequest};
+use daemon_clients::broadcast;
+use daemon_clients::keys::protocol::HostRequest;
+use daemon_clients::keys::{self, generated, store};
 use key_service::MasterKey;
 
 use crate::context::{Change, Context, Query};
@@ -27,22 +31,64 @@ impl Change for GenerateMasterKey {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<GeneratedMasterKey> {
-        let (master_key, path) = (new_file(context, &self.path)?.to_string(), &self.path);
-        let owner = rustix::process::geteuid()
-            .is_root()
-            .then(|| crate::hosts::daemon_user(context.home))
-            .transpose()?;
-        let text = random_hex(encryption::KEY_BYTES)?;
-        let write = || {
-            let mut file = File::options().write(true).create_new(true).mode(0o400).open(path)?;
-            writeln!(file, "{text}")?;
-            std::os::unix::fs::fchown(&file, owner, None)?;
-            file.sync_all()?;
-            File::open(path.parent().unwrap_or(path))?.sync_all()
-        };
-        write().with_context(|| format!("write {}", path.display()))?;
-        Ok(GeneratedMasterKey { master_key })
+        write_key(context, &self.path, &random_hex(encryption::KEY_BYTES)?)
     }
+}
+
+impl Change for ExportMasterKey {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (id, copy) = (generated_id(context)?, new_file(context, &self.path)?);
+        Ok(Plan::new(format!("copy the master key generated:{id} to {copy}")))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<GeneratedMasterKey> {
+        let (home, id) = (context.home, generated_id(context)?);
+        // The agent reads and writes the files, so that root follows no link in a directory of another user.
+        let request = HostRequest::ReadGenerated { id: id.clone() };
+        let key: generated::GeneratedKey = agent_protocol::ask(home, AgentRequest::Keys { request })?;
+        let copy = write_key(context, &self.path, key.text.trim_end())?;
+        let (hosts, request) = (Hosts::load(home)?, HostRequest::MarkExported { id });
+        agent_protocol::ask::<()>(
+            home,
+            AgentRequest::Keys {
+                request: request.clone(),
+            },
+        )?;
+        let others = hosts.iter().flat_map(Hosts::others).map(|(name, _)| name);
+        for (host, answer) in broadcast::ask::<()>(home, others, &AgentRequest::Keys { request }) {
+            if let Err(error) = answer {
+                context.warn(format!(
+                    "{host} keeps warning until the key is exported again: {error:#}"
+                ));
+            }
+        }
+        Ok(copy)
+    }
+}
+
+fn generated_id(context: &Context<'_>) -> Result<String> {
+    let id = generated::unexported(context.home)?
+        .pop()
+        .or(generated::list(context.home)?.pop());
+    id.context(error!(NotFound, "this host has no generated master key";
+        "Borealis generates one only for StorageEncrypted without a default key; `borealis encryption` shows a cluster's key"))
+}
+
+fn write_key(context: &Context<'_>, path: &Path, text: &str) -> Result<GeneratedMasterKey> {
+    let master_key = new_file(context, path)?.to_string();
+    let owner = rustix::process::geteuid()
+        .is_root()
+        .then(|| crate::hosts::daemon_user(context.home))
+        .transpose()?;
+    let write = || {
+        let mut file = File::options().write(true).create_new(true).mode(0o400).open(path)?;
+        writeln!(file, "{text}")?;
+        std::os::unix::fs::fchown(&file, owner, None)?;
+        file.sync_all()?;
+        File::open(path.parent().unwrap_or(path))?.sync_all()
+    };
+    write().with_context(|| format!("write {}", path.display()))?;
+    Ok(GeneratedMasterKey { master_key })
 }
 
 fn new_file(context: &Context<'_>, path: &Path) -> Result<MasterKey> {

@@ -18,6 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use units::{ByteCount, disk_reserve_bytes};
 
 use crate::context::{Context, Query, block_on};
+use crate::encryption::description::export_warning;
 use crate::membership::listing;
 
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_secs(1);
@@ -28,7 +29,7 @@ const SYNC_US_MAX: u64 = 100_000;
 
 type Check = fn(&Facts<'_>, &mut Problems) -> Result<()>;
 
-const CHECKS: [(&str, Check); 10] = [
+const CHECKS: [(&str, Check); 11] = [
     ("health", health),
     ("redundancy", redundancy),
     ("links", links),
@@ -37,6 +38,7 @@ const CHECKS: [(&str, Check); 10] = [
     ("versions", versions),
     ("certificates", certificate),
     ("backup", backup),
+    ("keys", keys),
     ("access", access),
     ("alarms", alarms),
 ];
@@ -290,7 +292,12 @@ fn backup(Facts { status, .. }: &Facts<'_>, problems: &mut Problems) -> Result<(
         );
         return Ok(());
     };
-    if backup.url.starts_with("file:") {
+    if backup.shares_disk {
+        problems.warn(
+            "the backup is on the cluster's disk, and would be lost with it",
+            "Run `borealis backup to s3://BUCKET/PREFIX`.",
+        );
+    } else if backup.url.starts_with("file:") {
         problems.warn(
             "the backup is in a directory",
             "Make sure that it is on another system, or use a bucket.",
@@ -312,6 +319,16 @@ fn backup(Facts { status, .. }: &Facts<'_>, problems: &mut Problems) -> Result<(
         .map(|span| Timestamp::now().duration_since(span.until.0).as_secs().unsigned_abs());
     if age.is_none_or(|age| backup.every_seconds.saturating_add(BACKUP_DELAY_SECONDS_MAX) < age) {
         problems.warn("no recent state can be restored", "Run `borealis backup now`.");
+    }
+    Ok(())
+}
+
+fn keys(facts: &Facts<'_>, problems: &mut Problems) -> Result<()> {
+    if let Some(warning) = export_warning(facts.context.home) {
+        problems.warn(
+            warning,
+            "Run `borealis encryption export-key FILE`, and keep that file on another system.",
+        );
     }
     Ok(())
 }

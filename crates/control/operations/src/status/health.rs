@@ -424,6 +424,7 @@ mod tests {
         ] {
             let backup = Backup {
                 url: "s3://bucket/prefix".to_owned(),
+                shares_disk: false,
                 keep_seconds: 1,
                 every_seconds: 1,
                 backlog_bytes: 1,

@@ -4,6 +4,7 @@ use crate::binding::guarded;
 use crate::binding::pg_sys::{self, Oid};
 use crate::server::builtin_functions;
 use crate::session::pooling;
+use crate::sql::{event_triggers, master_extensions};
 
 static mut PREVIOUS: pg_sys::needs_fmgr_hook_type = None;
 
@@ -20,8 +21,14 @@ pub fn install() {
 unsafe extern "C-unwind" fn dispatch(function: Oid) -> bool {
     // SAFETY: the argument is PostgreSQL's own, and `PREVIOUS` was set in `install`.
     let is_hooked = unsafe {
-        guarded(|| pooling::note_function_use(function));
-        PREVIOUS.is_some_and(|previous| previous(function))
+        let is_skipped = guarded(|| {
+            pooling::note_function_use(function);
+            event_triggers::mark_if_unsafe(function) || {
+                master_extensions::check_function(function);
+                false
+            }
+        });
+        PREVIOUS.is_some_and(|previous| previous(function)) || is_skipped
     };
     is_hooked || builtin_functions::is_replaced(function)
 }

@@ -69,5 +69,6 @@ unsafe extern "C-unwind" fn dispatch(
             guarded(|| statement.end(completion.as_ref()));
         }
         guarded(|| prepared.finish());
+        accounting::note_progress();
     }
 }

@@ -1,4 +1,4 @@
-//! Charges calls, storage reads and WAL to the statement that the client has sent.
+//! Charges calls, time, storage reads and WAL to the statement that the client has sent.
 //!
 //! Functions, triggers and parallel workers count towards that statement, because they leave `debug_query_string` as it is. Nothing
 //! here raises an error.
@@ -21,6 +21,10 @@ struct Account {
     is_call_counted: bool,
     /// The WAL of this process that has been charged.
     wal_bytes: u64,
+    /// Up to when its time has been charged.
+    timed_until: TimestampTz,
+    /// Whether a client's statement has run in this transaction. An idle session also commits, to read invalidations.
+    has_run: bool,
 }
 
 static ACCOUNT: ProcessLocal<RefCell<Account>> = ProcessLocal(RefCell::new(Account {
@@ -28,6 +32,8 @@ static ACCOUNT: ProcessLocal<RefCell<Account>> = ProcessLocal(RefCell::new(Accou
     message_at: 0,
     is_call_counted: false,
     wal_bytes: 0,
+    timed_until: 0,
+    has_run: false,
 }));
 
 /// Publishes the names of this backend's user and database, because the sampler reads no catalogs.
@@ -69,6 +75,16 @@ pub unsafe fn note_execution(source: *const c_char) {
     });
 }
 
+/// Charges the time since the arrival of the client's message, after a statement or a part of it has run.
+pub fn note_progress() {
+    if is_client() && !client_statement().is_empty() {
+        with_account(|account| {
+            account.has_run = true;
+            account.charge_time();
+        });
+    }
+}
+
 /// Counts pages that came from storage nodes.
 pub fn note_reads(reads: u64) {
     with_account(|account| {
@@ -79,13 +95,19 @@ pub fn note_reads(reads: u64) {
     });
 }
 
-/// Charges the WAL of a transaction's last statement, with its commit record.
+/// Charges the WAL and the time of a transaction's last statement, with those of its commit.
 pub fn on_transaction_event(event: XactEvent::Type) {
     if matches!(
         event,
         XactEvent::XACT_EVENT_COMMIT | XactEvent::XACT_EVENT_ABORT | XactEvent::XACT_EVENT_PREPARE
     ) {
-        ACCOUNT.with_borrow_mut(|account| account.charge_wal());
+        ACCOUNT.with_borrow_mut(|account| {
+            account.charge_wal();
+            // A transaction can be aborted long after its last statement.
+            if std::mem::take(&mut account.has_run) && event != XactEvent::XACT_EVENT_ABORT {
+                account.charge_time();
+            }
+        });
     }
 }
 
@@ -121,6 +143,15 @@ fn with_account(work: impl FnOnce(&mut Account)) {
 impl Account {
     fn charge(&mut self, counts: QueryCounts) {
         shared_memory::queries().charge(&mut self.statement, counts);
+    }
+
+    fn charge_time(&mut self) {
+        let now = unguarded::GetCurrentTimestamp();
+        let began = std::mem::replace(&mut self.timed_until, now).max(self.message_at);
+        self.charge(QueryCounts {
+            elapsed_us: u64::try_from(now - began).unwrap_or(0),
+            ..QueryCounts::ZERO
+        });
     }
 
     /// A parallel worker charges none, because PostgreSQL adds its WAL to the leader's.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use load_sample::Counters;
 
 use crate::binding::pg_sys::{self, Oid};
+use crate::server::unguarded;
 use crate::version::statistics;
 
 /// Commits, rollbacks, deadlocks, buffer hits and buffer misses.
@@ -39,7 +40,7 @@ impl Statistics {
         let (uptime_us, oldest, next) = unsafe {
             let oldest = statistics::oldest_transaction();
             (
-                pg_sys::GetCurrentTimestamp() - pg_sys::PgStartTime,
+                unguarded::GetCurrentTimestamp() - pg_sys::PgStartTime,
                 oldest,
                 pg_sys::ReadNextFullTransactionId().value as u32,
             )

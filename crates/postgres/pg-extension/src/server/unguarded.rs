@@ -4,10 +4,11 @@
 
 use crate::binding::pg_sys::{FullTransactionId, TimestampTz};
 
-// SAFETY: each takes no argument, and only reads variables of this process that are valid from its start.
+// SAFETY: each takes no argument, and only reads the clock, or variables of this process that are valid from its start.
 unsafe extern "C" {
     /// The size of the list of loaded libraries, which only grows.
     pub safe fn EstimateLibraryStateSpace() -> usize;
     pub safe fn GetCurrentStatementStartTimestamp() -> TimestampTz;
+    pub safe fn GetCurrentTimestamp() -> TimestampTz;
     pub safe fn GetTopFullTransactionIdIfAny() -> FullTransactionId;
 }

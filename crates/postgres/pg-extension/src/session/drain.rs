@@ -15,7 +15,7 @@ use wire_format::feed::Drain;
 use crate::binding::{self, pg_sys};
 use crate::memory::shared_memory;
 use crate::server::wait_events::SWITCHOVER;
-use crate::server::{log_position, process};
+use crate::server::{log_position, process, unguarded};
 use crate::session::client_places::{self, Client};
 
 /// How long new transactions wait for a failover.
@@ -36,8 +36,7 @@ pub fn expects_failover() -> bool {
 }
 
 fn is_holding(since: i64) -> bool {
-    // SAFETY: reads the clock.
-    since != 0 && (since..since + HOLD_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() })
+    since != 0 && (since..since + HOLD_US).contains(&unguarded::GetCurrentTimestamp())
 }
 
 /// Before a statement.
@@ -91,8 +90,7 @@ pub fn hold_answer() {
         process::backend_type() == pg_sys::BackendType::B_BACKEND
             && (pg_sys::InterruptHoldoffCount, pg_sys::CritSectionCount) == (0, 0)
     };
-    // SAFETY: reads the clock.
-    let is_recent = || (since..since + DURABLE_ANSWERS_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() });
+    let is_recent = || (since..since + DURABLE_ANSWERS_US).contains(&unguarded::GetCurrentTimestamp());
     if since != 0 && can_wait() && is_recent() {
         make_wal_durable(is_recent);
     }
@@ -114,8 +112,7 @@ fn make_wal_durable(has_time: impl Fn() -> bool) -> bool {
 /// Takes the step; in a process of the instance's own.
 pub fn take(step: Drain) {
     if step == Drain::Hold {
-        // SAFETY: reads the clock.
-        shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::SeqCst);
+        shared_memory::held_since().store(unguarded::GetCurrentTimestamp(), Ordering::SeqCst);
         // A sleep that began before this would end in a kill (`parent_death`).
         client_places::wake_all();
     }

@@ -3,9 +3,12 @@
 //! For them, the control file of such an extension reads as if it ended with `trusted = true`. So PostgreSQL's own rules for trusted
 //! extensions decide about ownership, updates and the privileges with which a script runs.
 //!
+//! Invariant: a script that runs as a superuser for another user calls no function that a superuser does not own. An overloaded
+//! function in the extension's schema could otherwise take the place of the one that the script means.
+//!
 //! Source: extension.c (`parse_extension_control_file`, `execute_extension_script`) of PostgreSQL 15.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::fd::{AsRawFd, IntoRawFd};
@@ -13,19 +16,26 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::binding::pg_sys::{self, GucAction, GucContext, GucSource, Oid};
-use crate::binding::{Spi, guarded};
-use crate::sql::protected_roles::is_master_user;
+use crate::binding::{PgSqlErrorCode, Spi, guarded};
+use crate::server::c_string::text;
+use crate::server::elevation::Elevation;
+use crate::server::{catalog, errors};
+use crate::sql::protected_roles::{has_master_role, is_master_user};
 
-/// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. None requires another
-/// extension, whose objects its script would look up in a user's schema. `dblink` and `postgres_fdw` refuse to connect without a password.
-const PERMITTED: [&str; 18] = [
+/// None of these reads or writes a file that the caller names, runs a program, or parses raw pages from the caller. `dblink` and
+/// `postgres_fdw` refuse to connect without a password, and only a superuser can let `postgis_raster` open files.
+const PERMITTED: [&str; 28] = [
     "amcheck",
     "autoinc",
     "bloom",
     "dblink",
     "dict_xsyn",
+    "earthdistance",
+    "hll",
+    "hypopg",
     "insert_username",
     "intagg",
+    "ip4r",
     "moddatetime",
     "pg_buffercache",
     "pg_freespacemap",
@@ -33,10 +43,16 @@ const PERMITTED: [&str; 18] = [
     "pg_stat_statements",
     "pg_visibility",
     "pgaudit",
+    "pgrouting",
     "pgrowlocks",
     "pgstattuple",
+    "postgis",
+    "postgis_raster",
+    "postgis_topology",
     "postgres_fdw",
+    "prefix",
     "sslinfo",
+    "vector",
 ];
 const GRANTS: &str = include_str!("master_extension_grants.sql");
 
@@ -45,15 +61,10 @@ pub fn grant_usage() {
     if !is_master_user() {
         return;
     }
-    let (mut user, mut context) = (Oid::INVALID, 0);
-    // SAFETY: this is how PostgreSQL runs an extension's script. After an error, the abort restores the user and the setting.
+    let elevation = Elevation::begin();
+    // SAFETY: this is how PostgreSQL runs an extension's script. After an error, the abort restores the setting.
     unsafe {
         pg_sys::CommandCounterIncrement();
-        pg_sys::GetUserIdAndSecContext(&raw mut user, &raw mut context);
-        pg_sys::SetUserIdAndSecContext(
-            Oid::from_u32(pg_sys::BOOTSTRAP_SUPERUSERID),
-            context | pg_sys::SECURITY_LOCAL_USERID_CHANGE as c_int,
-        );
         let level = pg_sys::NewGUCNestLevel();
         pg_sys::set_config_option(
             c"search_path".as_ptr(),
@@ -67,7 +78,29 @@ pub fn grant_usage() {
         );
         Spi::run(GRANTS).expect("the statement is valid");
         pg_sys::AtEOXact_GUC(true, level);
-        pg_sys::SetUserIdAndSecContext(user, context);
+    }
+    elevation.end();
+}
+
+/// Refuses a user's function that an extension's script is about to call as a superuser.
+pub fn check_function(function: Oid) {
+    // SAFETY: a plain variable. The rest runs only in a script, which has a transaction.
+    let is_refused = unsafe {
+        pg_sys::creating_extension
+            && pg_sys::superuser()
+            && !pg_sys::superuser_arg(pg_sys::GetOuterUserId())
+            && has_master_role()
+            && catalog::row::<pg_sys::FormData_pg_proc>(pg_sys::SysCacheIdentifier::PROCOID, function.into())
+                .is_some_and(|row| !pg_sys::superuser_arg(row.proowner))
+    };
+    if is_refused {
+        // SAFETY: the function exists.
+        let name = text(unsafe { pg_sys::get_func_name(function) });
+        errors::raise(
+            PgSqlErrorCode::ERRCODE_INSUFFICIENT_PRIVILEGE,
+            format!("permission denied: the extension's script would run the function \"{name}\" as a superuser"),
+            "Rename that function, or install the extension in another schema.",
+        );
     }
 }
 

@@ -73,12 +73,31 @@ pub unsafe fn check(statement: *mut Node) {
     }
 }
 
+/// Whether the cluster has had a restricted master user.
+///
+/// # Safety
+/// A transaction must have begun.
+pub unsafe fn has_master_role() -> bool {
+    // SAFETY: see above; the cache has such rows.
+    unsafe { catalog::row::<FormData_pg_authid>(SysCacheIdentifier::AUTHOID, RDS_SUPERUSER.into()).is_some() }
+}
+
+/// Whether a role is protected.
+///
+/// # Safety
+/// A transaction must have begun.
+pub unsafe fn is_protected(role: Oid) -> bool {
+    let mut privileged = Vec::from_iter(roles::PRIVILEGED.iter().copied().map(Oid::from_u32));
+    shared_catalogs::roles(|row| privileged.extend((row.rolsuper || row.rolreplication).then_some(row.oid)));
+    // SAFETY: see above.
+    privileged
+        .into_iter()
+        .any(|group| unsafe { roles::is_member(role, group) })
+}
+
 fn applies() -> bool {
-    // SAFETY: `check` runs in a transaction, and the cache has such rows.
-    unsafe {
-        !pg_sys::superuser()
-            && catalog::row::<FormData_pg_authid>(SysCacheIdentifier::AUTHOID, RDS_SUPERUSER.into()).is_some()
-    }
+    // SAFETY: `check` runs in a transaction.
+    unsafe { !pg_sys::superuser() && has_master_role() }
 }
 
 /// Returns whether any option changes a membership.
@@ -131,11 +150,8 @@ fn check_alteration(role: Oid) {
 }
 
 fn require_unprotected(role: Oid) {
-    let mut privileged = Vec::from_iter(roles::PRIVILEGED.iter().copied().map(Oid::from_u32));
-    shared_catalogs::roles(|row| privileged.extend((row.rolsuper || row.rolreplication).then_some(row.oid)));
     // SAFETY: `check` runs in a transaction.
-    let is_member = |group| unsafe { roles::is_member(role, group) };
-    if role != Oid::INVALID && privileged.into_iter().any(is_member) {
+    if role != Oid::INVALID && unsafe { is_protected(role) } {
         refuse(
             role,
             "The role gives access to the server's files, programs or passwords.",

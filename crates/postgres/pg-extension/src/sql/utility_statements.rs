@@ -5,10 +5,11 @@ use crate::binding::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKin
 use crate::configuration::{auto_settings, protected_settings};
 use crate::replication::{privileges, publications};
 use crate::server::c_string::text;
+use crate::server::elevation::Elevation;
 use crate::server::{errors, lists};
 use crate::session::pooling::connected::{self, ExclusiveUse};
 use crate::session::{commit_guard, drain, read_lease};
-use crate::sql::{master_extensions, move_database, protected_roles};
+use crate::sql::{event_triggers, master_extensions, move_database, protected_roles};
 use crate::storage::{databases, range_maps, tablespaces};
 
 /// The options of a statement.
@@ -35,6 +36,7 @@ impl Prepared {
                 databases::forget(database);
                 connected::note_dropped(database);
             }
+            Afterwards::Elevated(elevation) => elevation.end(),
             Afterwards::ExtensionInstalled => master_extensions::grant_usage(),
             // SAFETY: the statement has created it, and still has its name.
             Afterwards::PublicationCreated(name) => unsafe { publications::widen(name) },
@@ -54,6 +56,8 @@ enum Afterwards {
     DatabaseCopied,
     /// This database is gone.
     DatabaseGone(u32),
+    /// It has run as a superuser.
+    Elevated(Elevation),
     /// An extension was installed or updated.
     ExtensionInstalled,
     /// This publication is meant for all tables.
@@ -158,7 +162,11 @@ pub unsafe fn prepare(
                 let statement = (*planned).utilityStmt.cast::<pg_sys::AlterFunctionStmt>();
                 check_settings(options((*statement).actions));
             }
-            _ => {}
+            _ => {
+                if let Some(authorized) = event_triggers::authorize(planned) {
+                    (planned, afterwards) = (authorized, Afterwards::Elevated(Elevation::begin()));
+                }
+            }
         }
     }
     if needs_quorum {

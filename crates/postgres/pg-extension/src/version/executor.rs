@@ -7,7 +7,7 @@ use crate::binding::pg_sys::{self, ExprState, HashState, NullableDatum, QueryDes
 /// Receives the statement and the number of rows that are fetched.
 type Observer = unsafe fn(*mut QueryDesc, u64);
 
-static RUN_HOOKS: OnceLock<(Observer, pg_sys::ExecutorRun_hook_type)> = OnceLock::new();
+static RUN_HOOKS: OnceLock<(Observer, fn(), pg_sys::ExecutorRun_hook_type)> = OnceLock::new();
 
 // Declared without the binding's error guard.
 unsafe extern "C-unwind" {
@@ -27,12 +27,12 @@ pub struct HashKey {
     pub value: Option<*const NullableDatum>,
 }
 
-/// Sets `ExecutorRun_hook` in this process, unless that has been done.
-pub fn observe_runs(observer: Observer) {
+/// Sets `ExecutorRun_hook`. `after` is called when a run has succeeded, and raises no error.
+pub fn observe_runs(observer: Observer, after: fn()) {
     RUN_HOOKS.get_or_init(|| {
         // SAFETY: a plain variable of this process.
         let previous = unsafe { (&raw mut pg_sys::ExecutorRun_hook).replace(Some(run)) };
-        (observer, previous)
+        (observer, after, previous)
     });
 }
 
@@ -43,7 +43,7 @@ unsafe extern "C-unwind" fn run(
     count: u64,
     #[cfg(not(since_18))] is_only_run: bool,
 ) {
-    let (observer, previous) = RUN_HOOKS.get().expect("the hook is installed");
+    let (observer, after, previous) = RUN_HOOKS.get().expect("the hook is installed");
     // SAFETY: the arguments are PostgreSQL's.
     unsafe {
         observer(query, count);
@@ -55,6 +55,7 @@ unsafe extern "C-unwind" fn run(
             is_only_run,
         );
     }
+    after();
 }
 
 /// # Safety

@@ -23,6 +23,9 @@ use crate::model::names::Kind;
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::{Status, Task};
 
+const PRELOAD: &str = "shared_preload_libraries";
+const STATISTICS: &str = "pg_stat_statements";
+
 pub(crate) struct ParameterGroups;
 
 #[derive(Clone, Copy, Serialize)]
@@ -50,8 +53,11 @@ impl Aspect for ParameterGroups {
         }
         let is_changed = choose(call, &CLUSTER, cluster.series(), &mut cluster.record.parameter_group)?;
         let reset = (occasion == Occasion::Restore).then_some(Task::ResetParameters);
+        let preloads = cluster.record.engine == EngineName::Postgresql
+            && matches!(occasion, Occasion::Creation | Occasion::Restore);
         Ok(reset
             .into_iter()
+            .chain(preloads.then_some(Task::PreloadStatistics))
             .chain(is_changed.then_some(Task::ApplyParameters))
             .collect())
     }
@@ -186,7 +192,21 @@ pub(crate) fn apply(step: &Step<'_>) -> Result<()> {
             change(Some(name), set)?;
         }
     }
+    if owned.contains(PRELOAD) && !names.contains(PRELOAD) {
+        preload_statistics(step)?;
+    }
     apply_rpo(step.host, &record(&names)?)
+}
+
+/// The step for [`Task::PreloadStatistics`]. A parameter group can replace the value.
+pub(crate) fn preload_statistics(step: &Step<'_>) -> Result<()> {
+    let preloaded = step.run(GetParameters)?.cluster.remove(PRELOAD).unwrap_or_default();
+    let change = ChangeParameters {
+        instance: None,
+        set: [(PRELOAD.to_owned(), with_libraries(&preloaded, STATISTICS))].into(),
+        reset: Vec::new(),
+    };
+    step.run(change).map(drop)
 }
 
 /// Passes a changed RPO of the cluster's group to its global database. An unchanged one does not undo another region's setting.

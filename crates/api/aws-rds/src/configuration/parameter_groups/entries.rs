@@ -13,7 +13,7 @@ use control_api::parameters::{CheckParameters, DataType, Definition, ListEngineP
 use serde_json::{Value, json};
 
 use super::attachment::distribute;
-use super::group::{ApplyMethod, Entry, GLOBAL_RPO, Group, Level, TIME_ZONE, defaults, source_of};
+use super::group::{ApplyMethod, Entry, GLOBAL_RPO, Group, Level, TIME_ZONE, defaults, is_implied};
 use crate::configuration::engine_versions::{family, series_of_family};
 use crate::model::names::Kind;
 
@@ -55,7 +55,7 @@ pub(super) fn modify(call: &Call<'_>, level: &Level) -> Result<Value> {
         }
         changes
             .keys()
-            .try_for_each(|name| group.check_derived(name, &group.entries[name].value))
+            .try_for_each(|name| group.check_implied(name, &group.entries[name].value))
     })
 }
 
@@ -76,7 +76,8 @@ pub(super) fn reset(call: &Call<'_>, level: &Level) -> Result<Value> {
             group.entries.clear();
         }
         for name in changes.keys() {
-            if group.entries.remove(name).is_none() && !definitions.contains_key(name) && !name.contains('.') {
+            let is_known = definitions.contains_key(name) || name.contains('.') || is_implied(group.engine, name);
+            if group.entries.remove(name).is_none() && !is_known {
                 refuse!("InvalidParameterValue", "Could not find parameter with name: {name}");
             }
         }
@@ -208,7 +209,7 @@ fn definitions(host: &Host, series: Series) -> Result<Definitions> {
         )?
         .into_iter()
         .map(|mut one| {
-            one.refusal.take_if(|_| source_of(engine, &one.name).is_some());
+            one.refusal.take_if(|_| is_implied(engine, &one.name));
             let name = if one.name == TIME_ZONE.1 {
                 TIME_ZONE.0
             } else {

@@ -9,6 +9,7 @@ use cluster_records::engine_name::{Series, stored_major};
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::Parameters;
+use pg_slots::config::{CONNECTIONS_MAX, SLOTS_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::engine_versions::family;
@@ -138,7 +139,7 @@ impl Group {
         let own = self
             .entries
             .iter()
-            .filter(|(name, _)| *name != GLOBAL_RPO && source_of(self.engine, name).is_none());
+            .filter(|(name, _)| *name != GLOBAL_RPO && !is_implied(self.engine, name));
         let pairs = own.map(
             |(name, entry)| match (self.engine, name == TIME_ZONE.0, entry.value.as_str()) {
                 // During an upgrade, an instance of an earlier release may not know any zone by its name.
@@ -164,8 +165,21 @@ impl Group {
         }
     }
 
-    /// Refuses an entry that contradicts the parameter from which the server derives it.
-    pub(super) fn check_derived(&self, name: &str, value: &str) -> Result<()> {
+    /// Refuses an entry that no server reads, unless it is true without that.
+    pub(super) fn check_implied(&self, name: &str, value: &str) -> Result<()> {
+        let number = if value.eq_ignore_ascii_case("off") {
+            Ok(0)
+        } else {
+            value.parse()
+        };
+        if let Some(limit) = limit_of(self.engine, name)
+            && !number.is_ok_and(|number| (limit.min(1)..=limit).contains(&number))
+        {
+            refuse!(
+                "InvalidParameterValue",
+                "{name} is always {limit} in Borealis, so it cannot be set to {value}."
+            );
+        }
         if let Some((source, default)) = source_of(self.engine, name) {
             let derived = self.entries.get(source).map_or(default, |entry| &entry.value);
             if !value.eq_ignore_ascii_case(derived) {
@@ -179,8 +193,23 @@ impl Group {
     }
 }
 
+/// Whether a group may have this parameter, although no server gets it.
+pub(super) fn is_implied(engine: EngineName, name: &str) -> bool {
+    source_of(engine, name).is_some() || limit_of(engine, name).is_some()
+}
+
+/// What every cluster provides of a resource whose amount is a parameter in Aurora.
+fn limit_of(engine: EngineName, name: &str) -> Option<usize> {
+    match (engine, name) {
+        (EngineName::Postgresql, "max_replication_slots") => Some(SLOTS_MAX),
+        (EngineName::Postgresql, "max_wal_senders") => Some(CONNECTIONS_MAX),
+        (EngineName::Mariadb, "aurora_parallel_query") => Some(0),
+        _ => None,
+    }
+}
+
 /// For a parameter of Aurora MySQL that MariaDB derives from another one: that one, and its default.
-pub(super) fn source_of(engine: EngineName, name: &str) -> Option<(&'static str, &'static str)> {
+fn source_of(engine: EngineName, name: &str) -> Option<(&'static str, &'static str)> {
     match name.rsplit_once('_').filter(|_| engine == EngineName::Mariadb)? {
         ("character_set", "client" | "connection" | "database" | "results") => {
             Some(("character_set_server", "utf8mb4"))
