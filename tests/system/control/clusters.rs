@@ -1,5 +1,8 @@
 //! Clusters of both engines side by side, `main` as an ordinary one, and their desired state.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use harness::{Cluster, SOON};
 use serde_json::json;
@@ -41,7 +44,17 @@ fn both_engines_live_side_by_side_and_main_can_be_removed_and_created_again() ->
     cluster.borealis(&["storage", "remove", "storage-7"])?;
     cluster.borealis(&["restart", "storage-1"])?;
 
+    // The running daemons' files come and go in the same directory.
+    let (file, (sender, receiver)) = (cluster.directory().join("run/transient"), mpsc::channel::<()>());
+    let changes = std::thread::spawn(move || {
+        while receiver.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+            std::fs::remove_file(&file).or_else(|_| std::fs::write(&file, ""))?;
+        }
+        anyhow::Ok(())
+    });
     cluster.borealis(&["clone", "main", "--from", "copy"])?;
+    drop(sender);
+    changes.join().expect("it does not panic")?;
     cluster.connect()?;
     assert_eq!(cluster.sql("SELECT n FROM t")?, "7");
     ensure!(json(&cluster, &["cluster", "describe"])?["id"] != old_id);

@@ -153,10 +153,17 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
             tracing::debug!(name, %error, "metrics.address");
         }
     }
-    let directory = layout.directory();
-    io::sync_tree(layout.home().directory(), directory).with_context(|| format!("sync {}", directory.display()))?;
+    sync(layout).with_context(|| format!("sync {}", layout.directory().display()))?;
     // Last: a folder without it holds no cluster.
     cluster.store(layout).map(|()| warnings)
+}
+
+/// `main` shares its folder with the running storage nodes and the other clusters, whose files may vanish or be unreadable.
+fn sync(layout: &Layout) -> std::io::Result<()> {
+    match layout.is_home() {
+        true => Ok(rustix::fs::syncfs(std::fs::File::open(layout.directory())?)?),
+        false => io::sync_tree(layout.home().directory(), layout.directory()),
+    }
 }
 
 /// Adds the first instance and the proxy, with the settings of those of `like`, or with the defaults if that has none.
