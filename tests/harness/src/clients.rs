@@ -28,6 +28,10 @@ impl Cluster {
             .env("PGPASSWORD", self.password())
             .env("PGDATABASE", "postgres")
             .stdin(Stdio::null());
+        // Plaintext sessions take other paths through the proxy, so a test asks for TLS with `ssl=on` or with its own `sslmode`.
+        if !self.environment.iter().any(|(name, _)| name == "BOREALIS_PG_SSL") {
+            command.env("PGSSLMODE", "disable");
+        }
         command
     }
 

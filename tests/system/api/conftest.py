@@ -72,3 +72,9 @@ def postgresql(borealis):
 def mysql(borealis):
     """The description of the cluster `my`, which has the instance `my-1`."""
     return create_shared_cluster(borealis, "my", "aurora-mysql")
+
+
+@pytest.fixture(params=["postgresql", "mysql"])
+def either(request):
+    """Each of those two descriptions in turn."""
+    return request.getfixturevalue(request.param)

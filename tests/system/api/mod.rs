@@ -15,13 +15,23 @@ const GROUPS: [&str; 6] = [CLUSTERS, BACKUPS, MONITORING, REMOTE, TERRAFORM, MOT
 const CLUSTERS: &str = "clusters maintenance module_settings parameters scaling";
 const BACKUPS: &str = "backups encryption";
 const MONITORING: &str = "console console_sessions events insights monitoring";
-const REMOTE: &str = "global remote_clients";
+const REMOTE: &str = "global own_addresses remote_clients";
 const TERRAFORM: &str = "terraform";
 const MOTO: &str = "kms moto";
 
 fn python() -> PathBuf {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     checkout.join(test_support::PYTHON_ENVIRONMENT).join("bin/python")
+}
+
+/// Runs a script that needs the network, which the tests do not have.
+fn install(script: &str) -> Result<()> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("api").join(script);
+    ensure!(
+        Command::new(python()).arg(path).status()?.success(),
+        "{script} could not install its packages"
+    );
+    Ok(())
 }
 
 /// Runs the tests with these markers in the files of one of the [`GROUPS`], or without a group in all other files.
@@ -92,6 +102,7 @@ fn clients_pass_the_other_long_tests() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn clients_manage_regions_and_remote_access() -> Result<()> {
+    install("aws_drivers.py")?;
     pytest("", Some(REMOTE))
 }
 
@@ -104,10 +115,6 @@ fn terraform_manages_the_example() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn the_tests_with_moto_pass() -> Result<()> {
-    // This needs the network, which the tests do not have.
-    let installed = Command::new(python())
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/api/test_moto.py"))
-        .status()?;
-    ensure!(installed.success(), "moto's tests could not be installed");
+    install("test_moto.py")?;
     pytest("", Some(MOTO))
 }

@@ -30,7 +30,6 @@ module "orders" {
   source                       = "./module"
   name                         = "orders"
   engine                       = local.postgresql
-  port                         = 5442
   master_username              = "root"
   cluster_instance_class       = "db.t4g.medium"
   instances                    = { 1 = { ca_cert_identifier = "rds-ca-rsa2048-g1" }, 2 = {} }
@@ -49,6 +48,7 @@ module "orders" {
     family = "aurora-postgresql15"
     parameters = [
       { name = "log_min_duration_statement", value = 1000 * var.seconds, apply_method = "immediate" },
+      { name = "rds.force_ssl", value = 1, apply_method = "immediate" },
       { name = "max_wal_senders", value = 20, apply_method = "pending-reboot" },
     ]
   }
@@ -76,6 +76,7 @@ module "shop" {
     family = "aurora-mysql8.0"
     parameters = [
       { name = "aurora_parallel_query", value = 0, apply_method = "pending-reboot" },
+      { name = "require_secure_transport", value = "ON", apply_method = "immediate" },
       { name = "long_query_time", value = var.seconds, apply_method = "immediate" },
     ]
   }
@@ -85,7 +86,6 @@ module "serverless" {
   source                 = "./module"
   name                   = "serverless"
   engine                 = local.postgresql
-  port                   = 5443
   master_username        = "root"
   cluster_instance_class = "db.serverless"
   instances              = { one = {} }

@@ -134,7 +134,6 @@ def test_a_refused_action_changes_nothing(borealis, rds):
         {"EngineMode": "serverless"},
         {"MasterUsername": "a; drop"},
         {"MasterUserPassword": "short"},
-        {"Port": main["Port"]},
         {"Port": 70000},
         {"AvailabilityZones": ["moon-1a"]},
         {"Tags": tag_list(**{f"k{index}": "" for index in range(51)})},
@@ -201,6 +200,7 @@ def test_a_single_instance_keeps_its_identity(borealis, rds, engine):
     for member in ["DbiResourceId", "TagList", "PromotionTier", "DBInstanceClass"]:
         assert instance(rds, "renamed")[member] == created[member]
     assert cluster(rds, "single")["Port"] == port
+    assert [one["identifier"] for one in borealis.json("status", "--cluster", "single")["instances"]] == ["renamed"]
 
     rds.delete_db_instance(DBInstanceIdentifier="renamed")
     create_instance(rds, "single", "next", Engine=engine)

@@ -123,7 +123,8 @@ def test_an_invalid_parameter_changes_nothing(rds):
             ("ssl_passphrase_command", "true", "cannot be modified"),
             ("plperl.on_init", "1", "cannot be modified"),
             ("include", "other.conf", "no parameter"),
-            ("rds.force_ssl", "1", "Amazon"),
+            ("rds.force_ssl", "maybe", "0 or 1"),
+            ("rds.restrict_password_commands", "1", "Amazon"),
             ("aurora_parallel_query", "maybe", "0 or 1"),
             ("app.note", "a'\nfsync = on", "one line"),
         ]:

@@ -1,8 +1,11 @@
 """The actions of RDS Proxy."""
 
+import json
+
 import pytest
-from installation import refused
-from test_network import role_at
+from installation import refused, until
+from test_addresses import as_master, master_login, output
+from test_network import is_closed, role_at
 
 PROXY = {"DBProxyName": "pool"}
 GROUP = PROXY | {"TargetGroupName": "default"}
@@ -15,7 +18,8 @@ TAGS = [{"Key": "team", "Value": "sales"}]
 @pytest.fixture
 def proxy(borealis, rds):
     secrets = borealis.client("secretsmanager")
-    auth = [{"SecretArn": secrets.create_secret(Name="pool", SecretString="{}")["ARN"], "IAMAuth": "DISABLED"}]
+    login = json.dumps({"username": "postgres", "password": "unused"})
+    auth = [{"SecretArn": secrets.create_secret(Name="pool", SecretString=login)["ARN"], "IAMAuth": "DISABLED"}]
     yield rds.create_db_proxy(**CREATION, Auth=auth, Tags=TAGS)["DBProxy"]
     for one in rds.describe_db_proxies()["DBProxies"]:
         rds.delete_db_proxy(DBProxyName=one["DBProxyName"])
@@ -27,8 +31,9 @@ def test_the_addresses_from_before_the_registration_lead_to_the_target(borealis,
     request = PROXY | SUBNETS | {"DBProxyEndpointName": "reads", "TargetRole": "READ_ONLY", "Tags": TAGS}
     reads = rds.create_db_proxy_endpoint(**request)["DBProxyEndpoint"]
     cluster, *instances = rds.register_db_proxy_targets(**TARGET)["DBProxyTargets"]
-    assert role_at(borealis, proxy["Endpoint"], cluster["Port"]) == "writer"
-    assert role_at(borealis, reads["Endpoint"], cluster["Port"]) == "reader"
+    for port in [5432, cluster["Port"]]:
+        assert role_at(borealis, proxy["Endpoint"], port) == "writer"
+        assert role_at(borealis, reads["Endpoint"], port) == "reader"
     roles = {one["Role"]: role_at(borealis, one["Endpoint"], one["Port"]) for one in instances}
     assert roles == {"READ_WRITE": "writer", "READ_ONLY": "reader"}
     assert [one["TargetHealth"]["State"] for one in instances] == ["AVAILABLE"] * 2
@@ -41,6 +46,7 @@ def test_the_addresses_from_before_the_registration_lead_to_the_target(borealis,
     with refused("DBProxyTargetAlreadyRegisteredFault"):
         rds.register_db_proxy_targets(**TARGET)
     rds.deregister_db_proxy_targets(**TARGET)
+    until("the proxy leads nowhere", lambda: is_closed(proxy["Endpoint"], 5432))
     with refused("DBProxyTargetNotFoundFault"):
         rds.deregister_db_proxy_targets(**TARGET)
 
@@ -57,8 +63,47 @@ def test_the_addresses_from_before_the_registration_lead_to_the_target(borealis,
         rds.describe_db_proxies(**PROXY)
 
 
+def test_a_proxy_admits_only_the_users_of_its_secrets(borealis, rds, either):
+    def said(login, has_tls=True):
+        return output(borealis, engine, address, login, "SELECT 7", has_tls)
+
+    engine, secrets = either["Engine"], borealis.client("secretsmanager")
+    family, password, refusal = ("POSTGRESQL", "PASSWORD", "no secret")
+    if engine == "aurora-mysql":
+        family, password, refusal = ("MYSQL", "IDENTIFIED BY", "Access denied")
+    master, web = master_login(borealis, either), {"username": "web", "password": "web-password"}
+    assert as_master(borealis, either, f"CREATE USER web {password} 'web-password'") == ""
+    arn = secrets.create_secret(Name="web", SecretString=json.dumps(web))["ARN"]
+    request = CREATION | {"EngineFamily": family, "Auth": [{"SecretArn": arn}], "IdleClientTimeout": 1800}
+    address = rds.create_db_proxy(**request)["DBProxy"]["Endpoint"]
+    try:
+        rds.register_db_proxy_targets(**PROXY, DBClusterIdentifiers=[either["DBClusterIdentifier"]])
+        for has_tls in [True, False]:
+            assert said(web, has_tls) == "7"
+            assert refusal in said(master, has_tls)
+        assert said(web | {"password": "wrong"}) != "7"
+        rds.modify_db_proxy(**PROXY, RequireTLS=True, Auth=[{"SecretArn": either["MasterUserSecret"]["SecretArn"]}])
+        assert said(master) == "7"
+        assert "TLS" in said(master, has_tls=False)
+        assert refusal in said(web)
+    finally:
+        rds.delete_db_proxy(**PROXY)
+        secrets.delete_secret(SecretId=arn, ForceDeleteWithoutRecovery=True)
+    assert as_master(borealis, either, "DROP USER web") == ""
+
+
+@pytest.mark.long
+def test_a_read_only_endpoint_without_a_reader_admits_nobody(borealis, rds, proxy, postgresql):
+    rds.modify_db_proxy(**PROXY, Auth=[{"SecretArn": postgresql["MasterUserSecret"]["SecretArn"]}])
+    request = PROXY | SUBNETS | {"DBProxyEndpointName": "reads", "TargetRole": "READ_ONLY"}
+    reads = rds.create_db_proxy_endpoint(**request)["DBProxyEndpoint"]
+    rds.register_db_proxy_targets(**PROXY, DBClusterIdentifiers=["pg"])
+    assert as_master(borealis, postgresql, "SELECT 7", proxy["Endpoint"]) == "7"
+    assert "no instance of this endpoint" in as_master(borealis, postgresql, "SELECT 7", reads["Endpoint"], False)
+
+
 def test_a_setting_that_nothing_enforces_is_refused(rds, proxy):
-    for name, value in {"RequireTLS": True, "IdleClientTimeout": 1800, "DebugLogging": True}.items():
+    for name, value in {"IdleClientTimeout": 60, "DebugLogging": True}.items():
         with refused("InvalidParameterCombination", name):
             rds.modify_db_proxy(**PROXY, **{name: value})
     for name, value in {"IAMAuth": "REQUIRED", "ClientPasswordAuthType": "POSTGRES_MD5"}.items():

@@ -3,8 +3,8 @@
 import subprocess
 
 import pytest
-from installation import Installation, loopback_network, until
-from test_proxies import CREATION, PROXY
+from installation import Installation, loopback_network, refused, until
+from test_proxies import CREATION
 
 pytestmark = pytest.mark.long
 
@@ -171,13 +171,21 @@ def test_rules_apply_to_mysql(remote):
     until("the clients are admitted", lambda: select(WRITER) == select(READER) == "7")
 
 
-def test_a_proxy_that_requires_tls_admits_no_plaintext(remote):
-    rds, (_, rule) = remote.client("rds"), create(remote, "proxied", "aurora-postgresql")
-    proxy = rds.create_db_proxy(**CREATION, RequireTLS=True, VpcSecurityGroupIds=[rule["GroupId"]])["DBProxy"]
-    port = rds.register_db_proxy_targets(**PROXY, DBClusterIdentifiers=["proxied"])["DBProxyTargets"][0]["Port"]
-    assert proxy["RequireTLS"]
-    assert is_refused(proxy["Endpoint"], port)
-    remote.client("ec2").authorize_security_group_ingress(**rule)
-    until("the client is admitted", lambda: is_reader(remote, proxy["Endpoint"], port) == "f")
-    plaintext = f"postgres://app:{PASSWORD}@{proxy['Endpoint']}:{port}/postgres?sslmode=disable"
-    assert "TLS" in output_of(["psql", "-Xc", IS_READER, plaintext])
+def test_the_standard_port_of_a_shared_address_leads_to_no_other_cluster(remote):
+    def endpoints():
+        return {one["DBClusterIdentifier"]: one["Endpoint"] for one in rds.describe_db_clusters()["DBClusters"]}
+
+    rds, request = remote.client("rds"), {"Engine": "aurora-postgresql", "Port": 5432, "MasterUsername": "app"}
+    request["MasterUserPassword"] = PASSWORD
+    assert endpoints()["main"] == WRITER
+    rds.create_db_cluster(DBClusterIdentifier="standard", **request)
+    add_instance(remote, "standard", "aurora-postgresql", 1)
+    assert endpoints()["standard"] == WRITER
+    assert is_reader(remote, "127.0.0.1", 5432) == "f"
+    # The wildcard socket accepts this connection, and closes it.
+    assert endpoints()["main"].startswith("127.")
+    assert "closed" in is_reader(remote, endpoints()["main"], 5432)
+    with refused("InvalidParameterValue", "endpoint-range"):
+        rds.create_db_cluster(DBClusterIdentifier="second", **request)
+    with refused("InvalidParameterCombination", "endpoint-range"):
+        rds.create_db_proxy(**CREATION)

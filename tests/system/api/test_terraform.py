@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from installation import TOOLS, TOOLS_PATH, Installation, checked, refused, until
+from test_addresses import as_master
 
 EXAMPLE = Path(__file__).parents[3] / "examples/aws/terraform"
 NAME = "terraform"
@@ -99,6 +100,10 @@ def test_the_unmodified_module_for_aurora(borealis, terraform, tmp_path):
     terraform("apply", "-auto-approve")
     arns = json.loads(terraform("output", "-json", "arns"))
     assert all(":eu-west-1:" in arn for arn in arns), arns
+    for name in ["orders", "serverless", "autoscaling"]:
+        [cluster] = borealis.client("rds").describe_db_clusters(DBClusterIdentifier=name)["DBClusters"]
+        assert cluster["Port"] == 5432
+        assert as_master(borealis, cluster, "SELECT aurora_db_instance_identifier()").startswith(f"{name}-")
     assert borealis.psql("orders", "SHOW log_min_duration_statement") == "4s"
     assert borealis.json("alarm", "describe", "orders-latency")["definition"]["condition"]["threshold"] == 4
     plans = [terraform("plan")]

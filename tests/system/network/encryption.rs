@@ -56,17 +56,17 @@ const ENCRYPTED: &str = "SELECT ssl, version FROM pg_stat_ssl WHERE pid = pg_bac
 #[test]
 fn clients_that_ask_for_encryption_get_postgresqls_own() -> Result<()> {
     let cluster = Cluster::up("encryption", &[])?;
-    let refused = psql(&cluster, "require", "SELECT 1")?;
-    ensure!(!refused.status.success(), "nothing encrypts yet");
+    let by_default = answer(&cluster, "require", ENCRYPTED)?;
+    ensure!(by_default.starts_with("t|TLS"), "{by_default}");
     let (certificate, key) = certificate(&cluster)?;
     cluster.script(&format!(
-        "ALTER SYSTEM SET ssl_cert_file = '{}'; ALTER SYSTEM SET ssl_key_file = '{}'; ALTER SYSTEM SET ssl = on;
+        "ALTER SYSTEM SET ssl_cert_file = '{}'; ALTER SYSTEM SET ssl_key_file = '{}';
          SELECT pg_reload_conf();",
         certificate.display(),
         key.display()
     ))?;
     cluster.wait_for("PostgreSQL to encrypt", SOON, |cluster| {
-        Ok(psql(cluster, "require", "SELECT 1")?.status.success())
+        Ok(psql(cluster, "verify-full", "SELECT 1")?.status.success())
     })?;
     for mode in ["prefer", "require", "verify-ca", "verify-full"] {
         let got = answer(&cluster, mode, ENCRYPTED)?;
@@ -96,7 +96,7 @@ fn clients_that_ask_for_encryption_get_postgresqls_own() -> Result<()> {
     cluster.borealis(&["failover"])?;
     ensure!(answer(&cluster, "verify-full", ENCRYPTED)?.starts_with("t|TLS"));
 
-    cluster.script("ALTER SYSTEM RESET ssl; SELECT pg_reload_conf();")?;
+    cluster.script("ALTER SYSTEM SET ssl = off; SELECT pg_reload_conf();")?;
     cluster.wait_for("PostgreSQL to encrypt no more", SOON, |cluster| {
         Ok(!psql(cluster, "require", "SELECT 1")?.status.success())
     })?;

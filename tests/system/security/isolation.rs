@@ -138,6 +138,8 @@ fn check_processes(cluster: &Cluster, session: &Session, other_server: &str) -> 
 /// The daemons neither read nor write a secret because a setting or a link of the server names it.
 fn check_deputies(cluster: &Cluster, session: &Session, shelf: &Shelf) -> Result<()> {
     let key = shelf.path("master.key").display().to_string();
+    // With TLS, the server would refuse a file that it cannot read.
+    session.sql("ALTER SYSTEM SET ssl = off")?;
     session.sql(&format!("ALTER SYSTEM SET ssl_ca_file = '{key}'"))?;
     session.sql("ALTER SYSTEM SET ssl_crl_file = 'link'")?;
     let links = format!("for name in link managed-parameters.conf; do ln -sf {key} $name; done");

@@ -82,7 +82,7 @@ fn nothing_of_a_lost_transaction_can_be_committed() -> Result<()> {
 fn a_request_that_is_cut_off_gets_an_error_between_whole_messages() -> Result<()> {
     let cluster = with_table("lost-requests")?;
     cut_off(&cluster, cluster.url())?;
-    cluster.script("TRUNCATE t; ALTER SYSTEM SET ssl = on;")?;
+    cluster.script("TRUNCATE t;")?;
     cluster.kill_writer()?;
     cut_off(&cluster, &encrypted(cluster.url(), cluster.directory()))
 }

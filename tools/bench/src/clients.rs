@@ -163,7 +163,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
     Ok(text)
 }
 
-/// Comes last: from here on libpq takes TLS unless it is told otherwise.
+/// Comes last, because it turns TLS on in the stock server.
 fn encrypted(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
     const CLIENTS_COUNT: usize = 8;
     let folder = cluster.directory().join("tls").display().to_string();

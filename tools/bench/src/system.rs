@@ -146,6 +146,8 @@ impl System {
             .env("PGPORT", port.to_string())
             .env("PGUSER", "postgres")
             .env("PGPASSWORD", password)
+            // Only Borealis offers TLS by default.
+            .env("PGSSLMODE", "disable")
             .env("PGDATABASE", database);
         command
     }

@@ -162,6 +162,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
             "global-state",
             "server-user",
             "audit-log",
+            "login-messages",
             "metadata-store",
             "wire-format",
             "mariadb-messages",

@@ -6,10 +6,10 @@ use std::sync::Mutex;
 use anyhow::{Context, Result};
 use api_service::{Host, refuse};
 use cluster_config::desired;
+use cluster_records::engine_name::EngineFacts;
 use cluster_records::identity::new_id;
 use cluster_records::layout::Cluster;
 use cluster_records::records;
-use control_api::engine::EngineName;
 use control_api::hosts::{INHERIT, SetConfig, Setting};
 
 use crate::permissions::Peer;
@@ -107,12 +107,13 @@ fn apply(host: &Host, name: &str) -> Result<()> {
     })
 }
 
-/// The engine's standard port counts as the cluster's, because only one cluster of a host can really have it.
+/// The engine's standard port counts as the cluster's, because its DB proxies have that one, and it may not have got the port itself.
 fn allow_list(state: &State, attachment: &Attachment, cluster: &Cluster) -> Vec<String> {
-    let standard_port = match cluster.engine {
-        EngineName::Postgresql => 5432,
-        EngineName::Mariadb => 3306,
-    };
+    let ports = [
+        cluster.port,
+        cluster.endpoint_port(),
+        cluster.engine.facts().standard_port,
+    ];
     let mut values = BTreeSet::new();
     for group in attachment.groups.iter().filter_map(|id| state.groups.get(id)) {
         if group.id == DEFAULT_GROUP_ID {
@@ -120,7 +121,7 @@ fn allow_list(state: &State, attachment: &Attachment, cluster: &Cluster) -> Vec<
         } else {
             let open = group
                 .permissions()
-                .filter(|one| one.opens(cluster.port) || one.opens(standard_port));
+                .filter(|one| ports.iter().any(|port| one.opens(*port)));
             values.extend(open.filter_map(|permission| match permission.peer {
                 Peer::Network(network) => Some(network.to_string()),
                 Peer::Group(_) => None,

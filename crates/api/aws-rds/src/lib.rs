@@ -64,6 +64,8 @@ pub const ACTIONS: &[&[Action]] = &[
 /// Starts the background work.
 pub fn start(host: &Arc<Host>) -> Result<()> {
     configuration::maintenance::start(host)?;
+    networking::instance_endpoints::start(host)?;
+    proxies::enforcement::start(host)?;
     secret_rotation::start(host)?;
     subscriptions::start(host)?;
     backups::upkeep::start(host)?;

@@ -3,5 +3,8 @@
 pub(crate) mod addresses;
 pub(crate) mod certificates;
 pub(crate) mod endpoints;
+pub(crate) mod instance_endpoints;
 pub(crate) mod network;
+pub(crate) mod ports;
 pub(crate) mod subnet_groups;
+pub(crate) mod warnings;

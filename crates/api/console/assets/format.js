@@ -10,6 +10,11 @@ const FRACTION = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const SECONDS = { d: 86_400, h: 3600, m: 60, s: 1 };
 
+/** What users call an instance. Other daemons keep their names. @type {(status: import("./types").Status, name: string) => string} */
+export function instanceName(status, name) {
+  return status.instances.find((instance) => instance.name === name)?.identifier ?? name;
+}
+
 /** @type {Format} */
 export function number(value) {
   return value == null ? MISSING : (Math.abs(value) < 10 ? FRACTION : COMPACT).format(value);

@@ -157,6 +157,7 @@ export interface Volume {
 
 export interface Instance {
   name: string;
+  identifier?: string;
   host?: string;
   role: "writer" | "reader" | null;
   is_receiver?: boolean;

@@ -86,3 +86,8 @@ pub(crate) fn finish() -> Result<()> {
         None => Ok(()),
     }
 }
+
+/// An instance's identifier, followed by the name that its files and its log entries have.
+pub fn instance_name(name: &str, identifier: Option<&str>) -> String {
+    identifier.map_or(name.to_owned(), |identifier| format!("{identifier} ({name})"))
+}

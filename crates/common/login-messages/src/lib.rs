@@ -4,6 +4,7 @@
 //!
 //! Invariant: no reply contains an access key or the reason for a refusal, because the database server is not trusted with either.
 
+use std::collections::BTreeSet;
 use std::io::{self};
 use std::path::Path;
 use std::time::Duration;
@@ -55,4 +56,35 @@ impl TokenLogin {
 /// Sends a request, and waits for its reply.
 pub fn ask<Reply: DeserializeOwned>(socket: &Path, request: &Request) -> io::Result<Reply> {
     local_requests::blocking::ask(socket, request, LIMITS)
+}
+
+/// What the endpoint of a DB proxy requires of a login. The proxy cannot read an encrypted one, so it tells the server's library.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LoginRules {
+    /// The database users who may log in.
+    pub users: BTreeSet<String>,
+    /// Whether they must use TLS.
+    pub requires_tls: bool,
+}
+
+impl LoginRules {
+    /// A digit for `requires_tls`, and each user after a zero byte.
+    pub fn encode(&self) -> String {
+        let users = self.users.iter().filter(|user| !user.contains('\0'));
+        users.fold(u8::from(self.requires_tls).to_string(), |text, user| text + "\0" + user)
+    }
+
+    /// The inverse of [`LoginRules::encode`].
+    pub fn decode(text: &str) -> LoginRules {
+        let mut fields = text.split('\0');
+        LoginRules {
+            requires_tls: fields.next() != Some("0"),
+            users: fields.map(str::to_owned).collect(),
+        }
+    }
+
+    /// Whether this user may log in.
+    pub fn admits(&self, user: &[u8]) -> bool {
+        str::from_utf8(user).is_ok_and(|user| self.users.contains(user))
+    }
 }

@@ -192,7 +192,7 @@ pub enum Call {
     /// A cancel request over any version of TLS takes the same way. The endpoint closes the connection when it has carried it out.
     Introduce(Ends),
     /// Asks for both ends of the client's own connection. The answer is the client's address, a space and the endpoint's address, up
-    /// to the end of the connection. It is empty if the endpoint knows no such client.
+    /// to the end of the connection. A DB proxy adds a space and its rules. It is empty if the endpoint knows no such client.
     Addresses(Ends),
     /// The client of this forwarded connection has logged in, but its socket stays with the endpoint. There is no answer.
     Authenticated(Ends),

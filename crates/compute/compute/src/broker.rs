@@ -455,7 +455,7 @@ mod tests {
             let broker = Broker::new(
                 Rc::new(source),
                 Rc::new(RefCell::new(Hundred)),
-                Rc::new(Topology::new("instance-1")),
+                Rc::new(Topology::new("instance-1", Default::default())),
                 64,
                 1,
                 |lsn| lsn,

@@ -3,6 +3,9 @@
 pub(crate) mod regions;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use global_state::report::{State, View};
@@ -34,9 +37,27 @@ const FAILOVER_WITHIN: Duration = Duration::from_secs(5);
 /// An older report no longer tells a reader's lag, so its age is added.
 const REPORT_AGE_US_MAX: u64 = 2_000_000;
 
+/// The identifiers of the instances that have one, by their names. They are read again each time, because they change while the process runs.
+#[derive(Clone, Default)]
+pub struct Identifiers(Option<Arc<dyn Fn() -> BTreeMap<String, String> + Send + Sync>>);
+
+impl Identifiers {
+    /// Those that `read` returns.
+    pub fn known_to(read: impl Fn() -> BTreeMap<String, String> + Send + Sync + 'static) -> Identifiers {
+        Identifiers(Some(Arc::new(read)))
+    }
+}
+
+impl fmt::Debug for Identifiers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Identifiers")
+    }
+}
+
 /// Shared by the page broker, which asks, and the feed or the subscription, which tells.
 pub struct Topology {
     own_name: String,
+    identifiers: Identifiers,
     /// The commits that this instance has acknowledged before they were durable.
     pub async_commits: AsyncCommits,
     /// The writer first.
@@ -61,9 +82,10 @@ struct ProcessorUse {
 
 impl Topology {
     /// That of the instance of this name.
-    pub fn new(own_name: &str) -> Topology {
+    pub fn new(own_name: &str, identifiers: Identifiers) -> Topology {
         Topology {
             own_name: own_name.to_owned(),
+            identifiers,
             async_commits: AsyncCommits::default(),
             participants: RefCell::default(),
             global: RefCell::default(),
@@ -151,6 +173,8 @@ impl Topology {
 
     /// What an engine's SQL functions make their rows of.
     pub fn to_json(&self) -> String {
+        let identifiers = self.identifiers.0.as_ref().map(|read| read()).unwrap_or_default();
+        let called = |name: &str| identifiers.get(name).map_or(name, String::as_str).to_owned();
         let row = |Participant {
                        name,
                        session,
@@ -160,7 +184,8 @@ impl Topology {
             let age_us = crate::system::now_us().unsigned_abs().saturating_sub(*heard_at_us);
             let silence_us = if REPORT_AGE_US_MAX < age_us { age_us } else { 0 };
             json!({
-                "name": name,
+                "name": called(name),
+                "alias": name,
                 "session": session,
                 "heard_at_us": heard_at_us,
                 "durable": standing.durable.raw(),
@@ -177,8 +202,13 @@ impl Topology {
         let is_secondary = view.as_ref().is_some_and(|view| !view.record.is_primary());
         let servers = participants.iter().filter(|one| one.session != 0 || !is_secondary);
         let rows: Vec<Value> = servers.map(row).collect();
-        let regions = regions::rows(view.as_ref(), &participants);
-        json!({ "name": self.own_name, "participants": rows, "regions": regions }).to_string()
+        let mut regions = regions::rows(view.as_ref(), &participants);
+        // The first region is this one. The others report no identifiers.
+        let own = regions.first_mut().and_then(|own| own["instances"].as_array_mut());
+        for instance in own.into_iter().flatten() {
+            instance["name"] = called(instance["name"].as_str().unwrap_or_default()).into();
+        }
+        json!({ "name": called(&self.own_name), "participants": rows, "regions": regions }).to_string()
     }
 }
 

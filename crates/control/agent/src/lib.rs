@@ -3,6 +3,7 @@
 //! The daemons outlive the agent, and the next agent adopts them.
 
 mod abandoned;
+mod addresses;
 mod assignment;
 mod audit;
 mod auto_pause;
@@ -165,6 +166,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     });
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
+    tokio::task::spawn_local(addresses::run(agent.clone()));
     tokio::task::spawn_local(certificates::run(agent.clone()));
     tokio::task::spawn_local(capacity::run(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));

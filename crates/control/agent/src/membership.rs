@@ -85,7 +85,7 @@ fn keep_client_access(home: &Layout) -> Result<()> {
             reloading = Some(Vec::new());
         }
         if let Some(reloaded) = &mut reloading
-            && upkeep::reload_servers(home, hosts, reloaded)?
+            && upkeep::reload_servers(home, reloaded)?
         {
             reloading = None;
         }

@@ -1,10 +1,9 @@
 //! Changes the readers and the endpoints. A request that is refused, or cannot be stored, changes nothing.
 
 use anyhow::{Context, Result};
-use cluster_config::setup::{self, ports};
+use cluster_config::setup;
 use cluster_config::{autoscaling, engines};
-use cluster_records::identity::Identity;
-use cluster_records::layout::{EndpointEntry, Selection};
+use cluster_records::layout::Selection;
 use cluster_records::network::AllowList;
 use cluster_records::validation;
 use control_api::instances::EndpointKind;
@@ -55,23 +54,6 @@ pub(super) fn remove(agent: &mut Agent, name: &str) -> Result<()> {
 pub(super) fn set_autoscaling(agent: &mut Agent, policy: Option<AutoscalingPolicy>) -> Result<()> {
     let layout = agent.layout.clone();
     agent.change(|cluster| autoscaling::set_policy(&layout, cluster, policy))
-}
-
-/// Returns the endpoint's port.
-pub(super) fn add_endpoint(agent: &mut Agent, name: &str, members: &Selection, kind: EndpointKind) -> Result<u16> {
-    agent.change(|cluster| {
-        validation::check_new_endpoint(cluster, name, members, kind)?;
-        let port = ports::next(cluster)?;
-        cluster.endpoints.push(EndpointEntry {
-            identity: Identity::new()?,
-            name: name.to_owned(),
-            port,
-            members: members.clone(),
-            kind,
-            alias: cluster.free_alias().filter(|_| kind != EndpointKind::Instance),
-        });
-        Ok(port)
-    })
 }
 
 pub(super) fn change_endpoint(agent: &mut Agent, name: &str, members: &Selection, kind: EndpointKind) -> Result<()> {

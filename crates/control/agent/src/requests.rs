@@ -1,6 +1,8 @@
 //! Dispatches the requests that concern one cluster.
 
 use anyhow::Result;
+use cluster_config::setup::endpoints;
+use cluster_records::layout::{Cluster, Exposure};
 use daemon_clients::agent_protocol::AgentRequest;
 use daemon_clients::auto_pause::refresh_proxy;
 use serde_json::Value;
@@ -42,7 +44,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::AutoscalingStatus => json(agent.borrow().autoscaling.clone().unwrap_or_default()),
         AgentRequest::ReaderLoad => json(super::reader_load::of_this_host(agent).await?),
         AgentRequest::EndpointAdd { name, members, kind } => {
-            json(readers::add_endpoint(&mut agent.borrow_mut(), &name, &members, kind)?)
+            change(agent, |cluster| endpoints::add(cluster, &name, &members, kind))
         }
         AgentRequest::EndpointChange { name, members, kind } => json(readers::change_endpoint(
             &mut agent.borrow_mut(),
@@ -51,6 +53,18 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
             kind,
         )?),
         AgentRequest::EndpointAllow { list } => json(readers::set_allow_list(&mut agent.borrow_mut(), &list)?),
+        AgentRequest::EndpointPort { port } => expose(agent, |exposure| exposure.port = port),
+        AgentRequest::PublicAccess { is_enabled } => expose(agent, |exposure| exposure.is_private = !is_enabled),
+        AgentRequest::ProxyEndpoints { endpoints } => {
+            change(agent, |cluster| endpoints::set_proxies(cluster, &endpoints))
+        }
+        AgentRequest::InstanceName { name, identifier } => change(agent, |cluster| {
+            endpoints::name_instance(cluster, &name, identifier.as_deref())
+        }),
+        AgentRequest::PublishAddresses => {
+            let home = agent.borrow().layout.home();
+            json(super::blocking::run(move || operations::addresses::publish(&home)).await?)
+        }
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
         AgentRequest::DeletionProtection { is_enabled } => json(protect(&mut agent.borrow_mut(), is_enabled)?),
@@ -79,6 +93,17 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         | AgentRequest::ClusterStop { .. }
         | AgentRequest::ClusterRemove { .. } => unreachable!("the callers handle these"),
     }
+}
+
+fn change<T: serde::Serialize>(agent: &Shared, change: impl FnMut(&mut Cluster) -> Result<T>) -> Result<Value> {
+    json(agent.borrow_mut().change(change)?)
+}
+
+fn expose(agent: &Shared, set: impl Fn(&mut Exposure)) -> Result<Value> {
+    change(agent, |cluster| {
+        set(&mut cluster.exposure);
+        Ok(())
+    })
 }
 
 fn protect(agent: &mut Agent, is_enabled: bool) -> Result<()> {

@@ -56,6 +56,8 @@ pub struct Description {
 pub struct Instance {
     /// Its name, by which endpoints refer to it.
     pub name: String,
+    /// Its identifier, if the AWS API has given it one.
+    pub identifier: Option<String>,
     /// Its promotion tier, if one was named.
     pub tier: Option<u8>,
     /// Its tags.
@@ -143,6 +145,7 @@ fn instance(layout: &Layout, cluster: &Cluster, entry: &InstanceEntry) -> Result
     let managed = parameters::read(layout, cluster.engine, Some(&entry.name))?;
     Ok(Instance {
         name: entry.name.clone(),
+        identifier: entry.identifier.clone(),
         tier: entry.tier,
         tags: entry.identity.tags.clone(),
         class: managed.class,

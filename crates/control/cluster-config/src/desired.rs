@@ -19,7 +19,7 @@ use cluster_records::crash_points::{MIGRATION, crash_point};
 use cluster_records::engine_name::{Major, stored_major};
 use cluster_records::identity::Identity;
 use cluster_records::layout::{
-    Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry, WriterMode,
+    Additional, Cluster, EndpointEntry, Exposure, InstanceEntry, Layout, Stage, StorageEntry, WriterMode,
 };
 use cluster_records::network::AllowList;
 use cluster_records::records;
@@ -64,6 +64,8 @@ pub struct Head {
     reader_port: Option<u16>,
     #[serde(default, skip_serializing_if = "AllowList::is_default")]
     allow: AllowList,
+    #[serde(default, skip_serializing_if = "Exposure::is_default")]
+    exposure: Exposure,
     additional: Option<Additional>,
     storage: Vec<StorageEntry>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -214,6 +216,7 @@ impl Stored {
             port: cluster.port,
             reader_port: cluster.reader_port,
             allow: cluster.allow.clone(),
+            exposure: cluster.exposure.clone(),
             additional: cluster.further.clone(),
             storage: cluster.storage.clone(),
             successors: cluster.successors.clone(),
@@ -249,7 +252,9 @@ impl Desired {
                 .find(|one| one.identity.id == wanted.identity.id)
             {
                 Some(known) => {
-                    (known.identity, known.tier, known.is_draining) = (wanted.identity, wanted.tier, wanted.is_draining)
+                    (known.identity, known.tier, known.is_draining) =
+                        (wanted.identity, wanted.tier, wanted.is_draining);
+                    known.identifier = wanted.identifier;
                 }
                 None => cluster.instances.push(InstanceEntry { reader: true, ..wanted }),
             }
@@ -266,6 +271,7 @@ impl Desired {
             reader_port: cluster.reader_port.or(self.head.reader_port),
             endpoints: self.endpoints,
             allow: self.head.allow,
+            exposure: self.head.exposure,
             ..cluster
         }
     }

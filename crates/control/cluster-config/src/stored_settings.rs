@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 
 use anyhow::Result;
-use cluster_records::layout::{Cluster, Layout};
+use cluster_records::layout::{Cluster, Exposure, Layout};
 use cluster_records::network::{AllowList, Network};
 use cluster_records::{iam, validation};
 use compute_postgresql::config::InstanceConfig;
@@ -27,6 +27,7 @@ pub struct Stored {
     /// The settings for remote access.
     pub network: Network,
     allow_list: AllowList,
+    exposure: Exposure,
     proxy: ProxyConfig,
     cache_disk_bytes: u64,
     /// The retention period. It is stored with the volume, so the caller reads it.
@@ -44,6 +45,7 @@ impl Stored {
             control: ControlConfig::default(),
             network: Network::default(),
             allow_list: AllowList::default(),
+            exposure: Exposure::default(),
             proxy: serde_json::from_str("{}")?,
             cache_disk_bytes: 0,
             retention_seconds: WINDOW_USUAL.as_secs(),
@@ -68,7 +70,10 @@ impl Stored {
                 stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
             }
             SettingKey::EndpointAllow => stored.allow_list = Cluster::load(layout)?.allow,
+            SettingKey::EndpointPort | SettingKey::PublicAccess => stored.exposure = Cluster::load(layout)?.exposure,
             SettingKey::Listen
+            | SettingKey::EndpointRange
+            | SettingKey::EndpointDomain
             | SettingKey::Advertise
             | SettingKey::Allow
             | SettingKey::EndpointAddresses
@@ -119,6 +124,12 @@ impl Stored {
                     .map(ToString::to_string)
                     .collect(),
             ),
+            SettingKey::EndpointRange => {
+                Setting::EndpointRange(self.network.endpoint_range.map(|range| range.to_string()))
+            }
+            SettingKey::EndpointDomain => Setting::EndpointDomain(self.network.endpoint_domain.clone()),
+            SettingKey::EndpointPort => Setting::EndpointPort(self.exposure.port),
+            SettingKey::PublicAccess => Setting::PublicAccess(!self.exposure.is_private),
             SettingKey::RequireTls => Setting::RequireTls(self.network.require_tls),
             SettingKey::IamAuthentication => Setting::IamAuthentication(self.has_iam_authentication),
             SettingKey::Retention => Setting::Retention(self.retention_seconds),

@@ -26,6 +26,7 @@ pub fn record(home: &Layout, network: &Network, roles: BTreeSet<HostRole>) -> Re
             .names()?
             .into_iter()
             .chain(network.endpoint_name.clone())
+            .chain(cluster_records::addresses::certificate_names(network))
             .collect(),
         software: software(home)?,
         ..Host::default()

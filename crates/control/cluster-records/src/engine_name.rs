@@ -41,6 +41,8 @@ pub struct Facts {
     pub process: &'static str,
     /// The default port of the cluster endpoint.
     pub usual_port: u16,
+    /// The port that clients assume.
+    pub standard_port: u16,
     /// A URL is the first of these, a user, a password, a host and the second.
     url: [&'static str; 2],
     /// The option in the URL of an endpoint that requires TLS.
@@ -65,6 +67,7 @@ static POSTGRESQL: Facts = Facts {
     title: EngineName::Postgresql.title(),
     process: "postmaster",
     usual_port: 5433,
+    standard_port: 5432,
     url: ["postgres://", "/postgres"],
     verified_tls: "sslmode=verify-full",
     timeouts: &[
@@ -89,6 +92,7 @@ static MARIADB: Facts = Facts {
     title: EngineName::Mariadb.title(),
     process: "mariadbd",
     usual_port: 3307,
+    standard_port: 3306,
     url: ["mysql://", "/"],
     verified_tls: "ssl-mode=VERIFY_IDENTITY",
     // Its drivers have no options in common.

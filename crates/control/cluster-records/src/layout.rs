@@ -15,7 +15,8 @@ use crate::network::Network;
 pub use additional::CLUSTERS_MAX;
 pub use additional::{Additional, FIRST_NAME, Stage};
 pub use cluster::{
-    Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Ports, Selection, StorageEntry, USUAL_TIER, WriterMode,
+    Cluster, ENDPOINTS_MAX, EndpointEntry, Exposure, InstanceEntry, Ports, ProxyEntry, Selection, StorageEntry,
+    USUAL_TIER, WriterMode,
 };
 
 /// The file that names the administrator's account, unless that is the engine's usual one.

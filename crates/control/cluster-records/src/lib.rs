@@ -3,6 +3,7 @@
 //! Invariant: it links neither the proxy, nor an engine, nor the storage node.
 
 pub mod access_keys;
+pub mod addresses;
 pub mod api_keys;
 pub mod authority;
 pub mod backup;

@@ -34,6 +34,12 @@ pub struct Network {
     /// This host's addresses for the endpoints' aliases, in the order of their numbers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoint_addresses: Vec<IpAddr>,
+    /// The network from which this host gives each endpoint an address of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint_range: Option<IpNet>,
+    /// The DNS domain of the host names of those addresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint_domain: Option<String>,
     /// The availability zone of this host, if one was named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
@@ -98,6 +104,8 @@ impl Default for Network {
             require_tls: true,
             endpoint_name: None,
             endpoint_addresses: Vec::new(),
+            endpoint_range: None,
+            endpoint_domain: None,
             zone: None,
             gateway_port: None,
         }
@@ -123,6 +131,26 @@ impl Network {
     /// Whether there can be clients that must use TLS.
     pub fn enforces_tls(&self) -> bool {
         self.is_remote() && self.require_tls
+    }
+
+    /// Whether every client can reach the addresses that belong to one endpoint each. Otherwise remote clients tell clusters apart by
+    /// their ports.
+    pub fn has_own_addresses(&self) -> bool {
+        match self.is_remote() {
+            true => self.endpoint_range.is_some(),
+            // The clients of an advertised name come through a tunnel.
+            false => self.advertise.is_empty() && self.endpoint_name.is_none(),
+        }
+    }
+
+    /// The range of those addresses, if there are remote clients.
+    pub fn range(&self) -> Option<IpNet> {
+        self.endpoint_range.filter(|_| self.is_remote())
+    }
+
+    /// The domain of their host names, if every client can use them.
+    pub fn domain(&self) -> Option<&str> {
+        self.endpoint_domain.as_deref().filter(|_| self.has_own_addresses())
     }
 
     /// The address of an alias for remote clients, if one is set.

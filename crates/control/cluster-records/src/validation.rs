@@ -55,7 +55,9 @@ pub fn check_new_endpoint(cluster: &Cluster, name: &str, members: &Selection, ki
         "use up to {ENDPOINT_NAME_BYTES_MAX} bytes of letters, digits, `-` and `_`");
     let is_taken = ["cluster", "reader"].contains(&name) || cluster.endpoints.iter().any(|one| one.name == name);
     require!(!is_taken, AlreadyExists, "the endpoint {name} already exists"; "`borealis endpoint list` shows the endpoints");
-    require!(cluster.endpoints.len() < ENDPOINTS_MAX,
+    // Instance endpoints are counted separately.
+    let is_alike = |one: &&EndpointEntry| (one.kind == EndpointKind::Instance) == (kind == EndpointKind::Instance);
+    require!(cluster.endpoints.iter().filter(is_alike).count() < ENDPOINTS_MAX,
         LimitExceeded, "the cluster has {ENDPOINTS_MAX} custom endpoints, and cannot have more";
         "`borealis endpoint remove NAME` removes one");
     check_members(cluster, members, kind)

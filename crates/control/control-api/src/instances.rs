@@ -14,7 +14,10 @@ pub use daemons::{
     FailZone, KillDaemon, Killed, Named, PauseDaemon, RestartDaemons, Restarted, RestoreZone, StartDaemon, Started,
     State, StopDaemon, ZoneChanged,
 };
-pub use endpoints::{AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEndpoints, RemoveEndpoint};
+pub use endpoints::{
+    AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEndpoints, NameInstance, ProxyEndpoint, RemoveEndpoint,
+    SetProxyEndpoints,
+};
 pub use master_user::{MasterPrivileges, SetMasterUser};
 pub use readers::{
     AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
@@ -41,6 +44,8 @@ operations! {
         Change AddEndpoint -> Endpoint;
         Change ChangeEndpoint -> Endpoint;
         Change RemoveEndpoint -> Removed;
+        Change NameInstance -> Named;
+        Change SetProxyEndpoints -> Named;
         Query ListClients -> Vec<Client>;
         Change TerminateClients -> Termination;
         Query CheckSettings -> SettingsReport;

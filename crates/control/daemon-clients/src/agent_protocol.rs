@@ -18,7 +18,7 @@ use cluster_records::primary_settings::PrimarySettings;
 use cluster_records::upgrade::UpgradeRequest;
 use control_api::clusters::ChangeTags;
 use control_api::engine::EngineName;
-use control_api::instances::{EndpointKind, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
+use control_api::instances::{EndpointKind, ProxyEndpoint, RotateMasterPassword, RotatePassword, SetPasswordSchedule};
 use control_api::scaling::{AutoscalingPolicy, CapacityRange};
 use control_api::time::Time;
 use control_api::{Error, ErrorCode, error, fail, require};
@@ -95,6 +95,16 @@ pub enum AgentRequest {
     },
     /// Replaces the cluster's allow list: an optional warning.
     EndpointAllow { list: AllowList },
+    /// Sets the further port at the cluster's own addresses: `()`.
+    EndpointPort { port: Option<u16> },
+    /// Decides whether clients outside the private ranges are admitted: `()`.
+    PublicAccess { is_enabled: bool },
+    /// Replaces the endpoints of the DB proxies: `()`.
+    ProxyEndpoints { endpoints: Vec<ProxyEndpoint> },
+    /// Sets an instance's identifier: `()`.
+    InstanceName { name: String, identifier: Option<String> },
+    /// Brings this host's certificate and files up to date with the endpoints: whether the certificate has changed.
+    PublishAddresses,
     /// Removes a custom endpoint: `()`.
     EndpointRemove { name: String },
     /// Changes the tags of the cluster, an instance or an endpoint: all tags that it then has.

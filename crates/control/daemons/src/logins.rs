@@ -14,6 +14,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use audit_log::{Entry, Kind};
 use cluster_config::setup::certificates;
+use cluster_records::addresses::{AddressBook, Route};
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Cluster, Layout};
 use compute::metrics::{IAM_STALE_CHECKS, IAM_TOKENS};
@@ -22,7 +23,7 @@ use local_requests::blocking::{self, Connection};
 use login_messages::{Request, TokenLogin};
 
 use crate::server_socket;
-use decision::Audience;
+use decision::{Addresses, Audience};
 use known_keys::KnownKeys;
 
 /// The requests that are served at a time. Others wait in the socket's queue.
@@ -106,7 +107,23 @@ impl Service {
     /// The files are read for each token, because endpoints and hosts change while the instance runs.
     fn audience(&self) -> Result<Audience> {
         let (cluster, hosts) = (Cluster::load(&self.layout)?, Hosts::load(&self.layout)?);
-        let names = certificates::required_names(&self.layout, &self.layout.network()?, hosts.as_ref())?;
+        let book = AddressBook::load(&self.layout, self.layout.network()?)?;
+        let names = certificates::required_names(&self.layout, &book.network, hosts.as_ref())?;
+        let mut own = Addresses::default();
+        for Route { address, ports, .. } in cluster.routes() {
+            own.hosts.extend([
+                address.loopback.to_string(),
+                book.ip(&address).to_string(),
+                book.host(&address),
+            ]);
+            own.ports.extend(ports);
+        }
+        // Only another host knows which addresses of its range are this cluster's.
+        let others = hosts
+            .iter()
+            .flat_map(Hosts::others)
+            .filter(|_| book.network.range().is_some());
+        own.hosts.extend(others.flat_map(|(_, host)| host.names.clone()));
         let mut ports = vec![cluster.port];
         ports.extend(cluster.reader_port);
         ports.extend(cluster.endpoints.iter().map(|endpoint| endpoint.port));
@@ -119,8 +136,11 @@ impl Service {
         );
         Ok(Audience {
             cluster: self.layout.name().to_owned(),
-            hosts: certificates::with_loopback_names(&names),
-            ports,
+            shared: Addresses {
+                hosts: certificates::with_loopback_names(&names),
+                ports,
+            },
+            own,
         })
     }
 }

@@ -15,9 +15,11 @@ use crate::primary_region::PrimaryRegion;
 use crate::rebalancing::{rebalancing, without_draining};
 use crate::statuses::Statuses;
 use cluster_config::admission;
+use cluster_records::addresses::AddressBook;
 use cluster_records::hosts::{self, Hosts};
 use cluster_records::layout::{Cluster, InstanceEntry, Layout};
 use cluster_records::network::Network;
+use control_api::instances::EndpointKind;
 use daemon_clients::auto_pause::{REFRESH_SIGNAL, is_paused_here};
 use daemon_clients::probe::instance_status;
 
@@ -47,10 +49,14 @@ pub(crate) async fn follow(
     let mut statuses = Statuses::new(polling.clone());
     let mut leading = LeadingWriter::default();
     let has_checks = config.health_port.is_some_and(|port| port != 0);
+    let mut book = AddressBook::without_assignments(network);
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
-                let now = admission::of(&network, &cluster);
+                if let Err(error) = book.refresh(&layout) {
+                    tracing::debug!("proxy.addresses: the last ones stand: {error:#}");
+                }
+                let now = admission::of(&book, &cluster);
                 admitted.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 // Only a directory with a list of hosts can have peer regions.
                 if hosts.is_some() {
@@ -232,6 +238,8 @@ fn of(
         let chosen = without_draining(available.iter().copied().filter(|entry| is_member(entry)).collect());
         Members {
             listen: format!("127.0.0.1:{port}"),
+            follows_writer: false,
+            is_of_reader: None,
             available: chosen.iter().map(|entry| instance(entry, hosts)).collect(),
             rebalancing: rebalancing(cluster, answers, &chosen, is_member, |entry| instance(entry, hosts)),
         }
@@ -240,11 +248,22 @@ fn of(
     let reader = cluster
         .reader_port
         .map(|port| members(port, &|entry| entry.reader || takes_writer));
-    let custom = cluster
-        .endpoints
-        .iter()
-        .map(|endpoint| members(endpoint.port, &|entry| endpoint.includes(entry)));
-    custom.chain(reader).collect()
+    let custom = cluster.endpoints.iter().map(|endpoint| {
+        let mut instances = cluster
+            .instances
+            .iter()
+            .filter(|_| endpoint.kind == EndpointKind::Instance);
+        let named = instances.find(|entry| entry.identifier.is_some() && endpoint.includes(entry));
+        Members {
+            is_of_reader: named.map(|entry| cluster.is_reader(entry)),
+            ..members(endpoint.port, &|entry| endpoint.includes(entry))
+        }
+    });
+    let proxies = cluster.exposure.proxies.iter().map(|proxy| Members {
+        follows_writer: !proxy.definition.is_read_only,
+        ..members(proxy.port, &|entry| cluster.is_reader(entry))
+    });
+    custom.chain(reader).chain(proxies).collect()
 }
 
 /// The instances that may get new clients. If none is fresh, those that have lost their writer keep reads available. So do all
@@ -276,6 +295,7 @@ mod tests {
         let entry = |port, reader| InstanceEntry {
             identity: Default::default(),
             name: String::new(),
+            identifier: None,
             port,
             reader,
             retired: false,

@@ -28,6 +28,8 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InstanceRequest) -> Resul
         InstanceRequest::AddEndpoint(request) => context.change(*request),
         InstanceRequest::ChangeEndpoint(request) => context.change(*request),
         InstanceRequest::RemoveEndpoint(request) => context.change(*request),
+        InstanceRequest::NameInstance(request) => context.change(*request),
+        InstanceRequest::SetProxyEndpoints(request) => context.change(*request),
         InstanceRequest::ListClients(request) => context.query(*request),
         InstanceRequest::TerminateClients(request) => context.change(*request),
         InstanceRequest::CheckSettings(request) => context.query(*request),

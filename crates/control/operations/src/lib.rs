@@ -3,6 +3,7 @@
 //! Invariant: nothing here prints or prompts, and only an import that asks for it reads standard input. Progress goes to the caller's observer.
 
 mod access;
+pub mod addresses;
 mod audit;
 mod backup_keys;
 mod backups;
@@ -11,6 +12,7 @@ mod context;
 mod encryption;
 mod global;
 mod hosts;
+mod identifiers;
 mod instances;
 mod integrations;
 mod key_options;
@@ -59,7 +61,7 @@ impl Operations {
 }
 
 impl Service for Operations {
-    fn call(&self, call: Call, observer: &dyn Observer) -> Result<Value, Error> {
+    fn call(&self, mut call: Call, observer: &dyn Observer) -> Result<Value, Error> {
         let context = Context {
             home: &self.home,
             libraries: self.libraries,
@@ -73,6 +75,7 @@ impl Service for Operations {
         if let Some(name) = context.cluster.filter(|_| !lists_entries) {
             self.home.named(name)?;
         }
+        identifiers::resolve(&context, &mut call.request);
         audit::recording::around(&context, call.request, |request| {
             Ok(requests::carry_out(&context, request, |request| {
                 dispatch(&context, request)

@@ -12,6 +12,7 @@ mod placeholders;
 mod postgresql;
 mod script;
 mod statements;
+mod tls;
 mod values;
 
 pub use connection::{Cancellation, Connection};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use mysql::consts::{CapabilityFlags, ColumnFlags, ColumnType};
 use mysql::prelude::Queryable;
-use mysql::{Binary, Conn, DriverError, OptsBuilder, QueryResult};
+use mysql::{Binary, Conn, DriverError, OptsBuilder, QueryResult, SslOpts};
 
 use crate::driver::{
     Canceller, Driver, Login, MESSAGE_BYTES_MAX, NETWORK_TIMEOUT, READ_TIMEOUT, Result, ResultOptions, SqlError,
@@ -25,7 +25,7 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn open(address: SocketAddr, login: &Login) -> Result<Session> {
-        let options = OptsBuilder::new()
+        let mut options = OptsBuilder::new()
             .ip_or_hostname(Some(address.ip().to_string()))
             .tcp_port(address.port())
             .prefer_socket(false)
@@ -38,12 +38,25 @@ impl Session {
             .stmt_cache_size(1)
             // An UPDATE then counts the rows that it has matched, as with JDBC and PostgreSQL.
             .additional_capabilities(CapabilityFlags::CLIENT_FOUND_ROWS);
-        let mut connection = Conn::new(
-            options
-                .clone()
-                .db_name(login.database.as_ref())
-                .read_timeout(Some(READ_TIMEOUT)),
-        )?;
+        let connect = |options: OptsBuilder| {
+            Conn::new(
+                options
+                    .db_name(login.database.as_ref())
+                    .read_timeout(Some(READ_TIMEOUT)),
+            )
+        };
+        // The settings or the account may require TLS. The endpoint is on loopback and known to be the cluster's, so any certificate will do.
+        let any_certificate = SslOpts::default()
+            .with_danger_accept_invalid_certs(true)
+            .with_danger_skip_domain_validation(true);
+        let with_tls = options.clone().ssl_opts(any_certificate);
+        let mut connection = match connect(with_tls.clone()) {
+            Err(mysql::Error::DriverError(DriverError::TlsNotSupported)) => connect(options.clone())?,
+            connected => {
+                options = with_tls;
+                connected?
+            }
+        };
         connection.query_drop("SET autocommit = 1, NAMES utf8mb4")?;
         let refusal =
             |_: &[u8], _: &mut mysql::LocalInfile<'_>| Err(io::Error::other("LOAD DATA LOCAL is not supported"));

@@ -45,8 +45,8 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn open(address: SocketAddr, login: &Login) -> Result<Session> {
-        let mut socket = Socket::connect(address)?;
-        let cancel_key = socket.log_in(login)?;
+        let mut socket = Socket::connect(address, true)?;
+        let cancel_key = socket.log_in(address, login)?;
         Ok(Session {
             socket,
             cancel_key,

@@ -10,10 +10,12 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::connection::endpoint;
 use crate::driver::{MESSAGE_BYTES_MAX, READ_TIMEOUT};
+use crate::tls::{self, Stream};
 
 /// `MYSQL`, `PROTOCOL_41`, `TRANSACTIONS`, `SECURE_CONNECTION`, `MULTI_STATEMENTS`, `MULTI_RESULTS` and `PLUGIN_AUTH`. Without
 /// `LOCAL_FILES`, the server refuses `LOAD DATA LOCAL`.
 const CAPABILITIES: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 16 | 1 << 17 | 1 << 19;
+const SSL: u32 = 1 << 11;
 const UTF8MB4: u8 = 45;
 const METHOD: &[u8] = b"mysql_native_password\0";
 const PACKET_BYTES_MAX: usize = 0xff_ffff;
@@ -24,7 +26,7 @@ const MORE_RESULTS: u64 = 8;
 
 /// A session of the administrator on the writer.
 pub struct ScriptSession {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Stream>>,
     sequence: u8,
 }
 
@@ -70,10 +72,10 @@ impl ScriptSession {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         let mut session = ScriptSession {
-            stream: BufReader::new(stream),
+            stream: BufReader::new(Box::new(stream.try_clone()?)),
             sequence: 0,
         };
-        session.log_in(&layout.administrator()?, &layout.password()?)?;
+        session.log_in(stream, &layout.administrator()?, &layout.password()?)?;
         Ok(session)
     }
 
@@ -102,19 +104,27 @@ impl ScriptSession {
         }
     }
 
-    fn log_in(&mut self, user: &str, password: &str) -> Result<(), ScriptError> {
+    /// Uses TLS if the server offers it, because `require_secure_transport` may be on.
+    fn log_in(&mut self, socket: TcpStream, user: &str, password: &str) -> Result<(), ScriptError> {
         let greeting = self.receive()?;
         let mut fields = Fields(greeting.splitn(2, |byte| *byte == 0).nth(1).unwrap_or_default());
-        let [_id, first, _flags, second] = [4, 8, 19, 12].map(|count| fields.bytes(count));
+        let [_id, first, _filler, flags, _others, second] = [4, 8, 1, 2, 16, 12].map(|count| fields.bytes(count));
         let proof = proof(password, &[first?, second?].concat());
+        let ssl = Fields(flags?).fixed(2)? as u32 & SSL;
         let head = [
-            &CAPABILITIES.to_le_bytes()[..],
+            &(CAPABILITIES | ssl).to_le_bytes()[..],
             &(1_u32 << 30).to_le_bytes(),
             &[UTF8MB4],
             &[0; 23],
-        ];
+        ]
+        .concat();
+        if ssl != 0 {
+            self.send(&head, &[])?;
+            let address = socket.peer_addr()?;
+            self.stream = BufReader::new(tls::begin(socket, address)?);
+        }
         self.send(
-            &head.concat(),
+            &head,
             &[user.as_bytes(), &[0, proof.len() as u8], &proof, METHOD].concat(),
         )?;
         match self.receive()?.first() {
@@ -140,7 +150,7 @@ impl ScriptSession {
 
     /// Sends one message, which consists of a short head and a body.
     fn send(&mut self, mut head: &[u8], mut body: &[u8]) -> io::Result<()> {
-        let mut stream = BufWriter::new(self.stream.get_ref());
+        let mut stream = BufWriter::new(self.stream.get_mut());
         loop {
             let length = PACKET_BYTES_MAX.min(head.len() + body.len());
             let (piece, rest) = body.split_at(length - head.len());

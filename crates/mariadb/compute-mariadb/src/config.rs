@@ -57,8 +57,8 @@ pub struct Config {
     pub password_file: PathBuf,
     /// The volume has the password of the cluster that it was made from: the account gets its own before any client is let in.
     pub renews_password: bool,
-    /// The endpoints listen beyond loopback, so TLS is on by default.
-    pub is_remote: bool,
+    /// TLS is on unless the settings turn it off.
+    pub offers_tls: bool,
     /// What MariaDB shows with `ssl = on`, unless its settings name another certificate,
     pub certificate_file: PathBuf,
     /// and its key.

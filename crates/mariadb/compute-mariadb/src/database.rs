@@ -216,7 +216,7 @@ impl MariaDb {
         for (name, _) in supervision::ALLOCATOR {
             command.env_remove(name);
         }
-        if settings.needs_certificate(config.is_remote) {
+        if settings.needs_certificate(config.offers_tls) {
             command.arg(path_argument("ssl-cert", &config.certificate_file));
             command.arg(path_argument("ssl-key", &config.certificate_key_file));
         }

@@ -288,9 +288,9 @@ impl Settings {
         })
     }
 
-    /// Whether MariaDB is to use the cluster's certificate. Remote access turns `ssl` on by default.
-    pub(crate) fn needs_certificate(&self, is_remote: bool) -> bool {
-        self.encrypts.unwrap_or(is_remote) && !self.has_certificate
+    /// Whether MariaDB is to use the cluster's certificate.
+    pub(crate) fn needs_certificate(&self, is_on_by_default: bool) -> bool {
+        self.encrypts.unwrap_or(is_on_by_default) && !self.has_certificate
     }
 
     /// Whether `ssl` is set to off.

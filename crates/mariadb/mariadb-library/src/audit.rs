@@ -99,7 +99,7 @@ fn send(event: Event) {
 }
 
 /// Calls a function that returns a text of this thread's session.
-fn session_text(function: &CStr) -> String {
+pub(crate) fn session_text(function: &CStr) -> String {
     // SAFETY: the callers name functions of sql_class.cc that return null or a C string, which only this thread changes.
     unsafe { text(of_session(function)) }
 }

@@ -8,6 +8,7 @@ mod version;
 use std::ffi::{CStr, CString, c_char, c_int, c_ulong, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::null_mut;
+use std::sync::atomic::{AtomicPtr, Ordering};
 
 use mariadb_messages::maintenance::RETENTION_VIEW;
 use mariadb_messages::{Role, Setup};
@@ -21,6 +22,10 @@ use crate::symbols::try_find;
 const DAEMON: c_int = 3;
 /// `PLUGIN_VAR_STR`, `PLUGIN_VAR_READONLY` and `PLUGIN_VAR_NOCMDOPT`.
 const CONSTANT_TEXT: c_int = 0x5 | 0x200 | 0x800;
+
+/// The values of the two variables. Their texts are never freed, because a session may be reading them.
+static SERVER_ID: AtomicPtr<c_char> = AtomicPtr::new(null_mut());
+static VERSION: AtomicPtr<c_char> = AtomicPtr::new(null_mut());
 
 /// `DECLARE_MYSQL_SYSVAR_BASIC`.
 #[repr(C)]
@@ -36,11 +41,12 @@ struct BasicVariable<T> {
 pub(crate) fn install(setup: &Setup) {
     let name = CString::new(setup.folder.file_name().unwrap_or_default().as_bytes()).expect("a path has no zero byte");
     let variables = vec![
-        constant(c"server_id", c"The name of this instance", name.into_raw()),
+        constant(c"server_id", c"The name of this instance", &SERVER_ID, name.into_raw()),
         constant(
             c"version",
             c"The version of Aurora MySQL that Borealis stands in for",
-            version::VERSION.as_ptr(),
+            &VERSION,
+            version::VERSION.as_ptr().cast_mut(),
         ),
         null_mut(),
     ];
@@ -64,7 +70,25 @@ pub(crate) fn install(setup: &Setup) {
     }
 }
 
-fn constant(name: &'static CStr, comment: &'static CStr, text: *const c_char) -> *mut Variable {
+/// Gives `@@aurora_server_id` the instance's present identifier.
+pub(crate) fn refresh_server_id() {
+    let Some(name) = replica_status::topology().and_then(|topology| CString::new(topology["name"].as_str()?).ok())
+    else {
+        return;
+    };
+    // SAFETY: `install` has stored a C string, and none is freed.
+    if unsafe { CStr::from_ptr(SERVER_ID.load(Ordering::Acquire)) } != name.as_c_str() {
+        SERVER_ID.store(name.into_raw(), Ordering::Release);
+    }
+}
+
+fn constant(
+    name: &'static CStr,
+    comment: &'static CStr,
+    value: &'static AtomicPtr<c_char>,
+    text: *mut c_char,
+) -> *mut Variable {
+    value.store(text, Ordering::Release);
     let variable = BasicVariable {
         header: Variable {
             flags: CONSTANT_TEXT,
@@ -72,7 +96,7 @@ fn constant(name: &'static CStr, comment: &'static CStr, text: *const c_char) ->
         },
         comment: comment.as_ptr(),
         check_and_update: [0; 2],
-        value: Box::into_raw(Box::new(text)),
+        value: value.as_ptr(),
         default: text,
     };
     Box::into_raw(Box::new(variable)).cast()

@@ -13,6 +13,7 @@ use std::sync::{Condvar, Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
+use login_messages::LoginRules;
 use mariadb_messages::socket;
 use mariadb_session::layout::VERSION;
 use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt};
@@ -20,12 +21,12 @@ use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt
 use crate::calls::{self, errno_of, told};
 use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
-use crate::logins;
 use crate::pages::WAS_READ;
 use crate::sessions::{self, Client, NEXT_CONNECTION_ID};
 use crate::symbols::find;
 use crate::threads::without_signals;
 use crate::{load, maintenance, memory};
+use crate::{login_rules, logins};
 
 /// A client for whom the thread has rung.
 struct Waiting {
@@ -35,6 +36,7 @@ struct Waiting {
     /// The connection to the endpoint.
     line: UnixStream,
     login: Login,
+    rules: Option<LoginRules>,
     session: Option<Client>,
 }
 
@@ -69,7 +71,9 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
             calls::end(format_args!("the endpoint's clients cannot be taken: {error}"));
         }
         let begun = UnixListener::bind(instance.setup.folder.join(mariadb_messages::maintenance::SOCKET));
-        if let Err(error) = begun.and_then(|listener| without_signals(move || maintenance::serve(&listener))) {
+        if let Err(error) = begun.and_then(|listener| {
+            without_signals(move || maintenance::serve(&listener, crate::aurora::refresh_server_id))
+        }) {
             calls::end(format_args!("maintenance requests cannot be served: {error}"));
         }
         maintenance::stop_with(socket);
@@ -114,6 +118,11 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
     if kind == [socket::NEXT_ORPHAN] {
         return sessions::bring_orphan(line);
     }
+    let mut rules = None;
+    if kind == [socket::LOGIN_RULES] {
+        rules = Some(login_rules::read(&line)?);
+        files = file_passing::receive(&line, &mut kind)?.1.into_iter();
+    }
     let login = logins::first_stage(kind[0]);
     let client = TcpStream::from(files.next().ok_or(io::ErrorKind::UnexpectedEof)?);
     let session = match files.next() {
@@ -138,6 +147,7 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
         client,
         line,
         login,
+        rules,
         session,
     });
     if let Err(errno) = rustix::net::connect(&ringing, &port) {
@@ -212,7 +222,10 @@ unsafe fn client_address(socket: c_int, address: *mut sockaddr, length: *mut soc
 
 fn before_first_client() {
     let Some(instance) = instance() else { return };
-    let thread = without_signals(|| maintenance::run_first_request(&instance.setup.folder));
+    let thread = without_signals(|| {
+        crate::aurora::refresh_server_id();
+        maintenance::run_first_request(&instance.setup.folder)
+    });
     if !thread.is_ok_and(|thread| thread.join().is_ok()) {
         calls::complain("the administrator's account was not checked: its thread failed");
     }
@@ -223,6 +236,7 @@ fn admit(
         client,
         mut line,
         login,
+        rules,
         session,
         ..
     }: Waiting,
@@ -231,6 +245,7 @@ fn admit(
     // Without the endpoint the client is served all the same.
     drop(line.write_all(&[1]));
     client.set_nonblocking(flags & libc::SOCK_NONBLOCK != 0)?;
+    login_rules::set(client.as_raw_fd(), rules);
     Handle::Client(line.as_raw_fd(), login).note(client.as_raw_fd())?;
     if let Some(session) = session {
         NEXT_CONNECTION_ID.set(Some(session.connection_id));

@@ -43,6 +43,7 @@ mod instance;
 mod isolation;
 mod load;
 mod log;
+mod login_rules;
 mod logins;
 mod maintenance;
 mod memory;

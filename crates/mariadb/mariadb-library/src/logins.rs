@@ -16,6 +16,7 @@ use rustix::io::{Errno, Result};
 use crate::audit;
 use crate::calls;
 use crate::handles::{Handle, Login};
+use crate::login_rules;
 use crate::read_lease;
 use crate::symbols::find;
 
@@ -48,6 +49,10 @@ pub(crate) fn before_plaintext(socket: c_int) -> Result<()> {
 pub(crate) fn before_output(handle: c_int) -> Result<()> {
     match Handle::of(handle) {
         Some(Handle::Client(line, Login::Pending | Login::PendingInTls)) if session_has_account() => {
+            // The account may have an authentication plugin that is not the library's.
+            if !login_rules::admit(handle, audit::session_text(c"thd_user_name").as_bytes()) {
+                return Err(disconnect(handle));
+            }
             notify(line, &[0]);
             Handle::Client(line, Login::Done).note(handle)
         }
@@ -63,6 +68,10 @@ fn refuse(socket: c_int) -> Errno {
         socket,
         &[&[payload.len() as u8, 0, 0, ERROR_SEQUENCE], &payload[..]].concat(),
     );
+    disconnect(socket)
+}
+
+fn disconnect(socket: c_int) -> Errno {
     // SAFETY: the call takes no memory, and MariaDB keeps the socket open.
     unsafe { libc::shutdown(socket, libc::SHUT_RDWR) };
     Errno::PIPE

@@ -87,7 +87,11 @@ unsafe extern "C" fn create_session(session: *mut c_void, id: u64, is_applier: b
 }
 
 /// Answers one request on each connection. It needs a thread that is not MariaDB's.
-pub(crate) fn serve(listener: &UnixListener) {
+pub(crate) fn serve(listener: &UnixListener, before_request: fn()) {
+    let answer = |stream| {
+        before_request();
+        answer(stream)
+    };
     local_requests::blocking::serve(listener, answer, |error| {
         calls::complain(format_args!("a maintenance request was not answered: {error}"))
     });

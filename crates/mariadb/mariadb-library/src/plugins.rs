@@ -70,11 +70,12 @@ pub(crate) struct Authentication {
     pub(crate) hash_functions: [usize; 2],
 }
 
-/// The beginning of `MYSQL_PLUGIN_VIO`.
+/// `MYSQL_PLUGIN_VIO`.
 #[repr(C)]
 pub(crate) struct Connection {
     pub(crate) read_packet: unsafe extern "C" fn(*mut Connection, *mut *const u8) -> c_int,
     pub(crate) write_packet: unsafe extern "C" fn(*mut Connection, *const u8, c_int) -> c_int,
+    pub(crate) describe: unsafe extern "C" fn(*mut Connection, *mut c_int),
 }
 
 /// `MYSQL_SERVER_AUTH_INFO`.

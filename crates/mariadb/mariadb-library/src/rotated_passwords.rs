@@ -80,7 +80,8 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, login: *mut Login
             return outcome;
         }
         let hash = plugins::bytes(own, (*login).authentication_string_bytes as u32);
-        if sessions::admits("password", hash, outcome == ACCEPTED) {
+        let user = plugins::bytes((*login).user, (*login).user_bytes);
+        if crate::login_rules::admit_on(connection, user) && sessions::admits("password", hash, outcome == ACCEPTED) {
             ACCEPTED
         } else {
             REFUSED

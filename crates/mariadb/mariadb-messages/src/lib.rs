@@ -53,6 +53,8 @@ pub mod socket {
     /// With this byte and an `i32`, a new proxy asks for the next client of its predecessor after that number. The library sends the
     /// client's number, socket and shared file, or closes the connection.
     pub const NEXT_ORPHAN: u8 = 4;
+    /// This byte, a `u32` and that many bytes of rules precede the client of a DB proxy.
+    pub const LOGIN_RULES: u8 = 5;
 }
 
 /// The log file of the server_audit plugin, in an instance's folder. It stays empty, because the library reports its lines instead.

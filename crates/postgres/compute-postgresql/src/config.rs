@@ -8,7 +8,7 @@ use compute::capacity::RangeMax;
 use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, Site, StorageAddress, TransferRate};
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
-use compute::topology::Topology;
+use compute::topology::{Identifiers, Topology};
 use node_link::{Addresses, Caller, Credentials, Secret};
 use pg_settings::Major;
 use serde::de::IgnoredAny;
@@ -73,6 +73,15 @@ pub struct InstanceConfig {
     /// The endpoints listen beyond loopback. Not a setting.
     #[serde(skip)]
     pub is_remote: bool,
+    /// TLS is on unless the server's settings turn it off. Not a setting.
+    #[serde(skip)]
+    pub offers_tls: bool,
+    /// Clients can reach the instances by host names. Not a setting.
+    #[serde(skip)]
+    pub has_host_names: bool,
+    /// What SQL calls the instances. Not a setting.
+    #[serde(skip)]
+    pub identifiers: Identifiers,
     /// The cluster's major version of PostgreSQL. Not a setting.
     #[serde(skip, default = "oldest_major")]
     pub major: Major,
@@ -246,7 +255,7 @@ impl InstanceConfig {
             readers: self.readers.clone(),
             hosts: self.hosts.clone(),
             saved_volume: SavedVolume::of(&self.directory, &self.name),
-            topology: Topology::new(&self.name).into(),
+            topology: Topology::new(&self.name, self.identifiers.clone()).into(),
         })
     }
 

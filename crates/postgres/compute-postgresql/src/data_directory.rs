@@ -140,9 +140,15 @@ fn write_files<'a>(
 pub(crate) fn default_settings(config: &InstanceConfig, memory: MemorySettings) -> String {
     let mut defaults = memory.lines();
     defaults += &format!("wal_compression = {}\n", wal_compression(&config.postgresql_bin));
+    if config.offers_tls {
+        defaults += "ssl = on\n";
+    }
+    if config.has_host_names {
+        defaults += pg_settings::aurora::ANNOUNCEMENT;
+    }
     if config.is_remote {
         // An unauthenticated client holds a process and a pool slot until the timeout.
-        defaults += "ssl = on\nauthentication_timeout = 10s\n";
+        defaults += "authentication_timeout = 10s\n";
     }
     if config.cache_disk_bytes != 0 {
         defaults += &format!("borealis.cache_disk_size = {}MB\n", config.cache_disk_bytes >> 20);

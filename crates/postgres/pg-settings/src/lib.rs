@@ -6,6 +6,7 @@
 //! `shared_preload_libraries`, where what users name follows our library.
 
 pub mod async_commit;
+pub mod aurora;
 pub mod batching;
 pub mod library;
 pub mod logical_replication;

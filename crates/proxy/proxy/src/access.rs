@@ -1,13 +1,17 @@
 //! Where the endpoints listen, and which clients they admit.
 //!
-//! Invariant: a client beyond loopback reaches no server unless its address is in an allowed network.
+//! Invariants:
+//! - A client beyond loopback reaches no server unless its address is in an allowed network.
+//! - A client of another cluster's address reaches no server, although a wildcard socket may accept it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::task::Poll;
 
 use ipnet::IpNet;
+use login_messages::LoginRules;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -31,8 +35,16 @@ pub struct Access {
 pub struct Admission {
     /// The networks whose clients may try to log in.
     pub allow: Vec<IpNet>,
-    /// Addresses on one endpoint's port that belong to the endpoint with another port, or to none.
+    /// Whether a client must also be in a private range.
+    pub is_private: bool,
+    /// Further addresses, each with the port of the endpoint that it belongs to, if any. The cluster endpoint listens on them.
     pub aliases: BTreeMap<SocketAddr, Option<u16>>,
+    /// Those of the reader endpoint.
+    pub reader_addresses: BTreeSet<IpAddr>,
+    /// The networks in which only the aliases belong to this cluster.
+    pub reserved: Vec<IpNet>,
+    /// What the endpoints of DB proxies require, by their ports.
+    pub rules: BTreeMap<u16, Arc<LoginRules>>,
 }
 
 /// An endpoint could not listen.
@@ -47,39 +59,35 @@ pub struct ListenError {
 
 impl Access {
     pub(crate) fn admits(&self, client: IpAddr) -> bool {
-        client.is_loopback()
-            || self
-                .admission
-                .borrow()
-                .allow
-                .iter()
-                .any(|network| network.contains(&client))
+        let admission = self.admission.borrow();
+        let is_allowed = || admission.allow.iter().any(|network| network.contains(&client));
+        client.is_loopback() || (is_allowed() && (!admission.is_private || is_private(client)))
     }
 
     /// The port of the endpoint that serves the clients of this local address.
     pub(crate) fn endpoint_at(&self, local: SocketAddr) -> io::Result<u16> {
-        let port = self
-            .admission
-            .borrow()
-            .aliases
-            .get(&local)
-            .copied()
-            .unwrap_or(Some(local.port()));
+        let admission = self.admission.borrow();
+        let is_reserved = || admission.reserved.iter().any(|network| network.contains(&local.ip()));
+        let port = admission.aliases.get(&local).copied();
+        let port = port.unwrap_or_else(|| (!is_reserved()).then_some(local.port()));
         port.ok_or_else(|| io::Error::other(format!("no endpoint has the address {local}")))
     }
 
-    pub(crate) fn is_alias(&self, local: SocketAddr) -> bool {
-        self.admission.borrow().aliases.contains_key(&local)
+    pub(crate) fn is_of_readers(&self, local: SocketAddr) -> bool {
+        let admission = self.admission.borrow();
+        admission.reader_addresses.contains(&local.ip()) && admission.aliases.contains_key(&local)
     }
 
-    /// The aliases on this port that belong to an endpoint.
-    fn aliases(&self, port: u16) -> Vec<IpAddr> {
+    /// What the endpoint with this port requires of a login, if it belongs to a DB proxy.
+    pub(crate) fn rules(&self, port: u16) -> Option<Arc<LoginRules>> {
+        self.admission.borrow().rules.get(&port).cloned()
+    }
+
+    /// The aliases that belong to an endpoint.
+    fn aliases(&self) -> Vec<SocketAddr> {
         let admission = self.admission.borrow();
-        let used = admission
-            .aliases
-            .iter()
-            .filter(|(alias, target)| alias.port() == port && target.is_some());
-        used.map(|(alias, _)| alias.ip()).collect()
+        let used = admission.aliases.iter().filter(|(_, target)| target.is_some());
+        used.map(|(alias, _)| *alias).collect()
     }
 
     /// Opens all sockets of the endpoint that has this loopback address.
@@ -100,6 +108,16 @@ impl Access {
         addresses.sort_unstable();
         addresses.dedup_by(|next, kept| next == kept || (kept.is_unspecified() && kept.is_ipv4() == next.is_ipv4()));
         addresses
+    }
+}
+
+/// Whether an address is not routed on the internet: RFC 1918, 3927, 4193, 4291 and 6598.
+pub fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => {
+            address.is_private() || address.is_link_local() || matches!(address.octets(), [100, 64..128, ..])
+        }
+        IpAddr::V6(address) => address.is_unique_local() || address.is_unicast_link_local(),
     }
 }
 
@@ -130,6 +148,8 @@ pub(crate) struct Listeners {
     sockets: Vec<TcpListener>,
     loopback: IpAddr,
     pub(crate) port: u16,
+    /// They are the cluster endpoint's, which also accepts the clients of the aliases.
+    pub(crate) has_aliases: bool,
 }
 
 impl Listeners {
@@ -144,24 +164,25 @@ impl Listeners {
             sockets: sockets.collect::<io::Result<_>>().map_err(failed)?,
             loopback: address.ip(),
             port: address.port(),
+            has_aliases: false,
         })
     }
 
     /// Listens on the addresses of `access`, or on loopback alone. A socket that stays keeps the connections in its backlog.
     pub(crate) fn set_public(&mut self, access: &Access, is_public: bool) -> io::Result<()> {
-        let own = [vec![self.loopback], access.aliases(self.port)].concat();
-        let mut missing = if is_public {
-            access.addresses(&own)
-        } else {
-            own.into_iter().filter(IpAddr::is_loopback).collect()
-        };
+        let aliases = if self.has_aliases { access.aliases() } else { Vec::new() };
+        let (beside, mut missing): (Vec<_>, Vec<_>) = aliases.into_iter().partition(|alias| alias.port() == self.port);
+        let own = Vec::from_iter(beside.iter().map(SocketAddr::ip).chain([self.loopback]));
+        let own = if is_public { access.addresses(&own) } else { own };
+        missing.extend(own.into_iter().map(|address| SocketAddr::new(address, self.port)));
+        missing.retain(|address| is_public || address.ip().is_loopback());
         self.sockets.retain(|socket| {
-            let own = socket.local_addr().map(|address| address.ip()).ok();
+            let own = socket.local_addr().ok();
             missing.extract_if(.., |address| Some(*address) == own).count() != 0
         });
         let mut outcome = Ok(());
         for address in missing {
-            match listen(SocketAddr::new(address, self.port)).and_then(TcpListener::from_std) {
+            match listen(address).and_then(TcpListener::from_std) {
                 Ok(socket) => self.sockets.push(socket),
                 Err(error) => outcome = Err(io::Error::other(format!("{address}: {error}"))),
             }
@@ -204,6 +225,17 @@ mod tests {
         assert_eq!(admitted(""), list::<IpAddr>("127.0.0.9 ::1"));
         assert_eq!(admitted("192.0.2.0/30"), list::<IpAddr>("127.0.0.9 ::1 192.0.2.3"));
         assert_eq!(admitted("::/0"), list::<IpAddr>("127.0.0.9 ::1 2001:db8::1"));
+    }
+
+    #[test]
+    fn a_private_cluster_admits_no_public_address_that_is_allowed() {
+        let access = Access::default();
+        access
+            .admission
+            .send_modify(|admission| (admission.allow, admission.is_private) = (list("0.0.0.0/0 ::/0"), true));
+        let mut clients: Vec<IpAddr> = list("10.1.2.3 100.64.0.1 fd00::1 100.128.0.1 172.32.0.1 192.0.2.3 2001:db8::1");
+        clients.retain(|client| access.admits(*client));
+        assert_eq!(clients, list::<IpAddr>("10.1.2.3 100.64.0.1 fd00::1"));
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod forwarding;
 mod multiplexing;
 mod mysql;
 mod remote;
+mod roles;
 mod routing;
 
 use std::borrow::Borrow;
@@ -72,7 +73,7 @@ pub(crate) struct Endpoint {
     pub(crate) peers: Arc<Peers>,
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) writer: watch::Receiver<Option<Instance>>,
-    /// `None`: it is the cluster endpoint, whose clients go to the writer.
+    /// `None`: its clients go to the writer.
     pub(crate) spread: Option<Spread>,
     pub(crate) postmasters: Postmasters,
     pub(crate) handovers: Arc<Handovers>,
@@ -91,6 +92,8 @@ pub(crate) struct Endpoint {
     /// Until when the endpoint says by itself that there is no encryption.
     pub(crate) declines_until: std::sync::Mutex<Option<Instant>>,
     pub(crate) access: Arc<Access>,
+    /// It admits only the logins that its rules name.
+    pub(crate) is_of_db_proxy: bool,
     pub(crate) logins: Arc<Logins>,
     pub(crate) connection_ids: Arc<crate::connection_ids::ConnectionIds>,
     pub(crate) doorway: Doorway,
@@ -130,8 +133,15 @@ impl Admission {
 
 impl Endpoint {
     /// Serves a client to its end. One without a place may cancel a query, and is refused otherwise.
-    pub(crate) fn serve(&self, client: TcpStream, has_place: bool) -> impl Future<Output = Result<(), StartupError>> {
-        self.serve_from(client, has_place, None)
+    pub(crate) async fn serve(&self, client: TcpStream, has_place: bool) -> Result<(), StartupError> {
+        match self
+            .spread
+            .as_ref()
+            .and_then(|spread| Some((spread, spread.is_of_reader()?)))
+        {
+            Some((spread, is_reader)) => boxed(self.serve_in_role(spread, is_reader, client, has_place)).await,
+            None => self.serve_from(client, has_place, None).await,
+        }
     }
 
     async fn serve_from(
@@ -141,7 +151,7 @@ impl Endpoint {
         relayed: Option<&Arc<Relayed>>,
     ) -> Result<(), StartupError> {
         // The cluster endpoint stands in at the alias of a reader endpoint that does not exist, but not across regions.
-        if relayed.is_none() && self.peers.is_region_headless() && self.access.is_alias(client.local_addr()?) {
+        if relayed.is_none() && self.peers.is_region_headless() && self.access.is_of_readers(client.local_addr()?) {
             return boxed(self.refuse_headless(client)).await;
         }
         if self.protocol == Protocol::Mysql {

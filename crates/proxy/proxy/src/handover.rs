@@ -348,8 +348,14 @@ impl Handovers {
                 sent.map_err(|_| io::Error::other("the client has gone"))
             }
             (Call::Addresses(ends), _) => {
-                let Origin { client, endpoint, .. } = self.origin(ends).ok_or(io::ErrorKind::NotFound)?;
-                stream.write_all(format!("{client} {endpoint}").as_bytes()).await
+                let Origin {
+                    client,
+                    endpoint,
+                    rules,
+                    ..
+                } = self.origin(ends).ok_or(io::ErrorKind::NotFound)?;
+                let rules = rules.map(|rules| format!(" {}", rules.encode())).unwrap_or_default();
+                stream.write_all(format!("{client} {endpoint}{rules}").as_bytes()).await
             }
             (Call::Authenticated(ends), _) => {
                 self.finish_login(ends);

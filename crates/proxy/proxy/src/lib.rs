@@ -38,7 +38,7 @@ mod spread;
 mod startup;
 mod writer;
 
-pub use access::{Access, Admission, ListenError};
+pub use access::{Access, Admission, ListenError, is_private};
 pub use client::Protocol;
 pub use connection_ids::ConnectionIds;
 pub use hosts::keeper;
@@ -46,6 +46,7 @@ pub use hosts::link::Stream;
 pub use hosts::peers::{Dialling, Incoming, Network};
 pub use hosts::regions::Regions;
 pub use hosts::topology::Topology;
+pub use login_messages::LoginRules;
 pub use polling::{Activity, Polling};
 pub use rebalancing::Rebalancing;
 pub use sessions::{ClientSession, Selection, Termination};
@@ -217,7 +218,8 @@ async fn serve(
     metrics: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), ListenError> {
-    let listener = Listeners::bind(&config.listen, &config.access)?;
+    let mut listener = Listeners::bind(&config.listen, &config.access)?;
+    listener.has_aliases = true;
     tracing::info!(address = %config.listen, "proxy.start");
     let (told, designated) = watch::channel(config.writer_file.as_deref().and_then(remembered));
     let writer = across_regions(designated, network.regions.clone());
@@ -292,6 +294,7 @@ async fn serve(
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),
             access: config.access.clone(),
+            is_of_db_proxy: config.access.rules(listener.port).is_some(),
             logins: logins.clone(),
             connection_ids: config.connection_ids.clone(),
             doorway: Default::default(),
@@ -340,23 +343,24 @@ async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
 ) {
     let (mut tasks, mut listening) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
     loop {
-        let wanted: Vec<String> = additional
+        let wanted: HashMap<String, bool> = additional
             .borrow_and_update()
             .iter()
-            .map(|members| members.listen.clone())
+            .map(|members| (members.listen.clone(), members.follows_writer))
             .collect();
         listening
-            .extract_if(|address, _| !wanted.contains(address))
+            .extract_if(|address, _| !wanted.contains_key(address))
             .for_each(|(_, task)| task.abort());
         let wanted_count = wanted.len();
-        for address in wanted {
+        for (address, follows_writer) in wanted {
             let Entry::Vacant(entry) = listening.entry(address.clone()) else {
                 continue;
             };
             match Listeners::bind(&address, access) {
                 Ok(listener) => {
-                    let spread = Spread::new(address, additional.clone(), balancers.add(listener.port));
-                    entry.insert(tasks.spawn(serve(listener, Some(spread))));
+                    let spread = (!follows_writer)
+                        .then(|| Spread::new(address, additional.clone(), balancers.add(listener.port)));
+                    entry.insert(tasks.spawn(serve(listener, spread)));
                 }
                 Err(error) => tracing::error!(address, %error, "proxy.listen"),
             }

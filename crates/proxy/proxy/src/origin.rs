@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use login_messages::LoginRules;
 use tokio::net::{TcpSocket, TcpStream};
 use wire_format::handover::forwarding_address;
 
@@ -20,21 +21,28 @@ pub(crate) struct Origin {
     pub(crate) login: Option<Arc<PendingLogin>>,
     /// Only a client of another host has one.
     pub(crate) relayed: Option<Arc<Relayed>>,
+    /// Only a client of a DB proxy has them.
+    pub(crate) rules: Option<Arc<LoginRules>>,
 }
 
 impl Origin {
-    /// `None` for 127.0.0.1 on this host, which is the address that PostgreSQL sees anyway.
-    pub(crate) fn of(stream: &TcpStream, relayed: Option<&Arc<Relayed>>) -> io::Result<Option<Origin>> {
+    /// `None` for 127.0.0.1 on this host, which is the address that PostgreSQL sees anyway, unless there are rules.
+    pub(crate) fn of(
+        stream: &TcpStream,
+        relayed: Option<&Arc<Relayed>>,
+        rules: Option<Arc<LoginRules>>,
+    ) -> io::Result<Option<Origin>> {
         let (client, endpoint) = match relayed {
             Some(relayed) => (relayed.connection.client, relayed.connection.endpoint),
             None => (stream.peer_addr()?, stream.local_addr()?),
         };
         Ok(
-            (client.ip() != Ipv4Addr::LOCALHOST || relayed.is_some()).then_some(Origin {
+            (client.ip() != Ipv4Addr::LOCALHOST || relayed.is_some() || rules.is_some()).then_some(Origin {
                 client,
                 endpoint,
                 login: None,
                 relayed: relayed.cloned(),
+                rules,
             }),
         )
     }

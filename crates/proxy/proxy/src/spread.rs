@@ -13,6 +13,10 @@ use crate::rebalancing::{Balancer, ROUND_PAUSE, Rebalancing};
 pub struct Members {
     /// Where its clients connect.
     pub listen: String,
+    /// Its clients go to the writer as those of the cluster endpoint do, and the following fields are unused.
+    pub follows_writer: bool,
+    /// Whether its only instance is a reader, if it is the endpoint of an instance of the AWS API.
+    pub is_of_reader: Option<bool>,
     /// The instances that take its clients.
     pub available: Vec<Instance>,
     /// Where its existing sessions should be.
@@ -82,6 +86,17 @@ impl Spread {
     pub(crate) async fn superseded(&self, instance: &Instance) {
         self.wait_until(|available| !available.is_empty() && !available.contains(instance))
             .await;
+    }
+
+    /// See [`Members::is_of_reader`].
+    pub(crate) fn is_of_reader(&self) -> Option<bool> {
+        let all = self.all.borrow();
+        all.iter().find(|members| members.listen == self.listen)?.is_of_reader
+    }
+
+    /// Returns once its only instance has the other role.
+    pub(crate) async fn changed_role(&self, was_reader: bool) {
+        self.wait_until(|_| self.is_of_reader() == Some(!was_reader)).await;
     }
 
     async fn wait_until(&self, condition: impl Fn(&[Instance]) -> bool) {

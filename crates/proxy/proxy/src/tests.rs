@@ -86,6 +86,7 @@ impl Instances {
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),
             access: Arc::default(),
+            is_of_db_proxy: false,
             logins: crate::logins::Logins::new(100),
             connection_ids: Arc::default(),
             doorway: Default::default(),

@@ -16,6 +16,10 @@ const DUMP: &[u8] = include_bytes!("../../../../crates/mariadb/sql-dump/samples/
 fn an_application_of_aurora_moves_in() -> Result<()> {
     let cluster = up("m-moving-in", &["log_bin=bin", "expire_logs_days=1"], &[])?;
     a_dump_of_mysql_loads(&cluster)?;
+    cluster.borealis(&["parameter", "set", "require_secure_transport=ON"])?;
+    import(&cluster, b"CREATE TABLE shop.imported (n int);", &[])?;
+    cluster.borealis(&["parameter", "reset", "require_secure_transport"])?;
+    sql(&cluster, "DROP TABLE shop.imported")?;
     a_failed_import_says_what_it_has_loaded(&cluster)?;
     a_restricted_master_user_calls_the_procedures(&cluster)?;
 

@@ -118,7 +118,7 @@ pub(super) const STEPS: &[Step] = &[
 
 const OF_DISRUPTIONS: [&str; 3] = ["PrepareAccount", "StartHost", "StopHost"];
 /// Only the API calls these.
-const WITHOUT_COMMAND: [&str; 2] = ["RotateMasterPassword", "TagAlarm"];
+const WITHOUT_COMMAND: [&str; 4] = ["NameInstance", "RotateMasterPassword", "SetProxyEndpoints", "TagAlarm"];
 
 #[test]
 fn every_operation_that_changes_something_has_a_step() -> anyhow::Result<()> {

@@ -80,7 +80,7 @@ impl GlobalCluster {
 
     /// The shape `GlobalCluster`.
     pub(super) fn describe(&self, host: &Host) -> Result<Value> {
-        let attributes = &self.attributes;
+        let (attributes, addresses) = (&self.attributes, Addresses::load(host)?);
         let mut description = json!({
             "GlobalClusterIdentifier": self.name,
             "GlobalClusterResourceId": attributes.resource_id,
@@ -92,7 +92,7 @@ impl GlobalCluster {
             "StorageEncrypted": attributes.is_encrypted,
             "DeletionProtection": attributes.is_protected,
             "GlobalClusterMembers": [],
-            "Endpoint": Addresses::load(host)?.writer,
+            "Endpoint": self.local.as_ref().and_then(|cluster| addresses.of_writer(cluster)),
             "TagList": tagging::list(&tag_sets::get(host, Kind::GlobalCluster, &attributes.resource_id)?),
         });
         let Some(cluster) = &self.local else {

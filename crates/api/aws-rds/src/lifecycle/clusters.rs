@@ -43,7 +43,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "StorageType EnablePerformanceInsights PreferredBackupWindow DBSubnetGroupName MonitoringInterval MonitoringRoleArn
          EnableCloudwatchLogsExports EngineLifecycleSupport CACertificateIdentifier",
     )
-    .differs("Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`."),
+    .differs("With remote access, clusters [share a port](../operate/aws-networking.md#endpoints) only with `endpoint-range`. MariaDB serves `aurora-mysql`."),
     Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
     Action::write(
         "ModifyDBCluster",
@@ -124,10 +124,11 @@ fn modify(call: &Call<'_>) -> Result<Value> {
         if !only_changes_protection(call) || cluster.status() == Status::Deleting {
             cluster.require_active()?;
         }
+        let ports = [cluster.port(), cluster.actual.as_ref().map(|actual| actual.port)].map(|port| port.map(i64::from));
         if call
             .input
             .integer("Port")
-            .is_some_and(|port| Some(port) != cluster.port().map(i64::from))
+            .is_some_and(|port| !ports.contains(&Some(port)))
         {
             refuse!(
                 "InvalidParameterCombination",

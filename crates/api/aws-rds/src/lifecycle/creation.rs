@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
-use cluster_config::setup::additional;
 use cluster_records::api_keys;
 use cluster_records::engine_name::{EngineName, Series};
 use cluster_records::identity::new_id;
@@ -20,6 +19,7 @@ use crate::model::db_cluster::DbCluster;
 use crate::model::inventory::{self, Inventory};
 use crate::model::records::ClusterRecord;
 use crate::model::tasks::{Status, Task};
+use crate::networking::ports::{self, Port};
 
 /// The lowest port that RDS accepts.
 const PORT_MIN: u16 = 1150;
@@ -37,13 +37,14 @@ pub(crate) fn begin(
     let record = ClusterRecord {
         resource_id: api_keys::cluster_resource_id(&new_id()?),
         created_at: Some(Time::now()),
-        port: call.input.integer_within("Port", PORT_MIN, u16::MAX)?,
+        port: None,
         region: Some(call.host.account.region.clone()).filter(|region| *region != call.host.account.home_region),
         is_dormant: true,
         ..inherited
     };
+    let requested_port = call.input.integer_within("Port", PORT_MIN, u16::MAX)?;
     let created = inventory::commit(call.host, |inventory, _| {
-        check_availability(call.host, inventory, name, record.port)?;
+        check_availability(call.host, inventory, name)?;
         let mut cluster = DbCluster {
             name: name.to_owned(),
             record: record.clone(),
@@ -51,6 +52,11 @@ pub(crate) fn begin(
             global: None,
         };
         let mut tasks = vec![task.clone()];
+        match ports::choose(call.host, inventory, name, record.engine, requested_port)? {
+            Port::Exclusive(port) => cluster.record.port = Some(port),
+            Port::Shared(port) => tasks.push(Task::SetEndpointPort(port)),
+            Port::Any => {}
+        }
         tasks.extend(aspects::tasks(|aspect| {
             aspect.configure_cluster(call, occasion, &mut cluster)
         })?);
@@ -77,7 +83,7 @@ pub(crate) fn series(call: &Call<'_>, engine: EngineName) -> Result<Series> {
     engine_versions::requested_series(call.host, engine, version)
 }
 
-fn check_availability(host: &Host, inventory: &Inventory, name: &str, port: Option<u16>) -> Result<()> {
+fn check_availability(host: &Host, inventory: &Inventory, name: &str) -> Result<()> {
     if inventory.cluster(host, name).is_ok() {
         refuse!("DBClusterAlreadyExistsFault", "DB Cluster {name} already exists.");
     }
@@ -92,14 +98,5 @@ fn check_availability(host: &Host, inventory: &Inventory, name: &str, port: Opti
             "There can be at most {CLUSTERS_MAX} clusters besides {FIRST_NAME}."
         );
     }
-    if let Some(port) = port
-        && let Some(other) = inventory.clusters.iter().find(|cluster| cluster.port() == Some(port))
-    {
-        refuse!(
-            "InvalidParameterValue",
-            "The cluster {} has port {port}. Choose another one, or omit Port to get a free one.",
-            other.name
-        );
-    }
-    additional::check(&host.home, name, port)
+    Ok(())
 }

@@ -77,7 +77,6 @@ fn cluster_members(host: &Host, hosts: Option<&Hosts>, cluster: &DbCluster, stat
         "ClusterCreateTime": record.created_at,
         "EngineMode": if cluster.has_several_writers() { "multimaster" } else { "provisioned" },
         "DatabaseName": record.database_name,
-        "Port": cluster.port(),
         "AvailabilityZones": zones::all(host),
         "MultiAZ": 1 < instance_zones.len(),
         "DBClusterMembers": Vec::from_iter(record.instances.iter().enumerate().map(member)),

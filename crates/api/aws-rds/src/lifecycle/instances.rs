@@ -181,7 +181,12 @@ fn delete(call: &Call<'_>) -> Result<Value> {
         if cluster.status() != Status::Failed {
             cluster.require_active()?;
         }
-        Ok(vec![Task::RemoveInstance])
+        let becomes_public = instance.is_private && 1 < cluster.lasting_instances().count() && cluster.actual.is_some();
+        Ok(becomes_public
+            .then_some(Task::ApplyPublicAccess)
+            .into_iter()
+            .chain([Task::RemoveInstance])
+            .collect())
     })
 }
 

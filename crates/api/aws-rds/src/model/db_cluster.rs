@@ -315,8 +315,12 @@ impl DbCluster {
         }
     }
 
-    /// The port of the cluster endpoint, once it is known.
+    /// The port at its own addresses after the queued changes, once it is known.
     pub(crate) fn port(&self) -> Option<u16> {
-        self.actual.as_ref().map(|actual| actual.port).or(self.record.port)
+        let actual = self.actual.as_ref().map(Cluster::endpoint_port).or(self.record.port);
+        self.record.pending(None).fold(actual, |earlier, task| match task {
+            Task::SetEndpointPort(port) => Some(*port),
+            _ => earlier,
+        })
     }
 }

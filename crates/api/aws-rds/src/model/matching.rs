@@ -122,7 +122,10 @@ fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
 
 fn default_instance(cluster: &DbCluster, entry: &InstanceEntry, taken: &mut BTreeSet<String>) -> InstanceRecord {
     let lineage = entry.identity.lineage();
-    let mut identifier = format!("{}-{}", cluster.name, entry.name);
+    let mut identifier = entry
+        .identifier
+        .clone()
+        .unwrap_or_else(|| format!("{}-{}", cluster.name, entry.name));
     while !taken.insert(identifier.clone()) {
         identifier = format!("{identifier}-{lineage}");
     }

@@ -27,7 +27,7 @@ pub(crate) struct ClusterRecord {
     pub(crate) cluster_id: Option<String>,
     pub(crate) engine: EngineName,
     pub(crate) created_at: Option<Time>,
-    /// The port that the creation has asked for.
+    /// The port that the creation has asked for at the addresses that all clusters share.
     pub(crate) port: Option<u16>,
     /// The master key that the creation has asked for.
     pub(crate) requested_key: Option<MasterKeyOptions>,
@@ -116,6 +116,9 @@ pub(crate) struct InstanceRecord {
 
     // Networks.
     pub(crate) is_publicly_accessible: bool,
+    /// Clients outside the private ranges are refused. Earlier releases only recorded the previous field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_private: bool,
 
     // Global clusters.
     /// It is the writer that a member has got without a request. It is not listed while it is the receiver.

@@ -123,6 +123,11 @@ pub(crate) enum Task {
     // Networks.
     SetSecurityGroups(Vec<String>),
     AddInstanceEndpoint,
+    /// Gives the Borealis instance the identifier of its record, and an endpoint.
+    NameInstance,
+    SetEndpointPort(u16),
+    /// Makes the cluster private exactly if one of its instances is.
+    ApplyPublicAccess,
 
     // Scaling.
     SetCapacity(CapacityRange),
@@ -150,6 +155,7 @@ impl Task {
             self,
             Task::Announce(_)
                 | Task::ApplyParameters
+                | Task::ApplyPublicAccess
                 | Task::ChangeTags(_)
                 | Task::SetBacktrackWindow(_)
                 | Task::SetBackupRetention(_)

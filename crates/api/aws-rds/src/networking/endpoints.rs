@@ -25,7 +25,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         create,
         "DBClusterIdentifier DBClusterEndpointIdentifier EndpointType StaticMembers ExcludedMembers Tags",
     )
-    .differs("The endpoint is an IP address. Remote clients need the setting `endpoint-addresses`."),
+    .differs("The endpoint is an IP address, unless `endpoint-domain` is set. Remote clients need `endpoint-range`."),
     Action::read(
         "DescribeDBClusterEndpoints",
         describe,
@@ -141,8 +141,8 @@ fn describe(call: &Call<'_>) -> Result<Value> {
     let (inventory, addresses) = (Inventory::load(call.host)?, Addresses::load(call.host)?);
     let mut items = Vec::from_iter(all(&inventory).iter().map(|one| one.describe(call.host, &addresses)));
     for cluster in &inventory.clusters {
-        items.push(common(cluster, "WRITER", &addresses.writer));
-        items.push(common(cluster, "READER", &addresses.of_alias(Alias::READER)));
+        items.push(common(cluster, "WRITER", addresses.of_writer(cluster)));
+        items.push(common(cluster, "READER", addresses.of_readers(cluster)));
     }
     items.retain(|item| {
         let text = |member: &str| item[member].as_str().unwrap_or_default();
@@ -229,7 +229,7 @@ fn describe_one(host: &Host, identifier: &str) -> Result<Value> {
 }
 
 /// The members that endpoints of all types have.
-fn common(cluster: &DbCluster, endpoint_type: &str, address: &str) -> Value {
+fn common(cluster: &DbCluster, endpoint_type: &str, address: Option<String>) -> Value {
     let status = match cluster.status() {
         Status::Creating => "creating",
         Status::Deleting => "deleting",
@@ -257,10 +257,12 @@ impl Custom<'_> {
             "CustomEndpointType": if self.entry.kind == EndpointKind::Reader { "READER" } else { "ANY" },
             "StaticMembers": only, "ExcludedMembers": except,
         });
-        extend(
-            &mut description,
-            common(self.cluster, "CUSTOM", &addresses.of_alias(self.alias)),
-        );
+        let address = self
+            .cluster
+            .actual
+            .as_ref()
+            .map(|actual| addresses.of_custom(actual, self.entry, self.alias));
+        extend(&mut description, common(self.cluster, "CUSTOM", address));
         description
     }
 }

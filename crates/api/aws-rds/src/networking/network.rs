@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use api_service::{Call, Host, Input, refuse};
 use aws_ec2::{DEFAULT_GROUP_ID, attachments};
-use cluster_records::layout::Cluster;
-use cluster_records::network::Alias;
-use control_api::instances::{AddEndpoint, EndpointKind};
+use control_api::hosts::{SetConfig, Setting};
+use control_api::instances::NameInstance;
 use serde_json::{Value, json};
 
 use crate::model::aspect::{Aspect, Occasion, Step, extend};
@@ -15,7 +14,8 @@ use crate::model::db_cluster::DbCluster;
 use crate::model::names::Kind;
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::Task;
-use crate::networking::addresses::{Addresses, instance_endpoint_port};
+use crate::networking::addresses::Addresses;
+use crate::networking::instance_endpoints;
 use crate::networking::subnet_groups::{self, NETWORK_TYPE};
 
 pub(crate) struct Networking;
@@ -39,7 +39,7 @@ impl Aspect for Networking {
     fn configure_instance(
         &self,
         call: &Call<'_>,
-        _: Occasion,
+        occasion: Occasion,
         cluster: &DbCluster,
         instance: &mut InstanceRecord,
     ) -> Result<Vec<Task>> {
@@ -51,31 +51,29 @@ impl Aspect for Networking {
                 "An instance has the DB subnet group of its cluster, which is {own_group}."
             );
         }
-        let (is_remote, is_public) = (
-            call.host.home.network()?.is_remote(),
-            call.input.flag("PubliclyAccessible"),
-        );
-        if is_public == Some(true) && !is_remote {
-            refuse!(
-                "InvalidVPCNetworkStateFault",
-                "PubliclyAccessible needs remote access, which `borealis up --listen` enables."
-            );
+        let mut tasks = configure_public_access(call, occasion, cluster, instance)?;
+        let existing = cluster.actual.as_ref().zip(cluster.entry(instance));
+        if existing.is_none_or(|(actual, entry)| actual.identifier_of(entry) != instance.identifier) {
+            tasks.push(Task::NameInstance);
+        } else if !has_endpoint(cluster, instance) {
+            tasks.push(Task::AddInstanceEndpoint);
         }
-        instance.is_publicly_accessible = is_public.unwrap_or(instance.is_publicly_accessible);
-        // A server's own port is on loopback, so remote clients need an endpoint of the proxy.
-        Ok(Vec::from_iter(
-            (is_remote && !has_endpoint(cluster, instance)).then_some(Task::AddInstanceEndpoint),
-        ))
+        Ok(tasks)
     }
 
     fn describe_clusters(&self, host: &Host, described: &mut [(&DbCluster, Value)]) -> Result<()> {
         let (addresses, attached) = (Addresses::load(host)?, attachments::list(host)?);
         for (cluster, description) in described {
-            let aliases = cluster.actual.iter().flat_map(Cluster::aliases);
+            let custom = cluster.actual.iter().flat_map(|actual| {
+                actual
+                    .aliases()
+                    .map(|(entry, alias)| addresses.of_custom(actual, entry, alias))
+            });
             let members = json!({
-                "Endpoint": addresses.writer,
-                "ReaderEndpoint": addresses.of_alias(Alias::READER),
-                "CustomEndpoints": Vec::from_iter(aliases.map(|(_, alias)| addresses.of_alias(alias))),
+                "Endpoint": addresses.of_writer(cluster),
+                "ReaderEndpoint": addresses.of_readers(cluster),
+                "CustomEndpoints": Vec::from_iter(custom),
+                "Port": addresses.port(cluster),
                 "DBSubnetGroup": subnet_groups::name_of(cluster),
                 "VpcSecurityGroups": security_groups(cluster, attached.get(&cluster.name)),
                 "NetworkType": NETWORK_TYPE,
@@ -124,18 +122,64 @@ pub(crate) fn add_instance_endpoint(step: &Step<'_>) -> Result<()> {
         return Ok(());
     }
     let entry = step.cluster.require_entry(step.instance()?)?;
-    let request = AddEndpoint {
-        name: format!("instance-{}", entry.identity.lineage()),
-        instances: vec![entry.name.clone()],
-        is_exclusion: false,
-        kind: EndpointKind::Instance,
+    step.run(instance_endpoints::request(entry)).map(drop)
+}
+
+/// Gives the work's instance this identifier in SQL and on the command line, together with an endpoint.
+pub(crate) fn name_instance(step: &Step<'_>, identifier: Option<&str>) -> Result<()> {
+    let name = step.cluster.require_entry(step.instance()?)?.name.clone();
+    let identifier = identifier.map(str::to_owned);
+    step.run(NameInstance { name, identifier }).map(drop)
+}
+
+pub(crate) fn set_endpoint_port(step: &Step<'_>, port: u16) -> Result<()> {
+    let setting = Setting::EndpointPort(Some(port));
+    step.run(SetConfig { setting }).map(drop)
+}
+
+/// Any endpoint may lead to any instance, so one private instance makes the cluster private.
+pub(crate) fn apply_public_access(step: &Step<'_>) -> Result<()> {
+    let is_private = step.cluster.lasting_instances().any(|instance| instance.is_private);
+    if step.cluster.require_actual()?.exposure.is_private != is_private {
+        let setting = Setting::PublicAccess(!is_private);
+        step.run(SetConfig { setting })?;
+    }
+    Ok(())
+}
+
+fn configure_public_access(
+    call: &Call<'_>,
+    occasion: Occasion,
+    cluster: &DbCluster,
+    instance: &mut InstanceRecord,
+) -> Result<Vec<Task>> {
+    let is_remote = call.host.home.network()?.is_remote();
+    let mut others = cluster
+        .lasting_instances()
+        .filter(|other| other.resource_id != instance.resource_id);
+    let has_private = others.any(|other| other.is_private);
+    let Some(is_public) = call.input.flag("PubliclyAccessible") else {
+        if occasion == Occasion::Creation {
+            instance.is_private = has_private || cluster.actual.iter().any(|actual| actual.exposure.is_private);
+            instance.is_publicly_accessible = is_remote && !instance.is_private;
+        }
+        return Ok(Vec::new());
     };
-    step.run(request).map(drop)
+    if is_public && !is_remote {
+        refuse!(
+            "InvalidVPCNetworkStateFault",
+            "PubliclyAccessible needs remote access, which `borealis up --listen` enables."
+        );
+    }
+    (instance.is_publicly_accessible, instance.is_private) = (is_public, !is_public);
+    let remark = "PubliclyAccessible takes effect when all instances of the cluster have it";
+    let announcement = (is_public && has_private).then(|| Task::Announce(remark.to_owned()));
+    Ok([Task::ApplyPublicAccess].into_iter().chain(announcement).collect())
 }
 
 fn has_endpoint(cluster: &DbCluster, instance: &InstanceRecord) -> bool {
     let actual = cluster.actual.as_ref().zip(cluster.entry(instance));
-    actual.is_some_and(|(actual, entry)| instance_endpoint_port(actual, entry).is_some())
+    actual.is_some_and(|(actual, entry)| actual.instance_endpoint(entry).is_some())
 }
 
 /// The groups after the queued changes, and their status. They are `active` once the allow list has their rules.

@@ -13,12 +13,12 @@ use crate::model::inventory::Inventory;
 use crate::model::names::{self, Kind};
 use crate::model::tag_sets;
 use crate::networking::subnet_groups::NETWORK_TYPE;
-use crate::proxies::endpoints;
 use crate::proxies::records::{self, DEFAULT, Proxy};
 use crate::proxies::settings::{self, INVALID};
+use crate::proxies::{endpoints, enforcement};
 
-const SETTINGS: &str = "A proxy is another name for its target's endpoints, and has the target's port. Every database user can log in, \
-    whatever `Auth` lists. A [setting](../operate/aws-serverless.md#rds-proxy) that the target does not enforce is refused.";
+const SETTINGS: &str = "Idle clients stay connected, so `IdleClientTimeout` can only be AWS's default. With remote access, a proxy needs \
+    `endpoint-range`. A [setting](../operate/aws-serverless.md#rds-proxy) that nothing enforces is refused.";
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::write(
@@ -35,7 +35,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "DBProxyName NewDBProxyName DefaultAuthScheme Auth RoleArn RequireTLS IdleClientTimeout SecurityGroups",
     )
     .differs(SETTINGS),
-    Action::write("DeleteDBProxy", delete, "DBProxyName").differs(endpoints::STAYS_REACHABLE),
+    Action::write("DeleteDBProxy", delete, "DBProxyName").differs(endpoints::SESSIONS_STAY),
 ];
 
 fn create(call: &Call<'_>) -> Result<Value> {
@@ -47,13 +47,14 @@ fn create(call: &Call<'_>) -> Result<Value> {
         id: format!("prx-{}", new_id()?),
         name: names::identifier(call.input, "DBProxyName")?,
         engine,
-        default_endpoint: endpoints::requested(call, DEFAULT, None)?,
+        default_endpoint: endpoints::requested(call, DEFAULT, None, &[])?,
         updated_at: Some(Time::now()),
         ..Proxy::default()
     };
     settings::configure(call, &mut proxy)?;
     records::update(call.host, |proxies| {
         require_unique(proxies, &proxy)?;
+        proxy.default_endpoint.number = Some(endpoints::free_number(proxies)?);
         if PROXIES_MAX <= proxies.len() {
             refuse!(
                 "DBProxyQuotaExceededFault",
@@ -75,7 +76,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
 }
 
 fn modify(call: &Call<'_>) -> Result<Value> {
-    let modified = records::update(call.host, |proxies| {
+    let modified = enforcement::update(call.host, |proxies| {
         let mut proxy = proxies.swap_remove(records::position(call, proxies)?);
         if call.input.has("NewDBProxyName") {
             proxy.name = names::identifier(call.input, "NewDBProxyName")?;
@@ -93,7 +94,7 @@ fn modify(call: &Call<'_>) -> Result<Value> {
 }
 
 fn delete(call: &Call<'_>) -> Result<Value> {
-    let proxy = records::update(call.host, |proxies| {
+    let proxy = enforcement::update(call.host, |proxies| {
         Ok(proxies.remove(records::position(call, proxies)?))
     })?;
     for (kind, id) in proxy.resources() {
@@ -130,8 +131,8 @@ fn description(host: &Host, inventory: &Inventory, proxy: &Proxy) -> Result<Valu
         "DefaultAuthScheme": "NONE",
         "Auth": proxy.auth,
         "RoleArn": proxy.role_arn,
-        // An operator may have turned require-tls off since the request.
-        "RequireTLS": proxy.requires_tls && host.home.network()?.enforces_tls(),
+        "RequireTLS": proxy.requires_tls && (proxy.is_enforced() || host.home.network()?.enforces_tls()),
+        "IdleClientTimeout": settings::IDLE_TIMEOUT_SECONDS,
         "DebugLogging": false,
         "UpdatedDate": proxy.updated_at,
         "TargetConnectionNetworkType": NETWORK_TYPE,

@@ -1,9 +1,10 @@
-//! The actions on the endpoints of DB proxies. Each one is the cluster endpoint or the reader endpoint of the proxy's target.
+//! The actions on the endpoints of DB proxies.
 
 use anyhow::Result;
 use api_service::{Action, Call, Host, listing, refuse};
 use aws_ec2::vpc;
-use cluster_records::identity::new_id;
+use cluster_records::addresses::OwnAddress;
+use cluster_records::identity::{new_id, random_hex};
 use cluster_records::network::Alias;
 use control_api::time::Time;
 use serde_json::{Value, json};
@@ -16,10 +17,11 @@ use crate::model::names::{self, Kind};
 use crate::model::tag_sets;
 use crate::networking::addresses::Addresses;
 use crate::networking::subnet_groups::{self, NETWORK_TYPE};
+use crate::proxies::enforcement;
 use crate::proxies::records::{self, DEFAULT, Endpoint, Proxy};
-use crate::proxies::settings::{self, INVALID};
+use crate::proxies::settings::{self, COMBINATION, INVALID};
 
-pub(super) const STAYS_REACHABLE: &str = "The address belongs to the cluster, so clients can still connect to it.";
+pub(super) const SESSIONS_STAY: &str = "Open sessions continue.";
 const NAME: &str = "DBProxyEndpointName";
 
 pub(crate) const ACTIONS: &[Action] = &[
@@ -28,7 +30,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         create,
         "DBProxyName DBProxyEndpointName VpcSubnetIds VpcSecurityGroupIds TargetRole Tags EndpointNetworkType",
     )
-    .differs("`READ_ONLY` is the target's reader endpoint, which leads to the writer while there is no reader."),
+    .differs("Without a reader, a client of a `READ_ONLY` endpoint gets its error after 30 seconds."),
     Action::read(
         "DescribeDBProxyEndpoints",
         describe,
@@ -40,16 +42,28 @@ pub(crate) const ACTIONS: &[Action] = &[
         "DBProxyEndpointName NewDBProxyEndpointName VpcSecurityGroupIds",
     )
     .differs("The security groups must be those of the target."),
-    Action::write("DeleteDBProxyEndpoint", delete, NAME).differs(STAYS_REACHABLE),
+    Action::write("DeleteDBProxyEndpoint", delete, NAME).differs(SESSIONS_STAY),
 ];
 
 /// The endpoint that `CreateDBProxy` or `CreateDBProxyEndpoint` asks for.
-pub(super) fn requested(call: &Call<'_>, name: &str, target: Option<&DbCluster>) -> Result<Endpoint> {
+pub(super) fn requested(
+    call: &Call<'_>,
+    name: &str,
+    target: Option<&DbCluster>,
+    existing: &[Proxy],
+) -> Result<Endpoint> {
+    if !Addresses::load(call.host)?.are_own {
+        refuse!(
+            COMBINATION,
+            "A DB proxy needs addresses of its own. Provide them with `borealis config set endpoint-range`."
+        );
+    }
     settings::check_network_types(call.input)?;
     let mut endpoint = Endpoint {
         id: format!("prx-endpoint-{}", new_id()?),
         name: name.to_owned(),
         created_at: Some(Time::now()),
+        number: Some(free_number(existing)?),
         subnets: subnet_groups::existing_subnets(&call.input.texts("VpcSubnetIds"))?,
         is_read_only: match call.input.text("TargetRole") {
             None | Some("READ_WRITE") => false,
@@ -73,13 +87,33 @@ pub(super) fn requested(call: &Call<'_>, name: &str, target: Option<&DbCluster>)
     Ok(endpoint)
 }
 
+/// A random one, so that the address is unlikely to be that of a deleted endpoint, or of one in another directory.
+pub(super) fn free_number(existing: &[Proxy]) -> Result<u16> {
+    loop {
+        let number = u16::from_str_radix(&random_hex(2)?, 16)?;
+        if number != 0
+            && existing
+                .iter()
+                .flat_map(Proxy::all_endpoints)
+                .all(|one| one.number != Some(number))
+        {
+            return Ok(number);
+        }
+    }
+}
+
 /// The members that the shapes `DBProxy` and `DBProxyEndpoint` share.
 pub(super) fn shared_members(host: &Host, inventory: &Inventory, proxy: &Proxy, endpoint: &Endpoint) -> Result<Value> {
-    let addresses = Addresses::load(host)?;
+    let own = endpoint.number.map(OwnAddress::of_proxy);
+    let addresses = Addresses::including(host, own.as_slice())?;
+    let address = match own {
+        Some(own) => addresses.of_own(&own),
+        None => addresses.of_shared(endpoint.is_read_only.then_some(Alias::READER)),
+    };
     Ok(json!({
         "DBProxyName": proxy.name,
         "Status": "available",
-        "Endpoint": if endpoint.is_read_only { addresses.of_alias(Alias::READER) } else { addresses.writer },
+        "Endpoint": address,
         "VpcId": vpc::ID,
         "VpcSubnetIds": endpoint.subnets,
         "VpcSecurityGroupIds": settings::groups(host, endpoint, proxy.cluster(inventory))?,
@@ -90,10 +124,11 @@ pub(super) fn shared_members(host: &Host, inventory: &Inventory, proxy: &Proxy, 
 
 fn create(call: &Call<'_>) -> Result<Value> {
     let (name, tags) = (names::identifier(call.input, NAME)?, tag_sets::parse(call.input)?);
-    let (id, description) = records::update(call.host, |proxies| {
+    let (id, description) = enforcement::update(call.host, |proxies| {
         let index = records::position(call, proxies)?;
         let inventory = records::inventory(call.host, [&proxies[index]])?;
         require_unused(proxies, &name)?;
+        let endpoint = requested(call, &name, proxies[index].cluster(&inventory), proxies)?;
         let proxy = &mut proxies[index];
         if PROXY_ENDPOINTS_MAX <= proxy.endpoints.len() {
             refuse!(
@@ -101,7 +136,6 @@ fn create(call: &Call<'_>) -> Result<Value> {
                 "A DB proxy has at most {PROXY_ENDPOINTS_MAX} additional endpoints."
             );
         }
-        let endpoint = requested(call, &name, proxy.cluster(&inventory))?;
         proxy.endpoints.push(endpoint.clone());
         let description = description(call.host, &inventory, proxy, &endpoint)?;
         Ok((endpoint.id, description))
@@ -147,7 +181,7 @@ fn modify(call: &Call<'_>) -> Result<Value> {
 }
 
 fn delete(call: &Call<'_>) -> Result<Value> {
-    let (id, mut description) = records::update(call.host, |proxies| {
+    let (id, mut description) = enforcement::update(call.host, |proxies| {
         let (index, endpoint) = take(call, proxies)?;
         let description = description(
             call.host,

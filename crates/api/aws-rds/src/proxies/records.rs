@@ -46,6 +46,9 @@ pub(super) struct Endpoint {
     pub(super) name: String,
     pub(super) created_at: Option<Time>,
     pub(super) is_read_only: bool,
+    /// It determines the address. An endpoint of an earlier release has none, and is another name for its target's endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) number: Option<u16>,
     pub(super) subnets: BTreeSet<String>,
     /// The groups that a target must have. With none, it may have any.
     pub(super) security_groups: BTreeSet<String>,
@@ -72,6 +75,11 @@ impl Aspect for Proxies {
 impl Proxy {
     pub(super) fn all_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         std::iter::once(&self.default_endpoint).chain(&self.endpoints)
+    }
+
+    /// Whether its endpoints are its own, so that they can enforce its settings.
+    pub(super) fn is_enforced(&self) -> bool {
+        self.default_endpoint.number.is_some()
     }
 
     /// The kind and the ID of each of its parts that can have tags.

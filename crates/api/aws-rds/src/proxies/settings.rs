@@ -24,21 +24,26 @@ const PINNING_FILTER: &str = "EXCLUDE_VARIABLE_SETS";
 const ARN_BYTES_MAX: usize = 2048;
 const BORROW_TIMEOUT_SECONDS_MAX: u64 = 3600;
 const IDLE_PERCENT_DEFAULT: u8 = 50;
+/// RDS's default for `IdleClientTimeout`, which clients send without being asked to.
+pub(super) const IDLE_TIMEOUT_SECONDS: i64 = 1800;
 
 /// Applies the parameters that `CreateDBProxy` and `ModifyDBProxy` share.
 pub(super) fn configure(call: &Call<'_>, proxy: &mut Proxy) -> Result<()> {
     let input = call.input;
     require_value(input, "DefaultAuthScheme", "NONE", IAM_HINT)?;
-    if input.integer("IdleClientTimeout").is_some_and(|seconds| seconds != 0) {
+    if input
+        .integer("IdleClientTimeout")
+        .is_some_and(|seconds| ![0, IDLE_TIMEOUT_SECONDS].contains(&seconds))
+    {
         refuse!(
             COMBINATION,
-            "Borealis does not support IdleClientTimeout. Set the cluster's parameter idle_session_timeout or wait_timeout."
+            "IdleClientTimeout has no effect in Borealis. Leave it out, and set the cluster's parameter idle_session_timeout or wait_timeout."
         );
     }
-    if input.flag("RequireTLS") == Some(true) && !call.host.home.network()?.enforces_tls() {
+    if input.flag("RequireTLS") == Some(true) && !proxy.is_enforced() && !call.host.home.network()?.enforces_tls() {
         refuse!(
             COMBINATION,
-            "RequireTLS needs remote access with require-tls, which `borealis up --listen` enables."
+            "A DB proxy of an earlier release cannot enforce RequireTLS. Delete it, and create it again."
         );
     }
     proxy.requires_tls = input.flag("RequireTLS").unwrap_or(proxy.requires_tls);

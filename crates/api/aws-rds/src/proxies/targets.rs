@@ -11,7 +11,8 @@ use crate::model::inventory::{self, Inventory};
 use crate::model::names::Kind;
 use crate::model::tasks::Status;
 use crate::networking::addresses::Addresses;
-use crate::proxies::endpoints::STAYS_REACHABLE;
+use crate::proxies::endpoints::SESSIONS_STAY;
+use crate::proxies::enforcement;
 use crate::proxies::records::{self, DEFAULT, Proxy};
 use crate::proxies::settings::{self, INVALID};
 
@@ -28,7 +29,7 @@ pub(crate) const ACTIONS: &[Action] = &[
     .differs("It accepts only [values that are true of the target's pool](../operate/aws-serverless.md#rds-proxy)."),
     Action::write("RegisterDBProxyTargets", register, REGISTRATION)
         .differs("The cluster must have the proxy's security groups and `ConnectionBorrowTimeout`."),
-    Action::write("DeregisterDBProxyTargets", deregister, REGISTRATION).differs(STAYS_REACHABLE),
+    Action::write("DeregisterDBProxyTargets", deregister, REGISTRATION).differs(SESSIONS_STAY),
     Action::read("DescribeDBProxyTargets", describe, LISTING),
 ];
 
@@ -89,7 +90,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
 }
 
 fn change<R>(call: &Call<'_>, change: impl Fn(&mut Proxy, &Inventory) -> Result<R>) -> Result<R> {
-    records::update(call.host, |proxies| {
+    enforcement::update(call.host, |proxies| {
         let index = records::position(call, proxies)?;
         check_group_name(call.input)?;
         proxies[index].updated_at = Some(Time::now());
@@ -132,8 +133,8 @@ fn targets(host: &Host, cluster: &DbCluster) -> Result<Vec<Value>> {
         "Type": "TRACKED_CLUSTER",
         "TargetArn": Kind::Cluster.arn(host, &cluster.name),
         "RdsResourceId": cluster.name,
-        "Endpoint": addresses.writer,
-        "Port": cluster.port(),
+        "Endpoint": addresses.of_writer(cluster),
+        "Port": addresses.port(cluster),
     })];
     let statuses = health::of_each(instances, |instance| {
         cluster.entry(instance).map_or_else(

@@ -45,8 +45,8 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::AddInstance { host } => add_instance(step, host.clone()),
         Task::StartInstance => start_instance(step),
         Task::RebootInstance => reboot_instance(step),
-        // Only the record changes, which `progress.rs` does.
-        Task::RenameInstance(_) => Ok(()),
+        // `progress.rs` changes the record.
+        Task::RenameInstance(identifier) => network::name_instance(step, Some(identifier)),
         Task::SetPromotionTier(tier) => set_tier(step, *tier),
         Task::RemoveInstance => remove_instance(step),
         // Parameters and maintenance.
@@ -68,6 +68,9 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Networks.
         Task::SetSecurityGroups(groups) => network::set_security_groups(step, groups),
         Task::AddInstanceEndpoint => network::add_instance_endpoint(step),
+        Task::NameInstance => network::name_instance(step, Some(&step.instance()?.identifier)),
+        Task::SetEndpointPort(port) => network::set_endpoint_port(step, *port),
+        Task::ApplyPublicAccess => network::apply_public_access(step),
 
         // Scaling.
         &Task::SetCapacity(range) => step.run(SetCapacity { range: Some(range) }).map(drop),
@@ -233,5 +236,6 @@ fn release_writer(step: &Step<'_>, tags: &Tags) -> Result<()> {
             },
         )?;
     }
+    network::name_instance(step, None)?;
     set_tier(step, USUAL_TIER)
 }

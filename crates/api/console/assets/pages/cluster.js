@@ -83,7 +83,7 @@ function controls(cluster) {
   if (state === "stopped") return actionButton(startCluster(name), { kind: "primary" });
   const readers = status.instances
     .filter(({ role, state }) => role === "reader" && SERVING.includes(state))
-    .map(({ name }) => name);
+    .map(({ name, identifier }) => identifier ?? name);
   const hasSeveralWriters = status.instances.filter(({ role }) => role === "writer").length > 1;
   return [
     connectButton(cluster),

@@ -4,6 +4,7 @@
 
 import { attempt, query, session } from "../api.js";
 import { h } from "../dom.js";
+import { instanceName } from "../format.js";
 import { option, setOption } from "../route.js";
 import { card, empty, muted, orFailure, search, select } from "../widgets.js";
 
@@ -15,6 +16,7 @@ export async function logsPage({ name, status }) {
   const named = [...status.instances, ...status.storage].map((daemon) => daemon.name);
   const daemons = ["writer", ...named, "proxy", ...(status.backup ? ["backup"] : []), "agent", "control", "api"].map((daemon) => [
     daemon,
+    instanceName(status, daemon),
   ]);
   const daemon = option("daemon") ?? "writer";
   const log = await attempt(query("ReadLog", name, { name: daemon, lines: LINES_MAX }));

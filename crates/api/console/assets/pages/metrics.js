@@ -53,7 +53,7 @@ export async function metricsPage({ name, engine, status }) {
     const own = lines.filter((line) => line.metric === metric);
     return card(title, muted(metric), metricChart(title, range, own));
   });
-  const instances = [["", "Writer and readers"], ...status.instances.map(({ name }) => [name])];
+  const instances = [["", "Writer and readers"], ...status.instances.map(({ name, identifier }) => [name, identifier ?? name])];
   return () => [
     h(
       "div.heading",

@@ -9,20 +9,23 @@ import { restart } from "../actions.js";
 import { attempt, query, session } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { bytes } from "../format.js";
+import { bytes, instanceName } from "../format.js";
 import { card, muted, notice, orFailure, table } from "../widgets.js";
 
 const GROUPS_PREVAIL = "A parameter group of the AWS API replaces the value when it is next applied, if it has this parameter.";
 
 /** @param {Cluster} cluster */
-export async function parametersPage({ name, state }) {
+export async function parametersPage({ name, state, status }) {
   const [managed, pending] = await Promise.all([query("GetParameters", name), attempt(query("ListPendingRestarts", name))]);
-  const instances = Object.entries(managed.instances);
+  const instances = Object.entries(managed.instances).map(
+    ([instance, own]) => /** @type {const} */ ([instanceName(status, instance), own]),
+  );
+  const names = instances.map(([instance]) => instance);
   const scopes = [/** @type {const} */ (["", { parameters: managed.cluster }]), ...instances];
   const rows = scopes.flatMap(([instance, own]) =>
     Object.entries(own.parameters).map(([key, value]) => ({ instance, key, value })),
   );
-  const set = (/** @type {Record<string, string>} */ row) => setParameter(name, Object.keys(managed.instances), row);
+  const set = (/** @type {Record<string, string>} */ row) => setParameter(name, names, row);
   const parameters = table(rows, "No parameter is set, so the settings file and the defaults apply.", [
     ["Parameter", ({ key }) => h("code", {}, key)],
     ["Value", ({ value }) => value, "wide"],

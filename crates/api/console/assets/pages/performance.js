@@ -25,7 +25,7 @@ export async function performancePage({ name, status }) {
     readLoad(name, range, { by, filter, limit: OTHER_COLOR }),
     readLoad(name, range, { by: "query", partition_by: by, filter, order, limit: QUERIES_SHOWN_MAX }),
   ]);
-  const instances = [["", "All instances"], ...status.instances.map(({ name }) => [name])];
+  const instances = [["", "All instances"], ...status.instances.map(({ name, identifier }) => [name, identifier ?? name])];
   const summary = muted(
     `Average active sessions: ${number(load.load)} over this range, and ${number(Math.max(0, ...load.points))} at the peak.`,
   );

@@ -3,13 +3,13 @@
 /**
  * @import { Action } from "../dialog.js"
  * @import { View } from "../dom.js"
- * @import { Autoscaling, AutoscalingPolicy, Capacity, Cluster, InstanceCapacity, TargetTracking } from "../types"
+ * @import { Autoscaling, AutoscalingPolicy, Capacity, Cluster, InstanceCapacity, Status, TargetTracking } from "../types"
  */
 
 import { attempt, query } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { MISSING, acu, capitalized, local, number, period, withUnit } from "../format.js";
+import { MISSING, acu, capitalized, instanceName, local, number, period, withUnit } from "../format.js";
 import { metricChart, missingHosts, readMetrics, timeRange } from "../history.js";
 import { badge, card, empty, labelled, notice, orFailure, prose, table } from "../widgets.js";
 import { ROLES } from "./metrics.js";
@@ -20,7 +20,7 @@ const OPTIONAL = { type: "number", min: 1, required: false };
 const percent = withUnit("%");
 
 /** @param {Cluster} cluster */
-export async function scalingPage({ name }) {
+export async function scalingPage({ name, status }) {
   // A paused instance has too few samples for a shorter range.
   const range = timeRange(["15m", "1h", "6h", "24h", "7d", "15d"]);
   const queries = ROLES.map((role) => ({ metric: "ServerlessDatabaseCapacity", ...role }));
@@ -34,14 +34,14 @@ export async function scalingPage({ name }) {
     return [missingHosts(read), metricChart("Capacity in ACU", range, lines)];
   });
   return () => [
-    orFailure(capacity, (described) => capacityCard(name, described)),
+    orFailure(capacity, (described) => capacityCard(name, status, described)),
     card("Capacity in ACU", range.chooser, chart),
     orFailure(autoscaling, (described) => autoscalingCard(name, described)),
   ];
 }
 
-/** @type {(cluster: string, capacity: Capacity) => View} */
-function capacityCard(cluster, capacity) {
+/** @type {(cluster: string, status: Status, capacity: Capacity) => View} */
+function capacityCard(cluster, status, capacity) {
   const { range, kept_awake_by: reasons } = capacity;
   const controls = [
     actionButton(setCapacity(cluster, range)),
@@ -64,14 +64,14 @@ function capacityCard(cluster, capacity) {
       reasons.length > 0 && `The cluster is kept awake by ${reasons.join("; ")}.`,
       ...[...unlimited].map((reason) => reason && `Only memory scales: ${reason}.`),
     ),
-    instanceTable(capacity.instances),
+    instanceTable(status, capacity.instances),
   );
 }
 
-/** @param {InstanceCapacity[]} instances */
-function instanceTable(instances) {
+/** @type {(status: Status, instances: InstanceCapacity[]) => View} */
+function instanceTable(status, instances) {
   return table(instances, "This cluster has no instances.", [
-    ["Instance", (instance) => instance.name],
+    ["Instance", (instance) => instanceName(status, instance.name)],
     ["Role", (instance) => (instance.is_writer ? "Writer" : "Reader")],
     ["Capacity", (instance) => h("b", {}, instance.acu === null ? (instance.class ?? MISSING) : acu(instance.acu)), "number"],
     ["CPU limit", (instance) => number(instance.cpu_limit), "number"],

@@ -87,7 +87,9 @@ function passwordCard(cluster, schedule) {
 
 /** @param {Instance[]} instances */
 function isolationCard(instances) {
-  const running = instances.flatMap(({ name, isolation }) => (isolation ? [{ name, ...isolation }] : []));
+  const running = instances.flatMap(({ name, identifier, isolation }) =>
+    isolation ? [{ name: identifier ?? name, ...isolation }] : [],
+  );
   return card(
     "Server isolation",
     null,

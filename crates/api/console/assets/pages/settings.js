@@ -37,11 +37,20 @@ const NETWORKS = {
   parse: (text) => text.split(/[\s,]+/).filter((item) => item && item !== "none"),
   show: listed,
 };
+/** @type {Kind} */
+const PORT = {
+  field: { label: "A port, or auto" },
+  edit: (port) => `${port ?? "auto"}`,
+  parse: (text) => (text.trim() === "auto" ? null : Number(text) || 0),
+  show: (port) => `${port ?? "auto"}`,
+};
 
 /** @type {Record<string, { meaning: string, kind: Kind }>} */
 const SETTINGS = {
   retention: { meaning: "How far back clones and backtracks can go", kind: amount("Minutes", 60, period) },
   "endpoint-allow": { meaning: "The networks whose clients may log in", kind: NETWORKS },
+  "public-access": { meaning: "Admit allowed clients outside the private address ranges", kind: SWITCH },
+  "endpoint-port": { meaning: "The port at the addresses of the endpoints and instances", kind: PORT },
   "iam-authentication": { meaning: "Accept IAM tokens for the users that are marked for them", kind: SWITCH },
   "cache-disk": { meaning: "Disk space for each instance's page cache", kind: amount("MiB", MIB, (size) => `${size / MIB}MiB`) },
   pooling: { meaning: "Pool connections when there are more clients than backends", kind: SWITCH },

@@ -49,10 +49,12 @@ export function topology(cluster) {
 
 /** @type {(cluster: Cluster, instance: Instance) => View} */
 function instanceBox(cluster, instance) {
-  const { name, role, host, state, lag_ms: lag, failure, refused_record, capacity, is_receiver } = instance;
+  const name = instance.identifier ?? instance.name;
+  const { role, host, state, lag_ms: lag, failure, refused_record, capacity, is_receiver } = instance;
   const zone = cluster.status.hosts?.find((listed) => listed.name === host)?.zone;
   const details = [
     is_receiver ? "Receiver" : role && label(role),
+    instance.identifier && instance.name,
     capacity?.acu != null && acu(capacity.acu),
     zone && `${host} in zone ${zone}`,
     role === "reader" && lag !== null && `lag ${milliseconds(lag)}`,

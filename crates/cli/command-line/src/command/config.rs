@@ -88,6 +88,7 @@ pub fn run(session: &Session, command: Option<ConfigCommand>) -> Result<ExitCode
 fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
     let list = || values::list(text.split(',').map(str::to_owned).collect());
     let explicit = Some(text.trim()).filter(|text| !text.eq_ignore_ascii_case("auto"));
+    let optional = Some(text.trim().to_owned()).filter(|text| !text.is_empty() && !text.eq_ignore_ascii_case("none"));
     Ok(match key {
         SettingKey::FailureTimeout => Setting::FailureTimeout(values::timeout(text)?.seconds),
         SettingKey::ReplaceAfter => Setting::ReplaceAfter(values::timeout(text)?.seconds),
@@ -111,6 +112,12 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::Allow => Setting::Allow(list()),
         SettingKey::EndpointAllow => Setting::EndpointAllow(list()),
         SettingKey::EndpointAddresses => Setting::EndpointAddresses(list()),
+        SettingKey::EndpointRange => Setting::EndpointRange(optional),
+        SettingKey::EndpointDomain => Setting::EndpointDomain(optional),
+        SettingKey::EndpointPort => {
+            Setting::EndpointPort(explicit.map(str::parse).transpose().map_err(|_| "a port, or auto")?)
+        }
+        SettingKey::PublicAccess => Setting::PublicAccess(values::on_or_off(text)?),
         SettingKey::RequireTls => Setting::RequireTls(values::on_or_off(text)?),
         SettingKey::IamAuthentication => Setting::IamAuthentication(values::on_or_off(text)?),
         SettingKey::Retention => Setting::Retention(values::retention(text)?),
@@ -140,6 +147,7 @@ fn shown(setting: &Setting) -> String {
         | Setting::ApiRemote(is_on)
         | Setting::Isolation(is_on)
         | Setting::RequireTls(is_on)
+        | Setting::PublicAccess(is_on)
         | Setting::IamAuthentication(is_on)
         | Setting::Pooling(is_on)
         | Setting::ReaderFallback(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
@@ -151,7 +159,8 @@ fn shown(setting: &Setting) -> String {
             true => "none".to_owned(),
             false => items.join(","),
         },
-        Setting::ApiPort(port) => port.map_or("auto".to_owned(), |port| port.to_string()),
+        Setting::EndpointRange(text) | Setting::EndpointDomain(text) => text.clone().unwrap_or("none".to_owned()),
+        Setting::ApiPort(port) | Setting::EndpointPort(port) => port.map_or("auto".to_owned(), |port| port.to_string()),
         Setting::InstanceMemory(None) | Setting::Cgroup(None) => "auto".to_owned(),
         Setting::ApiRegion(text) | Setting::Cgroup(Some(text)) => text.clone(),
         Setting::LogFormat(format) => word(format),

@@ -89,5 +89,8 @@ fn print_row(endpoint: &Endpoint) {
         "reader" => "the readers".to_owned(),
         _ => endpoint.instances.join(", "),
     };
-    println!("{:<12} {}  {members}", endpoint.name, endpoint.url);
+    println!(
+        "{:<12} {}  {}  {members}",
+        endpoint.name, endpoint.url, endpoint.own_address
+    );
 }

@@ -77,7 +77,11 @@ pub fn run(session: &Session, command: ReaderCommand) -> Result<ExitCode> {
     match command {
         ReaderCommand::List => session.run(ListReaders, |readers| print!("{}", table(readers))),
         ReaderCommand::Add { tier, host } => session.run(AddReader { tier, host }, |added| {
-            println!("{} follows the writer", added.reader.name);
+            let Reader { name, identifier, .. } = &added.reader;
+            println!(
+                "{} follows the writer",
+                output::instance_name(name, identifier.as_deref())
+            );
             println!("reader endpoint:  {}", added.reader_endpoint);
         }),
         ReaderCommand::Autoscale(arguments) => autoscale::run(session, &arguments),
@@ -98,7 +102,7 @@ pub fn failover(session: &Session, to: Option<String>) -> Result<ExitCode> {
 fn table(readers: &[Reader]) -> String {
     let row = |reader: &Reader| {
         [
-            reader.name.clone(),
+            output::instance_name(&reader.name, reader.identifier.as_deref()),
             word(&reader.state),
             word(&reader.promotion_tier),
             word(&reader.lag_ms),
@@ -113,7 +117,10 @@ fn table(readers: &[Reader]) -> String {
 }
 
 fn print_failover(outcome: &FailedOver) {
-    let FailedOver { writer, previous, .. } = outcome;
+    let (writer, previous) = (
+        output::instance_name(&outcome.writer, outcome.identifier.as_deref()),
+        &outcome.previous,
+    );
     let Some((paused_ms, count)) = outcome.writes_paused_ms.zip(outcome.readers_following) else {
         return println!("{writer} takes over from {previous}");
     };

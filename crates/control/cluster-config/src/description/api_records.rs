@@ -47,6 +47,7 @@ const INSTANCE_FIELDS: &[&str] = &[
     "upgrades_automatically",
     "copies_tags",
     "is_publicly_accessible",
+    "is_private",
     "recorded",
 ];
 const SNAPSHOT_FIELDS: &[&str] = &["id", "at", "bytes"];

@@ -198,6 +198,7 @@ impl Desired {
             reader_port: self.head.reader_port,
             endpoints: self.endpoints.clone(),
             allow: self.head.allow.clone(),
+            exposure: self.head.exposure.clone(),
             storage: self.head.storage.iter().map(node).collect(),
             instances: self.instances.iter().map(instance).collect(),
             successors: self.head.successors.clone(),

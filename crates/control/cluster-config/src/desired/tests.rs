@@ -4,6 +4,7 @@ use super::*;
 
 fn instance(name: &str, reader: bool) -> InstanceEntry {
     InstanceEntry {
+        identifier: None,
         identity: Identity::of(name.to_owned()),
         name: name.to_owned(),
         port: 1,

@@ -33,7 +33,7 @@ const SETTINGS: &str = "\
 # What Borealis owns (innodb_flush_log_at_trx_commit, datadir, port ...) cannot be changed here.
 [mariadbd]
 #innodb_buffer_pool_size = 128M
-#ssl = on
+#require_secure_transport = on
 ";
 /// What a copy of a database must not do a second time. It stands last in both files: `up` may replace the second.
 const WITHOUT_JOBS: &str =
@@ -204,7 +204,7 @@ pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
         port: config.port,
         password_file: config.password_file,
         renews_password: cluster.stage() == Stage::Newborn,
-        is_remote: config.is_remote,
+        offers_tls: config.offers_tls,
         certificate_file: certificates.join(CERTIFICATE_FILE),
         certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
     }

@@ -13,7 +13,8 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 23] = [
+const RESERVED: [&str; 25] = [
+    "assigned-addresses.json",
     "audit",
     "backups",
     "bin",
@@ -21,6 +22,7 @@ const RESERVED: [&str; 23] = [
     "clusters",
     "config",
     "control",
+    "dns",
     "etcd",
     "global.json",
     "hosts.json",

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use cluster_records::files::{make_folder, remove_file, remove_folder, write_unsynced};
+use cluster_records::hosts::Hosts;
 use cluster_records::identity::Identity;
 use cluster_records::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
 use compute_postgresql::config::{CERTIFICATES_FOLDER, InstanceConfig};
@@ -11,8 +12,8 @@ use proxy::ProxyConfig;
 use serde_json::to_vec_pretty;
 
 use super::{
-    NewVolume, add_instance, choose_metrics_address, configuration, configure_proxy, next_instance, ports,
-    random_password, remove_daemon, without_daemons, write_secret,
+    NewVolume, add_instance, certificates, choose_metrics_address, configuration, configure_proxy, next_instance,
+    ports, random_password, remove_daemon, without_daemons, write_secret,
 };
 use crate::engines;
 
@@ -95,7 +96,10 @@ pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<(Layout, Ve
         ..blank
     };
     match fill(&layout, &mut cluster, new) {
-        Ok(warnings) => Ok((layout, warnings)),
+        Ok(warnings) => {
+            name_in_certificate(&layout);
+            Ok((layout, warnings))
+        }
         Err(error) if layout.is_home() => vacate(&layout, &cluster).and(Err(error)),
         Err(error) => remove_folder(layout.directory()).and(Err(error)),
     }
@@ -106,8 +110,20 @@ pub fn receive(home: &Layout, additional: &Additional, render: impl FnOnce(Clust
     let (first, layout) = (Cluster::load(home)?, home.next_additional(additional)?);
     let cluster = render(without_daemons(first.cluster, 0, first.ports));
     match prepare(&layout).and_then(|()| cluster.store(&layout)) {
-        Ok(()) => Ok(layout),
+        Ok(()) => {
+            name_in_certificate(&layout);
+            Ok(layout)
+        }
         Err(error) => remove_folder(layout.directory()).and(Err(error)),
+    }
+}
+
+/// Lets a new cluster's servers start with a certificate that has its addresses. After a failure, the agent tries again.
+fn name_in_certificate(layout: &Layout) {
+    let home = layout.home();
+    let update = || certificates::update(&home, &home.network()?, Hosts::load(&home)?.as_ref());
+    if let Err(error) = update() {
+        tracing::warn!(cluster = layout.name(), "certificate.cover: {error:#}");
     }
 }
 
@@ -219,6 +235,7 @@ pub fn vacate(home: &Layout, cluster: &Cluster) -> Result<Cluster> {
         is_stopped: false,
         reader_port: None,
         allow: Default::default(),
+        exposure: Default::default(),
         scaling: Default::default(),
         writers: Default::default(),
         endpoints: Vec::new(),

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
+use cluster_records::addresses;
 use cluster_records::hosts::Hosts;
 use cluster_records::identity::random_hex;
 use cluster_records::layout::Layout;
@@ -108,9 +110,41 @@ pub fn with_loopback_names(names: &[String]) -> Vec<String> {
     [&NAMES.map(str::to_owned), names, &aliases].concat()
 }
 
-/// Reissues the server's certificate if it lacks one of these names. The authority and the key stay, so clients need no new file.
-/// Returns the names that are still missing because the certificate is the operator's own, or the authority's key is gone.
-pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
+/// Whether a server could start with the cluster's certificate. PostgreSQL refuses a key that others can read.
+pub fn is_usable(directory: &Path) -> bool {
+    let folder = directory.join(CERTIFICATES_FOLDER);
+    let key = fs::metadata(folder.join(CERTIFICATE_KEY_FILE));
+    key.is_ok_and(|key| key.len() != 0 && key.permissions().mode() & 0o077 == 0)
+        && CertificateDer::from_pem_file(folder.join(CERTIFICATE_FILE)).is_ok()
+}
+
+/// The outcome of [`update`].
+pub struct Updated {
+    /// The file has changed, so running servers have to read it again.
+    pub is_reissued: bool,
+    /// The names that remote clients use, and that are missing because the certificate is the operator's own or the authority's key is gone.
+    pub missing: Vec<String>,
+}
+
+/// Makes the server's certificate name all hosts and all endpoints. The authority and the key stay, so clients need no new file.
+pub fn update(home: &Layout, network: &Network, hosts: Option<&Hosts>) -> Result<Updated> {
+    let _lock = addresses::lock(home)?;
+    let names = [
+        required_names(home, network, hosts)?,
+        addresses::certificate_names(network),
+    ]
+    .concat();
+    let local = Vec::from_iter(addresses::all(home)?.iter().map(|own| own.loopback.to_string()));
+    let read = || fs::read(home.directory().join(CERTIFICATES_FOLDER).join(CERTIFICATE_FILE)).ok();
+    let (before, missing) = (read(), cover(home.directory(), &names, &local)?);
+    Ok(Updated {
+        is_reissued: before != read(),
+        missing,
+    })
+}
+
+/// Reissues the server's certificate if it lacks one of these names or `local` addresses. Returns the names that are still missing.
+fn cover(directory: &Path, names: &[String], local: &[String]) -> Result<Vec<String>> {
     let folder = directory.join(CERTIFICATES_FOLDER);
     let path = folder.join(CERTIFICATE_FILE);
     // Without the file, the settings name another certificate, or the server reports that it has none.
@@ -126,6 +160,7 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
         return Ok(names.to_vec());
     };
     let has = |name: &str| {
+        let name = name.replacen('*', "any", 1);
         ServerName::try_from(name).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
     };
     let missing: Vec<String> = names.iter().filter(|name| !has(name)).cloned().collect();
@@ -133,7 +168,8 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
     let issuer = String::from_utf8_lossy(certificate.issuer());
     let is_ours =
         certificate.subject().ends_with(NAMES[0].as_bytes()) && folder.join(AUTHORITY_KEY_FILE).try_exists()?;
-    let is_complete = missing.is_empty() && has(&Alias::READER.loopback().to_string());
+    let is_complete =
+        missing.is_empty() && has(&Alias::READER.loopback().to_string()) && local.iter().all(|name| has(name));
     let Some(at) = issuer.find(AUTHORITY_PREFIX).filter(|_| is_ours && !is_complete) else {
         return Ok(missing);
     };
@@ -142,12 +178,14 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
         read().with_context(|| format!("read {}", folder.join(name).display()))
     };
     let signed = issue(
-        names,
+        &[names, local].concat(),
         &key(CERTIFICATE_KEY_FILE)?,
         &authority(&issuer[at..]),
         &key(AUTHORITY_KEY_FILE)?,
     )?;
-    write_secret(&path, signed.trim_end())?;
+    // A server may be about to read it.
+    io::replace_file(&path, signed.as_bytes(), io::Access::SameAcl)
+        .with_context(|| format!("write {}", path.display()))?;
     Ok(Vec::new())
 }
 
@@ -218,8 +256,13 @@ mod tests {
         let path = provide(&directory)?
             .expect("an authority")
             .with_file_name(CERTIFICATE_FILE);
-        let names = ["db.example", "2001:db8::1"].map(str::to_owned);
-        let covered = || anyhow::Ok((cover(&directory, &names)?, fs::read_to_string(&path)?));
+        let names = ["db.example", "2001:db8::1", "*.db.example"].map(str::to_owned);
+        let covered = || {
+            anyhow::Ok((
+                cover(&directory, &names, &["127.128.0.1".to_owned()])?,
+                fs::read_to_string(&path)?,
+            ))
+        };
         let (first, (missing, second)) = (fs::read_to_string(&path)?, covered()?);
         assert!(missing.is_empty() && first != second);
         assert_eq!(covered()?, (missing, second));

@@ -14,6 +14,7 @@ use crate::admission;
 use crate::installed;
 use crate::shared_volumes::SharedVolumes;
 use anyhow::{Context, Result};
+use cluster_records::addresses::AddressBook;
 use cluster_records::engine_name::EngineName;
 use cluster_records::engine_name::Major;
 use cluster_records::layout::{Cluster, InstanceEntry, Layout, StorageEntry, write_atomically};
@@ -21,6 +22,7 @@ use cluster_records::links::{Role, direct_socket};
 use compute::capacity::RangeMax;
 use compute::config::Readers;
 use compute::config::StorageAddress;
+use compute::topology::Identifiers;
 pub use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use metadata_store::ControlConfig;
@@ -104,7 +106,7 @@ pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Stor
 pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<InstanceConfig> {
     let entry = cluster.instances.iter().find(|entry| entry.name == name);
     let entry = entry.with_context(|| format!("the cluster has no {name}"))?;
-    let settings: InstanceConfig = read(layout, name)?;
+    let (settings, network): (InstanceConfig, _) = (read(layout, name)?, layout.network()?);
     Ok(InstanceConfig {
         directory: layout.directory().to_owned(),
         port: entry.port,
@@ -113,7 +115,10 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         password_file: layout.secret_file("password"),
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
-        is_remote: layout.network()?.is_remote(),
+        is_remote: network.is_remote(),
+        offers_tls: network.is_remote() || super::certificates::is_usable(layout.directory()),
+        has_host_names: network.domain().is_some(),
+        identifiers: identifiers(layout.clone()),
         is_keeper: cluster.is_stopped,
         is_being_created: cluster.is_created_empty() && cluster.stage() == cluster_records::layout::Stage::Newborn,
         major: cluster.major,
@@ -137,6 +142,14 @@ fn range_max(layout: Layout) -> RangeMax {
         let cluster =
             Cluster::load(&layout).inspect_err(|error| tracing::warn!(%error, "capacity.read: the range is unknown"));
         Some(cluster.ok()?.scaling.capacity?.max_acu.bytes())
+    })
+}
+
+fn identifiers(layout: Layout) -> Identifiers {
+    Identifiers::known_to(move || {
+        let cluster = Cluster::load(&layout).inspect_err(|error| tracing::warn!(%error, "identifiers.read"));
+        let instances = cluster.into_iter().flat_map(|cluster| cluster.instances);
+        instances.filter_map(|one| Some((one.name, one.identifier?))).collect()
     })
 }
 
@@ -188,7 +201,9 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let within = |path: Option<PathBuf>| path.map(|path| layout.directory().join(path));
     let network = layout.network()?;
     let access = admission::access(&network);
-    access.admission.send_replace(crate::admission::of(&network, cluster));
+    access
+        .admission
+        .send_replace(admission::of(&AddressBook::load(layout, network)?, cluster));
     let host_number =
         cluster_records::hosts::Hosts::load(layout)?.and_then(|hosts| hosts.own.strip_prefix("host-")?.parse().ok());
     let connection_ids = ConnectionIds::new(layout.directory().join("run/connection-ids"), host_number.unwrap_or(1));

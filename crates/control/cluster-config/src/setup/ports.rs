@@ -104,16 +104,22 @@ pub fn replace_taken_endpoints(cluster: &mut Cluster) -> Result<()> {
             cluster.endpoints[at].port = next(cluster)?;
         }
     }
+    for at in 0..cluster.exposure.proxies.len() {
+        if is_lost(cluster.exposure.proxies[at].port) {
+            cluster.exposure.proxies[at].port = next(cluster)?;
+        }
+    }
     Ok(())
 }
 
-/// The ports of the reader endpoint and the custom ones.
+/// The ports of the reader endpoint, the custom ones and those of DB proxies.
 pub fn of_further_endpoints(cluster: &Cluster) -> impl Iterator<Item = u16> {
     cluster
         .endpoints
         .iter()
         .map(|endpoint| endpoint.port)
         .chain(cluster.reader_port)
+        .chain(cluster.exposure.proxies.iter().map(|entry| entry.port))
 }
 
 /// Whether another program has a port.

@@ -1,8 +1,7 @@
 //! Changes the number of a cluster's writers.
 
 use anyhow::Result;
-use cluster_records::identity::Identity;
-use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection, WriterMode};
+use cluster_records::layout::{Cluster, InstanceEntry, Layout, Selection, WriterMode};
 use cluster_records::{global, validation};
 use compute_mariadb::galera;
 use compute_mariadb::settings::{self, Settings};
@@ -10,7 +9,7 @@ use control_api::engine::EngineName;
 use control_api::instances::{EndpointKind, WRITERS_MAX};
 use control_api::{Error, ErrorCode, require};
 
-use super::{configure_like, next_instance, ports};
+use super::{configure_like, endpoints, next_instance};
 
 /// Refuses a number of writers that no cluster of this engine, with this number of readers, can have on this host.
 pub fn check_count(engine: EngineName, count: usize, readers_count: Option<usize>) -> Result<()> {
@@ -77,22 +76,9 @@ pub fn set_count(layout: &Layout, cluster: &mut Cluster, count: usize) -> Result
 
 /// Gives a writer an instance endpoint, unless it has one.
 fn add_endpoint(cluster: &mut Cluster, writer: &InstanceEntry) -> Result<()> {
-    let (members, kind) = (Selection::Only(vec![writer.name.clone()]), EndpointKind::Instance);
-    if !cluster
-        .endpoints
-        .iter()
-        .any(|endpoint| endpoint.kind == kind && endpoint.includes(writer))
-    {
-        validation::check_new_endpoint(cluster, &writer.name, &members, kind)?;
-        let (identity, name, port) = (Identity::new()?, writer.name.clone(), ports::next(cluster)?);
-        cluster.endpoints.push(EndpointEntry {
-            identity,
-            name,
-            port,
-            members,
-            kind,
-            alias: None,
-        });
+    if cluster.instance_endpoint(writer).is_none() {
+        let members = Selection::Only(vec![writer.name.clone()]);
+        endpoints::add(cluster, &writer.name, &members, EndpointKind::Instance)?;
     }
     Ok(())
 }

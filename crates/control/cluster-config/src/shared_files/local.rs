@@ -51,7 +51,7 @@ const CLUSTER_FILES: [&str; 8] = [
 ];
 const HOSTS_FILES: [&str; 3] = ["config/agent.json", "config/control.json", network::FILE];
 /// The other fields of the network settings describe one host.
-const NETWORK_FIELDS: [&str; 3] = ["allow", "endpoint_name", "require_tls"];
+const NETWORK_FIELDS: [&str; 4] = ["allow", "endpoint_domain", "endpoint_name", "require_tls"];
 /// Each host has its own server certificate.
 const OWN_CERTIFICATES: [&str; 4] = ["ca.crt", "ca.key", "server.crt", "server.key"];
 /// Stands for the cluster's directory in absolute paths, because it differs between hosts.

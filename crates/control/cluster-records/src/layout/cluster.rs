@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use anyhow::{Context, Result};
 use control_api::clusters::{ChangeTags, Resource};
 use control_api::engine::EngineName;
-use control_api::instances::{EndpointKind, TIER_MAX};
+use control_api::instances::{EndpointKind, ProxyEndpoint, TIER_MAX};
 use control_api::scaling::ScalingSettings;
 use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,9 @@ pub struct Cluster {
     /// The networks whose clients the endpoints admit.
     #[serde(default, skip_serializing_if = "AllowList::is_default")]
     pub allow: AllowList,
+    /// How clients reach it at its own addresses.
+    #[serde(default, skip_serializing_if = "Exposure::is_default")]
+    pub exposure: Exposure,
     /// How it follows its load.
     #[serde(default, skip_serializing_if = "ScalingSettings::is_default")]
     pub scaling: ScalingSettings,
@@ -110,6 +113,35 @@ impl WriterMode {
     }
 }
 
+/// The settings of a cluster's own addresses ([`crate::addresses`]).
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Exposure {
+    /// A further port at these addresses. Other clusters may have the same one.
+    pub port: Option<u16>,
+    /// Only clients in the private address ranges are admitted.
+    pub is_private: bool,
+    /// The endpoints of the DB proxies that lead here.
+    pub proxies: Vec<ProxyEntry>,
+}
+
+impl Exposure {
+    /// Whether files leave it out.
+    pub fn is_default(&self) -> bool {
+        *self == Exposure::default()
+    }
+}
+
+/// An endpoint of a DB proxy.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProxyEntry {
+    /// Its own port, by which the hosts know it.
+    pub port: u16,
+    /// Where it leads, and whom it admits.
+    pub definition: ProxyEndpoint,
+}
+
 /// A range of ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -145,8 +177,11 @@ pub struct InstanceEntry {
     /// Its id and tags.
     #[serde(default)]
     pub identity: Identity,
-    /// Such as `instance-1`.
+    /// Such as `instance-1`. Its files and its daemon have this name.
     pub name: String,
+    /// What the AWS API has called it. Users see this name, and may use either.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identifier: Option<String>,
     /// Port of its PostgreSQL.
     pub port: u16,
     /// Another instance is the writer now: it is not started again.
@@ -376,6 +411,30 @@ impl Cluster {
         Ok(identity.tags.clone())
     }
 
+    /// The instance with this name, or else the one that the AWS API knows by it.
+    pub fn instance_called(&self, called: &str) -> Option<&InstanceEntry> {
+        let mut present = self.instances.iter().filter(|one| !one.retired);
+        let named = present.clone().find(|one| one.name == called);
+        named.or_else(|| present.find(|one| self.identifier_of(one).eq_ignore_ascii_case(called)))
+    }
+
+    /// An instance's identifier in the AWS API.
+    pub fn identifier_of(&self, instance: &InstanceEntry) -> String {
+        let default = || format!("{}-{}", self.name(), instance.name);
+        instance.identifier.clone().unwrap_or_else(default)
+    }
+
+    /// The cluster's name.
+    pub fn name(&self) -> &str {
+        self.further.as_ref().map_or(super::FIRST_NAME, |further| &further.name)
+    }
+
+    /// The endpoint that belongs to an instance, if it has one.
+    pub fn instance_endpoint(&self, instance: &InstanceEntry) -> Option<&EndpointEntry> {
+        let mut entries = self.endpoints.iter();
+        entries.find(|entry| entry.kind == EndpointKind::Instance && entry.includes(instance))
+    }
+
     /// Changes the promotion tier of an instance in either role.
     pub fn set_tier(&mut self, name: &str, tier: u8) -> Result<()> {
         require!(
@@ -387,7 +446,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn instance_mut(&mut self, name: &str) -> Result<&mut InstanceEntry> {
+    /// The instance of this name.
+    pub fn instance_mut(&mut self, name: &str) -> Result<&mut InstanceEntry> {
         let found = self.instances.iter_mut().find(|one| !one.retired && one.name == name);
         found.context(error!(NotFound, "there is no instance {name:?}"; "`borealis status` shows the instances"))
     }

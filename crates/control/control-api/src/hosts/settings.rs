@@ -80,6 +80,14 @@ settings! {
     "endpoint-allow" EndpointAllow(Vec<String>), Cluster, Immediately;
     /// Further addresses of this host, at which the reader and custom endpoints use the cluster's port.
     "endpoint-addresses" EndpointAddresses(Vec<String>), Host, NextStart;
+    /// A network whose addresses belong to this host. Each endpoint and instance gets one of them.
+    "endpoint-range" EndpointRange(Option<String>), Host, NextStart;
+    /// The DNS domain in which each endpoint and instance has a host name.
+    "endpoint-domain" EndpointDomain(Option<String>), Host, NextStart;
+    /// The port at the addresses of this cluster's endpoints and instances, which other clusters may use too, or auto.
+    "endpoint-port" EndpointPort(Option<u16>), Cluster, Immediately;
+    /// Admit allowed clients whose addresses are outside the private ranges.
+    "public-access" PublicAccess(bool), Cluster, Immediately;
     /// Require TLS of remote clients.
     "require-tls" RequireTls(bool), Host, NextStart;
     /// Accept IAM authentication tokens for the database users that are marked for them.

@@ -1,6 +1,6 @@
 //! The endpoints of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +23,9 @@ pub struct Endpoint {
     pub port: u16,
     /// The instances that are its members now.
     pub instances: Vec<String>,
+    /// The address or host name that belongs to it alone, with the port there.
+    #[serde(default)]
+    pub own_address: String,
 }
 
 /// Which of its members a custom endpoint uses.
@@ -68,4 +71,33 @@ pub struct ChangeEndpoint(pub AddEndpoint);
 pub struct RemoveEndpoint {
     /// The endpoint.
     pub name: String,
+}
+
+/// Gives an instance its identifier and an instance endpoint, or removes the identifier.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NameInstance {
+    /// The instance.
+    pub name: String,
+    /// What the AWS API, SQL and the command line call it.
+    pub identifier: Option<String>,
+}
+
+/// Replaces the endpoints of the DB proxies that lead to the cluster. Open sessions continue.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SetProxyEndpoints {
+    /// All of them.
+    pub endpoints: Vec<ProxyEndpoint>,
+}
+
+/// An endpoint of a DB proxy, which admits only some users.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ProxyEndpoint {
+    /// It is unique in the directory, and determines the address.
+    pub number: u16,
+    /// It leads to the readers and never to the writer. Otherwise it leads to the writer.
+    pub is_read_only: bool,
+    /// The database users who may log in.
+    pub users: BTreeSet<String>,
+    /// Whether all its clients must use TLS.
+    pub requires_tls: bool,
 }

@@ -20,6 +20,9 @@ pub struct ListReaders;
 pub struct Reader {
     /// Its name.
     pub name: String,
+    /// Its identifier, if the AWS API has given it one. Commands accept both names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identifier: Option<String>,
     /// Its host, if there are several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
@@ -95,6 +98,9 @@ pub struct FailOver {
 pub struct FailedOver {
     /// The new writer.
     pub writer: String,
+    /// Its identifier, if the AWS API has given it one. Commands accept both names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identifier: Option<String>,
     /// Its permanent identifier.
     pub id: String,
     /// Its tags.

@@ -87,6 +87,9 @@ pub struct Scrub {
 pub struct Instance {
     /// Its name, which it keeps in any role.
     pub name: String,
+    /// Its identifier, if the AWS API has given it one. Commands accept both names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identifier: Option<String>,
     /// Its host, if there are several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,

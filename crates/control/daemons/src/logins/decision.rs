@@ -16,6 +16,15 @@ pub(super) struct Rules {
 /// A cluster, and the addresses that its tokens may name.
 pub(super) struct Audience {
     pub(super) cluster: String,
+    /// The addresses that all clusters share, with the ports that are the cluster's alone.
+    pub(super) shared: Addresses,
+    /// The addresses that are the cluster's alone, with ports that other clusters may have too.
+    pub(super) own: Addresses,
+}
+
+/// Each of these hosts with each of these ports.
+#[derive(Default)]
+pub(super) struct Addresses {
     pub(super) hosts: Vec<String>,
     pub(super) ports: Vec<u16>,
 }
@@ -69,11 +78,13 @@ impl Audience {
         now: Time,
     ) -> Result<(), Refusal> {
         let target = token.verify(&key.secret, now.0)?;
+        let has_host = |addresses: &&Addresses| addresses.hosts.iter().any(|host| is_same_host(host, &target.host));
+        let named = Vec::from_iter([&self.shared, &self.own].into_iter().filter(has_host));
         if target.user != user {
             Err(Refusal::OtherUser(target.user))
-        } else if !self.hosts.iter().any(|host| is_same_host(host, &target.host)) {
+        } else if named.is_empty() {
             Err(Refusal::OtherHost(target.host))
-        } else if !self.ports.contains(&target.port) {
+        } else if !named.iter().any(|addresses| addresses.ports.contains(&target.port)) {
             Err(Refusal::OtherPort(target.port))
         } else if !key.limits.permits_cluster(&self.cluster) {
             Err(Refusal::ClusterDenied)

@@ -12,7 +12,7 @@ use cluster_records::layout::{Cluster, Layout};
 use control_api::Error;
 use control_api::clusters::{ChangeTags, Resource, RestoreCluster, SetDeletionProtection};
 use control_api::hosts::{Activation, GetConfig, Scope, SetConfig, Setting, SettingKey};
-use control_api::instances::{AddEndpoint, AddReader, RestartDaemons, SetPromotionTier};
+use control_api::instances::{AddEndpoint, AddReader, EndpointKind, NameInstance, RestartDaemons, SetPromotionTier};
 use control_api::parameters::{ChangeParameters, SetInstanceClass};
 use control_api::scaling::{SetAutoscaling, SetCapacity};
 use serde::{Deserialize, Serialize};
@@ -24,12 +24,14 @@ const NEVER_RESTORED: &str = "access keys, other secrets, alarms, event subscrip
     and registered models, functions and buckets";
 
 /// These suit only the old machine, or decide who can reach the new one.
-const OF_THE_MACHINE: [SettingKey; 10] = [
+const OF_THE_MACHINE: [SettingKey; 12] = [
     SettingKey::Listen,
     SettingKey::Advertise,
     SettingKey::Allow,
     SettingKey::RequireTls,
     SettingKey::EndpointAddresses,
+    SettingKey::EndpointRange,
+    SettingKey::EndpointDomain,
     SettingKey::ApiPort,
     SettingKey::ApiRemote,
     SettingKey::InstanceMemory,
@@ -209,6 +211,10 @@ impl Run<'_> {
         let names = names(self.layout)?;
         for (name, instance) in names.iter().zip(described) {
             let part = |what: &str| format!("the {what} of {}", instance.name);
+            if instance.identifier.is_some() {
+                let (name, identifier) = (name.clone(), instance.identifier.clone());
+                self.change(&part("identifier"), NameInstance { name, identifier });
+            }
             if let Some(tier) = instance.tier {
                 let name = name.clone();
                 self.change(&part("promotion tier"), SetPromotionTier { name, tier });
@@ -235,6 +241,11 @@ impl Run<'_> {
     }
 
     fn add_endpoint(&mut self, endpoint: &Endpoint, described: &[Instance], names: &[String]) -> Result<()> {
+        // An instance with an identifier has got its endpoint with that.
+        let is_named = |one: &Instance| one.identifier.is_some() && endpoint.instances.contains(&one.name);
+        if endpoint.kind == EndpointKind::Instance && described.iter().any(is_named) {
+            return Ok(());
+        }
         if Cluster::load(self.layout)?
             .endpoints
             .iter()

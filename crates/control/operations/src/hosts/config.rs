@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use audit_log::config::{LOG_BYTES_MAX, LOG_BYTES_MIN};
+use cluster_config::admission;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::api::ApiConfig;
 use cluster_config::capacity::CapacityConfig;
@@ -35,6 +36,7 @@ use volume::retention::WINDOW_MAX;
 
 use super::{allow_list, network, processes};
 use crate::context::{Change, Context, Query, block_on};
+use crate::instances::waiting::PROXY_DELAY;
 use crate::propagation;
 
 const _: () = assert!(RETENTION_SECONDS_MAX == WINDOW_MAX.as_secs());
@@ -92,7 +94,14 @@ impl Change for SetConfig {
         let changed = || network::with_setting(stored.network.clone(), &self.setting);
         match self.setting {
             Setting::Listen(_) => network::check_addresses(&changed()?)?,
-            Setting::Advertise(_) | Setting::EndpointAddresses(_) => network::check_aliases(&changed()?)?,
+            Setting::Advertise(_) | Setting::EndpointAddresses(_) | Setting::EndpointRange(_) => {
+                network::check_aliases(&changed()?)?
+            }
+            Setting::EndpointPort(Some(port)) if port != cluster.port => admission::check_shared_port(port)
+                .with_context(|| {
+                    error!(AlreadyExists, "port {port} is not available at the cluster's addresses";
+                    "choose another one, or keep the program that has it from listening on all addresses")
+                })?,
             _ => {}
         }
         let plan = Plan::new(format!("set {}", key.definition().key));
@@ -102,7 +111,9 @@ impl Change for SetConfig {
                 plan.with_consequence(AUDIT_LOSS)
             }
             Setting::AuditMaxSize(bytes) if bytes < stored.agent.audit_bytes_max => plan.with_consequence(AUDIT_LOSS),
-            Setting::EndpointAllow(_) => daemon::list(&layout).map(|_| plan)?,
+            Setting::EndpointAllow(_) | Setting::EndpointPort(_) | Setting::PublicAccess(_) => {
+                daemon::list(&layout).map(|_| plan)?
+            }
             _ => plan,
         })
     }
@@ -117,6 +128,9 @@ impl Change for SetConfig {
             key,
             SettingKey::Listen
                 | SettingKey::EndpointAddresses
+                | SettingKey::EndpointRange
+                | SettingKey::EndpointPort
+                | SettingKey::PublicAccess
                 | SettingKey::Advertise
                 | SettingKey::InstanceMemory
                 | SettingKey::Cgroup
@@ -131,7 +145,11 @@ impl Change for SetConfig {
             Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
             Setting::IamAuthentication(is_on) => iam::set_enabled(&layout.store()?, &cluster.identity.id, *is_on)?,
             Setting::EndpointAllow(values) => allow_list::set(context, &layout, &cluster, values)?,
+            &Setting::EndpointPort(port) => ask_for_proxy(&layout, AgentRequest::EndpointPort { port })?,
+            &Setting::PublicAccess(is_enabled) => ask_for_proxy(&layout, AgentRequest::PublicAccess { is_enabled })?,
             Setting::Listen(_)
+            | Setting::EndpointRange(_)
+            | Setting::EndpointDomain(_)
             | Setting::Advertise(_)
             | Setting::Allow(_)
             | Setting::EndpointAddresses(_)
@@ -213,7 +231,9 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
             InvalidArgument,
             "{key}: an absolute path, or auto"
         ),
-        Setting::ApiPort(Some(port)) => require!(port != 0, InvalidArgument, "{key}: from 1 to 65535, or auto"),
+        Setting::ApiPort(Some(port)) | Setting::EndpointPort(Some(port)) => {
+            require!(port != 0, InvalidArgument, "{key}: from 1 to 65535, or auto")
+        }
         Setting::ApiRegion(ref region) => {
             let is_plain = region
                 .bytes()
@@ -269,6 +289,10 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         | Setting::Allow(_)
         | Setting::EndpointAllow(_)
         | Setting::EndpointAddresses(_)
+        | Setting::EndpointRange(_)
+        | Setting::EndpointDomain(_)
+        | Setting::EndpointPort(_)
+        | Setting::PublicAccess(_)
         | Setting::RequireTls(_) => Ok(()),
     }
 }
@@ -324,6 +348,11 @@ fn retention_seconds(layout: &Layout) -> Result<u64> {
         "`borealis up --retention TIME` starts the cluster and sets it");
     let descriptor = block_on(probe::descriptor(&layout.control()))?;
     Ok(descriptor.context("the cluster has no volume yet")?.retention_seconds)
+}
+
+/// Returns when the proxy has had the time to notice the change.
+fn ask_for_proxy(layout: &Layout, request: AgentRequest) -> Result<()> {
+    ask::<()>(layout, request).map(|()| std::thread::sleep(PROXY_DELAY))
 }
 
 fn configure_proxy(layout: &Layout, change: impl FnOnce(&mut ProxyConfig)) -> Result<()> {

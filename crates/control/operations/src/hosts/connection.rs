@@ -27,6 +27,10 @@ impl Query for GetConnectionString {
                 .iter()
                 .map(|custom| (custom.name.as_str(), custom.port)),
         );
+        let of_instance = cluster
+            .instance_called(&self.endpoint)
+            .and_then(|one| cluster.instance_endpoint(one));
+        ports.extend(of_instance.map(|entry| (self.endpoint.as_str(), entry.port)));
         let Some(&(_, port)) = ports.iter().find(|(name, _)| *name == self.endpoint) else {
             let names: Vec<&str> = ports.iter().map(|(name, _)| *name).collect();
             fail!(NotFound, "there is no endpoint {:?}", self.endpoint; "name one of: {}", names.join(", "));

@@ -10,6 +10,7 @@ use cluster_config::admission;
 use cluster_config::desired::settings;
 use cluster_config::engines;
 use cluster_config::setup::certificates;
+use cluster_records::addresses::{RANGE_ADDRESSES_MAX, range_addresses};
 use cluster_records::files::remove_file;
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Layout, write_atomically};
@@ -23,6 +24,9 @@ use rustls_pki_types::DnsName;
 
 use crate::context::Context;
 
+/// A certificate may lack a whole range of addresses.
+const WARNINGS_MAX: usize = 8;
+
 /// The settings with one of them replaced. A setting of another subject changes nothing.
 pub(super) fn with_setting(mut network: Network, setting: &Setting) -> Result<Network> {
     let key = setting.key().definition().key;
@@ -31,6 +35,8 @@ pub(super) fn with_setting(mut network: Network, setting: &Setting) -> Result<Ne
         Setting::Advertise(values) => network.advertise = list(key, values, advertised_name)?,
         Setting::Allow(values) => network.allow = list(key, values, allowed_network)?,
         Setting::EndpointAddresses(values) => network.endpoint_addresses = list(key, values, alias_address)?,
+        Setting::EndpointRange(value) => network.endpoint_range = list(key, value.as_slice(), address_range)?.pop(),
+        Setting::EndpointDomain(value) => network.endpoint_domain = list(key, value.as_slice(), domain)?.pop(),
         Setting::RequireTls(is_required) => network.require_tls = *is_required,
         _ => {}
     }
@@ -70,7 +76,7 @@ pub(super) fn check_addresses(network: &Network) -> Result<()> {
     })
 }
 
-/// The same for `endpoint-addresses` alone, so that they can be corrected after the host has lost its other addresses, too.
+/// The same for `endpoint-addresses` and `endpoint-range` alone, so that they can be corrected after the host has lost its other addresses, too.
 pub(super) fn check_aliases(network: &Network) -> Result<()> {
     let (aliases, count_max) = (&network.endpoint_addresses, usize::from(Alias::COUNT));
     require!(
@@ -87,6 +93,18 @@ pub(super) fn check_aliases(network: &Network) -> Result<()> {
         );
         TcpListener::bind((*alias, 0)).with_context(|| {
             error!(InvalidArgument, "cannot listen on {alias}"; "endpoint-addresses takes addresses of this host, or none")
+        })?;
+    }
+    for address in range_addresses(network.endpoint_range) {
+        let is_shared = network.listen.contains(&address) || network.advertise.contains(&address.to_string());
+        require!(
+            !is_shared && !aliases.contains(&address),
+            InvalidArgument,
+            "endpoint-range: all clusters already share {address}"
+        );
+        TcpListener::bind((address, 0)).with_context(|| {
+            error!(InvalidArgument, "cannot listen on {address}";
+                "endpoint-range takes addresses of this host, or none; `ip route add local NETWORK dev lo` gives it a whole network")
         })?;
     }
     Ok(())
@@ -117,10 +135,11 @@ pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
         }
     }
     let authority = certificates::provide(directory)?;
-    for name in certificates::cover(
-        directory,
-        &certificates::required_names(context.home, network, hosts.as_ref())?,
-    )? {
+    if network.endpoint_domain.is_some() && network.domain().is_none() {
+        context.warn("endpoint-domain has no effect: with remote access or an advertised name it needs endpoint-range");
+    }
+    let missing = certificates::update(context.home, network, hosts.as_ref())?.missing;
+    for name in missing.iter().take(WARNINGS_MAX) {
         context.warn(format!(
             "tls/server.crt does not name {name}, and Borealis cannot reissue it; clients may reject it"
         ));
@@ -134,7 +153,7 @@ pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
     if let Some(path) = authority {
         let purpose = match network.is_remote() {
             true => "give clients this certificate authority to verify the server",
-            false => "certificate authority, for `ssl = on`",
+            false => "certificate authority, for clients that verify the server",
         };
         context.step(format!("{purpose}: {}", path.display()));
     }
@@ -174,6 +193,26 @@ fn alias_address(text: &str) -> Result<IpAddr> {
         InvalidArgument,
         "expected an IP address of this host, other than loopback"
     ))
+}
+
+fn address_range(text: &str) -> Result<IpNet> {
+    let range = allowed_network(text)?;
+    alias_address(&range.addr().to_string())?;
+    require!(range.hosts().nth(RANGE_ADDRESSES_MAX).is_none(), InvalidArgument, "a range has at most {RANGE_ADDRESSES_MAX} addresses";
+        "use a /24 network, or a /120 for IPv6");
+    Ok(range)
+}
+
+fn domain(text: &str) -> Result<String> {
+    let name = text.trim_start_matches("*.").trim_matches('.').to_ascii_lowercase();
+    // The longest host name must be valid too.
+    let longest = format!("{}.cluster-custom-db.{name}", "a".repeat(63));
+    require!(
+        !name.is_empty() && DnsName::try_from(longest).is_ok(),
+        InvalidArgument,
+        "expected a DNS domain such as aurora.example.com"
+    );
+    Ok(name)
 }
 
 pub(super) fn advertised_name(text: &str) -> Result<String> {
@@ -250,6 +289,14 @@ mod tests {
             }
         };
         check(Listen, "db.example 192.0.2.1:5432 224.0.0.1 ,");
+        check(
+            |mut texts| Setting::EndpointRange(texts.pop()),
+            "10.0.0.0/23 127.0.5.0/24 10.0.0.1/24 fd00::/64",
+        );
+        check(
+            |mut texts| Setting::EndpointDomain(texts.pop()),
+            "10.0.0.1 a/b db:5432 .",
+        );
         check(Advertise, "0.0.0.0 db:5432 a/b *.example none,db");
         check(
             Allow,

@@ -188,6 +188,7 @@ impl Change for StartHost {
         }
         installation::install(home, context.libraries)?;
         desired::adopt(home)?;
+        crate::addresses::publish(home)?;
         if let Some(restoring) = &restoring {
             launch::start_agent(home)?;
             let restored = restoring.bring_data(context);

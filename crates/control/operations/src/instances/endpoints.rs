@@ -3,21 +3,34 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use cluster_records::addresses::{AddressBook, OwnAddress};
 use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
+use cluster_records::network::bracketed;
 use cluster_records::validation;
 use control_api::Plan;
-use control_api::instances::{AddEndpoint, ChangeEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
+use control_api::instances::{
+    AddEndpoint, ChangeEndpoint, Endpoint, ListEndpoints, NameInstance, Named, RemoveEndpoint, Removed,
+    SetProxyEndpoints,
+};
 use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::{daemon, writers};
 
 use super::waiting::PROXY_DELAY;
+use crate::addresses;
 use crate::context::{Change, Context, Query, block_on};
 
 impl Query for ListEndpoints {
     fn run(self, context: &Context<'_>) -> Result<Vec<Endpoint>> {
         let layout = context.layout()?;
         let cluster = Cluster::load(&layout)?;
-        let mut endpoints = vec![built_in(&layout, "cluster", cluster.port, cluster.writer())?];
+        let mut endpoints = vec![built_in(
+            &layout,
+            &cluster,
+            "cluster",
+            cluster.port,
+            &cluster.writer_address(),
+            cluster.writer(),
+        )?];
         if cluster.has_several_writers() {
             endpoints[0].instances = block_on(async { Ok(Vec::from_iter(writers::leading(&layout, &cluster).await)) })?;
         }
@@ -25,7 +38,14 @@ impl Query for ListEndpoints {
             endpoints[0].instances = vec![format!("{primary}/writer")];
         }
         if let Some(port) = cluster.reader_port {
-            endpoints.push(built_in(&layout, "reader", port, cluster.readers())?);
+            endpoints.push(built_in(
+                &layout,
+                &cluster,
+                "reader",
+                port,
+                &cluster.reader_address(),
+                cluster.readers(),
+            )?);
         }
         for entry in &cluster.endpoints {
             endpoints.push(custom(&layout, &cluster, entry)?);
@@ -58,7 +78,8 @@ impl Change for AddEndpoint {
                 kind: self.kind,
             },
         )?;
-        once_served(&layout, &self.name)
+        serve_addresses(context, &layout);
+        describe(&layout, &self.name)
     }
 }
 
@@ -77,7 +98,8 @@ impl Change for ChangeEndpoint {
         let (layout, ChangeEndpoint(wanted)) = (context.layout()?, self);
         let (name, members, kind) = (wanted.name.clone(), selection(&wanted), wanted.kind);
         agent_protocol::ask::<()>(&layout, AgentRequest::EndpointChange { name, members, kind })?;
-        once_served(&layout, &wanted.name)
+        std::thread::sleep(PROXY_DELAY);
+        describe(&layout, &wanted.name)
     }
 }
 
@@ -106,9 +128,49 @@ impl Change for RemoveEndpoint {
     }
 }
 
-/// Describes a custom endpoint after the proxy has had the time to notice it.
-fn once_served(layout: &Layout, name: &str) -> Result<Endpoint> {
+impl Change for NameInstance {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Cluster::load(&context.layout()?)?.instance_mut(&self.name)?;
+        Ok(Plan::new(format!("change the identifier of {}", self.name)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Named> {
+        let (layout, name, identifier) = (context.layout()?, self.name.clone(), self.identifier);
+        agent_protocol::ask::<()>(&layout, AgentRequest::InstanceName { name, identifier })?;
+        serve_addresses(context, &layout);
+        Ok(Named { name: self.name })
+    }
+}
+
+impl Change for SetProxyEndpoints {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        daemon::list(&context.layout()?)?;
+        Ok(Plan::new("replace the endpoints of the DB proxies"))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Named> {
+        let (layout, endpoints) = (context.layout()?, self.endpoints);
+        agent_protocol::ask::<()>(&layout, AgentRequest::ProxyEndpoints { endpoints })?;
+        serve_addresses(context, &layout);
+        Ok(Named {
+            name: layout.name().to_owned(),
+        })
+    }
+}
+
+/// Returns when this host's proxy and certificate have the cluster's new addresses. The agents complete what fails here.
+fn serve_addresses(context: &Context<'_>, layout: &Layout) {
+    // The caller may be root, whose files the daemons could not read.
+    let published = agent_protocol::ask::<bool>(layout, AgentRequest::PublishAddresses);
+    if let Err(error) = published.and_then(|_| addresses::reload_servers(layout, &mut Vec::new())) {
+        context.warn(format!(
+            "the servers' certificate does not name the new address yet: {error:#}"
+        ));
+    }
     std::thread::sleep(PROXY_DELAY);
+}
+
+fn describe(layout: &Layout, name: &str) -> Result<Endpoint> {
     let cluster = Cluster::load(layout)?;
     custom(layout, &cluster, validation::custom_endpoint(&cluster, name)?)
 }
@@ -122,11 +184,15 @@ fn selection(request: &AddEndpoint) -> Selection {
 
 fn built_in<'a>(
     layout: &Layout,
+    cluster: &Cluster,
     name: &str,
     port: u16,
+    address: &OwnAddress,
     members: impl IntoIterator<Item = &'a InstanceEntry>,
 ) -> Result<Endpoint> {
+    let host = AddressBook::load(layout, layout.network()?)?.host(address);
     Ok(Endpoint {
+        own_address: format!("{}:{}", bracketed(&host), cluster.endpoint_port()),
         name: name.to_owned(),
         id: None,
         tags: BTreeMap::new(),
@@ -143,8 +209,10 @@ fn custom(layout: &Layout, cluster: &Cluster, entry: &EndpointEntry) -> Result<E
         tags: entry.identity.tags.clone(),
         ..built_in(
             layout,
+            cluster,
             &entry.name,
             entry.port,
+            &cluster.endpoint_address(entry),
             cluster.instances.iter().filter(is_member),
         )?
     })

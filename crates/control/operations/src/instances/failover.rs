@@ -79,6 +79,7 @@ impl Change for FailOver {
         let entry = entry.ok_or_else(|| error!(NotFound, "{writer} was removed meanwhile"))?;
         Ok(FailedOver {
             writer,
+            identifier: entry.identifier,
             id: entry.identity.id,
             tags: entry.identity.tags,
             previous,

@@ -136,6 +136,7 @@ fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::List
     Ok(Reader {
         host: hosts::host_of(hosts.as_ref(), &entry.host),
         name: entry.name.clone(),
+        identifier: entry.identifier.clone(),
         id: entry.identity.id.clone(),
         tags: entry.identity.tags.clone(),
         state: daemon::state(listed, reported),

@@ -144,7 +144,7 @@ fn check(request: &JoinRequest, members: &BTreeMap<String, Host>, engines: &[Ser
         "a host needs a zone and a role, and has at most {DISKS_MAX} disks"
     );
     for name in host.names.iter().chain([&host.address]) {
-        require!(ServerName::try_from(name.as_str()).is_ok(), InvalidArgument, "{name:?} is no host name or address";
+        require!(ServerName::try_from(name.trim_start_matches("*.")).is_ok(), InvalidArgument, "{name:?} is no host name or address";
             "name this host with --advertise");
     }
     if host.roles.contains(&HostRole::Compute)

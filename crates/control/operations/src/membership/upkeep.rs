@@ -1,18 +1,18 @@
 //! What an agent keeps in agreement with the set of hosts. Every function blocks, and can be repeated on any host.
 
 use anyhow::Result;
+use cluster_config::desired;
 use cluster_config::setup::certificates;
 use cluster_config::this_host;
-use cluster_config::{desired, maintenance};
 use cluster_records::hosts::{self, Host, Hosts};
 use cluster_records::layout::{Cluster, Layout, StorageEntry};
-use compute::status::{InstanceState, InstanceStatus};
 use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::probe;
 use metadata_store::message::DesiredNodeState;
 
 use super::admission::NODES_PER_ZONE;
 use super::record;
+use crate::addresses;
 use crate::context::block_on;
 
 /// Publishes this host's names and software versions, if they have changed.
@@ -34,55 +34,23 @@ pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
 
 /// Adds the names of all hosts and regions to the servers' certificate. Returns whether it has changed.
 pub fn update_certificate(home: &Layout, hosts: &Hosts) -> Result<bool> {
-    let (directory, names) = (
-        home.directory(),
-        certificates::required_names(home, &home.network()?, Some(hosts))?,
-    );
-    let before = certificates::export(directory)?;
-    for name in certificates::cover(directory, &names)? {
+    let updated = certificates::update(home, &home.network()?, Some(hosts))?;
+    if let Some(name) = updated.missing.first() {
         tracing::warn!(
             name,
             "certificate.cover: tls/server.crt lacks the name, and Borealis cannot reissue it"
         );
     }
-    Ok(before != certificates::export(directory)?)
+    Ok(updated.is_reissued)
 }
 
-/// Makes this host's servers read their certificate and access rules again. Returns `false` while one is starting, perhaps with
-/// the old ones.
-pub fn reload_servers(home: &Layout, hosts: &Hosts, reloaded: &mut Vec<String>) -> Result<bool> {
+/// Does [`addresses::reload_servers`] for all clusters.
+pub fn reload_servers(home: &Layout, reloaded: &mut Vec<String>) -> Result<bool> {
     let mut is_complete = true;
-    for (layout, cluster) in home.clusters()? {
-        for instance in cluster
-            .instances
-            .iter()
-            .filter(|one| !one.retired && hosts::is_local(Some(hosts), &one.host))
-        {
-            match probe::instance_status_blocking(&layout, &instance.name).map(server_state) {
-                _ if reloaded.contains(&instance.identity.id) => {}
-                Ok(InstanceState::Available) => {
-                    block_on(maintenance::ask::<()>(
-                        &layout,
-                        &instance.name,
-                        maintenance::Request::Reload,
-                    ))?;
-                    reloaded.push(instance.identity.id.clone());
-                }
-                Ok(InstanceState::Stopped) | Err(probe::ProbeError::NotRunning) => {}
-                Ok(InstanceState::Starting) | Err(_) => is_complete = false,
-            }
-        }
+    for (layout, _) in home.clusters()? {
+        is_complete &= addresses::reload_servers(&layout, reloaded)?;
     }
     Ok(is_complete)
-}
-
-/// A receiver has no server.
-fn server_state(status: InstanceStatus) -> InstanceState {
-    if status.is_receiver {
-        InstanceState::Stopped
-    } else {
-        status.state
-    }
 }
 
 /// Removes the empty nodes with which this host has stood in for a zone that has nodes of its own by now.

@@ -106,7 +106,7 @@ pub(super) fn check_spelling(name: &str) -> Result<()> {
 /// Refuses a description from which this region could not build its certificates or connections.
 pub(super) fn check_description(peer: &Peer) -> Result<()> {
     for name in peer.hosts.values().map(|(address, _)| address).chain(&peer.names) {
-        require!(ServerName::try_from(name.as_str()).is_ok(), InvalidArgument, "{name:?} is no host name or address";
+        require!(ServerName::try_from(name.trim_start_matches("*.")).is_ok(), InvalidArgument, "{name:?} is no host name or address";
             "name this host with --advertise");
     }
     require!(

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use cluster_config::setup::{certificates, disks};
+use cluster_records::addresses::{self, AddressBook};
 use cluster_records::hosts::{self, Hosts};
 use cluster_records::layout::Cluster;
 use control_api::Error;
@@ -334,16 +335,36 @@ fn keys(facts: &Facts<'_>, problems: &mut Problems) -> Result<()> {
 }
 
 fn access(facts: &Facts<'_>, problems: &mut Problems) -> Result<()> {
-    let network = Cluster::load(&facts.context.layout()?)?
-        .allow
-        .applied_to(&facts.context.home.network()?);
+    let (home, cluster) = (facts.context.home, Cluster::load(&facts.context.layout()?)?);
+    let network = cluster.allow.applied_to(&home.network()?);
+    let book = AddressBook::load(home, network.clone())?;
+    if network.range().is_some()
+        && cluster
+            .routes()
+            .iter()
+            .any(|route| book.remote(&route.address).is_none())
+    {
+        problems.warn(
+            "endpoint-range has no address left for an endpoint of this cluster",
+            "Set a larger range, and restart with `borealis down` and `borealis up`.",
+        );
+    }
+    if !network.has_own_addresses() && addresses::standard_port_holder(&cluster, &home.clusters()?).is_some() {
+        problems.warn(
+            "another cluster has the standard port, so the AWS API reports this one at a loopback address",
+            "Set `endpoint-range`, and restart with `borealis down` and `borealis up`.",
+        );
+    }
     if network.is_remote() && !network.require_tls {
         problems.warn(
             "remote clients need no TLS",
             "Restart with `borealis up --require-tls on`.",
         );
     }
-    if network.is_remote() && network.allow.iter().any(|allowed| allowed.prefix_len() == 0) {
+    if network.is_remote()
+        && !cluster.exposure.is_private
+        && network.allow.iter().any(|allowed| allowed.prefix_len() == 0)
+    {
         problems.warn(
             "clients may log in from any address",
             "Restart with `borealis up --allow NETWORK`.",

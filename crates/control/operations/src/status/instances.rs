@@ -78,6 +78,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
             .and_then(|listed| listed.unresponsive.clone());
         instances.push(Instance {
             name: entry.name.clone(),
+            identifier: entry.identifier.clone(),
             id: entry.identity.id.clone(),
             tags: entry.identity.tags.clone(),
             role,

@@ -12,6 +12,7 @@ use postgres_protocol::message::backend::{ErrorResponseBody, Message};
 use postgres_protocol::message::frontend;
 
 use crate::driver::{Login, MESSAGE_BYTES_MAX, NETWORK_TIMEOUT, READ_TIMEOUT, Result, SqlError};
+use crate::tls::{self, Stream};
 
 /// The text of values depends on these settings.
 const SETTINGS: [(&str, &str); 4] = [
@@ -21,7 +22,7 @@ const SETTINGS: [(&str, &str); 4] = [
     ("extra_float_digits", "3"),
 ];
 
-pub(super) struct Socket(BufReader<TcpStream>);
+pub(super) struct Socket(BufReader<Box<dyn Stream>>);
 
 /// Identifies a session in a cancel request.
 #[derive(Clone, Copy)]
@@ -32,15 +33,27 @@ pub(super) struct CancelKey {
 }
 
 impl Socket {
-    pub(super) fn connect(address: SocketAddr) -> io::Result<Socket> {
+    /// A session uses TLS if the server offers it, because the settings may require that. A cancel request never needs it.
+    pub(super) fn connect(address: SocketAddr, is_session: bool) -> Result<Socket> {
         let stream = TcpStream::connect_timeout(&address, NETWORK_TIMEOUT)?;
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(NETWORK_TIMEOUT))?;
-        stream.set_read_timeout(Some(READ_TIMEOUT))?;
-        Ok(Socket(BufReader::new(stream)))
+        stream.set_read_timeout(Some(if is_session { READ_TIMEOUT } else { NETWORK_TIMEOUT }))?;
+        if !is_session {
+            return Ok(Socket(BufReader::new(Box::new(stream))));
+        }
+        match request_tls(&stream)? {
+            b'S' => Ok(Socket(BufReader::new(tls::begin(stream, address)?))),
+            b'N' => Ok(Socket(BufReader::new(Box::new(stream)))),
+            // The proxy has refused the connection.
+            kind => match receive(&mut [kind].chain(stream))? {
+                Message::ErrorResponse(body) => Err(server_error(&body)?),
+                _ => Err(io::Error::from(io::ErrorKind::InvalidData).into()),
+            },
+        }
     }
 
-    pub(super) fn log_in(&mut self, login: &Login) -> Result<CancelKey> {
+    pub(super) fn log_in(&mut self, address: SocketAddr, login: &Login) -> Result<CancelKey> {
         let names = [
             ("user", &*login.user),
             ("database", login.database.as_deref().unwrap_or("postgres")),
@@ -49,7 +62,7 @@ impl Socket {
         let password = login.password.as_bytes();
         let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
         let mut key = CancelKey {
-            address: self.0.get_ref().peer_addr()?,
+            address,
             process_id: 0,
             secret: 0,
         };
@@ -87,21 +100,12 @@ impl Socket {
     pub(super) fn send(&mut self, encode: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
         let mut buffer = BytesMut::new();
         encode(&mut buffer).map_err(|error| SqlError::Invalid(format!("The request cannot be encoded: {error}.")))?;
-        Ok(self.0.get_mut().write_all(&buffer)?)
+        self.0.get_mut().write_all(&buffer)?;
+        Ok(self.0.get_mut().flush()?)
     }
 
     pub(super) fn receive(&mut self) -> Result<Message> {
-        let mut header = [0; 5];
-        self.0.read_exact(&mut header)?;
-        let [_, length @ ..] = header;
-        let body_bytes = (u32::from_be_bytes(length) as usize).saturating_sub(length.len());
-        if MESSAGE_BYTES_MAX < body_bytes {
-            return Err(SqlError::TooLarge);
-        }
-        let mut message = BytesMut::from(&header[..]);
-        message.resize(header.len() + body_bytes, 0);
-        self.0.read_exact(&mut message[header.len()..])?;
-        Ok(Message::parse(&mut message)?.ok_or(io::Error::from(io::ErrorKind::InvalidData))?)
+        receive(&mut self.0)
     }
 
     /// Announces the end of the session, which the server would otherwise log.
@@ -116,8 +120,7 @@ impl Socket {
 
 impl CancelKey {
     pub(super) fn cancel(self) -> Result<()> {
-        let mut socket = Socket::connect(self.address)?;
-        socket.0.get_ref().set_read_timeout(Some(NETWORK_TIMEOUT))?;
+        let mut socket = Socket::connect(self.address, false)?;
         socket.send(|buffer| {
             frontend::cancel_request(self.process_id, self.secret, buffer);
             Ok(())
@@ -126,6 +129,29 @@ impl CancelKey {
         io::copy(&mut socket.0, &mut io::sink())?;
         Ok(())
     }
+}
+
+/// Asks for TLS, and returns the first byte of the answer.
+fn request_tls(mut stream: &TcpStream) -> io::Result<u8> {
+    let (mut request, mut answer) = (BytesMut::new(), [0]);
+    frontend::ssl_request(&mut request);
+    stream.write_all(&request)?;
+    stream.read_exact(&mut answer)?;
+    Ok(answer[0])
+}
+
+fn receive(stream: &mut impl Read) -> Result<Message> {
+    let mut header = [0; 5];
+    stream.read_exact(&mut header)?;
+    let [_, length @ ..] = header;
+    let body_bytes = (u32::from_be_bytes(length) as usize).saturating_sub(length.len());
+    if MESSAGE_BYTES_MAX < body_bytes {
+        return Err(SqlError::TooLarge);
+    }
+    let mut message = BytesMut::from(&header[..]);
+    message.resize(header.len() + body_bytes, 0);
+    stream.read_exact(&mut message[header.len()..])?;
+    Ok(Message::parse(&mut message)?.ok_or(io::Error::from(io::ErrorKind::InvalidData))?)
 }
 
 pub(super) fn server_error(body: &ErrorResponseBody) -> io::Result<SqlError> {

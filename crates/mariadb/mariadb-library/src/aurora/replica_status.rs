@@ -126,11 +126,16 @@ fn has_known_layout() -> bool {
 }
 
 fn instances() -> Option<Value> {
+    Some(topology()?.get_mut("participants")?.take())
+}
+
+/// The cluster as the instance process describes it.
+pub(super) fn topology() -> Option<Value> {
     let topology = instance()?.ask(Question::Topology, |answer| match answer {
         Answer::Topology(json) => serde_json::from_slice::<Value>(json).ok(),
         _ => None,
     });
-    Some(topology.ok()?.get_mut("participants")?.take())
+    topology.ok()
 }
 
 /// # Safety

@@ -1,11 +1,12 @@
 //! The library's settings. The instance process gives them on PostgreSQL's command line, which wins over every file.
 //!
-//! All but `borealis.poolable_libraries` are fixed when the server starts (`PGC_POSTMASTER`), so that reading one needs no lock.
+//! All but `borealis.poolable_libraries` and `rds.force_ssl` are fixed when the server starts (`PGC_POSTMASTER`), so that reading one needs no lock.
 
 use std::ffi::{CStr, c_char, c_int};
 use std::ptr;
 
 use page_cache::Layout;
+use pg_settings::aurora;
 use pg_settings::library::{self, Range};
 use units::{Lsn, VolumeId};
 
@@ -31,6 +32,8 @@ static mut INSTANCE_PID: c_int = 0;
 static mut WARM_START: bool = true;
 static mut INSIGHTS: bool = true;
 static mut COMPARE: bool = false;
+static mut FORCE_SSL: bool = false;
+static mut EXTENSIONS: *mut c_char = ptr::null_mut();
 
 /// Tells PostgreSQL about the settings, and takes over what the command line says.
 pub fn define() {
@@ -153,11 +156,36 @@ pub fn define() {
         &raw mut COMPARE,
         false,
     );
+    switch_in_context(
+        aurora::FORCE_SSL,
+        aurora::FORCE_SSL_DESCRIPTION,
+        &raw mut FORCE_SSL,
+        false,
+        pg_sys::GucContext::PGC_SIGHUP,
+    );
+    // Some tools take its mere existence for a sign of RDS.
+    if find(aurora::EXTENSIONS).is_some() {
+        text(
+            aurora::EXTENSIONS,
+            c"Tells AWS's drivers that the functions of Aurora exist.",
+            &raw mut EXTENSIONS,
+        );
+    }
     // SAFETY: called while libraries are preloaded, when all of our settings are defined; the name is static.
     unsafe { pg_sys::MarkGUCPrefixReserved(c"borealis".as_ptr()) };
 }
 
 fn switch(name: &'static CStr, description: &'static CStr, value: *mut bool, default: bool) {
+    switch_in_context(name, description, value, default, pg_sys::GucContext::PGC_POSTMASTER);
+}
+
+fn switch_in_context(
+    name: &'static CStr,
+    description: &'static CStr,
+    value: *mut bool,
+    default: bool,
+    context: pg_sys::GucContext::Type,
+) {
     // SAFETY: called while libraries are preloaded, the only time this is allowed; names and addresses are static.
     unsafe {
         pg_sys::DefineCustomBoolVariable(
@@ -166,7 +194,7 @@ fn switch(name: &'static CStr, description: &'static CStr, value: *mut bool, def
             ptr::null(),
             value,
             default,
-            pg_sys::GucContext::PGC_POSTMASTER,
+            context,
             0,
             None,
             None,
@@ -358,6 +386,12 @@ pub fn warm_start() -> bool {
 pub fn insights() -> bool {
     // SAFETY: see `broker_socket`.
     unsafe { INSIGHTS }
+}
+
+/// Whether TCP clients must use TLS.
+pub fn forces_ssl() -> bool {
+    // SAFETY: a plain variable, which only this thread changes.
+    unsafe { FORCE_SSL }
 }
 
 /// Whether to keep the files of the cluster too, and compare.

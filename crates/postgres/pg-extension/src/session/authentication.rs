@@ -12,8 +12,9 @@ use std::ffi::{CStr, c_int};
 
 use crate::binding::pg_sys::{self, HbaLine, UserAuth};
 use crate::binding::{self, PgSqlErrorCode, pg_guard_ffi_boundary};
+use crate::configuration::settings;
 use crate::session::client_socket::{AuthenticationHook, Port};
-use crate::session::{audit, iam};
+use crate::session::{audit, client_address, iam};
 use crate::version::login;
 
 /// The methods that apply to every client.
@@ -50,6 +51,13 @@ pub unsafe fn matching_line(port: *mut Port) -> *mut HbaLine {
 pub unsafe fn begin(port: *mut Port) {
     // SAFETY: see above. The lines are this process's own copies.
     unsafe {
+        if let Some(message) = refusal(&*port) {
+            binding::ereport!(
+                FATAL,
+                PgSqlErrorCode::ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION,
+                message
+            );
+        }
         if iam::is_required(&*port) {
             let line = matching_line(port);
             let configured = (*line).auth_method;
@@ -90,6 +98,27 @@ pub unsafe fn conclude(port: *mut Port, status: c_int, other_hook: Authenticatio
         if outcome != status {
             fail(CStr::from_ptr((*port).user_name), outcome);
         }
+    }
+}
+
+/// Why `rds.force_ssl` or a DB proxy refuses a client before it is asked for a password, if either does.
+///
+/// # Safety
+/// `port` must be this process's, and must have its user name.
+unsafe fn refusal(port: &Port) -> Option<String> {
+    let is_plaintext = !port.ssl_in_use && c_int::from(port.raddr.addr.ss_family) != libc::AF_UNIX;
+    // SAFETY: see above.
+    let user = unsafe { CStr::from_ptr(port.user_name) };
+    match client_address::rules() {
+        _ if is_plaintext && settings::forces_ssl() => {
+            Some("rds.force_ssl is on, so connections require TLS".to_owned())
+        }
+        Some(rules) if is_plaintext && rules.requires_tls => Some("this DB proxy requires TLS".to_owned()),
+        Some(rules) if !rules.admits(user.to_bytes()) => Some(format!(
+            "this DB proxy has no secret for the role \"{}\"",
+            user.to_string_lossy()
+        )),
+        _ => None,
     }
 }
 

@@ -10,10 +10,12 @@
 use std::ffi::{c_char, c_int};
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
+use login_messages::LoginRules;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use wire_format::handover::{Call, Ends};
@@ -25,6 +27,12 @@ use crate::session::client_socket::{self, Port, store_address};
 use crate::session::endpoint;
 
 static IS_FOREIGN_LOOPBACK: AtomicBool = AtomicBool::new(false);
+static RULES: OnceLock<LoginRules> = OnceLock::new();
+
+/// What the endpoint requires of the login, if it belongs to a DB proxy.
+pub fn rules() -> Option<&'static LoginRules> {
+    RULES.get()
+}
 
 /// Whether the client has a loopback address on another host.
 pub fn is_foreign_loopback() -> bool {
@@ -111,7 +119,11 @@ fn ask(connection: &TcpStream, ends: Ends) -> io::Result<Option<[SocketAddr; 2]>
     stream.set_read_timeout(Some(limit))?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let (client, endpoint) = answer.split_once(' ').ok_or(io::ErrorKind::NotFound)?;
+    let (client, mut endpoint) = answer.split_once(' ').ok_or(io::ErrorKind::NotFound)?;
+    if let Some((address, rules)) = endpoint.split_once(' ') {
+        RULES.get_or_init(|| LoginRules::decode(rules));
+        endpoint = address;
+    }
     let parse = |text: &str| text.parse().map_err(io::Error::other);
     Ok(Some([parse(client)?, parse(endpoint)?]))
 }

@@ -108,8 +108,10 @@ pub extern "C-unwind" fn borealis_crash(call: FunctionCallInfo) -> Datum {
 #[unsafe(no_mangle)]
 #[pg_guard]
 pub extern "C-unwind" fn borealis_stall(call: FunctionCallInfo) -> Datum {
-    const SESSION: &str = "SELECT pg_catalog.max(session_id)::bigint FROM pg_catalog.aurora_replica_status()
-        WHERE server_id OPERATOR(pg_catalog.=) $1 AND current_read_lsn IS NOT NULL";
+    const SESSION: &str = "SELECT pg_catalog.max(session)
+        FROM pg_catalog.json_to_recordset(pg_catalog.borealis_topology() OPERATOR(pg_catalog.->) 'participants')
+            AS (name pg_catalog.text, alias pg_catalog.text, session bigint, replayed bigint)
+        WHERE $1 OPERATOR(pg_catalog.=) ANY (ARRAY[name, alias]) AND replayed OPERATOR(pg_catalog.<>) 0";
     require_superuser();
     // SAFETY: a static text; it raises an error on a reader.
     unsafe { pg_sys::PreventCommandDuringRecovery(c"aurora_inject_replica_failure()".as_ptr()) };

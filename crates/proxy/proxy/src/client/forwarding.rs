@@ -44,6 +44,9 @@ enum End {
 
 impl Endpoint {
     pub(super) async fn open_tunnel(&self, instance: &Instance) -> io::Result<Box<Remote>> {
+        if self.is_of_db_proxy && crate::hosts::regions::foreign_region(&instance.name).is_some() {
+            return Err(io::Error::other("another region does not know the rules of a DB proxy"));
+        }
         let tunnel = boxed(self.peers.open(self.port, instance)).await?;
         Ok(Box::new(Remote {
             instance: instance.clone(),

@@ -63,10 +63,11 @@ impl Endpoint {
                 _ => return refuse(client, address, Refusal::too_many_logins()).await,
             }
         };
-        let kind = match login {
-            None => LOCAL_CLIENT,
-            Some(_) if !requires_tls => REMOTE_CLIENT,
-            Some(_) => REMOTE_TLS_CLIENT,
+        let kind = match (&login, self.rules()) {
+            (None, None) => LOCAL_CLIENT,
+            (Some(_), _) if requires_tls => REMOTE_TLS_CLIENT,
+            (_, Some(rules)) if rules.requires_tls => REMOTE_TLS_CLIENT,
+            _ => REMOTE_CLIENT,
         };
         let moving = boxed(self.serve_first_server(client, address, kind, login, relayed)).await?;
         self.follow_mysql(moving).await

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use login_messages::LoginRules;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -19,11 +20,25 @@ use crate::startup::{self, Startup, StartupError, next_message};
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 
 impl Endpoint {
+    /// What a DB proxy requires of a login. One that has just been removed admits nobody.
+    pub(super) fn rules(&self) -> Option<Arc<LoginRules>> {
+        let closed = || LoginRules {
+            users: Default::default(),
+            requires_tls: false,
+        };
+        self.is_of_db_proxy
+            .then(|| self.access.rules(self.port).unwrap_or_else(|| closed().into()))
+    }
+
     /// Refuses a client whose address is not allowed.
     pub(crate) async fn refuse_address(&self, mut client: TcpStream, address: IpAddr) -> Result<(), StartupError> {
+        let setting = match self.access.admission.borrow().is_private && !crate::access::is_private(address) {
+            true => "`borealis config get public-access`",
+            false => "`borealis up --allow`",
+        };
         let refusal = Refusal {
             reason: Reason::NotAllowed,
-            text: format!("borealis: address {address} is not allowed to connect (see `borealis up --allow`)"),
+            text: format!("borealis: address {address} is not allowed to connect (see {setting})"),
         };
         match self.protocol {
             Protocol::Mysql => Ok(mysql::refuse(client, address, refusal).await?),
@@ -49,7 +64,7 @@ impl Endpoint {
         client: &mut TcpStream,
         relayed: Option<&Arc<Relayed>>,
     ) -> Result<Option<Startup>, StartupError> {
-        let mut origin = Origin::of(client, relayed)?;
+        let mut origin = Origin::of(client, relayed, self.rules())?;
         match &mut origin {
             Some(remote) if !remote.client.ip().is_loopback() => match self.logins.register(remote.client.ip()) {
                 Some(login) => remote.login = Some(Arc::new(login)),
@@ -60,7 +75,7 @@ impl Endpoint {
                 }
             },
             // Without the handover socket no backend could ask for the address.
-            _ if self.pools.is_none() => origin = None,
+            _ if self.pools.is_none() && !self.is_of_db_proxy => origin = None,
             _ => {}
         }
         let startup = next_message(client, origin).await?;

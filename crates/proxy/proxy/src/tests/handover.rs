@@ -42,6 +42,7 @@ impl Handing {
             peers: super::no_peers(),
             shutdown: crate::Shutdown::new(String::new()),
             access: Arc::default(),
+            is_of_db_proxy: false,
             logins: crate::logins::Logins::new(100),
             protocol: crate::Protocol::Postgresql,
             writer,

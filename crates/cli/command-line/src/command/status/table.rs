@@ -239,8 +239,13 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
     } else {
         "address"
     };
+    let name = |instance: &Instance| crate::output::instance_name(&instance.name, instance.identifier.as_deref());
+    let width = instances
+        .iter()
+        .map(|instance| name(instance).len())
+        .fold(12, usize::max);
     let mut out = format!(
-        "\n{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
+        "\n{:<width$} {:<8} {:<12} {:>8}  {:<21} {}\n",
         "instance", "role", "state", "pid", place, "activity"
     );
     for instance in instances {
@@ -254,8 +259,8 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
             .lag_ms
             .map(|lag| format!("{lag} ms behind, tier {}", instance.promotion_tier));
         out += &format!(
-            "{:<12} {:<8} {state:<12} {:>8}  {:<21} {}\n",
-            instance.name,
+            "{:<width$} {:<8} {state:<12} {:>8}  {:<21} {}\n",
+            name(instance),
             if instance.is_receiver {
                 "receiver".to_owned()
             } else {

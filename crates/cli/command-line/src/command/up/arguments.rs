@@ -28,7 +28,6 @@ Examples:
   borealis up --engine mariadb                       with MariaDB, on port 3307
   borealis up --ports 20000-20099                    with all ports but the cluster endpoint's in this range
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a PostgreSQL setting, which is stored
-  BOREALIS_PG_SSL=on borealis up                     with TLS; clients trust DIR/tls/ca.crt
   borealis up --listen 10.0.0.5 --allow 10.0.0.0/24  for clients on other machines, which must use TLS
   borealis up --foreground                           for systemd and containers";
 

@@ -12,7 +12,7 @@ use cluster_records::files::make_folder;
 use cluster_records::layout::{Layout, write_atomically};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::{async_commit, batching, logical_replication, parallel_query, refusal};
+use compute_postgresql::settings::{async_commit, aurora, batching, logical_replication, parallel_query, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
@@ -22,6 +22,7 @@ use super::audit::{self, PRELOAD};
 use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
 use crate::installed;
 
+const SSL: &str = "ssl";
 /// These modules come with PostgreSQL, and define their parameters only when they are loaded.
 const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];
 /// These parameters of extensions name code, programs or files.
@@ -114,6 +115,10 @@ impl ParameterRules for Rules {
                 .map(str::to_owned);
         }
         definitions.extend(SWITCHES.map(switch));
+        definitions.push(Definition {
+            default: Some("off".to_owned()),
+            ..switch((aurora::FORCE_SSL, aurora::FORCE_SSL_DESCRIPTION))
+        });
         definitions.push(async_commit_window());
         definitions.extend(replication_definitions());
         Ok(definitions)
@@ -124,7 +129,7 @@ impl ParameterRules for Rules {
         if let Some(reason) = refusal(name).or(is_of_host.then_some(OF_HOST)) {
             fail!(InvalidArgument, "{name} cannot be modified: {reason}");
         }
-        if is_switch(name) || name.as_bytes() == logical_replication::SWITCH.to_bytes() {
+        if is_switch(name) || is_of_tls(name) || name.as_bytes() == logical_replication::SWITCH.to_bytes() {
             return require_boolean(name, value);
         }
         require!(
@@ -162,12 +167,18 @@ impl ParameterRules for Rules {
     }
 
     fn objections(&self, parameters: &Parameters, scratch: &Path, cache: &Path) -> Result<Vec<String>> {
+        let is_on = |name: &str| Some(["1", "on", "true", "yes"].contains(&&*parameters.get(name)?.to_lowercase()));
+        if (is_on(SSL), is_on(&aurora::FORCE_SSL.to_string_lossy())) == (Some(false), Some(true)) {
+            return Ok(vec![
+                "with rds.force_ssl and without ssl, no client could log in".to_owned(),
+            ]);
+        }
         make_folder(&scratch.join("global"))?;
         for name in CACHED_FILES {
             fs::copy(cache.join(name), scratch.join(name))?;
         }
         let mut of_stock = parameters.clone();
-        of_stock.retain(|name, _| !is_switch(name));
+        of_stock.retain(|name, _| !is_switch(name) && !is_of_tls(name));
         fs::write(scratch.join(SETTINGS), lines(&of_stock))?;
         fs::write(scratch.join(AUTO_SETTINGS), "")?;
         let mut libraries = self.modules();
@@ -214,6 +225,11 @@ const SWITCHES: [(&CStr, &CStr); 2] = [
 
 fn is_switch(name: &str) -> bool {
     SWITCHES.iter().any(|(switch, _)| switch.to_bytes() == name.as_bytes())
+}
+
+/// The trials have no certificate, so these Boolean parameters are checked without them.
+fn is_of_tls(name: &str) -> bool {
+    name == SSL || name.as_bytes() == aurora::FORCE_SSL.to_bytes()
 }
 
 fn switch((name, description): (&CStr, &CStr)) -> Definition {

@@ -101,6 +101,7 @@ pub(super) fn create(
     network.allow = admitted.network.allow;
     network.require_tls = admitted.network.require_tls;
     network.endpoint_name = admitted.network.endpoint_name;
+    network.endpoint_domain = admitted.network.endpoint_domain;
     write_atomically(&directory.join(network::FILE), &serde_json::to_vec_pretty(network)?)?;
     note_shared_file_systems(context, options)?;
     joining::complete(home, &admitted.hosts, admitted.cluster, ports)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mariadb_messages::maintenance;
+use mariadb_messages::socket::LOGIN_RULES;
 use metadata_store::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
@@ -121,6 +122,17 @@ impl Endpoint {
             &mut server.line,
         );
         let is_taken = async {
+            if let Some(rules) = self.rules().map(|rules| rules.encode()) {
+                let message = [
+                    &[LOGIN_RULES][..],
+                    &(rules.len() as u32).to_le_bytes(),
+                    rules.as_bytes(),
+                ]
+                .concat();
+                if line.write_all(&message).await.is_err() {
+                    return false;
+                }
+            }
             let send = || Ok(file_passing::send(&*line, &[kind], files)?);
             line.async_io(Interest::WRITABLE, send).await.is_ok() && line.read_u8().await.is_ok()
         };
