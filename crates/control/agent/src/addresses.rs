@@ -6,14 +6,21 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_records::addresses::OwnAddress;
 use cluster_records::layout::Layout;
+use control_api::{Error, ErrorCode};
 use operations::addresses::{publish, reload_servers};
+use tokio::sync::Mutex;
 
 use super::blocking;
 use super::state::{self, Shared};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+/// Requests and the periodic task share it, so that a change causes one reload.
+static FOLLOWER: Mutex<Follower> = Mutex::const_new(Follower {
+    published: BTreeMap::new(),
+    reloading: BTreeMap::new(),
+});
+
 struct Follower {
     /// The addresses of each cluster, by its ID.
     published: BTreeMap<String, Vec<OwnAddress>>,
@@ -23,15 +30,20 @@ struct Follower {
 
 /// Runs for as long as the agent does. A lasting failure is logged once.
 pub(super) async fn run(first: Shared) {
-    let (mut follower, mut last_failure) = (Follower::default(), None);
+    let mut last_failure = None;
     while !first.borrow().going_down {
-        let failure = follower.step(&first).await.err().map(|error| format!("{error:#}"));
+        let failure = catch_up(&first).await.err().map(|error| format!("{error:#}"));
         if let Some(reason) = failure.as_ref().filter(|_| failure != last_failure) {
             tracing::warn!("addresses.publish: {reason}");
         }
         last_failure = failure;
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Returns when the files have the present addresses, and the available servers have read them.
+pub(super) async fn catch_up(first: &Shared) -> Result<()> {
+    FOLLOWER.lock().await.step(first).await
 }
 
 impl Follower {
@@ -65,7 +77,14 @@ impl Follower {
         for (id, (layout, mut reloaded)) in std::mem::take(&mut self.reloading) {
             let reload = move || Ok((reload_servers(&layout, &mut reloaded), layout, reloaded));
             let (is_complete, layout, reloaded) = blocking::run(reload).await?;
-            if !matches!(is_complete, Ok(true)) && layouts.contains_key(&id) {
+            // A server that refuses its settings files reads the certificate when the operator has corrected and reloaded them.
+            let is_pending = match &is_complete {
+                Ok(is_complete) => !is_complete,
+                Err(error) => error
+                    .downcast_ref::<Error>()
+                    .is_some_and(|error| error.code == ErrorCode::Unavailable),
+            };
+            if is_pending && layouts.contains_key(&id) {
                 self.reloading.insert(id, (layout, reloaded));
             }
             outcome = outcome.and(is_complete.map(drop));

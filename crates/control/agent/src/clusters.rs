@@ -102,6 +102,7 @@ pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Valu
         | AgentRequest::StorageAdd { .. }
         | AgentRequest::StorageRemove { .. }
         | AgentRequest::Keys { .. }
+        | AgentRequest::PublishAddresses
         | AgentRequest::Down => requests::carry_out(first, request).await,
         AgentRequest::Kill { name }
         | AgentRequest::Stop { name }

@@ -61,10 +61,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::InstanceName { name, identifier } => change(agent, |cluster| {
             endpoints::name_instance(cluster, &name, identifier.as_deref())
         }),
-        AgentRequest::PublishAddresses => {
-            let home = agent.borrow().layout.home();
-            json(super::blocking::run(move || operations::addresses::publish(&home)).await?)
-        }
+        AgentRequest::PublishAddresses => json(super::addresses::catch_up(agent).await?),
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
         AgentRequest::DeletionProtection { is_enabled } => json(protect(&mut agent.borrow_mut(), is_enabled)?),

@@ -103,7 +103,7 @@ pub enum AgentRequest {
     ProxyEndpoints { endpoints: Vec<ProxyEndpoint> },
     /// Sets an instance's identifier: `()`.
     InstanceName { name: String, identifier: Option<String> },
-    /// Brings this host's certificate and files up to date with the endpoints: whether the certificate has changed.
+    /// Brings this host's certificate, files and servers up to date with the endpoints: `()`.
     PublishAddresses,
     /// Removes a custom endpoint: `()`.
     EndpointRemove { name: String },

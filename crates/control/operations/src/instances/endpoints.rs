@@ -16,7 +16,6 @@ use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::{daemon, writers};
 
 use super::waiting::PROXY_DELAY;
-use crate::addresses;
 use crate::context::{Change, Context, Query, block_on};
 
 impl Query for ListEndpoints {
@@ -161,8 +160,7 @@ impl Change for SetProxyEndpoints {
 /// Returns when this host's proxy and certificate have the cluster's new addresses. The agents complete what fails here.
 fn serve_addresses(context: &Context<'_>, layout: &Layout) {
     // The caller may be root, whose files the daemons could not read.
-    let published = agent_protocol::ask::<bool>(layout, AgentRequest::PublishAddresses);
-    if let Err(error) = published.and_then(|_| addresses::reload_servers(layout, &mut Vec::new())) {
+    if let Err(error) = agent_protocol::ask::<()>(layout, AgentRequest::PublishAddresses) {
         context.warn(format!(
             "the servers' certificate does not name the new address yet: {error:#}"
         ));
