@@ -150,19 +150,19 @@ def test_an_aws_driver_splits_reads_and_follows_a_failover(named, engine, langua
         members = described(named, name)["DBClusterMembers"]
         return [one["DBInstanceIdentifier"] for one in sorted(members, key=lambda one: not one["IsClusterWriter"])]
 
+    def split(ask):
+        return tuple(ask(f"{mode} {query}") for mode in ["write", "read", "write"])
+
     aws_drivers.install()
     name, is_postgresql = CLUSTERS[engine], engine == POSTGRESQL
     query = "SELECT aurora_db_instance_identifier()" if is_postgresql else "SELECT @@aurora_server_id"
     writer, reader = instances()
     named.wait("db_instance_available", DBInstanceIdentifier=reader)
     assert described(named, name)["Endpoint"] == f"{name}.cluster-db.{DOMAIN}"
-    with client(named, language, described(named, name)) as ask:
-
-        def split():
-            return tuple(ask(f"{mode} {query}") for mode in ["write", "read", "write"])
-
-        assert split() == (writer, reader, writer)
-        for fault in [("failover", "--to", reader), ("kill", "writer")]:
+    for fault in [("failover", "--to", reader), ("kill", "writer")]:
+        # The driver for Node.js avoids a failed instance for minutes, so each round has a new one.
+        with client(named, language, described(named, name)) as ask:
+            assert split(ask) == (writer, reader, writer)
             named.run(*fault, "--cluster", name)
             # MariaDB's writer restarts after a crash.
             if is_postgresql or "failover" in fault:
@@ -173,5 +173,6 @@ def test_an_aws_driver_splits_reads_and_follows_a_failover(named, engine, langua
             # A session at the cluster endpoint survives. The driver replaces one at an instance's endpoint.
             assert ask(f"write {query}") in [writer, "FailoverSuccessError"]
             assert ask(f"write {query}") == writer
-            # The drivers cache the topology, which may lack the reader at first.
-            until("reads are split again", lambda wanted=(writer, reader, writer): split() == wanted)
+            if language == "python":
+                # It must not keep its session on the former reader for reads.
+                until("reads are split again", lambda wanted=(writer, reader, writer): split(ask) == wanted)
