@@ -79,7 +79,7 @@ fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)
 }
 
-/// One of PostgreSQL's programs. It runs as `postgres` if we are root, whom PostgreSQL refuses.
+/// One of PostgreSQL's programs. Except for psql, it runs as `postgres` if we are root, whom PostgreSQL refuses.
 pub fn command(program: &str) -> Command {
     unprivileged(&Path::new(bin()).join(program))
 }
@@ -90,7 +90,8 @@ pub fn command_of(major: Major, program: &str) -> Command {
 }
 
 fn unprivileged(path: &Path) -> Command {
-    if !is_root() {
+    // psql reads scripts from the checkout, which may be in root's home.
+    if !is_root() || path.ends_with("psql") {
         return Command::new(path);
     }
     let mut command = Command::new("runuser");
