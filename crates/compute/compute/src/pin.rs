@@ -29,6 +29,8 @@ pub(crate) const BARRIER_LIMIT: Duration = Duration::from_millis(1500);
 pub struct Pin {
     /// Every commit that was acknowledged before the pin lies at or below this.
     pub durable: Lsn,
+    /// The writer's floor. The storage nodes may not have learned of it yet, and will despite the pin.
+    pub floor: Lsn,
     _connection: UnixStream,
 }
 
@@ -39,8 +41,9 @@ impl Pin {
             let mut stream = UnixStream::connect(feed_socket).await?;
             stream.write_all(&encode_fed(&FeedRequest::Pin)).await?;
             match hear(&mut stream, &mut BytesMut::new(), HELLO_BYTES_MAX).await? {
-                FeedEvent::Progress { durable, .. } => Ok(Pin {
+                FeedEvent::Progress { durable, floor } => Ok(Pin {
                     durable,
+                    floor,
                     _connection: stream,
                 }),
                 FeedEvent::Refused(why) => Err(io::Error::new(NOT_DURABLE, why)),

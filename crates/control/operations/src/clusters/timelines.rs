@@ -169,7 +169,8 @@ impl Timelines {
 
     pub(super) async fn search(&self, timeline: &Timeline) -> Result<TargetSearch> {
         let search = TargetSearch::of(&timeline.descriptor, timeline.end, &self.caller).await;
-        Ok(search.map_err(explain)?)
+        let pin = self.pin.as_ref().ok().filter(|_| timeline.leaving.is_none());
+        Ok(search.map_err(explain)?.since(pin.map_or(Lsn::ZERO, |pin| pin.floor)))
     }
 
     /// The timeline of a fork point that was found earlier.
