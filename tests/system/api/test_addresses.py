@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 
+import pytest
 from installation import refused, until
 
 STANDARD_PORTS = {"aurora-postgresql": 5432, "aurora-mysql": 3306}
@@ -13,17 +14,21 @@ NAMES = {
 }
 
 
-def output(borealis, engine, host, login, statement, has_tls=True):
-    """What the engine's client prints, without a port. With TLS it verifies the server's name."""
+def client_of(borealis, engine, host, login, has_tls):
+    """`subprocess` arguments for the engine's client, without a port. With TLS it verifies the server's name."""
     user, environment = login["username"], os.environ | dict.fromkeys(["PGPASSWORD", "MYSQL_PWD"], login["password"])
     if engine == "aurora-postgresql":
         tls = f"sslmode=verify-full sslrootcert={borealis.ca_bundle}" if has_tls else "sslmode=disable"
-        command = ["psql", "-XAtqw", "-c", statement, f"host={host} user={user} dbname=postgres {tls}"]
+        command = ["psql", "-XAtqw", f"host={host} user={user} dbname=postgres {tls}"]
     else:
         tls = [f"--ssl-ca={borealis.ca_bundle}", "--ssl-verify-server-cert"] if has_tls else ["--skip-ssl"]
-        command = ["mariadb", "--no-defaults", "-BN", "-h", host, "-u", user, *tls, "-e", statement]
-    done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    return done.stdout.strip()
+        command = ["mariadb", "--no-defaults", "-BNn", "-h", host, "-u", user, *tls]
+    return {"args": command, "env": environment, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+
+
+def output(borealis, engine, host, login, statement, has_tls=True):
+    """What the engine's client prints for a statement."""
+    return subprocess.run(**client_of(borealis, engine, host, login, has_tls), input=statement).stdout.strip()
 
 
 def master_login(borealis, cluster):
@@ -54,6 +59,31 @@ def test_an_instance_has_one_name_and_its_own_address(borealis, rds, either):
     for called in [instance["name"], instance["identifier"]]:
         plan = borealis.json("kill", called, "--dry-run", "--cluster", name)
         assert plan["action"] == f"kill {instance['name']}"
+
+
+@pytest.mark.long
+def test_a_failover_ends_a_session_at_an_instance_after_the_proxy_has_restarted(borealis, rds, either):
+    def answer():
+        print("SELECT 7;", file=session.stdin, flush=True)
+        return session.stdout.readline().strip()
+
+    name, engine = either["DBClusterIdentifier"], either["Engine"]
+    named = {"DBInstanceIdentifier": f"{name}-2"}
+    rds.create_db_instance(**named, DBClusterIdentifier=name, Engine=engine, DBInstanceClass="db.t4g.medium")
+    borealis.wait("db_instance_available", **named)
+    address = address_of(rds, f"{name}-2")
+    client = client_of(borealis, engine, address, master_login(borealis, either), has_tls=False)
+    with subprocess.Popen(**client, stdin=subprocess.PIPE) as session:
+        assert answer() == "7"
+        borealis.run("kill", "proxy", "--cluster", name)
+        until("the proxy has restarted", lambda: as_master(borealis, either, "SELECT 7", address) == "7")
+        assert answer() == "7"
+        borealis.run("failover", "--to", f"{name}-2", "--cluster", name)
+        until("the session has ended", lambda: answer() != "7")
+    borealis.wait("db_instance_available", DBInstanceIdentifier=f"{name}-1")
+    borealis.run("failover", "--to", f"{name}-1", "--cluster", name)
+    rds.delete_db_instance(**named)
+    borealis.wait("db_instance_deleted", **named)
 
 
 def test_a_clone_on_the_standard_port_is_not_its_source(borealis, rds, postgresql):

@@ -134,12 +134,8 @@ impl Admission {
 impl Endpoint {
     /// Serves a client to its end. One without a place may cancel a query, and is refused otherwise.
     pub(crate) async fn serve(&self, client: TcpStream, has_place: bool) -> Result<(), StartupError> {
-        match self
-            .spread
-            .as_ref()
-            .and_then(|spread| Some((spread, spread.is_of_reader()?)))
-        {
-            Some((spread, is_reader)) => boxed(self.serve_in_role(spread, is_reader, client, has_place)).await,
+        match self.role(&client)? {
+            Some(role) => boxed(role.serve(boxed(self.serve_from(client, has_place, None)))).await,
             None => self.serve_from(client, has_place, None).await,
         }
     }

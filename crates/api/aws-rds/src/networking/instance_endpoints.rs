@@ -36,7 +36,7 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
 /// The operation that adds an instance's endpoint.
 pub(super) fn request(instance: &InstanceEntry) -> AddEndpoint {
     AddEndpoint {
-        name: format!("instance-{}", instance.identity.lineage()),
+        name: instance.endpoint_name(),
         instances: vec![instance.name.clone()],
         is_exclusion: false,
         kind: EndpointKind::Instance,

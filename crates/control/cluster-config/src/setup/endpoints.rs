@@ -29,10 +29,7 @@ pub fn name_instance(cluster: &mut Cluster, name: &str, identifier: Option<&str>
     instance.identifier = identifier.map(str::to_owned);
     let instance = instance.clone();
     if identifier.is_some() && cluster.instance_endpoint(&instance).is_none() {
-        let (endpoint, members) = (
-            format!("instance-{}", instance.identity.lineage()),
-            Selection::Only(vec![instance.name]),
-        );
+        let (endpoint, members) = (instance.endpoint_name(), Selection::Only(vec![instance.name]));
         add(cluster, &endpoint, &members, EndpointKind::Instance)?;
     }
     Ok(())

@@ -205,6 +205,11 @@ impl InstanceEntry {
     pub fn is_departing(&self) -> bool {
         self.reader && self.is_draining
     }
+
+    /// The name that its instance endpoint is created with.
+    pub fn endpoint_name(&self) -> String {
+        format!("instance-{}", self.identity.lineage())
+    }
 }
 
 /// The promotion tier of an instance for which none was named.

@@ -40,6 +40,17 @@ enum Arrived {
 
 impl Endpoint {
     pub(crate) async fn serve_arrival(&self, arrival: Arrival) -> Result<(), StartupError> {
+        let role = match &arrival {
+            Arrival::Orphan { client, .. } | Arrival::Kept(Deposit { client, .. }) => self.role(client)?,
+            Arrival::Client { .. } | Arrival::Cancel(..) | Arrival::Aliased(..) => None,
+        };
+        match role {
+            Some(role) => boxed(role.serve(boxed(self.take_arrival(arrival)))).await,
+            None => self.take_arrival(arrival).await,
+        }
+    }
+
+    async fn take_arrival(&self, arrival: Arrival) -> Result<(), StartupError> {
         match arrival {
             Arrival::Client {
                 tunnel,

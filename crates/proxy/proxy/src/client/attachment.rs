@@ -177,7 +177,13 @@ impl Endpoint {
 
     /// Goes on with a client that an earlier proxy has attached.
     pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
-        let Rejoined { client, mut backend } = rejoined;
+        match self.role(&rejoined.client)? {
+            Some(role) => boxed(role.serve(boxed(self.adopt(rejoined)))).await,
+            None => self.adopt(rejoined).await,
+        }
+    }
+
+    async fn adopt(&self, Rejoined { client, mut backend }: Rejoined) -> Result<(), StartupError> {
         let pools = self
             .pools
             .as_ref()

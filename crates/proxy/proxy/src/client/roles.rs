@@ -2,33 +2,45 @@
 //!
 //! Aurora restarts both instances, and AWS's drivers notice the new roles only by that.
 
-use std::os::fd::AsFd;
-
-use tokio::net::TcpStream;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::pin::pin;
 
 use super::Endpoint;
-use crate::boxed::boxed;
 use crate::spread::Spread;
-use crate::startup::StartupError;
+
+/// The role that the endpoint's instance had when this proxy began to serve a client.
+pub(super) struct Role<'a> {
+    spread: &'a Spread,
+    is_reader: bool,
+    client: OwnedFd,
+}
 
 impl Endpoint {
-    /// Serves a client for as long as the endpoint's instance keeps this role.
-    pub(super) async fn serve_in_role(
-        &self,
-        spread: &Spread,
-        is_reader: bool,
-        client: TcpStream,
-        has_place: bool,
-    ) -> Result<(), StartupError> {
-        let socket = client.as_fd().try_clone_to_owned()?;
-        let mut serving = boxed(self.serve_from(client, has_place, None));
+    /// `None` unless this is the endpoint of an instance of the AWS API.
+    pub(super) fn role(&self, client: impl AsFd) -> io::Result<Option<Role<'_>>> {
+        let Some((spread, Some(is_reader))) = self.spread.as_ref().map(|spread| (spread, spread.is_of_reader())) else {
+            return Ok(None);
+        };
+        Ok(Some(Role {
+            spread,
+            is_reader,
+            client: client.as_fd().try_clone_to_owned()?,
+        }))
+    }
+}
+
+impl Role<'_> {
+    /// Runs `serving` to its end, and disconnects the client if the role changes before that.
+    pub(super) async fn serve<F: Future>(self, serving: F) -> F::Output {
+        let mut serving = pin!(serving);
         tokio::select! {
             biased;
-            () = spread.changed_role(is_reader) => {}
+            () = self.spread.changed_role(self.is_reader) => {}
             served = &mut serving => return served,
         }
         // It fails only if the client has left. The session then ends in the same way.
-        let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Both);
+        let _ = rustix::net::shutdown(self.client, rustix::net::Shutdown::Both);
         serving.await
     }
 }
