@@ -79,7 +79,7 @@ fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<(
         b.borealis(&["backup", "store", "set", &format!("file://{}", store.display())])?;
         let (on_b, on_c) = (Client::of(&b)?, Client::of(&c)?);
         let created = on_b.aws(
-            "rds create-db-cluster --db-cluster-identifier shop --engine aurora-postgresql \
+            "rds create-db-cluster --db-cluster-identifier shop --engine aurora-postgresql --storage-encrypted \
              --master-username app --manage-master-user-password --enable-http-endpoint --query DBCluster",
         )?;
         on_c.create_instance("shop-1")?;
@@ -115,6 +115,12 @@ fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<(
         network.wait_for("both instances", || {
             Ok(on_c.is_available("shop-2")? && on_c.is_available("shop-1")?)
         })?;
+
+        // The generated master key has outlived the first host, and one export ends the warning everywhere.
+        let warns = |host: &Host| anyhow::Ok(host.borealis(&["status", "--cluster", "shop"])?.contains("export-key"));
+        ensure!(warns(&b)? && warns(&c)?);
+        c.borealis(&["encryption", "export-key", &format!("{}/master.key", store.display())])?;
+        network.wait_for("the end of the warning", || Ok(!warns(&b)? && !warns(&c)?))?;
 
         b.borealis(&["key", "remove", "admin"])?;
         let refusal = on_c
