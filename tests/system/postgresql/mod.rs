@@ -14,6 +14,7 @@ mod log_stream;
 mod object_ids;
 mod ordinary_sql;
 mod overlay_limits;
+mod prefetching;
 mod refusals;
 mod replayed;
 mod shared_cluster;

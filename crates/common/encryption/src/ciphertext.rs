@@ -31,6 +31,8 @@ pub enum Purpose {
     Keys = 6,
     /// An empty message that authenticates the index of a layer, which is its context.
     LayerIndex = 7,
+    /// An empty message that authenticates the page filters of a layer. Its context is the index's ciphertext, and the filters.
+    LayerFilters = 8,
 }
 
 /// Makes the key of one message unique. Encryption consumes it.

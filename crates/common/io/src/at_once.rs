@@ -6,36 +6,56 @@
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, ErrorKind, IoSliceMut};
+use std::num::NonZero;
 
+use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 thread_local! {
-    static IS_ASKED_FOR: Cell<bool> = const { Cell::new(false) };
+    static MODE: Cell<Mode> = const { Cell::new(Mode::Waiting) };
+}
+
+/// What a read does whose bytes are not in memory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Waiting,
+    Failing,
+    Prefetching,
 }
 
 /// Until it is dropped, also by a panic.
 struct Asked {
-    before: bool,
+    before: Mode,
 }
 
 impl Drop for Asked {
     fn drop(&mut self) {
-        IS_ASKED_FOR.set(self.before);
+        MODE.set(self.before);
     }
+}
+
+fn in_mode<T>(mode: Mode, body: impl FnOnce() -> T) -> T {
+    let _asked = Asked {
+        before: MODE.replace(mode),
+    };
+    body()
 }
 
 /// Runs `body`, in which a read of [`RealDisk`](crate::RealDisk) that would wait for the disk is an error of the kind
 /// [`ErrorKind::WouldBlock`].
 pub fn at_once<T>(body: impl FnOnce() -> T) -> T {
-    let _asked = Asked {
-        before: IS_ASKED_FOR.replace(true),
-    };
-    body()
+    in_mode(Mode::Failing, body)
 }
 
-/// Whether the caller is inside of [`at_once`].
+/// As [`at_once`], but each read that fails is also started, so that one thread can keep many requests at the disk. Starting one may
+/// wait for room in the device's queue, so inside of [`at_once`] this returns `None` without running `body`.
+pub fn prefetching<T>(body: impl FnOnce() -> T) -> Option<T> {
+    (!is_asked_for()).then(|| in_mode(Mode::Prefetching, body))
+}
+
+/// Whether the caller is inside of [`at_once`] or [`prefetching`].
 pub(crate) fn is_asked_for() -> bool {
-    IS_ASKED_FOR.get()
+    MODE.get() != Mode::Waiting
 }
 
 /// Reads exactly `buffer.len()` bytes from `at` on, if all of them are in memory.
@@ -49,7 +69,13 @@ pub(crate) fn read_at(file: &File, mut at: u64, mut buffer: &mut [u8]) -> io::Re
             }
             Err(Errno::INTR) => {}
             // Not every file system can tell: then nothing is known to be in memory.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => return Err(ErrorKind::WouldBlock.into()),
+            Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
+                if MODE.get() == Mode::Prefetching {
+                    // This is only advice. The read that follows reports what is wrong with the file.
+                    let _ = fadvise(file, at, NonZero::new(buffer.len() as u64), Advice::WillNeed);
+                }
+                return Err(ErrorKind::WouldBlock.into());
+            }
             Err(error) => return Err(error.into()),
         }
     }

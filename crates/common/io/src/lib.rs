@@ -12,7 +12,7 @@ mod real;
 mod replace;
 mod syncing;
 
-pub use at_once::at_once;
+pub use at_once::{at_once, prefetching};
 pub use disk::Disk;
 pub use memory::MemoryDisk;
 pub use pacing::yield_disk;

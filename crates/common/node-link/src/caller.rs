@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use host_link::{HostLink, Service, foreign_host};
 use tokio::net::TcpStream;
+use wire_format::frame::PROTOCOL_VERSION;
 
 use crate::credentials::Credentials;
 use crate::stream::Stream;
@@ -50,12 +51,13 @@ impl Caller {
 
     /// Connects to a node and greets it. `recorded` is the address that a volume's descriptor has for it.
     pub async fn connect(&self, node: &str, recorded: Option<&str>) -> io::Result<Stream> {
-        Ok(self.connect_timed(node, recorded).await?.0)
+        Ok(self.connect_timed(PROTOCOL_VERSION, node, recorded).await?.0)
     }
 
-    /// The same, with the duration of one round trip and the node's distance.
+    /// The same in this version of the protocol, with the duration of one round trip and the node's distance.
     pub(crate) async fn connect_timed(
         &self,
+        version: u32,
         node: &str,
         recorded: Option<&str>,
     ) -> io::Result<(Stream, Duration, Distance)> {
@@ -65,7 +67,7 @@ impl Caller {
             Location::Remote(link, host, distance) => {
                 let mut stream = link.dial(&host, &Service::Storage { node: node.to_owned() }).await?;
                 let began = Instant::now();
-                handshake::greet_remote(&mut stream, &self.credentials.name).await?;
+                handshake::greet_remote(version, &mut stream, &self.credentials.name).await?;
                 return Ok((Stream::Remote(stream), began.elapsed(), distance));
             }
         };
@@ -73,7 +75,7 @@ impl Caller {
         let mut stream = TcpStream::connect(address).await?;
         let round_trip = began.elapsed();
         keepalive::configure(&stream)?;
-        handshake::greet(&mut stream, &self.credentials).await?;
+        handshake::greet_in(version, &mut stream, &self.credentials).await?;
         Ok((Stream::Local(stream), round_trip, Distance::SameHost))
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot, watch};
-use wire_format::frame::{call_number, posted_number, posted_tag};
+use wire_format::frame::{PAGE_LIST_VERSION, PROTOCOL_VERSION, call_number, posted_number, posted_tag};
 use wire_format::{Request, Response};
 
 use crate::caller::{Caller, Distance};
@@ -33,6 +33,8 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 const WRITE_BYTES: usize = 64 << 10;
 /// A part of a message from this length on goes to the socket from where it lies: a batch of log goes to six nodes.
 const SHARED_BYTES_MIN: usize = 8 << 10;
+/// So many pages of a list load a node as much as one other call.
+const LISTED_PAGES_PER_CALL: usize = 4;
 
 /// What a link tells its owner.
 #[derive(Debug)]
@@ -65,6 +67,8 @@ pub struct NodeLink {
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
     distance: Rc<Cell<Distance>>,
+    /// The protocol version of the latest connection.
+    version: Rc<Cell<u32>>,
     in_flight: Rc<Cell<usize>>,
     _open: watch::Sender<()>,
 }
@@ -77,18 +81,26 @@ struct Reply {
 
 /// One call until it is answered or its connection ends, also if the caller gives up: a node that answers nothing
 /// must not look idle.
-struct InFlight(Rc<Cell<usize>>);
+struct InFlight {
+    calls: Rc<Cell<usize>>,
+    weight: usize,
+}
 
 impl InFlight {
-    fn begin(calls: &Rc<Cell<usize>>) -> InFlight {
-        calls.set(calls.get() + 1);
-        InFlight(calls.clone())
+    fn begin(calls: &Rc<Cell<usize>>, request: &Request) -> InFlight {
+        let weight = match request {
+            Request::ReadPageList { pages, .. } => pages.len().div_ceil(LISTED_PAGES_PER_CALL),
+            _ => 1,
+        };
+        calls.set(calls.get() + weight);
+        let calls = calls.clone();
+        InFlight { calls, weight }
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
+        self.calls.set(self.calls.get() - self.weight);
     }
 }
 
@@ -96,6 +108,22 @@ impl NodeLink {
     /// Starts a link to a node that was recorded to listen at `recorded`; `on_event` hears what happens to it and what is
     /// answered to posted messages.
     pub fn start(
+        caller: &Caller,
+        node: &str,
+        recorded: &str,
+        bytes_sent: Rc<Cell<u64>>,
+        on_event: impl Fn(LinkEvent) + 'static,
+    ) -> NodeLink {
+        NodeLink::start_offering(PROTOCOL_VERSION, caller, node, recorded, bytes_sent, on_event)
+    }
+
+    /// Starts a link for calls, which [takes page lists](NodeLink::takes_page_lists) unless the node is of an earlier release.
+    pub fn start_for_reads(caller: &Caller, node: &str, recorded: &str) -> NodeLink {
+        NodeLink::start_offering(PAGE_LIST_VERSION, caller, node, recorded, Rc::default(), |_| ())
+    }
+
+    fn start_offering(
+        offered_version: u32,
         caller: &Caller,
         node: &str,
         recorded: &str,
@@ -110,6 +138,7 @@ impl NodeLink {
             connected: connected.clone(),
             round_trip: Rc::default(),
             distance: Rc::default(),
+            version: Rc::default(),
             in_flight: Rc::default(),
             _open: open,
         };
@@ -123,6 +152,8 @@ impl NodeLink {
             connected,
             round_trip: link.round_trip.clone(),
             distance: link.distance.clone(),
+            offered_version,
+            version: link.version.clone(),
             bytes_sent,
             on_event: Box::new(on_event),
         };
@@ -139,6 +170,11 @@ impl NodeLink {
     /// Whether messages can be sent right now.
     pub fn is_connected(&self) -> bool {
         self.connected.get()
+    }
+
+    /// Whether the node knows [`Request::ReadPageList`].
+    pub fn takes_page_lists(&self) -> bool {
+        PAGE_LIST_VERSION <= self.version.get()
     }
 
     /// The network's round-trip time: the shortest of the latest pings. It is `None` before the first connection.
@@ -170,7 +206,7 @@ impl NodeLink {
         let (sender, answer) = oneshot::channel();
         let reply = Reply {
             answer: sender,
-            _in_flight: InFlight::begin(&self.in_flight),
+            _in_flight: InFlight::begin(&self.in_flight, &request),
         };
         let sent = self
             .outgoing
@@ -206,6 +242,8 @@ struct LinkTask {
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
     distance: Rc<Cell<Distance>>,
+    offered_version: u32,
+    version: Rc<Cell<u32>>,
     bytes_sent: Rc<Cell<u64>>,
     on_event: Box<dyn Fn(LinkEvent)>,
 }
@@ -249,7 +287,20 @@ impl LinkTask {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let (stream, round_trip, distance) = self.caller.connect_timed(&self.node, Some(&self.recorded)).await?;
+        let connect = async |version| {
+            self.version.set(version);
+            self.caller
+                .connect_timed(version, &self.node, Some(&self.recorded))
+                .await
+        };
+        let (stream, round_trip, distance) = match connect(self.offered_version).await {
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && PROTOCOL_VERSION < self.offered_version =>
+            {
+                connect(PROTOCOL_VERSION).await?
+            }
+            connected => connected?,
+        };
         self.round_trip.borrow_mut().record(round_trip);
         self.distance.set(distance);
         Ok(stream)
@@ -364,120 +415,4 @@ async fn ping_until_silent(
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::io::AsyncReadExt;
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio::sync::Notify;
-    use units::ClusterId;
-
-    use super::*;
-    use crate::caller::Addresses;
-    use crate::credentials::{Credentials, Secret};
-    use crate::handshake::{admit, meet};
-
-    fn credentials() -> Credentials {
-        Credentials {
-            cluster: ClusterId::from_bytes([1; 16]),
-            secret: Secret::from_bytes([2; 32]),
-            name: "test".to_owned(),
-        }
-    }
-
-    /// A link to a node that greets and then stands still, with what its events raise; and the node's end of it.
-    async fn standing_still() -> (NodeLink, Rc<Notify>, TcpStream) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it is bound").to_string();
-        let happened = Rc::new(Notify::new());
-        let notify = happened.clone();
-        let caller = Caller {
-            credentials: credentials(),
-            addresses: Addresses::default(),
-        };
-        let link = NodeLink::start(&caller, "storage-1", &address, Rc::default(), move |_| {
-            notify.notify_one()
-        });
-        let (mut stream, _) = listener.accept().await.expect("the link connects");
-        meet(&mut stream, &credentials()).await.expect("a greeting");
-        admit(&mut stream).await.expect("it listens");
-        happened.notified().await;
-        (link, happened, stream)
-    }
-
-    fn on_one_thread(test: impl Future<Output = ()>) {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_all().build().expect("a runtime");
-        tokio::task::LocalSet::new().block_on(&runtime, test);
-    }
-
-    const SHORT: Duration = Duration::from_millis(50);
-
-    #[test]
-    fn a_link_ends_with_its_last_handle_although_the_node_takes_nothing() {
-        on_one_thread(async {
-            let (link, happened, _stream) = standing_still().await;
-            // More than the sockets take.
-            let piece = Bytes::from(vec![0; 1 << 20]);
-            for _ in 0..64 {
-                assert!(link.post_frame([piece.clone(), Bytes::new()]));
-            }
-            tokio::time::sleep(SHORT).await;
-            drop(link);
-            tokio::time::sleep(SHORT).await;
-            assert_eq!(Rc::strong_count(&happened), 1, "the link's task lives on");
-        });
-    }
-
-    #[test]
-    fn messages_of_any_length_arrive_whole_and_in_their_order() {
-        on_one_thread(async {
-            let (link, _happened, mut stream) = standing_still().await;
-            let lengths = [
-                5,
-                SHARED_BYTES_MIN - 1,
-                SHARED_BYTES_MIN,
-                1 << 20,
-                0,
-                3,
-                2 * WRITE_BYTES,
-                7,
-            ];
-            let parts: Vec<Bytes> = (0..).zip(lengths).map(|(at, length)| vec![at; length].into()).collect();
-            for frame in parts.chunks_exact(2) {
-                assert!(link.post_frame([frame[0].clone(), frame[1].clone()]));
-            }
-            let expected = parts.concat();
-            let mut arrived = vec![0; expected.len()];
-            stream.read_exact(&mut arrived).await.expect("the link sends");
-            assert!(arrived == expected);
-        });
-    }
-
-    #[test]
-    fn a_link_pings_and_reconnects_once_the_node_is_silent() {
-        on_one_thread(async {
-            let (link, happened, mut stream) = standing_still().await;
-            let listener = TcpListener::bind(stream.local_addr().unwrap()).await.unwrap();
-            stream.read_exact(&mut [0; PING.len()]).await.expect("a ping");
-            stream.write_all(PING).await.unwrap();
-            let mut unanswered = Vec::new();
-            stream.read_to_end(&mut unanswered).await.expect("the link gives up");
-            assert_eq!(unanswered, PING);
-            happened.notified().await;
-            assert!(!link.is_connected());
-            listener.accept().await.expect("the link reconnects");
-        });
-    }
-
-    #[test]
-    fn a_call_is_in_flight_until_its_connection_ends() {
-        on_one_thread(async {
-            let (link, happened, stream) = standing_still().await;
-            let call = tokio::time::timeout(SHORT, link.call(Request::Status));
-            assert!(call.await.is_err(), "nobody answers");
-            assert_eq!(link.in_flight(), 1, "the caller gave up, the node did not");
-            drop(stream);
-            happened.notified().await;
-            assert_eq!(link.in_flight(), 0);
-        });
-    }
-}
+mod tests;

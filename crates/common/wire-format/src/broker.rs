@@ -36,6 +36,8 @@ pub const REQUEST_BYTES: usize = 48;
 pub const ANSWER_HEADER_BYTES: usize = 16;
 /// The most pages in one answer: about what a socket takes before the backend reads it.
 pub const ANSWER_PAGES_MAX: usize = 16;
+/// A backend sends its announcements once it has this many runs of pages, or with its next question.
+pub const ANNOUNCED_RUNS_MAX: usize = 32;
 /// The most an answer may carry.
 pub const ANSWER_PAYLOAD_BYTES_MAX: usize = PagesHead::bytes_of(ANSWER_PAGES_MAX) + ANSWER_PAGES_MAX * PAGE_BYTES;
 /// The longest error text.

@@ -176,6 +176,15 @@ pub enum Request {
         first: PageKey,
         count: u32,
     },
+    /// As [`Request::ReadPages`], for scattered pages, which the node reads from its disk concurrently. It needs
+    /// [`PAGE_LIST_VERSION`](crate::frame::PAGE_LIST_VERSION).
+    ReadPageList {
+        segment: SegmentId,
+        epoch: Epoch,
+        read_point: Lsn,
+        needed: Position,
+        pages: Vec<PageKey>,
+    },
     /// Evaluate a [scan](crate::scan) on the pages that [`Request::ReadPages`] would give. A node of an earlier release closes the
     /// connection, so scans have a connection of their own.
     ScanPages {
@@ -291,6 +300,7 @@ impl Request {
             | Request::TellStanding { segment }
             | Request::FetchBatches { segment, .. }
             | Request::ReadPages { segment, .. }
+            | Request::ReadPageList { segment, .. }
             | Request::ScanPages { segment, .. }
             | Request::ScanCatalog { segment, .. }
             | Request::ReadLog { segment, .. }

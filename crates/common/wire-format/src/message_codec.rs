@@ -43,6 +43,7 @@ layout! {
         25 => OpenStream { volume },
         26 => ScanPages { segment, epoch, read_point, needed, first, count, context },
         27 => MeasureUsage { asked },
+        28 => ReadPageList { segment, epoch, read_point, needed, pages },
         40 => FetchHistory { segment, after, through, from, bytes_max },
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },

@@ -27,6 +27,11 @@ impl SentPage {
         self.0.iter().all(|byte| *byte == 0)
     }
 
+    /// A copy that does not keep the rest of its message in memory.
+    pub fn detached(&self) -> SentPage {
+        SentPage(Bytes::copy_from_slice(&self.0))
+    }
+
     /// All of them, one after the other.
     pub(crate) fn join(pages: &[SentPage]) -> Bytes {
         if let [page] = pages {

@@ -17,26 +17,29 @@ use node_link::Outbox;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use units::{ForkKey, Lsn, PageKey};
 use wire_format::SentPage;
 use wire_format::broker::{
-    ANSWER_PAGES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion, BrokerRequest, ERROR_BYTES_MAX, FORKS_LISTED_MAX,
-    ForkSize, PagesHead, REQUEST_BYTES, Status,
+    ANNOUNCED_RUNS_MAX, ANSWER_PAGES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion, BrokerRequest, ERROR_BYTES_MAX,
+    FORKS_LISTED_MAX, ForkSize, PagesHead, REQUEST_BYTES, Status,
 };
 use wire_format::scan::SCAN_GREETING;
 
 use crate::catalog::Forks;
 use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
 use crate::pages::{PageSource, ReadPagesError};
-use crate::read_ahead::ReadAhead;
+use crate::read_ahead::{BATCH_PAGES_MAX, ReadAhead};
 use crate::scans::Relay;
 use crate::socket::QuietStream;
 use crate::topology::Topology;
 
 /// Room for what a backend sends before it waits: its question, and what it announces.
-const REQUESTS_BYTES: usize = 16 * REQUEST_BYTES;
+const REQUESTS_BYTES: usize = (ANNOUNCED_RUNS_MAX + 1) * REQUEST_BYTES;
 /// So many times the pages that a scan asks for are read ahead of it: they are on their way while it uses those that it has.
 const DISTANCE: u16 = 4;
+/// A backend that announces its pages knows where a short range ends. Only a scan that wants this many is read ahead as well.
+const ANNOUNCED_SCAN_PAGES_MIN: u16 = 8;
 /// Pages that one backend announced and has not got yet, at most: the oldest are forgotten.
 const ANNOUNCED_MAX: usize = 1024;
 
@@ -44,6 +47,15 @@ const ANNOUNCED_MAX: usize = 1024;
 struct View {
     source: Rc<PageSource>,
     forks: Rc<RefCell<dyn Forks>>,
+}
+
+/// The pages that one backend has announced.
+#[derive(Default)]
+struct Announced {
+    /// Those that are read together once the rest of its message is decoded.
+    new: Vec<PageKey>,
+    /// Those that it has not got yet, in its order.
+    expected: VecDeque<PageKey>,
 }
 
 /// The page broker of one server.
@@ -146,7 +158,7 @@ impl Broker {
             return Ok(());
         }
         let mut requests = BytesMut::with_capacity(REQUESTS_BYTES);
-        let mut announced = VecDeque::new();
+        let mut announced = Announced::default();
         let mut out = Outbox::default();
         loop {
             while let Some(bytes) = requests.first_chunk() {
@@ -157,6 +169,7 @@ impl Broker {
                     out.write_to(&mut stream).await?;
                 }
             }
+            self.read_announced(&mut announced);
             requests.reserve(REQUESTS_BYTES - requests.len());
             if stream.read_buf(&mut requests).await? == 0 {
                 return Ok(());
@@ -164,7 +177,7 @@ impl Broker {
         }
     }
 
-    async fn answer(self: &Rc<Broker>, request: BrokerRequest, announced: &mut VecDeque<PageKey>, out: &mut Outbox) {
+    async fn answer(self: &Rc<Broker>, request: BrokerRequest, announced: &mut Announced, out: &mut Outbox) {
         count_question(&request.question);
         let number = request.number;
         match request.question {
@@ -187,7 +200,11 @@ impl Broker {
                 together,
             } => {
                 let needed = (self.record_end)(needed);
-                match self.pages(key, needed, (count, together), announced).await {
+                self.read_announced(announced);
+                match self
+                    .pages(key, needed, (count, together), &mut announced.expected)
+                    .await
+                {
                     Ok(given) => given.answer(number, out),
                     Err(error) => {
                         tracing::error!(page = %key, %needed, %error, "page.read");
@@ -200,7 +217,7 @@ impl Broker {
                     }
                 }
             }
-            BrokerQuestion::ReadAhead { key, count } => self.read_announced(key, count, announced),
+            BrokerQuestion::ReadAhead { key, count } => self.note_announced(key, count, announced),
             BrokerQuestion::Topology => answer(number, Status::Ok, 0, self.topology.to_json().into_bytes(), out),
             BrokerQuestion::Direct(directive) => answer(
                 number,
@@ -240,7 +257,8 @@ impl Broker {
         (count, together): (u16, u16),
         announced: &mut VecDeque<PageKey>,
     ) -> Result<Given, ReadPagesError> {
-        let page = self.page(key, needed, count).await?;
+        let is_predicted = count < ANNOUNCED_SCAN_PAGES_MIN && announced.contains(&key);
+        let page = self.page(key, needed, if is_predicted { 1 } else { count }).await?;
         let mut given = Given {
             complete: Lsn::MAX,
             blocks: vec![key.block],
@@ -309,14 +327,25 @@ impl Broker {
         runs.into_iter().for_each(|keys| self.fetch(keys));
     }
 
-    /// Starts reading what a backend says that it will ask for.
-    fn read_announced(self: &Rc<Broker>, key: PageKey, count: u16, announced: &mut VecDeque<PageKey>) {
+    fn note_announced(&self, key: PageKey, count: u16, announced: &mut Announced) {
         let fork_blocks = self.forks().borrow().fork(key.fork).blocks.unwrap_or(0);
-        let runs = self.ahead.borrow_mut().begin_wanted(key, count, fork_blocks);
-        runs.into_iter().for_each(|keys| self.fetch(keys));
-        let end = fork_blocks.min(key.block.saturating_add(u32::from(count)));
-        announced.extend((key.block..end).map(|block| key.fork.page(block)));
-        announced.drain(..announced.len().saturating_sub(ANNOUNCED_MAX));
+        let end = fork_blocks.min(key.block.saturating_add(count.min(BATCH_PAGES_MAX).into()));
+        announced.new.extend((key.block..end).map(|block| key.fork.page(block)));
+    }
+
+    /// Starts reading what a backend has just said that it will ask for.
+    fn read_announced(self: &Rc<Broker>, Announced { new, expected }: &mut Announced) {
+        if new.is_empty() {
+            return;
+        }
+        expected.extend(&*new);
+        expected.drain(..expected.len().saturating_sub(ANNOUNCED_MAX));
+        let wanted = self.ahead.borrow_mut().begin_wanted(std::mem::take(new));
+        wanted.runs.into_iter().for_each(|keys| self.fetch(keys));
+        if !wanted.scattered.is_empty() {
+            READ_AHEAD_PAGES.add(wanted.scattered.len() as u64);
+            tokio::task::spawn_local(self.clone().fetch_scattered(wanted.scattered));
+        }
     }
 
     /// Reads pages that follow each other and count as on their way, for the backend that asks for them.
@@ -327,14 +356,31 @@ impl Broker {
             // What the pages will be good for: a copy that has less log would answer with older ones.
             let complete = broker.source().durable();
             let read = broker.source().read_ahead(keys[0], keys.len() as u32, complete).await;
-            let pages = read.unwrap_or_else(|error| {
-                // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
-                tracing::debug!(%error, "page.read_ahead");
-                Vec::new()
-            });
-            broker.ahead.borrow_mut().arrived(&keys, complete, pages);
-            broker.arrived.notify_waiters();
+            broker.note_arrived(&keys, complete, read);
         });
+    }
+
+    /// The same for scattered pages. The lists of all segments arrive together, so that the backend waits once for them.
+    async fn fetch_scattered(self: Rc<Broker>, keys: Vec<PageKey>) {
+        let (source, mut reads) = (self.source(), JoinSet::new());
+        let complete = source.durable();
+        for list in source.lists_of(&keys) {
+            let source = source.clone();
+            reads.spawn_local(async move { (source.read_list(&list, complete).await, list) });
+        }
+        for (read, list) in reads.join_all().await {
+            self.note_arrived(&list, complete, read);
+        }
+    }
+
+    fn note_arrived(&self, keys: &[PageKey], complete: Lsn, read: Result<Vec<SentPage>, ReadPagesError>) {
+        let pages = read.unwrap_or_else(|error| {
+            // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
+            tracing::debug!(%error, "page.read_ahead");
+            Vec::new()
+        });
+        self.ahead.borrow_mut().arrived(keys, complete, pages);
+        self.arrived.notify_waiters();
     }
 }
 
@@ -405,68 +451,4 @@ fn count_question(question: &BrokerQuestion) {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use units::Epoch;
-
-    use super::*;
-    use crate::catalog::ForkInfo;
-    use crate::fake_node::{Node, copy, on_one_thread};
-
-    /// Every fork has a hundred blocks.
-    struct Hundred;
-
-    impl Forks for Hundred {
-        fn fork(&self, _: ForkKey) -> ForkInfo {
-            ForkInfo {
-                blocks: Some(100),
-                unlogged: false,
-            }
-        }
-
-        fn list(&self, _: Option<u32>, _: Option<u32>, _: ForkKey, _: usize) -> Vec<ForkSize> {
-            Vec::new()
-        }
-    }
-
-    #[test]
-    fn what_is_read_ahead_comes_from_a_copy_that_has_all_log() {
-        let durable = Lsn::from_raw(5000);
-        let fork = units::RelationKey {
-            tablespace: 1663,
-            database: 5,
-            relation: 9,
-        }
-        .fork(0);
-        on_one_thread(async {
-            let (tell, mut asked) = tokio::sync::mpsc::unbounded_channel();
-            let copy = copy("storage-1", Node::Tells(tell)).await;
-            let limit = Duration::from_secs(10);
-            let (_keep, durable_now) = tokio::sync::watch::channel(durable);
-            let source = PageSource::new(
-                Epoch::from_raw(7),
-                vec![copy],
-                Default::default(),
-                durable_now,
-                limit,
-                crate::config::Limits::default().hedge(),
-            );
-            let broker = Broker::new(
-                Rc::new(source),
-                Rc::new(RefCell::new(Hundred)),
-                Rc::new(Topology::new("instance-1", Default::default())),
-                64,
-                1,
-                |lsn| lsn,
-            );
-            broker
-                .page(fork.page(0), Lsn::from_raw(300), 8)
-                .await
-                .expect("the node answers");
-            let mut both = [asked.recv().await.unwrap(), asked.recv().await.unwrap()];
-            both.sort_unstable();
-            assert_eq!(both, [(0, Lsn::from_raw(300)), (1, durable)]);
-        });
-    }
-}
+mod tests;

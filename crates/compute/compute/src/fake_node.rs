@@ -7,7 +7,7 @@ use node_link::keepalive::{PING, take_pings};
 use node_link::{Addresses, Caller, Credentials, NodeLink, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use units::{ClusterId, ForkKey, GroupId, Lsn, Page, Position, SegmentId};
 use wire_format::frame::encode_response;
 use wire_format::scan::ScanContext;
@@ -58,6 +58,10 @@ impl Node {
                 asked.send((first.block, needed.lsn)).expect("the test listens");
                 Some(Response::Pages(vec![Page::zeroed().into(); *count as usize]))
             }
+            (Node::Tells(asked), Request::ReadPageList { pages, needed, .. }) => {
+                asked.send((pages[0].block, needed.lsn)).expect("the test listens");
+                Some(Response::Pages(vec![Page::zeroed().into(); pages.len()]))
+            }
             (Node::HasForks(forks), Request::ScanCatalog { after, .. }) => {
                 let keys = forks.iter().map(|fork| CatalogKey::ForkBlocks(*fork));
                 let next = keys.filter(|key| after.as_ref().is_none_or(|after| after < key)).min();
@@ -91,14 +95,14 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
             tokio::task::spawn_local(serve(stream, node.clone()));
         }
     });
-    let connected = Rc::new(Notify::new());
-    let notify = connected.clone();
     let caller = Caller {
         credentials: credentials(),
         addresses: Addresses::default(),
     };
-    let link = NodeLink::start(&caller, name, &address, Rc::default(), move |_| notify.notify_one());
-    connected.notified().await;
+    let link = NodeLink::start_for_reads(&caller, name, &address);
+    while !link.is_connected() {
+        tokio::task::yield_now().await;
+    }
     Rc::new(ReadCopy {
         group: GroupId::LEAD,
         segment: SEGMENT,

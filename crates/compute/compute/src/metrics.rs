@@ -124,7 +124,7 @@ telemetry::metrics! {
     ]);
     /// Page reads in progress.
     pub(crate) READS_UNDER_WAY: Gauge = Gauge::new("instance_page_reads_under_way");
-    /// Pages requested ahead of a sequential scan.
+    /// Pages requested before a backend asked for them, by read-ahead or by prefetching.
     pub(crate) READ_AHEAD_PAGES: Counter = Counter::new("instance_readahead_pages_total");
     /// Page requests of backends that were served from read-ahead.
     pub(crate) READ_AHEAD_HITS: Counter = Counter::new("instance_readahead_hits_total");

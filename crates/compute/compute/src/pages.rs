@@ -4,6 +4,7 @@
 //! when all were asked, all are asked again, until one answers or the read's limit is over.
 
 mod asked;
+mod list;
 mod operation;
 mod read_copy;
 
@@ -182,8 +183,8 @@ impl PageSource {
     /// `count` pages from `first` on, from a copy that has all log up to `needed`. They may be newer, but only that much is
     /// promised: the copy may lack what is between `needed` and the read point.
     pub async fn read(&self, first: PageKey, count: u32, needed: Lsn) -> Result<Vec<SentPage>, ReadPagesError> {
-        let read = self.read_within(self.read_limit, first, count, needed).await;
-        read.inspect_err(count_failure)
+        let read = self.read_until(Instant::now() + self.read_limit, first, count, needed);
+        self.counted(read).await.inspect_err(count_failure)
     }
 
     /// The same, for pages that nobody has asked for yet. It gives up early: a backend may wait for one of them that can be had.
@@ -193,20 +194,17 @@ impl PageSource {
         count: u32,
         needed: Lsn,
     ) -> Result<Vec<SentPage>, ReadPagesError> {
-        self.read_within(self.read_limit / READ_AHEAD_SHARE, first, count, needed)
-            .await
+        let deadline = Instant::now() + self.read_limit / READ_AHEAD_SHARE;
+        self.counted(self.read_until(deadline, first, count, needed)).await
     }
 
-    async fn read_within(
+    async fn counted(
         &self,
-        limit: Duration,
-        first: PageKey,
-        count: u32,
-        needed: Lsn,
+        read: impl Future<Output = Result<Vec<SentPage>, ReadPagesError>>,
     ) -> Result<Vec<SentPage>, ReadPagesError> {
         let _counted = READS_UNDER_WAY.hold();
         let began = Instant::now();
-        let pages = self.read_until(began + limit, first, count, needed).await?;
+        let pages = read.await?;
         PAGE_READ_SECONDS.observe_duration(began.elapsed());
         PAGES_READ.add(pages.len() as u64);
         self.pages_read.set(self.pages_read.get() + pages.len() as u64);
@@ -351,8 +349,7 @@ impl PageSource {
 
     /// The copies to ask, best first.
     fn candidates(&self, operation: &impl Operation, attempt: &ReadAttempt<'_>) -> Vec<Rc<ReadCopy>> {
-        let first = attempt.first;
-        let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
+        let start = affinity(attempt.first);
         let copies = self.copies.borrow();
         let copies = copies.get(&attempt.group).map_or(&[][..], Vec::as_slice);
         let count = copies.len();
@@ -383,12 +380,17 @@ impl PageSource {
                 }
                 Err(Failure::Other(refusal.to_string()))
             }
-            Ok(response) => {
-                O::answer(response, attempt.count).ok_or_else(|| Failure::Other("an answer to another question".into()))
-            }
+            Ok(response) => operation
+                .answer(response, attempt.count)
+                .ok_or_else(|| Failure::Other("an answer to another question".into())),
             Err(error) => Err(Failure::Other(error.to_string())),
         }
     }
+}
+
+/// Modulo the number of a group's copies, this is the one that a read of the page prefers among equals.
+fn affinity(key: PageKey) -> usize {
+    (key.block / AFFINITY_BLOCKS) as usize + key.fork.relation.relation as usize
 }
 
 /// Counts a read of pages that failed.

@@ -12,7 +12,17 @@ use units::{Lsn, PageKey};
 use wire_format::SentPage;
 
 /// The most pages one request asks a storage node for.
-const BATCH_PAGES_MAX: u16 = 128;
+pub(crate) const BATCH_PAGES_MAX: u16 = 128;
+
+/// Fewer consecutive pages than this travel with the scattered ones.
+const RUN_PAGES_MIN: usize = 8;
+
+/// Pages to ask for now.
+#[derive(Default, PartialEq, Debug)]
+pub(crate) struct Wanted {
+    pub(crate) runs: Vec<Vec<PageKey>>,
+    pub(crate) scattered: Vec<PageKey>,
+}
 
 /// Pages that were read ahead, and those on their way.
 pub(crate) struct ReadAhead {
@@ -96,17 +106,24 @@ impl ReadAhead {
         self.begin_runs(missing.collect())
     }
 
-    /// The runs to ask for now, since a backend will want these pages: those that are neither here nor on their way.
-    pub(crate) fn begin_wanted(&mut self, key: PageKey, count: u16, fork_blocks: u32) -> Vec<Vec<PageKey>> {
-        let end = fork_blocks.min(key.block.saturating_add(u32::from(count.min(BATCH_PAGES_MAX))));
-        let wanted = (key.block..end).map(|block| key.fork.page(block));
-        self.begin_runs(wanted.filter(|key| !self.is_known(key)).collect())
+    /// What to ask for now, since a backend will want these pages: those that are neither here nor on their way.
+    pub(crate) fn begin_wanted(&mut self, mut keys: Vec<PageKey>) -> Wanted {
+        keys.retain(|key| !self.is_known(key));
+        keys.sort_unstable();
+        keys.dedup();
+        let (runs, short): (Vec<_>, Vec<_>) = self
+            .begin_runs(keys)
+            .into_iter()
+            .partition(|run| RUN_PAGES_MIN <= run.len());
+        let scattered = short.concat();
+        Wanted { runs, scattered }
     }
 
     fn begin_runs(&mut self, mut keys: Vec<PageKey>) -> Vec<Vec<PageKey>> {
         keys.retain(|key| !self.failed.contains(key));
         self.on_the_way.extend(&keys);
-        let runs = keys.chunk_by(|one, next| one.block + 1 == next.block);
+        let runs = keys.chunk_by(|one, next| one.fork == next.fork && one.block + 1 == next.block);
+        let runs = runs.flat_map(|run| run.chunks(BATCH_PAGES_MAX.into()));
         runs.map(<[PageKey]>::to_vec).collect()
     }
 
@@ -158,6 +175,10 @@ mod tests {
 
     const NONE: [u32; 0] = [];
 
+    fn pages(blocks: impl IntoIterator<Item = u32>) -> Vec<PageKey> {
+        blocks.into_iter().map(|block| FORK.page(block)).collect()
+    }
+
     fn blocks(keys: Vec<Vec<PageKey>>) -> Vec<u32> {
         keys.into_iter().flatten().map(|key| key.block).collect()
     }
@@ -208,7 +229,7 @@ mod tests {
         ahead.arrived(&keys, Lsn::ZERO, Vec::new());
         ahead.note_miss(FORK.page(1), 8);
         assert_eq!(blocks(ahead.begin(FORK.page(1), 8, 100)), [8]);
-        assert_eq!(blocks(ahead.begin_wanted(FORK.page(1), 4, 100)), [1]);
+        assert_eq!(ahead.begin_wanted(pages(1..5)).scattered, [FORK.page(1)]);
         let many: Vec<PageKey> = (1000..2000).map(|block| FORK.page(block)).collect();
         ahead.arrived(&many, Lsn::ZERO, Vec::new());
         assert_eq!(ahead.failed.len(), 200, "bounded");
@@ -233,17 +254,13 @@ mod tests {
     fn what_a_backend_announces_is_asked_for_once() {
         let mut ahead = ReadAhead::new(100);
         ahead.put(FORK.page(12), Lsn::from_raw(9), Page::zeroed().into());
-        let runs = ahead.begin_wanted(FORK.page(10), 5, 100);
-        assert_eq!(
-            runs,
-            [vec![FORK.page(10), FORK.page(11)], vec![FORK.page(13), FORK.page(14)]]
-        );
-        assert!(ahead.begin_wanted(FORK.page(10), 5, 100).is_empty());
-        assert_eq!(ahead.begin_wanted(FORK.page(99), 5, 100), [[FORK.page(99)]]);
-        assert!(
-            ahead.begin_wanted(FORK.page(100), 5, 100).is_empty(),
-            "behind the fork's end"
-        );
+        let announced = pages([90, 3].into_iter().chain(10..21).chain([3]));
+        let expected = Wanted {
+            runs: vec![pages(13..21)],
+            scattered: pages([3, 10, 11, 90]),
+        };
+        assert_eq!(ahead.begin_wanted(announced.clone()), expected);
+        assert_eq!(ahead.begin_wanted(announced), Wanted::default());
         let early = ahead.take_early(FORK.page(12));
         assert!(early.is_some_and(|(complete, _)| complete == Lsn::from_raw(9)));
         assert!(!ahead.is_known(&FORK.page(12)) && ahead.is_known(&FORK.page(11)));

@@ -35,7 +35,7 @@ impl ReadLinks {
     pub(crate) fn copy(&mut self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
         let start = || {
             (
-                NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ()),
+                NodeLink::start_for_reads(&self.caller, &member.node, &member.address),
                 ScanLink::new(&self.caller, &member.node, &member.address),
             )
         };

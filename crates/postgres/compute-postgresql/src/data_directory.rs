@@ -140,6 +140,13 @@ fn write_files<'a>(
 pub(crate) fn default_settings(config: &InstanceConfig, memory: MemorySettings) -> String {
     let mut defaults = memory.lines();
     defaults += &format!("wal_compression = {}\n", wal_compression(&config.postgresql_bin));
+    // A scan of PostgreSQL 18 pins a buffer for each concurrent read, and a serverless instance may have few of them.
+    let io_concurrency = if config.range_max.usable_bytes().is_some() {
+        16
+    } else {
+        64
+    };
+    defaults += &format!("effective_io_concurrency = {io_concurrency}\nmaintenance_io_concurrency = 64\n");
     if config.offers_tls {
         defaults += "ssl = on\n";
     }

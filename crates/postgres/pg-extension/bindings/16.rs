@@ -125,6 +125,8 @@ function! { fn LookupFuncName(funcname: *mut List, nargs: i32, argtypes: *const 
 function! { fn MarkBufferDirty(buffer: Buffer) }
 function! { fn MarkGUCPrefixReserved(className: *const c_char) }
 function! { fn MemoryContextAllocZero(context: MemoryContext, size: usize) -> *mut c_void }
+function! { fn MemoryContextDelete(context: MemoryContext) }
+function! { fn MemoryContextMemAllocated(context: MemoryContext, recurse: bool) -> usize }
 function! { fn MemoryContextRegisterResetCallback(context: MemoryContext, cb: *mut MemoryContextCallback) }
 function! { fn MemoryContextReset(context: MemoryContext) }
 function! { fn MemoryContextSetIdentifier(context: MemoryContext, id: *const c_char) }
@@ -136,6 +138,7 @@ function! { fn OidFunctionCall3Coll(functionId: Oid, collation: Oid, arg1: Datum
 function! { fn OidInputFunctionCall(functionId: Oid, str_: *mut c_char, typioparam: Oid, typmod: i32) -> Datum }
 function! { fn OidOutputFunctionCall(functionId: Oid, val: Datum) -> *mut c_char }
 function! { fn PopActiveSnapshot() }
+function! { fn PrefetchBuffer(reln: Relation, forkNum: ForkNumber::Type, blockNum: BlockNumber) -> PrefetchBufferResult }
 function! { fn PrefetchSharedBuffer(smgr_reln: *mut SMgrRelationData, forkNum: ForkNumber::Type, blockNum: BlockNumber) -> PrefetchBufferResult }
 function! { fn PreventCommandDuringRecovery(cmdname: *const c_char) }
 function! { fn PreventCommandIfParallelMode(cmdname: *const c_char) }
@@ -156,6 +159,7 @@ function! { fn RecoveryInProgress() -> bool }
 function! { fn RegisterBackgroundWorker(worker: *mut BackgroundWorker) }
 function! { fn RegisterCustomScanMethods(methods: *const CustomScanMethods) }
 function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, handle: *mut *mut BackgroundWorkerHandle) -> bool }
+function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
@@ -227,6 +231,11 @@ function! { fn XLogInsertAllowed() -> bool }
 function! { fn XLogRegisterData(data: *mut c_char, len: u32) }
 function! { fn XLogSetRecordFlags(flags: u8) }
 function! { fn XidInMVCCSnapshot(xid: TransactionId, snapshot: Snapshot) -> bool }
+function! { fn _bt_compare(rel: Relation, key: BTScanInsert, page: Page, offnum: OffsetNumber) -> i32 }
+function! { fn _bt_getbuf(rel: Relation, blkno: BlockNumber, access_: i32) -> Buffer }
+function! { fn _bt_getroot(rel: Relation, heaprel: Relation, access_: i32) -> Buffer }
+function! { fn _bt_mkscankey(rel: Relation, itup: IndexTuple) -> BTScanInsert }
+function! { fn _bt_relbuf(rel: Relation, buf: Buffer) }
 function! { fn aclcheck_error(aclerr: AclResult::Type, objtype: ObjectType::Type, objectname: *const c_char) }
 function! { fn addNSItemToQuery(pstate: *mut ParseState, nsitem: *mut ParseNamespaceItem, addToJoinList: bool, addToRelNameSpace: bool, addToVarNameSpace: bool) }
 function! { fn addRangeTableEntryForRelation(pstate: *mut ParseState, rel: Relation, lockmode: i32, alias: *mut Alias, inh: bool, inFromCl: bool) -> *mut ParseNamespaceItem }
@@ -302,6 +311,7 @@ function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables(num_vars: *mut i32) -> *mut *mut config_generic }
 function! { fn get_namespace_name(nspid: Oid) -> *mut c_char }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
+function! { fn get_opfamily_proc(opfamily: Oid, lefttype: Oid, righttype: Oid, procnum: i16) -> Oid }
 function! { fn get_publication_oid(pubname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_oid(rolname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
@@ -431,6 +441,7 @@ function! { fn transformExpr(pstate: *mut ParseState, expr: *mut Node, exprKind:
 function! { fn try_relation_open(relationId: Oid, lockmode: LOCKMODE) -> Relation }
 function! { fn tuplestore_puttuple(state: *mut Tuplestorestate, tuple: HeapTuple) }
 function! { fn visibilitymap_clear(rel: Relation, heapBlk: BlockNumber, vmbuf: Buffer, flags: u8) -> bool }
+function! { fn visibilitymap_get_status(rel: Relation, heapBlk: BlockNumber, vmbuf: *mut Buffer) -> u8 }
 function! { fn visibilitymap_pin(rel: Relation, heapBlk: BlockNumber, vmbuf: *mut Buffer) }
 function! { fn xactGetCommittedInvalidationMessages(msgs: *mut *mut SharedInvalidationMessage, RelcacheInitFileInval: *mut bool) -> i32 }
 pub const ACL_CONNECT: u32 = 2048;
@@ -438,6 +449,7 @@ pub const ACL_CREATE: u32 = 512;
 pub const ACL_INSERT: u32 = 1;
 pub const ACL_SELECT: u32 = 2;
 pub const ACL_USAGE: u32 = 256;
+pub const ALLOCSET_DEFAULT_INITSIZE: u32 = 8192;
 pub const ALLOCSET_SMALL_INITSIZE: u32 = 1024;
 pub const AccessExclusiveLock: u32 = 8;
 pub const AccessShareLock: u32 = 1;
@@ -462,6 +474,9 @@ pub const BOOLOID: Oid = Oid::from_u32(16);
 pub const BOOTSTRAP_SUPERUSERID: u32 = 10;
 pub const BPCHAROID: Oid = Oid::from_u32(1042);
 pub const BTEqualStrategyNumber: u32 = 3;
+pub const BTORDER_PROC: u32 = 1;
+pub const BTREE_AM_OID: Oid = Oid::from_u32(403);
+pub const BT_READ: u32 = 1;
 pub const BUFFER_LOCK_EXCLUSIVE: u32 = 2;
 pub const BUFFER_LOCK_SHARE: u32 = 1;
 pub const BUFFER_MAPPING_LWLOCK_OFFSET: u32 = 48;
@@ -881,6 +896,9 @@ pub const PG_MAJORVERSION_NUM: u32 = 16;
 pub const PG_WAIT_CLIENT: u32 = 100663296;
 pub const PG_WAIT_EXTENSION: u32 = 117440512;
 pub const PROC_IN_VACUUM: u32 = 2;
+pub const PROGRESS_VACUUM_PHASE: u32 = 0;
+pub const PROGRESS_VACUUM_PHASE_SCAN_HEAP: u32 = 1;
+pub const PROGRESS_VACUUM_PHASE_VACUUM_HEAP: u32 = 3;
 pub const PROVOLATILE_IMMUTABLE: u8 = 105u8;
 pub const PROVOLATILE_VOLATILE: u8 = 118u8;
 pub const PublicationRelationId: Oid = Oid::from_u32(6104);
@@ -903,6 +921,11 @@ pub const ROLE_PG_WRITE_SERVER_FILES: u32 = 4570;
 pub const RelationRelationId: Oid = Oid::from_u32(1259);
 pub const RowExclusiveLock: u32 = 3;
 pub const SECURITY_LOCAL_USERID_CHANGE: u32 = 1;
+pub const SK_ISNULL: u32 = 1;
+pub const SK_ROW_HEADER: u32 = 4;
+pub const SK_SEARCHARRAY: u32 = 32;
+pub const SK_SEARCHNOTNULL: u32 = 128;
+pub const SK_SEARCHNULL: u32 = 64;
 pub const STATUS_EOF: i32 = -2;
 pub const STATUS_ERROR: i32 = -1;
 pub const STATUS_OK: u32 = 0;
@@ -925,6 +948,7 @@ pub const TableSpaceRelationId: Oid = Oid::from_u32(1213);
 pub const USE_FLOAT8_BYVAL: u32 = 1;
 pub const UUIDOID: Oid = Oid::from_u32(2950);
 pub const VARCHAROID: Oid = Oid::from_u32(1043);
+pub const VISIBILITYMAP_ALL_VISIBLE: u32 = 1;
 pub const WARNING: u32 = 19;
 pub const WL_EXIT_ON_PM_DEATH: u32 = 32;
 pub const WL_LATCH_SET: u32 = 1;
@@ -1029,6 +1053,7 @@ unsafe extern "C" { pub static mut fmgr_hook: fmgr_hook_type; }
 unsafe extern "C" { pub static mut jit_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_inline_above_cost: f64; }
 unsafe extern "C" { pub static mut jit_optimize_above_cost: f64; }
+unsafe extern "C" { pub static mut maintenance_io_concurrency: i32; }
 unsafe extern "C" { pub static mut max_replication_slots: i32; }
 unsafe extern "C" { pub static mut max_standby_archive_delay: i32; }
 unsafe extern "C" { pub static mut max_standby_streaming_delay: i32; }
@@ -1062,6 +1087,7 @@ unsafe extern "C" { pub static mut wal_compression: i32; }
 unsafe extern "C" { pub static mut wal_keep_size_mb: i32; }
 unsafe extern "C" { pub static mut wal_segment_size: i32; }
 unsafe extern "C" { pub static mut whereToSendOutput: CommandDest::Type; }
+unsafe extern "C" { pub static mut work_mem: i32; }
 unsafe extern "C-unwind" { pub fn errdetail(fmt: *const c_char, ...) -> i32; }
 unsafe extern "C-unwind" { pub fn errhint(fmt: *const c_char, ...) -> i32; }
 unsafe extern "C-unwind" { pub fn errmsg(fmt: *const c_char, ...) -> i32; }
@@ -1219,6 +1245,50 @@ record! { struct ArrayType, align 4, size 16;
     pub _gap0: Gap<16> = 0,
 }
 pub type AttrNumber = i16;
+record! { struct BTArrayKeyInfo, align 8, size 24;
+    pub scan_key: i32 = 0,
+    pub cur_elem: i32 = 4,
+    pub _gap8: Gap<4> = 8,
+    pub num_elems: i32 = 12,
+    pub elem_values: *mut Datum = 16,
+}
+pub type BTScanInsert = *mut BTScanInsertData;
+record! { struct BTScanInsertData, align 8, size 2328;
+    pub _gap0: Gap<2> = 0,
+    pub anynullkeys: bool = 2,
+    pub _gap3: Gap<13> = 3,
+    pub keysz: i32 = 16,
+    pub scankeys: [ScanKeyData; 32] = 24,
+}
+record! { struct BTScanOpaqueData, align 8, size 27336;
+    pub _gap0: Gap<4> = 0,
+    pub numberOfKeys: i32 = 4,
+    pub keyData: ScanKey = 8,
+    pub _gap16: Gap<8> = 16,
+    pub numArrayKeys: i32 = 24,
+    pub _gap28: Gap<4> = 28,
+    pub arrayKeys: *mut BTArrayKeyInfo = 32,
+    pub _gap40: Gap<48> = 40,
+    pub currPos: BTScanPosData = 88,
+    pub _gap13712: Gap<13624> = 13712,
+}
+record! { struct BTScanPosData, align 8, size 13624;
+    pub _gap0: Gap<8> = 0,
+    pub lsn: XLogRecPtr = 8,
+    pub currPage: BlockNumber = 16,
+    pub _gap20: Gap<4> = 20,
+    pub moreLeft: bool = 24,
+    pub moreRight: bool = 25,
+    pub _gap26: Gap<6> = 26,
+    pub firstItem: i32 = 32,
+    pub lastItem: i32 = 36,
+    pub itemIndex: i32 = 40,
+    pub items: [BTScanPosItem; 1358] = 44,
+}
+record! { struct BTScanPosItem, align 2, size 10;
+    pub heapTid: ItemPointerData = 0,
+    pub _gap6: Gap<4> = 6,
+}
 pub type BackendId = i32;
 values! { mod BackendState: u32;
     STATE_RUNNING = 2,
@@ -1686,6 +1756,7 @@ record! { struct ExprContext, align 8, size 128;
     pub ecxt_per_tuple_memory: MemoryContext = 40,
     pub _gap48: Gap<80> = 48,
 }
+pub type ExprContextCallbackFunction = Option<unsafe extern "C-unwind" fn(Datum)>;
 values! { mod ExprDoneCond: u32;
     ExprEndResult = 2,
 }
@@ -1756,6 +1827,7 @@ values! { mod ForkNumber: i32;
     InvalidForkNumber = -1,
     MAIN_FORKNUM = 0,
     FSM_FORKNUM = 1,
+    VISIBILITYMAP_FORKNUM = 2,
     INIT_FORKNUM = 3,
 }
 record! { struct FormData_pg_attribute, align 4, size 108;
@@ -1797,7 +1869,8 @@ record! { struct FormData_pg_authid, align 4, size 80;
 }
 record! { struct FormData_pg_class, align 4, size 140;
     pub oid: Oid = 0,
-    pub _gap4: Gap<84> = 4,
+    pub _gap4: Gap<80> = 4,
+    pub relam: Oid = 84,
     pub relfilenode: Oid = 88,
     pub reltablespace: Oid = 92,
     pub _gap96: Gap<12> = 96,
@@ -2026,13 +2099,39 @@ record! { struct HeapTupleHeaderData, align 4, size 24;
     pub _gap23: Gap<1> = 23,
 }
 pub type Index = u32;
+record! { struct IndexAmRoutine, align 8, size 208;
+    pub type_: NodeTag = 0,
+    pub _gap4: Gap<140> = 4,
+    pub amgettuple: amgettuple_function = 144,
+    pub amgetbitmap: amgetbitmap_function = 152,
+    pub _gap160: Gap<48> = 160,
+}
 record! { struct IndexOnlyScan, align 8, size 160;
     pub scan: Scan = 0,
     pub _gap112: Gap<8> = 112,
     pub indexqual: *mut List = 120,
-    pub _gap128: Gap<8> = 128,
+    pub recheckqual: *mut List = 128,
     pub indexorderby: *mut List = 136,
     pub _gap144: Gap<16> = 144,
+}
+record! { struct IndexOnlyScanState, align 8, size 344;
+    pub ss: ScanState = 0,
+    pub recheckqual: *mut ExprState = 224,
+    pub ioss_ScanKeys: *mut ScanKeyData = 232,
+    pub ioss_NumScanKeys: i32 = 240,
+    pub _gap244: Gap<20> = 244,
+    pub ioss_RuntimeKeys: *mut IndexRuntimeKeyInfo = 264,
+    pub ioss_NumRuntimeKeys: i32 = 272,
+    pub ioss_RuntimeKeysReady: bool = 276,
+    pub _gap277: Gap<11> = 277,
+    pub ioss_RelationDesc: Relation = 288,
+    pub ioss_ScanDesc: *mut IndexScanDescData = 296,
+    pub _gap304: Gap<40> = 304,
+}
+record! { struct IndexRuntimeKeyInfo, align 8, size 24;
+    pub scan_key: *mut ScanKeyData = 0,
+    pub key_expr: *mut ExprState = 8,
+    pub _gap16: Gap<8> = 16,
 }
 record! { struct IndexScan, align 8, size 168;
     pub scan: Scan = 0,
@@ -2041,6 +2140,39 @@ record! { struct IndexScan, align 8, size 168;
     pub indexqualorig: *mut List = 128,
     pub indexorderby: *mut List = 136,
     pub _gap144: Gap<24> = 144,
+}
+pub type IndexScanDesc = *mut IndexScanDescData;
+record! { struct IndexScanDescData, align 8, size 152;
+    pub heapRelation: Relation = 0,
+    pub indexRelation: Relation = 8,
+    pub _gap16: Gap<8> = 16,
+    pub numberOfKeys: i32 = 24,
+    pub _gap28: Gap<4> = 28,
+    pub keyData: *mut ScanKeyData = 32,
+    pub _gap40: Gap<8> = 40,
+    pub xs_want_itup: bool = 48,
+    pub _gap49: Gap<7> = 49,
+    pub opaque: *mut c_void = 56,
+    pub _gap64: Gap<88> = 64,
+}
+record! { struct IndexScanState, align 8, size 376;
+    pub ss: ScanState = 0,
+    pub indexqualorig: *mut ExprState = 224,
+    pub _gap232: Gap<8> = 232,
+    pub iss_ScanKeys: *mut ScanKeyData = 240,
+    pub iss_NumScanKeys: i32 = 248,
+    pub _gap252: Gap<20> = 252,
+    pub iss_RuntimeKeys: *mut IndexRuntimeKeyInfo = 272,
+    pub iss_NumRuntimeKeys: i32 = 280,
+    pub iss_RuntimeKeysReady: bool = 284,
+    pub _gap285: Gap<11> = 285,
+    pub iss_RelationDesc: Relation = 296,
+    pub iss_ScanDesc: *mut IndexScanDescData = 304,
+    pub _gap312: Gap<64> = 312,
+}
+pub type IndexTuple = *mut IndexTupleData;
+record! { struct IndexTupleData, align 2, size 8;
+    pub _gap0: Gap<8> = 0,
 }
 record! { struct Instrumentation, align 8, size 368;
     pub _gap0: Gap<4> = 0,
@@ -2125,9 +2257,12 @@ record! { struct LimitState, align 8, size 280;
     pub offset: i64 = 224,
     pub count: i64 = 232,
     pub noCount: bool = 240,
-    pub _gap241: Gap<7> = 241,
+    pub lstate: LimitStateCond::Type = 244,
     pub position: i64 = 248,
     pub _gap256: Gap<24> = 256,
+}
+values! { mod LimitStateCond: u32;
+    LIMIT_INWINDOW = 3,
 }
 record! { struct List, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -2362,9 +2497,13 @@ values! { struct NodeTag: u32;
     T_ModifyTableState = 375,
     T_AppendState = 376,
     T_SeqScanState = 382,
+    T_IndexScanState = 384,
+    T_IndexOnlyScanState = 385,
     T_CteScanState = 394,
     T_CustomScanState = 398,
+    T_NestLoopState = 400,
     T_HashJoinState = 402,
+    T_MemoizeState = 404,
     T_LimitState = 416,
     T_SupportRequestSimplify = 434,
 }
@@ -2473,6 +2612,7 @@ record! { struct PROC_HDR, align 8, size 136;
     pub allProcCount: u32 = 32,
     pub _gap36: Gap<100> = 36,
 }
+pub type Page = Pointer;
 record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
     pub _gap0: Gap<16> = 0,
 }
@@ -2595,7 +2735,10 @@ record! { struct PgBackendStatus, align 8, size 432;
     pub st_state: BackendState::Type = 232,
     pub st_appname: *mut c_char = 240,
     pub st_activity_raw: *mut c_char = 248,
-    pub _gap256: Gap<176> = 256,
+    pub st_progress_command: ProgressCommandType::Type = 256,
+    pub _gap260: Gap<4> = 260,
+    pub st_progress_param: [i64; 20] = 264,
+    pub _gap424: Gap<8> = 424,
 }
 values! { enum PgSqlErrorCode: i32;
     ERRCODE_SUCCESSFUL_COMPLETION = sqlstate(b"00000"),
@@ -2755,6 +2898,7 @@ record! { struct PlannerInfo, align 8, size 688;
     pub tuple_fraction: Selectivity = 568,
     pub _gap576: Gap<112> = 576,
 }
+pub type Pointer = *mut c_char;
 record! { struct Port, align 8, size 464;
     pub sock: pgsocket = 0,
     pub _gap4: Gap<12> = 4,
@@ -2821,6 +2965,9 @@ values! { mod ProcessUtilityContext: u32;
     PROCESS_UTILITY_QUERY = 1,
 }
 pub type ProcessUtility_hook_type = Option<unsafe extern "C-unwind" fn(*mut PlannedStmt, *const c_char, bool, ProcessUtilityContext::Type, ParamListInfo, *mut QueryEnvironment, *mut DestReceiver, *mut QueryCompletion)>;
+values! { mod ProgressCommandType: u32;
+    PROGRESS_COMMAND_VACUUM = 1,
+}
 record! { struct ProjectionInfo, align 8, size 128;
     pub type_: NodeTag = 0,
     pub pi_state: ExprState = 8,
@@ -2904,7 +3051,9 @@ record! { struct RangeTblEntry, align 8, size 216;
     pub _gap104: Gap<8> = 104,
     pub tablefunc: *mut TableFunc = 112,
     pub values_lists: *mut List = 120,
-    pub _gap128: Gap<73> = 128,
+    pub _gap128: Gap<56> = 128,
+    pub alias: *mut Alias = 184,
+    pub _gap192: Gap<9> = 192,
     pub inh: bool = 201,
     pub _gap202: Gap<14> = 202,
 }
@@ -2913,7 +3062,7 @@ record! { struct RangeVar, align 8, size 56;
     pub _gap4: Gap<28> = 4,
     pub inh: bool = 32,
     pub relpersistence: c_char = 33,
-    pub _gap34: Gap<14> = 34,
+    pub alias: *mut Alias = 40,
     pub location: i32 = 48,
 }
 values! { mod RawParseMode: u32;
@@ -3004,7 +3153,10 @@ record! { struct RelationData, align 8, size 480;
     pub rd_partcheck: *mut List = 192,
     pub _gap200: Gap<112> = 200,
     pub rd_tableam: *const TableAmRoutine = 312,
-    pub _gap320: Gap<72> = 320,
+    pub _gap320: Gap<32> = 320,
+    pub rd_opfamily: *mut Oid = 352,
+    pub rd_opcintype: *mut Oid = 360,
+    pub _gap368: Gap<24> = 368,
     pub rd_indexprs: *mut List = 392,
     pub rd_indpred: *mut List = 400,
     pub _gap408: Gap<64> = 408,
@@ -3188,7 +3340,13 @@ values! { mod ScanDirection: i32;
 }
 pub type ScanKey = *mut ScanKeyData;
 record! { struct ScanKeyData, align 8, size 72;
-    pub _gap0: Gap<72> = 0,
+    pub sk_flags: i32 = 0,
+    pub sk_attno: AttrNumber = 4,
+    pub sk_strategy: StrategyNumber = 6,
+    pub sk_subtype: Oid = 8,
+    pub sk_collation: Oid = 12,
+    pub sk_func: FmgrInfo = 16,
+    pub sk_argument: Datum = 64,
 }
 values! { mod ScanOptions: u32;
     SO_TYPE_SEQSCAN = 1,
@@ -3345,6 +3503,9 @@ record! { struct SysScanDescData, align 8, size 48;
     pub slot: *mut TupleTableSlot = 40,
 }
 pub type SyscacheCallbackFunction = Option<unsafe extern "C-unwind" fn(Datum, i32, u32)>;
+record! { struct TIDBitmap, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
+}
 record! { struct TSDictionaryCacheEntry, align 8, size 80;
     pub _gap0: Gap<4> = 0,
     pub isvalid: bool = 4,
@@ -3437,7 +3598,10 @@ record! { struct TupleTableSlotOps, align 8, size 96;
     pub init: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot)> = 8,
     pub release: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot)> = 16,
     pub clear: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot)> = 24,
-    pub _gap32: Gap<56> = 32,
+    pub _gap32: Gap<16> = 32,
+    pub materialize: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot)> = 48,
+    pub copyslot: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot, *mut TupleTableSlot)> = 56,
+    pub _gap64: Gap<24> = 64,
     pub copy_minimal_tuple: Option<unsafe extern "C-unwind" fn(*mut TupleTableSlot) -> MinimalTuple> = 88,
 }
 record! { struct Tuplestorestate, align 1, size 0;
@@ -3612,6 +3776,8 @@ record! { struct __jmp_buf_tag, align 8, size 200;
 pub type __pid_t = i32;
 pub type __sig_atomic_t = i32;
 pub type __socklen_t = u32;
+pub type amgetbitmap_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, *mut TIDBitmap) -> i64>;
+pub type amgettuple_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, ScanDirection::Type) -> bool>;
 pub type bitmapword = u64;
 record! { struct buftag, align 4, size 20;
     pub spcOid: Oid = 0,

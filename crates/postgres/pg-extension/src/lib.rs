@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `hooks` | the entry points: one dispatcher for each of PostgreSQL's hooks |
 //! | `storage` | the storage manager, the page cache and the overlay |
+//! | `prefetch` | prefetching for B-tree scans and nested loops |
 //! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
 //! | `wal` | flush notices for the instance process, the release of commits, and the reuse of WAL files |
 //! | `replica` | WAL replay on a reader, and promotion |
@@ -33,6 +34,7 @@ mod configuration;
 mod hooks;
 mod load;
 mod memory;
+mod prefetch;
 mod query;
 mod replica;
 mod replication;
@@ -98,6 +100,7 @@ pub extern "C-unwind" fn _PG_init() {
     }
     session::audit::install();
     install_hooks();
+    prefetch::index_scans::install();
     relation_bytes::install();
     file_numbers::install();
     reserved_name::install();

@@ -8,6 +8,7 @@ pub mod current;
 pub mod executor;
 pub mod flush_wakeup;
 pub mod heap_scans;
+pub mod indexes;
 pub mod login;
 pub mod md;
 pub mod planner;

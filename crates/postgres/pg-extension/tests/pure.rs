@@ -378,10 +378,11 @@ fn pages_are_announced_in_runs() {
     for block in [5, 6, 7, 20, 21, 3] {
         assert!(!announced.add(key(block)), "block {block}");
     }
-    assert!(announced.add(key(9)));
     let runs: Vec<_> = announced.take().map(|(first, count)| (first.block, count)).collect();
-    assert_eq!(runs, [(5, 3), (20, 2), (3, 1), (9, 1)]);
-    assert_eq!(announced.take().count(), 0);
+    assert_eq!(runs, [(5, 3), (20, 2), (3, 1)]);
+    assert!(announced.is_empty());
+    let first_full = (1..).find(|number| announced.add(key(2 * number)));
+    assert_eq!(first_full, Some(wire_format::broker::ANNOUNCED_RUNS_MAX as u32));
 }
 
 #[test]

@@ -15,6 +15,7 @@ pub fn is_read(request: &Request) -> bool {
         Request::FetchBatches { .. }
             | Request::FetchVersions { .. }
             | Request::ReadPages { .. }
+            | Request::ReadPageList { .. }
             | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
@@ -37,6 +38,11 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
             first,
             count,
         } => Response::Pages(store.read_pages(id, &path, read_point, first, count)?),
+        Read::PageList {
+            path,
+            read_point,
+            pages,
+        } => Response::Pages(store.read_page_list(id, &path, read_point, &pages)?),
         Read::Catalog {
             path,
             read_point,

@@ -34,6 +34,8 @@ pub struct Activity {
     pub reencrypted_bytes_written: u64,
     /// Bytes of the batches that were copied to the end of the journal.
     pub relocated_bytes: u64,
+    /// Blocks of layers that were searched for the pages of readers.
+    pub blocks_searched: u64,
     /// How the cache of layers' blocks did.
     pub blocks: CacheUse,
     /// How the cache of layers' indexes did.
@@ -58,6 +60,7 @@ pub(crate) struct Counters {
     repaired_bytes_written: AtomicU64,
     reencrypted_bytes_written: AtomicU64,
     relocated_bytes: AtomicU64,
+    blocks_searched: AtomicU64,
 }
 
 fn add(counter: &AtomicU64, count: u64) {
@@ -108,6 +111,10 @@ impl Counters {
         add(&self.relocated_bytes, bytes);
     }
 
+    pub(crate) fn searched(&self, blocks_count: u64) {
+        add(&self.blocks_searched, blocks_count);
+    }
+
     pub(crate) fn so_far(&self, [blocks, indexes, pages]: [CacheUse; 3]) -> Activity {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Activity {
@@ -124,6 +131,7 @@ impl Counters {
             repaired_bytes_written: read(&self.repaired_bytes_written),
             reencrypted_bytes_written: read(&self.reencrypted_bytes_written),
             relocated_bytes: read(&self.relocated_bytes),
+            blocks_searched: read(&self.blocks_searched),
             blocks,
             indexes,
             pages,

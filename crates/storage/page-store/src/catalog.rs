@@ -151,6 +151,7 @@ fn part(
             view: Some(view),
             depth: Depth::Newest,
             found: Vec::new(),
+            blocks_count: 0,
         };
         layer.search(&mut search, cache)?;
         versions.append(&mut search.found);

@@ -18,6 +18,8 @@ const SIZE_CLASS_BYTES: u64 = 4 << 20;
 /// A layer is compacted with smaller ones only once they have a quarter of its bytes together, or if it is so small anyway.
 const SIZE_RATIO_MAX: u64 = 4;
 const SMALL_LAYER_BYTES: u64 = 256 << 10;
+/// Smaller layers are joined even if their keys do not overlap, so that the number of files stays small.
+const DISJOINT_LAYER_BYTES_MIN: u64 = if cfg!(test) { 256 << 10 } else { 64 << 20 };
 /// A compaction holds as many bytes of one key as so many blocks have.
 const STRETCH_BLOCKS: usize = 64;
 /// Shared layers are compacted when their size class has so many times the usual number.
@@ -72,8 +74,16 @@ pub(crate) fn choose(
         }
         let bytes_max = largest_worth_compacting(same.iter().map(|layer| layer.file_bytes).collect());
         same.retain(|layer| layer.file_bytes <= bytes_max);
-        (compaction_layers <= same.len()).then_some(same)
+        (compaction_layers <= same.len() && !are_large_and_disjoint(&mut same)).then_some(same)
     })
+}
+
+/// An import or a repair divides a segment among such layers. A read searches only one of them, so joining them would gain nothing.
+fn are_large_and_disjoint(layers: &mut [Arc<Layer>]) -> bool {
+    layers.iter().all(|layer| DISJOINT_LAYER_BYTES_MIN <= layer.file_bytes) && {
+        layers.sort_by(|one, other| one.last_key.cmp(&other.last_key));
+        layers.is_sorted_by(|one, next| Some(&one.last_key) <= next.blocks.first_key())
+    }
 }
 
 /// The smallest class has kilobytes beside megabytes: a fork writes out every memtable, and among many segments each has a small one. To

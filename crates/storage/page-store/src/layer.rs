@@ -4,9 +4,11 @@ mod authentication;
 mod blocks;
 mod check;
 mod cursor;
+mod filter;
 pub(crate) mod runs;
 mod samples;
 mod scan;
+mod section;
 mod sparse;
 pub(crate) mod writer;
 
@@ -33,6 +35,7 @@ use crate::search::{Depth, Search, View};
 use crate::settled::SettledBlocks;
 use blocks::Index;
 use samples::Sample;
+use section::{Footer, Section};
 use sparse::Unfetched;
 
 pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
@@ -46,8 +49,6 @@ pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"BORLAYR3";
 /// Blocks of one key that a search reads rather than to choose among them.
 const FEW_BLOCKS: usize = 3;
-/// index offset, index bytes, index checksum, magic.
-const FOOTER_BYTES: usize = 8 + 8 + 4 + 8;
 
 pub(crate) fn file_name(layer: u64) -> String {
     format!("{FOLDER}/{layer:016}")
@@ -67,7 +68,9 @@ pub(crate) struct Layer {
     /// No key lies behind this one.
     pub(crate) last_key: Key,
     index_at: u64,
-    footer: [u8; FOOTER_BYTES],
+    footer: Footer,
+    /// That of the page filters, which end where the index begins.
+    filters_footer: Option<Footer>,
     keyring: Keyring,
     /// The data keys that its blocks may have. The first one authenticates the index. An unencrypted layer has none.
     key_ids: Vec<KeyId>,
@@ -115,17 +118,24 @@ impl Layer {
             file_bytes = last.at;
             last = Section::read(&*disk, &name, file_bytes)?;
         }
-        let Section {
-            at: index_at,
-            footer,
-            content,
-        } = last;
+        let (index_at, footer) = (last.at, last.footer);
         let is_encrypted = footer.ends_with(ENCRYPTED_MAGIC);
         if !is_encrypted && !footer.ends_with(MAGIC) {
             return Err(corrupt("its footer is not one"));
         }
-        let index = Index::read(disk.clone(), indexes, index_at, content, is_encrypted);
-        let index = index.map_err(|error| corrupt(&error.to_string()))?;
+        let index = Index::read(disk.clone(), indexes, &last, is_encrypted);
+        let mut index = index.map_err(|error| corrupt(&error.to_string()))?;
+        let mut filters_footer = None;
+        if 0 < index.blocks.count() && index.blocks_end < index_at {
+            let filters = Section::read(&*disk, &name, index_at)?;
+            if filters.at != index.blocks_end || !filters.footer.ends_with(filter::MAGIC) {
+                return Err(corrupt("the footer of its page filters is not one"));
+            }
+            index
+                .add_filters(&filters)
+                .map_err(|error| corrupt(&error.to_string()))?;
+            filters_footer = Some(filters.footer);
+        }
         if index.number != number {
             return Err(corrupt("it is another layer"));
         }
@@ -141,6 +151,7 @@ impl Layer {
             last_key: index.last_key,
             index_at,
             footer,
+            filters_footer,
             keyring,
             key_ids: index.key_ids,
             authenticated: AtomicBool::new(false),
@@ -153,6 +164,20 @@ impl Layer {
             keeps_history: false,
             settled: SettledBlocks::default(),
         })
+    }
+
+    /// Reads the index and the page filters again. They must be what they were when the layer was opened.
+    fn sections(
+        &self,
+        read: impl Fn(u64, &mut [u8]) -> Result<(), ReadError>,
+    ) -> Result<(Section, Option<Section>), ReadError> {
+        let section = |end, footer| match Section::read_with(&file_name(self.number), end, &read)? {
+            section if section.footer == footer => Ok(section),
+            _ => Err(self.corrupt("its footer is another than it was")),
+        };
+        let index = section(self.file_bytes, self.footer)?;
+        let filters = self.filters_footer.map(|footer| section(self.index_at, footer));
+        Ok((index, filters.transpose()?))
     }
 
     /// The file is removed when the last reader is done.
@@ -252,6 +277,7 @@ impl Layer {
         for (at, entry) in blocks {
             let (block, is_from_file) = self.block(at, &entry, cache)?;
             self.searched_blocks.fetch_add(is_from_file.into(), Ordering::Relaxed);
+            search.blocks_count += 1;
             block.collect(key, |version| search.offer_owned(version));
             if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
                 break;
@@ -299,6 +325,15 @@ impl Layer {
             return Ok(blocks);
         }
         let mut walk = self.blocks.walk_from(first)?;
+        // Every further block begins with one of these keys.
+        if let Some(block_first) = walk.peek(&self.blocks)?.map(|block| block.first_key.clone()) {
+            let may_have = walk
+                .filter()
+                .and_then(|filter| filter::may_have(filter, &block_first, (first, last)));
+            if !may_have.map_err(|error| self.corrupt(&error.to_string()))? {
+                walk.advance();
+            }
+        }
         while let Some(entry) = walk.next(&self.blocks)?.filter(|entry| entry.first_key <= *last) {
             blocks.push((walk.at() - 1, entry));
         }
@@ -337,52 +372,6 @@ pub(crate) fn both<A, B>(
     match first {
         Err(lacking @ ReadError::NotFetched { .. }) => second().and(Err(lacking)),
         first => Ok((first?, second()?)),
-    }
-}
-
-/// What a footer leads to: the index, or the list of pieces.
-struct Section {
-    at: u64,
-    content: Bytes,
-    footer: [u8; FOOTER_BYTES],
-}
-
-impl Section {
-    /// The footer behind `content`, which begins at `at`.
-    fn footer(at: u64, content: &[u8], magic: &[u8; 8]) -> Vec<u8> {
-        let (bytes, checksum) = (content.len() as u64, crc32c::crc32c(content));
-        [
-            &at.to_le_bytes()[..],
-            &bytes.to_le_bytes(),
-            &checksum.to_le_bytes(),
-            magic,
-        ]
-        .concat()
-    }
-
-    /// The one whose footer ends at `end`.
-    fn read(disk: &dyn Disk, name: &str, end: u64) -> Result<Section, ReadError> {
-        let corrupt = |what: &str| ReadError::corrupt(name, what);
-        let footer_at = end
-            .checked_sub(FOOTER_BYTES as u64)
-            .ok_or_else(|| corrupt("shorter than its footer"))?;
-        let mut footer = [0; FOOTER_BYTES];
-        read_at(disk, name, footer_at, &mut footer)?;
-        let number_at = |at: usize| {
-            let bytes = footer[at..at + 8].try_into().expect("eight bytes");
-            u64::from_le_bytes(bytes)
-        };
-        let (at, bytes) = (number_at(0), number_at(8));
-        if at.checked_add(bytes) != Some(footer_at) {
-            return Err(corrupt("its footer is not one"));
-        }
-        let mut content = vec![0; bytes as usize];
-        read_at(disk, name, at, &mut content)?;
-        if crc32c::crc32c(&content).to_le_bytes() != footer[16..20] {
-            return Err(corrupt("its index has another checksum"));
-        }
-        let content = content.into();
-        Ok(Section { at, content, footer })
     }
 }
 

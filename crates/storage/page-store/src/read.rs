@@ -8,6 +8,7 @@ use timeline::Path;
 use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
 use wire_format::SentPage;
 
+use crate::activity::Counters;
 use crate::cache::Cache;
 use crate::error::ReadError;
 use crate::key::{Key, Value, Version, order};
@@ -48,6 +49,7 @@ pub type PageVisitor<'a> = dyn FnMut(u32, &[u8]) -> ControlFlow<()> + 'a;
 pub(crate) struct Reading<'a> {
     pub(crate) blocks: &'a BlockCache,
     pub(crate) pages: &'a PageCache,
+    pub(crate) counters: &'a Counters,
     /// Whether a reader gets what it makes: pages stay in the cache, and are refused if versions that they need may be materialized.
     /// What background work makes would only push out others, and it materializes itself.
     pub(crate) is_readers: bool,
@@ -133,6 +135,23 @@ impl Reading<'_> {
         Ok(page)
     }
 
+    /// Scattered pages as of the read point. All that lack a block wait for the disk together.
+    pub(crate) fn page_list(
+        &self,
+        segment: &SegmentStore,
+        keys: &[PageKey],
+        read_point: Lsn,
+    ) -> Result<Vec<SentPage>, ReadError> {
+        let read = |key: &PageKey| self.page(segment, *key, read_point);
+        let first_attempts = io::prefetching(|| Vec::from_iter(keys.iter().map(read)));
+        let mut first_attempts = first_attempts.into_iter().flatten();
+        let finish = |key| match first_attempts.next() {
+            None | Some(Err(ReadError::WouldWait)) => read(key),
+            Some(outcome) => outcome,
+        };
+        keys.iter().map(finish).collect()
+    }
+
     /// The page, and the newest version that was applied to make it, if any was.
     fn make(
         &self,
@@ -141,12 +160,25 @@ impl Reading<'_> {
         read_point: Lsn,
     ) -> Result<(SentPage, Option<Position>), ReadError> {
         let made = self.made_before(segment, key, read_point);
-        let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
-        let view = Some(self.view(read_point));
-        let versions = segment.versions_of(&Key::Page(key), after, view, Depth::Base, self.blocks);
-        let (versions, marks) = both(versions, || segment.marks(key.fork, self.blocks))?;
+        let mut search = Search {
+            key: &Key::Page(key),
+            after: made.as_ref().map_or(Position::ZERO, |made| made.newest),
+            view: Some(self.view(read_point)),
+            depth: Depth::Base,
+            found: Vec::new(),
+            blocks_count: 0,
+        };
+        let searched = segment.search(&mut search, self.blocks);
+        let ((), marks) = both(searched, || segment.marks(key.fork, self.blocks))?;
+        self.count_blocks(&search);
         let truncations = self.seen_truncations(&marks, read_point);
-        self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))
+        self.make_of(segment, key, read_point, made, search.found, (&marks, &truncations))
+    }
+
+    fn count_blocks(&self, search: &Search<'_>) {
+        if self.is_readers {
+            self.counters.searched(search.blocks_count);
+        }
     }
 
     /// Visits `count` pages from `first` on, as of the read point, in one pass over each layer. They bypass the page cache.
@@ -182,11 +214,13 @@ impl Reading<'_> {
                 view: Some(self.view(read_point)),
                 depth: Depth::Base,
                 found,
+                blocks_count: 0,
             };
             while let Some((_, version)) = recent.next_if(|(of, _)| *of == block) {
                 search.offer_owned(version);
             }
             each_layer(&mut cursors, |cursor| cursor.search(&mut search, self.blocks))?;
+            self.count_blocks(&search);
             found = search.found;
             order(&mut found);
             let (_, chain) = self.chain(key, read_point, None, &found, (&marks, &truncations))?;

@@ -39,6 +39,8 @@ pub(crate) struct Search<'a> {
     pub(crate) depth: Depth,
     /// In the order in which they lie in each place.
     pub(crate) found: Vec<Version>,
+    /// The blocks of layers that it has looked into.
+    pub(crate) blocks_count: u64,
 }
 
 impl Search<'_> {

@@ -406,17 +406,24 @@ impl SegmentStore {
             view,
             depth,
             found: Vec::new(),
+            blocks_count: 0,
         };
+        self.search(&mut search, cache).map(|()| search.found)
+    }
+
+    /// Offers the search the versions of all memtables and layers, and orders what it has found.
+    pub(crate) fn search(&self, search: &mut Search<'_>, cache: &BlockCache) -> Result<(), ReadError> {
         {
             // Memtables before layers: what moves from one to the other in between is seen twice, never missed.
             let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+            let key = search.key;
             let of_key = memtables.both().filter_map(|memtable| memtable.versions.get(key));
             of_key.flatten().for_each(|version| search.offer(version));
         }
         let layers = self.layers();
-        each_layer(newest_first(&layers), |layer| layer.search(&mut search, cache))?;
+        each_layer(newest_first(&layers), |layer| layer.search(search, cache))?;
         order(&mut search.found);
-        Ok(search.found)
+        Ok(())
     }
 
     /// The versions that the memtables have of the pages `first` through `last` of one fork, sorted by block.

@@ -292,9 +292,7 @@ impl PageStore {
         count: u32,
     ) -> Result<Vec<SentPage>, ReadError> {
         if count == 1 {
-            let segment = self.indexed_segment(segment)?;
-            let page = self.reading(path).page(&segment, first, read_point);
-            return Ok(vec![self.noting_loss(&segment, page)?]);
+            return self.read_page_list(segment, path, read_point, &[first]);
         }
         let mut pages = Vec::new();
         self.visit_pages(segment, path, read_point, first, count, &mut |_, page| {
@@ -304,7 +302,20 @@ impl PageStore {
         Ok(pages)
     }
 
-    /// Lends the same pages to `visit` in block order, without allocating them. No lock is held while it runs.
+    /// Scattered pages as of the read point, in the order of `keys`.
+    pub fn read_page_list(
+        &self,
+        segment: SegmentId,
+        path: &Path,
+        read_point: Lsn,
+        keys: &[PageKey],
+    ) -> Result<Vec<SentPage>, ReadError> {
+        let segment = self.indexed_segment(segment)?;
+        let pages = self.reading(path).page_list(&segment, keys, read_point);
+        self.noting_loss(&segment, pages)
+    }
+
+    /// Lends the pages of [`PageStore::read_pages`] to `visit` in block order, without allocating them. No lock is held while it runs.
     pub fn visit_pages(
         &self,
         segment: SegmentId,
@@ -323,6 +334,7 @@ impl PageStore {
         Reading {
             blocks: &self.blocks,
             pages: &self.pages,
+            counters: &self.counters,
             is_readers: true,
             path,
         }

@@ -6,6 +6,7 @@ mod copies;
 mod damage;
 mod dead_versions;
 mod encrypted;
+mod filters;
 mod full_disk;
 mod given;
 mod history;

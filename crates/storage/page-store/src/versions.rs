@@ -11,6 +11,7 @@
 
 mod cut;
 mod export;
+mod images;
 mod one_key;
 mod runs;
 
@@ -24,6 +25,7 @@ use crate::key::Key;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use cut::Cut;
+pub use images::image_versions;
 use runs::{Runs, Wanted};
 
 /// Bytes of blocks in one answer, at most, and what they exceed it by: it has to fit a frame.

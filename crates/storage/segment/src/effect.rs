@@ -53,6 +53,15 @@ pub enum Read {
         /// How many.
         count: u32,
     },
+    /// Scattered pages, as of a read point.
+    PageList {
+        /// The history to read along.
+        path: Path,
+        /// As of where.
+        read_point: Lsn,
+        /// The pages, in the order of the answer.
+        pages: Vec<PageKey>,
+    },
     /// Catalog entries, as of a read point.
     Catalog {
         /// The history to read along.

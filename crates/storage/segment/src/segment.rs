@@ -237,6 +237,7 @@ impl Segment {
             | Request::ShareLayers { .. }
             | Request::FetchVersions { .. }
             | Request::ReadPages { .. }
+            | Request::ReadPageList { .. }
             | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }

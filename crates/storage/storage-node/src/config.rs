@@ -74,6 +74,10 @@ pub const SCAN_CONTEXTS_MAX: usize = 256;
 const SCAN_THREADS_MAX: usize = SCAN_CONTEXTS_MAX - SCAN_QUEUE_MAX - 1;
 /// A scan thread needs a few MiB for its groups and its answer. A node starts at most one for this much of its memory.
 const MEMORY_BYTES_PER_SCAN_THREAD: u64 = 64 << 20;
+/// A reading thread needs up to 4 MiB for a long answer, and a node has at most one for this much of its memory.
+const MEMORY_BYTES_PER_READ_THREAD: u64 = 16 << 20;
+/// More would only wait at the disk, even at a fast one.
+const READ_THREADS_MAX: u64 = 256;
 
 /// An instance, its successor and five peers have to find a place.
 const CONNECTIONS_MIN: usize = 16;
@@ -130,6 +134,11 @@ impl StorageConfig {
     /// Memory for the answers of scans that wait for their connection.
     pub fn scan_answer_bytes(&self) -> u32 {
         u32::try_from(self.memory_bytes / 16).unwrap_or(u32::MAX)
+    }
+
+    /// Threads are started as reads wait for them, so a slow disk gets more concurrent requests, up to this number.
+    pub fn read_threads_max(&self) -> usize {
+        (self.memory_bytes / MEMORY_BYTES_PER_READ_THREAD).clamp(1, READ_THREADS_MAX) as usize
     }
 
     /// Scans get half of the CPUs. A small host has two threads nevertheless, since one may be waiting for the disk.

@@ -86,7 +86,7 @@ fn start(node: &Arc<Node>) -> io::Result<Arc<AtomicBool>> {
 fn answer_waiting(node: &Node) {
     node.fetching.retain_waiting(|work, since| {
         let limit = match work.request {
-            Request::ReadPages { .. } => PAGES_WAITING_LIMIT,
+            Request::ReadPages { .. } | Request::ReadPageList { .. } => PAGES_WAITING_LIMIT,
             _ => WAITING_LIMIT,
         };
         let response = match reads::try_answer(node, &work.request) {

@@ -147,7 +147,7 @@ async fn serve(
     tracing::info!(node = %config.name, address = %config.listen, segments = node.segment_count(), "node.start");
 
     let (work, work_queue) = mpsc::channel(group_commit::QUEUE_MAX);
-    let read_queue = ReadQueue::open(reads::QUEUE_MAX);
+    let read_queue = ReadQueue::open(reads::QUEUE_MAX, config.read_threads_max(), reads::THREAD_IDLE_TIME);
     let (copies, copy_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (shares, share_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (versions, version_queue) = mpsc::channel(copies::QUEUE_MAX);
@@ -178,7 +178,7 @@ async fn serve(
         };
         named("journal").spawn(journal).map_err(StorageError::Thread)?;
     }
-    for _ in 0..reads::THREADS {
+    {
         let (node, read_queue) = (node.clone(), served.reads.clone());
         named("read")
             .spawn(move || reads::run(&node, &read_queue))

@@ -88,6 +88,8 @@ telemetry::metrics! {
     pub(crate) UPKEEP_FAILED: Counter = Counter::new("storage_upkeep_failed_total");
     /// Pages read, including those that scans evaluated in the node.
     pub(crate) PAGES_READ: Sampled = Sampled::counter("storage_pages_read_total", &[]);
+    /// Layer blocks that were searched for those pages, whether they were cached or not.
+    pub(crate) BLOCKS_SEARCHED: Sampled = Sampled::counter("storage_blocks_searched_total", &[]);
     /// Time to serve a page read request, excluding its time in the queue.
     pub(crate) PAGE_READ_SECONDS: Histogram<16> = Histogram::seconds("storage_page_read_seconds");
     /// Read requests, by kind.
@@ -164,7 +166,7 @@ telemetry::metrics! {
 /// Counts a read.
 pub(crate) fn count_read(request: &Request) {
     let at = match request {
-        Request::ReadPages { .. } => 0,
+        Request::ReadPages { .. } | Request::ReadPageList { .. } => 0,
         Request::ScanCatalog { .. } => 1,
         Request::ReadFlushHeader { .. } => 2,
         Request::ReadLog { .. } => 3,

@@ -339,7 +339,7 @@ async fn dispatch(served: &Served, reply: ReplyTo, request: Request) -> bool {
         }
         _ if is_read(&request) => match reads::answer_at_once(node, &request) {
             Some(response) => response,
-            None => return served.reads.push(ReadWork { reply, request }).await,
+            None => return reads::submit(node, &served.reads, ReadWork { reply, request }).await,
         },
         _ => {
             let Some(room) = node.room_for(&request).await else {

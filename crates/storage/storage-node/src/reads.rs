@@ -1,7 +1,8 @@
 //! The reading threads: pages, catalog entries and batches, without waiting for the journal.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use node_core::reads::refusal;
 use page_store::ReadError;
@@ -12,19 +13,33 @@ use wire_format::message::{Refusal, Request, Response};
 
 use crate::metrics::{self, CATCH_UP_SERVED_BYTES, PAGE_READ_SECONDS};
 use crate::node::Node;
-use crate::read_queue::ReadQueue;
+use crate::read_queue::{Pushed, ReadQueue};
 use crate::work::ReadWork;
 
 /// Reads waiting for a thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 256;
-/// Threads that read.
-pub(crate) const THREADS: usize = 2;
+/// A further thread ends after it has had no read for this long.
+pub(crate) const THREAD_IDLE_TIME: Duration = Duration::from_secs(10);
 /// More pages take long enough to be worth a thread of their own: others ask on the same connection.
 const PAGES_AT_ONCE_MAX: u32 = 4;
 /// Segments that share their layers together: the fork's maker hears of progress in between.
 const SHARES_AT_ONCE_MAX: usize = 64;
 
-/// Runs until the queue is closed.
+/// Queues a read, and starts a thread if all are busy. Returns `false` if the node is ending.
+pub(crate) async fn submit(node: &Arc<Node>, queue: &Arc<ReadQueue<ReadWork>>, work: ReadWork) -> bool {
+    let pushed = queue.push(work).await;
+    if pushed == Pushed::ForNewThread {
+        let (node, own_queue) = (node.clone(), queue.clone());
+        let builder = std::thread::Builder::new().name("read".to_owned());
+        if let Err(error) = builder.spawn(move || run(&node, &own_queue)) {
+            tracing::warn!(%error, "read.spawn: the read waits for another thread");
+            queue.note_not_started();
+        }
+    }
+    pushed != Pushed::Closed
+}
+
+/// Runs until the queue is closed, or no longer needs this thread.
 pub(crate) fn run(node: &Node, queue: &ReadQueue<ReadWork>) {
     while let Some(work) = queue.pop() {
         if let Some((work, response)) = answer(node, work) {

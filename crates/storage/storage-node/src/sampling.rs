@@ -86,6 +86,7 @@ fn store(node: &Node, scrape: &mut Scrape) {
     let pages_read = node.pages_read.load(std::sync::atomic::Ordering::Relaxed);
     scrape.set(&metrics::PAGES_READ, &[], pages_read);
     let activity = node.store.activity();
+    scrape.set(&metrics::BLOCKS_SEARCHED, &[], activity.blocks_searched);
     scrape.set(&metrics::JOURNAL_RECYCLED, &[], activity.journal_files_recycled);
     scrape.set(&metrics::TABLES_WRITTEN, &[], activity.memtables_written);
     scrape.set(&metrics::MERGES, &[], activity.compactions);

@@ -85,6 +85,13 @@ fn requests() -> Vec<Request> {
             first: FORK.page(0),
             count: 4,
         },
+        Request::ReadPageList {
+            segment,
+            epoch,
+            read_point: lsn(4000),
+            needed: at(1, 3000),
+            pages: vec![FORK.page(9), FORK.page(2)],
+        },
         Request::ScanPages {
             segment,
             epoch,

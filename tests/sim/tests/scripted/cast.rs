@@ -281,6 +281,7 @@ fn carry_out(batches: &[EncodedBatch], read: Read) -> Response {
             }
         }
         Read::Pages { .. }
+        | Read::PageList { .. }
         | Read::Catalog { .. }
         | Read::Outline(_)
         | Read::Versions(_)

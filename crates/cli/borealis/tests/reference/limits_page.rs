@@ -273,7 +273,7 @@ fn library() -> String {
         (
             "READAHEAD_BLOCKS",
             READAHEAD_BLOCKS.default.to_string(),
-            "Pages read ahead of a scan",
+            "Pages that a scan requests at a time; 1 turns read-ahead and the prefetching of index scans off",
             "Further pages are read on demand.",
         ),
     ];

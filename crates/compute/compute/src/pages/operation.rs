@@ -39,7 +39,7 @@ pub(crate) trait Operation {
     async fn call(&self, copy: &ReadCopy, at: Position, attempt: &ReadAttempt<'_>) -> Result<Response, CallError>;
 
     /// The answer in a response that is no refusal, if it fits a request for `count` pages.
-    fn answer(response: Response, count: u32) -> Option<Self::Answer>;
+    fn answer(&self, response: Response, count: u32) -> Option<Self::Answer>;
 
     /// How long a segment may take before another one is asked, where a page read would wait for `read_delay`.
     fn hedge_delay(&self, read_delay: Duration) -> Duration;
@@ -77,7 +77,6 @@ impl Operation for PageRead {
         });
     }
 
-    /// A segment that waits for a backup reports that soon. It is asked again until it has the pages.
     async fn call(&self, copy: &ReadCopy, at: Position, attempt: &ReadAttempt<'_>) -> Result<Response, CallError> {
         let request = Request::ReadPages {
             segment: copy.segment,
@@ -87,18 +86,10 @@ impl Operation for PageRead {
             first: attempt.first,
             count: attempt.count,
         };
-        loop {
-            let again = Instant::now() + RETRY_PAUSE;
-            match copy.link.call(request.clone()).await {
-                Ok(Response::Refused(Refusal::NotFetched { what })) => attempt.not_fetched.replace(Some(what)),
-                response => return response,
-            };
-            copy.fetching_at.set(Some(Instant::now()));
-            sleep_until(again).await;
-        }
+        call_until_fetched(copy, request, attempt).await
     }
 
-    fn answer(response: Response, count: u32) -> Option<Vec<SentPage>> {
+    fn answer(&self, response: Response, count: u32) -> Option<Vec<SentPage>> {
         match response {
             Response::Pages(pages) if pages.len() == count as usize => Some(pages),
             _ => None,
@@ -119,5 +110,22 @@ impl Operation for PageRead {
 
     fn is_worth_repeating(&self, _: u32) -> bool {
         true
+    }
+}
+
+/// A segment that waits for a backup reports that soon. It is asked again until it has the pages.
+pub(super) async fn call_until_fetched(
+    copy: &ReadCopy,
+    request: Request,
+    attempt: &ReadAttempt<'_>,
+) -> Result<Response, CallError> {
+    loop {
+        let again = Instant::now() + RETRY_PAUSE;
+        match copy.link.call(request.clone()).await {
+            Ok(Response::Refused(Refusal::NotFetched { what })) => attempt.not_fetched.replace(Some(what)),
+            response => return response,
+        };
+        copy.fetching_at.set(Some(Instant::now()));
+        sleep_until(again).await;
     }
 }

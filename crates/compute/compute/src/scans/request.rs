@@ -84,7 +84,7 @@ impl Operation for ScanRequest<'_> {
         Ok(response)
     }
 
-    fn answer(response: Response, asked_count: u32) -> Option<(u32, Bytes)> {
+    fn answer(&self, response: Response, asked_count: u32) -> Option<(u32, Bytes)> {
         let Response::Scanned { count, answer } = response else {
             return None;
         };

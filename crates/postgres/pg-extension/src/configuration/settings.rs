@@ -122,7 +122,7 @@ pub fn define() {
     );
     number(
         c"borealis.readahead_blocks",
-        c"The maximum number of pages that a sequential scan reads ahead.",
+        c"The number of pages that a sequential scan or an index scan requests at a time.",
         &raw mut READAHEAD_BLOCKS,
         library::READAHEAD_BLOCKS,
         0,

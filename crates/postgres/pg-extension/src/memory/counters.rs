@@ -21,6 +21,8 @@ counters! {
     pages_read_from_overlay,
     /// Pages read from the volume.
     pages_read_from_volume,
+    /// Times that a process has waited for one or more of them.
+    page_requests,
     /// Pages written out of shared buffers.
     pages_written,
     /// Pages by which relations were extended.

@@ -369,7 +369,14 @@ pub fn without_pages<R>(body: impl FnOnce() -> R) -> R {
 /// Has the instance process read a page that PostgreSQL will ask for soon. Waits for nothing and raises nothing: if it fails, the page
 /// is read when it is asked for.
 pub fn read_ahead(key: PageKey) {
-    if !ANNOUNCED.with_borrow_mut(|announced| announced.add(key)) {
+    if ANNOUNCED.with_borrow_mut(|announced| announced.add(key)) {
+        send_announced();
+    }
+}
+
+/// Starts those reads now, instead of with the next question.
+pub fn send_announced() {
+    if ANNOUNCED.with_borrow(Announced::is_empty) {
         return;
     }
     CONNECTION.with_borrow_mut(|connection| {

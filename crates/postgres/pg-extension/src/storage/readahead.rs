@@ -3,15 +3,13 @@
 //! Pure: it only counts.
 
 use units::{ForkKey, PageKey};
+use wire_format::broker::ANNOUNCED_RUNS_MAX;
 
 /// How many forks are watched at a time: an index, its heap and the visibility map, twice.
 const STREAMS: usize = 6;
 /// How many blocks may be left out between two that still follow each other: ANALYZE and bitmap scans read most blocks, but
 /// not all. A page that is read ahead in vain costs less than one that is waited for alone.
 const SKIPS_MAX: u32 = 3;
-
-/// Runs of pages that are announced together, at most: more would be on their way too late.
-const ANNOUNCED_RUNS_MAX: usize = 4;
 
 #[derive(Clone, Copy)]
 struct Stream {
@@ -95,6 +93,11 @@ impl Announced {
             _ => self.runs.push((key, 1)),
         }
         ANNOUNCED_RUNS_MAX <= self.runs.len()
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
     }
 
     /// All of them, which the caller announces now.

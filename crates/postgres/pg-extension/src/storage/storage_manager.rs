@@ -393,7 +393,9 @@ pub fn prefetch(relation: SMgrRelation, number: ForkNumber::Type, blocks: Range<
         return md::prefetch(relation, number, blocks);
     };
     if !overlay_retention::is_map(fork) {
-        let missing = blocks.map(|block| fork.page(block)).filter(|key| !cache::has(key));
+        let missing = blocks
+            .map(|block| fork.page(block))
+            .filter(|key| !cache::has(key) && !overlay::has(key));
         missing.for_each(broker_client::read_ahead);
     }
     true

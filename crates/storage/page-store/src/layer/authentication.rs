@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use encryption::{DecryptError, KeyId, KeyUnavailable, OVERHEAD_BYTES, Purpose, key_of};
 use wire_format::codec::Writer;
 
-use super::{BlockEntry, ENCRYPTED_MAGIC, Layer, MAGIC, Section, file_name};
+use super::{BlockEntry, ENCRYPTED_MAGIC, Layer, MAGIC, Section, file_name, read_at};
 use crate::cipher::{Cipher, write_key_ids};
 use crate::error::ReadError;
 
@@ -28,6 +28,23 @@ pub(super) fn finish_index(index: &mut Writer, cipher: &Cipher, is_sparse: bool)
     let tag = cipher.encrypt(Purpose::LayerIndex, || index.written(), &[]);
     index.raw(&tag.expect("the volume has an active key"));
     ENCRYPTED_MAGIC
+}
+
+/// Appends the authentication tag to the page filters of an encrypted layer with this finished index.
+pub(super) fn finish_filters(filters: &mut Writer, index: &[u8], cipher: &Cipher) {
+    let context = || filters_context(index, filters.written());
+    if let Some(tag) = cipher.encrypt(Purpose::LayerFilters, context, &[]) {
+        filters.raw(&tag);
+    }
+}
+
+/// The index's own tag is unique, and so ties the filters to their layer.
+fn filters_context(index: &[u8], filters: &[u8]) -> Vec<u8> {
+    [split_tag(index).1, filters].concat()
+}
+
+fn split_tag(section: &[u8]) -> (&[u8], &[u8]) {
+    section.split_at(section.len().saturating_sub(OVERHEAD_BYTES))
 }
 
 impl Layer {
@@ -57,22 +74,25 @@ impl Layer {
         if let Some(key) = self.foreign_key(cipher) {
             return Err(self.corrupt(&format!("its key {key} does not belong to the volume")));
         }
-        let index = Section::read(&*self.disk, &file_name(self.number), self.file_bytes)?;
-        if index.footer != self.footer {
-            return Err(self.corrupt("its footer has changed"));
-        }
-        self.verify_index(&index.content)?;
+        let name = file_name(self.number);
+        let (index, filters) = self.sections(|at, buffer| read_at(&*self.disk, &name, at, buffer))?;
+        self.verify_sections(&index, filters.as_ref())?;
         self.authenticated.store(true, Ordering::Release);
         Ok(())
     }
 
-    pub(super) fn verify_index(&self, index: &[u8]) -> Result<(), ReadError> {
+    pub(super) fn verify_sections(&self, index: &Section, filters: Option<&Section>) -> Result<(), ReadError> {
         let Some(key) = self.key_ids.first() else {
             return Ok(());
         };
         let key = self.keyring.key(*key).ok_or(KeyUnavailable::MissingKey(*key))?;
-        let (content, tag) = index.split_at(index.len().saturating_sub(OVERHEAD_BYTES));
-        let verified = key.decrypt(Purpose::LayerIndex, content, tag);
+        let (content, tag) = split_tag(&index.content);
+        let mut verified = key.decrypt(Purpose::LayerIndex, content, tag);
+        if let Some(filters) = filters {
+            let (content, tag) = split_tag(&filters.content);
+            let context = filters_context(&index.content, content);
+            verified = verified.and_then(|_| key.decrypt(Purpose::LayerFilters, &context, tag));
+        }
         verified
             .map(drop)
             .map_err(|_| self.corrupt("its index failed authentication"))

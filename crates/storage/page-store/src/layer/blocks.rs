@@ -2,7 +2,7 @@
 //!
 //! The index is read once, when the layer is opened. Of each part of it the first key stays in memory, and a checksum; its
 //! entries are read again when they are needed, into a cache that all layers share. So what is in memory of the indexes is bounded,
-//! but for some 64 bytes for each two megabytes of versions.
+//! but for some 80 bytes for each two megabytes of versions. The blocks' page filters are read and cached with their entries.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use wire_format::codec::Reader;
 use wire_format::versions::Extent;
 use wire_format::{CodecError, Element};
 
+use super::section::Section;
 use super::{file_name, read_at};
 use crate::cache::Cache;
 use crate::cipher::read_key_ids;
@@ -24,7 +25,15 @@ use crate::key::Key;
 const PART_BLOCKS: usize = if cfg!(test) { 3 } else { 128 };
 
 /// Parts of indexes, by layer and number.
-pub(crate) type IndexCache = Cache<(u64, u32), Arc<[BlockEntry]>>;
+pub(crate) type IndexCache = Cache<(u64, u32), Arc<IndexPart>>;
+
+/// A part of an index in memory.
+#[derive(Default)]
+pub(crate) struct IndexPart {
+    entries: Vec<BlockEntry>,
+    /// A byte string for each entry, unless the layer has no filters.
+    filters: Bytes,
+}
 
 /// A block, as the index names it.
 #[derive(Clone)]
@@ -58,9 +67,39 @@ impl BlockEntry {
 /// A part of an index, as it lies in the file.
 struct Part {
     first_key: Key,
+    entries: Place,
+    filters: Place,
+}
+
+/// Bytes of the file.
+#[derive(Default)]
+struct Place {
     offset: u64,
     bytes: u32,
     checksum: u32,
+}
+
+impl Place {
+    /// What `input` has read of a section since it had `remaining` bytes left.
+    fn since(remaining: usize, input: &Reader, section: &Section) -> Place {
+        let range = section.content.len() - remaining..section.content.len() - input.remaining();
+        Place {
+            offset: section.at + range.start as u64,
+            bytes: range.len() as u32,
+            checksum: crc32c::crc32c(&section.content[range]),
+        }
+    }
+
+    fn read(&self, disk: &dyn Disk, name: &str) -> Result<Bytes, ReadError> {
+        let mut bytes = vec![0; self.bytes as usize];
+        if !bytes.is_empty() {
+            read_at(disk, name, self.offset, &mut bytes)?;
+        }
+        match crc32c::crc32c(&bytes) == self.checksum {
+            true => Ok(bytes.into()),
+            false => Err(ReadError::corrupt(name, "its index is another than it was")),
+        }
+    }
 }
 
 /// What a layer's index says.
@@ -71,6 +110,8 @@ pub(super) struct Index {
     pub(super) last_key: Key,
     pub(super) extent: Extent,
     pub(super) key_ids: Vec<KeyId>,
+    /// Where the last block of the file ends.
+    pub(super) blocks_end: u64,
 }
 
 /// The blocks of a layer, in the order of their keys, which need not be the order in the file.
@@ -83,35 +124,30 @@ pub(crate) struct Blocks {
 }
 
 impl Index {
-    /// The index in `bytes`, which begins at `index_at` in the layer's file.
+    /// The index that this section of the layer's file holds.
     pub(super) fn read(
         disk: Arc<dyn Disk>,
         cache: Arc<IndexCache>,
-        index_at: u64,
-        bytes: Bytes,
+        section: &Section,
         is_encrypted: bool,
     ) -> Result<Index, CodecError> {
-        let mut input = Reader::new(bytes.clone());
+        let mut input = Reader::new(section.content.clone());
         let number = input.varint("layer")?;
         let count = input.count(4, "blocks")?;
-        let mut parts = Vec::with_capacity(count.div_ceil(PART_BLOCKS));
+        let (mut parts, mut blocks_end) = (Vec::with_capacity(count.div_ceil(PART_BLOCKS)), 0);
         for first in (0..count).step_by(PART_BLOCKS) {
-            let begin = bytes.len() - input.remaining();
-            let mut first_key = None;
+            let (remaining, mut first_key) = (input.remaining(), None);
             for _ in first..count.min(first + PART_BLOCKS) {
                 let block = BlockEntry::read(&mut input)?;
                 let end = block.offset.checked_add(u64::from(block.bytes));
-                if end.is_none_or(|end| index_at < end) {
-                    return Err(CodecError::Malformed("place of a block"));
-                }
+                let end = end.filter(|end| *end <= section.at);
+                blocks_end = blocks_end.max(end.ok_or(CodecError::Malformed("place of a block"))?);
                 first_key.get_or_insert(block.first_key);
             }
-            let part = bytes.slice(begin..bytes.len() - input.remaining());
             parts.extend(first_key.map(|first_key| Part {
                 first_key,
-                offset: index_at + begin as u64,
-                bytes: part.len() as u32,
-                checksum: crc32c::crc32c(&part),
+                entries: Place::since(remaining, &input, section),
+                filters: Place::default(),
             }));
         }
         let last_key = Key::read(&mut input)?;
@@ -135,7 +171,24 @@ impl Index {
             last_key,
             extent,
             key_ids,
+            blocks_end,
         })
+    }
+
+    /// Finds the filters of each part in their section.
+    pub(super) fn add_filters(&mut self, section: &Section) -> Result<(), CodecError> {
+        let (mut input, count) = (Reader::new(section.content.clone()), self.blocks.count);
+        for (part, first) in self.blocks.parts.iter_mut().zip((0..count).step_by(PART_BLOCKS)) {
+            let remaining = input.remaining();
+            for _ in first..count.min(first + PART_BLOCKS) {
+                input.skip_bytes("filter")?;
+            }
+            part.filters = Place::since(remaining, &input, section);
+        }
+        if !self.key_ids.is_empty() {
+            input.take(OVERHEAD_BYTES, "authentication tag")?;
+        }
+        input.finish()
     }
 }
 
@@ -170,11 +223,11 @@ impl Blocks {
     }
 
     /// How many blocks begin before `key`, and the part with the last of them, or else the first part.
-    fn locate(&self, key: &Key) -> Result<(usize, Arc<[BlockEntry]>), ReadError> {
+    fn locate(&self, key: &Key) -> Result<(usize, Arc<IndexPart>), ReadError> {
         let number = self.part_of(key);
         let part = self.part(number)?;
         Ok((
-            number * PART_BLOCKS + part.partition_point(|block| block.first_key < *key),
+            number * PART_BLOCKS + part.entries.partition_point(|block| block.first_key < *key),
             part,
         ))
     }
@@ -207,7 +260,7 @@ impl Blocks {
         let step = self.count.div_ceil(most).max(1);
         let sampled = (0..self.count).step_by(step);
         sampled
-            .map(|at| Ok(self.part(at / PART_BLOCKS)?[at % PART_BLOCKS].first_key.clone()))
+            .map(|at| Ok(self.part(at / PART_BLOCKS)?.entries[at % PART_BLOCKS].first_key.clone()))
             .collect()
     }
 
@@ -227,46 +280,45 @@ impl Blocks {
     }
 
     /// Entries that are likely to be needed again.
-    fn part(&self, number: usize) -> Result<Arc<[BlockEntry]>, ReadError> {
+    fn part(&self, number: usize) -> Result<Arc<IndexPart>, ReadError> {
         let key = (self.layer, number as u32);
         if let Some(part) = self.cache.get(&key) {
             return Ok(part);
         }
-        let part: Arc<[BlockEntry]> = self.read_part(number)?.into();
-        self.cache.insert(key, part.clone(), size_of_val(&*part));
+        let part = Arc::new(self.read_part(number)?);
+        let bytes = size_of_val(&*part.entries) + part.filters.len();
+        self.cache.insert(key, part.clone(), bytes);
         Ok(part)
     }
 
     /// Entries that may well not be needed again: what goes through everything does not push out what others look for.
-    fn known_part(&self, number: usize) -> Result<Arc<[BlockEntry]>, ReadError> {
+    fn known_part(&self, number: usize) -> Result<Arc<IndexPart>, ReadError> {
         match self.cache.get(&(self.layer, number as u32)) {
             Some(part) => Ok(part),
             None => Ok(self.read_part(number)?.into()),
         }
     }
 
-    fn read_part(&self, number: usize) -> Result<Vec<BlockEntry>, ReadError> {
+    fn read_part(&self, number: usize) -> Result<IndexPart, ReadError> {
         let name = file_name(self.layer);
         let Some(part) = self.parts.get(number) else {
-            return Ok(Vec::new());
+            return Ok(IndexPart::default());
         };
-        let mut bytes = vec![0; part.bytes as usize];
-        read_at(&*self.disk, &name, part.offset, &mut bytes)?;
-        if crc32c::crc32c(&bytes) != part.checksum {
-            return Err(ReadError::corrupt(&name, "its index is another than it was"));
+        let mut input = Reader::new(part.entries.read(&*self.disk, &name)?);
+        let mut entries = Vec::with_capacity(PART_BLOCKS.min(self.count - number * PART_BLOCKS));
+        while 0 < input.remaining() {
+            let entry = BlockEntry::read(&mut input);
+            entries.push(entry.map_err(|error| ReadError::corrupt(&name, &error.to_string()))?);
         }
-        let count = PART_BLOCKS.min(self.count - number * PART_BLOCKS);
-        let mut input = Reader::new(bytes.into());
-        (0..count)
-            .map(|_| BlockEntry::read(&mut input).map_err(|error| ReadError::corrupt(&name, &error.to_string())))
-            .collect()
+        let filters = part.filters.read(&*self.disk, &name)?;
+        Ok(IndexPart { entries, filters })
     }
 }
 
 /// Goes through entries.
 pub(crate) struct Walk {
     at: usize,
-    part: Option<Arc<[BlockEntry]>>,
+    part: Option<Arc<IndexPart>>,
 }
 
 impl Walk {
@@ -284,7 +336,19 @@ impl Walk {
             Some(part) => part,
             None => blocks.known_part(self.at / PART_BLOCKS)?,
         };
-        Ok(self.part.insert(part).get(self.at % PART_BLOCKS))
+        Ok(self.part.insert(part).entries.get(self.at % PART_BLOCKS))
+    }
+
+    /// The page filter of the block that [`Walk::peek`] has just given.
+    pub(super) fn filter(&self) -> Result<Bytes, CodecError> {
+        let Some(part) = self.part.as_ref().filter(|part| !part.filters.is_empty()) else {
+            return Ok(Bytes::new());
+        };
+        let mut filters = Reader::new(part.filters.clone());
+        for _ in 0..self.at % PART_BLOCKS {
+            filters.skip_bytes("filter")?;
+        }
+        filters.bytes("filter")
     }
 
     /// Goes on to the next entry.
@@ -308,8 +372,8 @@ mod tests {
 
     /// `docs/reference/limits.md` reckons with it.
     #[test]
-    fn what_names_a_block_or_a_part_takes_64_bytes_at_most() {
+    fn what_names_a_block_takes_64_bytes_at_most_and_a_part_80() {
         assert!(size_of::<BlockEntry>() <= 64, "{}", size_of::<BlockEntry>());
-        assert!(size_of::<Part>() <= 64, "{}", size_of::<Part>());
+        assert!(size_of::<Part>() <= 80, "{}", size_of::<Part>());
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use io::Disk;
 
-use super::{BlockEntry, FOOTER_BYTES, Layer, file_name, read_error};
+use super::{BlockEntry, Layer, file_name, read_error};
 use crate::error::ReadError;
 use crate::key::Key;
 use crate::layer::runs::CheckedRun;
@@ -63,23 +63,13 @@ impl Layer {
                 }
             }
         }
-        let mut footer = [0; FOOTER_BYTES];
-        let index_end = self.file_bytes - FOOTER_BYTES as u64;
-        read_at_rest(&*self.disk, &name, index_end, &mut footer)?;
-        if footer != self.footer {
-            return Err(self.corrupt("its footer is another than it was"));
-        }
-        run.resize((index_end - self.index_at) as usize, 0);
-        read_at_rest(&*self.disk, &name, self.index_at, &mut run)?;
-        if crc32c::crc32c(&run).to_le_bytes() != footer[16..20] {
-            return Err(self.corrupt("its index has another checksum"));
-        }
+        let (index, filters) = self.sections(|at, buffer| read_at_rest(&*self.disk, &name, at, buffer))?;
         if self.is_authenticated() {
-            self.verify_index(&run)?;
+            self.verify_sections(&index, filters.as_ref())?;
         }
-        checked += self.file_bytes - self.index_at;
-        pace(self.file_bytes - self.index_at);
-        Ok(checked)
+        let sections_bytes = self.file_bytes - filters.map_or(index.at, |filters| filters.at);
+        pace(sections_bytes);
+        Ok(checked + sections_bytes)
     }
 
     /// What of it is not what was written. An error is a disk that does not answer.

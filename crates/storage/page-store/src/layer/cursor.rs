@@ -82,6 +82,7 @@ impl<'a> Cursor<'a> {
                 return Ok(());
             }
             self.open_next_block(key, cache)?;
+            search.blocks_count += 1;
         }
     }
 

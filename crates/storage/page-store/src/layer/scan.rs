@@ -21,6 +21,7 @@ pub(crate) struct ScannedBlock {
     /// Compressed, but not encrypted.
     pub(crate) packed: Bytes,
     pub(super) is_settled: bool,
+    pub(super) filter: Bytes,
     /// With which key the next block begins; `None`: it is the last one.
     pub(crate) next_key: Option<Key>,
 }
@@ -86,13 +87,19 @@ impl Scan {
     fn go_on(&mut self) -> Result<(), ReadError> {
         (self.block, self.entries) = (None, None);
         let at = self.blocks.at();
-        if let Some(entry) = self.blocks.next(&self.layer.blocks)? {
+        if let Some(entry) = self.blocks.peek(&self.layer.blocks)?.cloned() {
+            let filter = self
+                .blocks
+                .filter()
+                .map_err(|error| self.layer.corrupt(&error.to_string()))?;
+            self.blocks.advance();
             let packed = self.packed(&entry)?;
             let next_key = self.blocks.peek(&self.layer.blocks)?.map(|next| next.first_key.clone());
             self.block = Some(Arc::new(ScannedBlock {
                 entry,
                 packed,
                 is_settled: self.layer.settled.has(at),
+                filter,
                 next_key,
             }));
         }

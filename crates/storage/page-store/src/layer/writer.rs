@@ -15,6 +15,7 @@ use crate::cipher::Cipher;
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
+use crate::layer::filter::{self, FilterWriter};
 use crate::layer::runs::CheckedRun;
 use crate::layer::{
     BlockEntry, FOLDER, IndexCache, Layer, Piece, ScannedBlock, Section, authentication, file_name, pack, sparse,
@@ -46,6 +47,10 @@ pub(crate) struct LayerWriter {
     /// The encoded entries of the blocks, which take a third of the memory of decoded ones.
     index: Writer,
     indexed_count: usize,
+    /// The page filter of the open block.
+    filter: FilterWriter,
+    /// Those of the indexed blocks. A layer of runs has none.
+    filters: Writer,
     /// The blocks of runs, which enter the index once they are sorted.
     blocks: Vec<BlockEntry>,
     settling: Settling,
@@ -100,6 +105,8 @@ impl LayerWriter {
             extent: Extent::default(),
             index: Writer::default(),
             indexed_count: 0,
+            filter: FilterWriter::default(),
+            filters: Writer::default(),
             blocks: Vec::new(),
             settling: Settling::new(config, page_bytes),
             settled: SettledBlocks::default(),
@@ -123,6 +130,7 @@ impl LayerWriter {
             self.block_first_key.get_or_insert_with(|| key.clone());
             self.encoded_key.clear();
             key.write(&mut self.encoded_key);
+            self.filter.add(key);
         }
         self.block.raw(self.encoded_key.written());
         version.write(&mut self.block);
@@ -145,7 +153,8 @@ impl LayerWriter {
         let mut buffer = std::mem::take(&mut self.packed);
         let packed = pack(self.block.written(), &mut buffer);
         self.block.clear();
-        let written = self.write_block(first_key, packed);
+        let filter = self.filter.take();
+        let written = self.write_block(first_key, packed, &filter);
         self.packed = buffer;
         written
     }
@@ -158,7 +167,9 @@ impl LayerWriter {
     /// A block of another layer as it is, which has these versions.
     pub(crate) fn push_block(&mut self, block: &ScannedBlock, versions: &[(Key, Vec<Version>)]) -> std_io::Result<()> {
         self.close_block(false)?;
+        self.filter.add(&block.entry.first_key);
         for (key, versions) in versions {
+            self.filter.add(key);
             for (at, version) in versions.iter().enumerate() {
                 self.settling.add(key, version, at == 0);
                 self.extent.add(version.position);
@@ -167,7 +178,8 @@ impl LayerWriter {
         if self.settling.end_block(false) {
             self.settled.insert(self.indexed_count);
         }
-        self.pass_on(block)?;
+        let filter = self.filter.take();
+        self.pass_on(block, &filter)?;
         self.last_key = versions.last().map(|(key, _)| key.clone());
         Ok(())
     }
@@ -176,19 +188,19 @@ impl LayerWriter {
     pub(crate) fn push_settled(&mut self, block: &ScannedBlock, behind: &Key, extent: &Extent) -> std_io::Result<()> {
         self.close_block(false)?;
         self.settled.insert(self.indexed_count);
-        self.pass_on(block)?;
+        self.pass_on(block, &block.filter)?;
         self.last_key = Some(block.entry.first_key.clone());
         self.last_key_max = self.last_key_max.take().max(Some(behind.clone()));
         self.extent.add_all(extent);
         Ok(())
     }
 
-    fn pass_on(&mut self, block: &ScannedBlock) -> std_io::Result<()> {
+    fn pass_on(&mut self, block: &ScannedBlock, filter: &[u8]) -> std_io::Result<()> {
         assert!(
             self.last_key.as_ref().is_none_or(|last| *last < block.entry.first_key),
             "keys of a layer rise"
         );
-        self.write_block(block.entry.first_key.clone(), &block.packed)
+        self.write_block(block.entry.first_key.clone(), &block.packed, filter)
     }
 
     /// Makes the layer a copy of another, without decompressing. `pace` gets the bytes written so far after each block.
@@ -202,7 +214,7 @@ impl LayerWriter {
             if block.is_settled {
                 self.settled.insert(self.indexed_count);
             }
-            let written = self.write_block(block.entry.first_key.clone(), &block.packed);
+            let written = self.write_block(block.entry.first_key.clone(), &block.packed, &block.filter);
             written.map_err(|error| ReadError::io(&file_name(self.number), &error))?;
             pace(self.written)?;
         }
@@ -303,7 +315,8 @@ impl LayerWriter {
         self.written
     }
 
-    fn write_block(&mut self, first_key: Key, packed: &[u8]) -> std_io::Result<()> {
+    fn write_block(&mut self, first_key: Key, packed: &[u8], filter: &[u8]) -> std_io::Result<()> {
+        self.filters.bytes(filter);
         let stored = self.cipher.encrypt_block(&first_key, packed);
         self.add_to_index(&BlockEntry {
             first_key,
@@ -353,6 +366,11 @@ impl LayerWriter {
         last_key.write(&mut index);
         self.extent.write(&mut index);
         let magic = authentication::finish_index(&mut index, &self.cipher, !self.pieces.is_empty());
+        let mut filters = std::mem::take(&mut self.filters);
+        if !filters.written().is_empty() {
+            authentication::finish_filters(&mut filters, index.written(), &self.cipher);
+            self.write_section(filters.written(), filter::MAGIC).map_err(io)?;
+        }
         self.write_section(&index.finish(), magic).map_err(io)?;
         if !self.pieces.is_empty() {
             let mut pieces = Writer::default();

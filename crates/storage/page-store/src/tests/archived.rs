@@ -1,9 +1,11 @@
 //! A store that is filled with what another gave for an archive, against the naive model.
 
-use units::Position;
+use units::{Lsn, Position};
+use wire_format::SentPage;
 use wire_format::message::{VersionCursor, Versions, VersionsAsked};
 
 use super::copies::Target;
+use super::given::noise;
 use super::toy::*;
 use super::world::*;
 
@@ -74,4 +76,27 @@ fn a_pass_does_not_go_on_after_a_restart_or_a_hole() {
     target.finish_pass(&world);
     assert_eq!(target.complete, world.newest_complete());
     target.check(&world);
+}
+
+#[test]
+fn imported_images_become_layers_that_are_not_compacted_with_each_other() {
+    let (world, target) = (World::new(), Target::new());
+    let position = Position::new(world.path.epoch(), Lsn::from_raw(1));
+    let page = |block: u32| (FORK.page(block), SentPage::from(noise(block.into())));
+    for first in (0..160).step_by(40) {
+        let mut from = VersionCursor::default();
+        for blocks in [first..first + 25, first + 25..first + 40, 0..0] {
+            let versions = crate::image_versions(blocks.map(page).collect(), position);
+            target.store.take_archived(SEGMENT, &from, &versions).expect("in order");
+            from = versions.next.unwrap_or_default();
+        }
+    }
+    let store = open(&target.disk).store;
+    let layers = store.segment(SEGMENT).expect("it is there").layers();
+    assert_eq!(layers.len(), 4);
+    assert!(crate::compaction::choose(&layers, &Default::default(), 3).is_none());
+    let overlapping = [&layers[..], &layers[..1]].concat();
+    assert!(crate::compaction::choose(&overlapping, &Default::default(), 3).is_some());
+    let read = store.read_pages(SEGMENT, &world.path, position.lsn, FORK.page(0), 160);
+    assert!(read.expect("pages") == Vec::from_iter((0..160).map(|block| page(block).1)));
 }

@@ -19,7 +19,7 @@ use crate::{PageStore, PassPart, Progress, ReadError};
 pub(super) const WIDE_BLOCKS: u32 = 300;
 
 /// A page that packs badly.
-fn noise(seed: u64) -> Page {
+pub(super) fn noise(seed: u64) -> Page {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let bytes: Vec<u8> = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -21,6 +21,7 @@ impl Segment {
         match request {
             // Of its log a tail has discarded what every full copy has.
             Request::ReadPages { .. }
+            | Request::ReadPageList { .. }
             | Request::ScanPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadFlushHeader { .. }
@@ -57,6 +58,20 @@ impl Segment {
                     read_point,
                     first: *first,
                     count: (*count).clamp(1, PAGES_MAX),
+                })
+            }
+            Request::ReadPageList {
+                epoch,
+                read_point,
+                needed,
+                pages,
+                ..
+            } => {
+                let (path, read_point) = self.permit_read(*epoch, *read_point, *needed)?;
+                Ok(Read::PageList {
+                    path,
+                    read_point,
+                    pages: pages.iter().copied().take(PAGES_MAX as usize).collect(),
                 })
             }
             Request::ScanCatalog {

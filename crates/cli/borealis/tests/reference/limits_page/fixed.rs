@@ -96,9 +96,17 @@ fn volumes() -> Vec<Row> {
 fn storage_nodes(node: &StorageConfig) -> Vec<Row> {
     vec![
         (
-            "Layer index cache of a storage node (plus 64 bytes for every 128 blocks of 16 KiB)",
+            "Layer index cache of a storage node (plus 80 bytes for every 128 blocks of 16 KiB)",
             share(node, node.store().index_cache_bytes_max as u64),
             "Indexes are evicted and read again on demand.",
+        ),
+        (
+            "Reading threads of a storage node, which are started on demand",
+            format!(
+                "{} with the default `memory_bytes`, and in proportion to it",
+                node.read_threads_max()
+            ),
+            "Further reads wait.",
         ),
         (
             "Disk space that re-encryption leaves free",

@@ -21,7 +21,7 @@ use crate::storage::readahead::Readahead;
 use crate::storage::storage_manager::known;
 use crate::storage::{
     broker_client, cache, final_pages, free_space, init_forks, last_written, logged_later, overlay, overlay_retention,
-    persistence, sizes,
+    persistence, recent_misses, sizes, vacuum_prefetch,
 };
 use crate::version::relations;
 
@@ -137,6 +137,9 @@ pub(crate) fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut
         },
         has_room: cache::pages_max() != (0, 0),
     };
+    count(&shared_memory::counters().page_requests);
+    recent_misses::note();
+    vacuum_prefetch::before_read(relation, *key, blocks);
     let (waiting, mut pages_count) = (ShownWait::begin(STORAGE_READ), 1);
     let given = broker_client::read_page(*key, needed, soon, page, |key, page, complete| {
         page::clear_spent_prune_hint(page);

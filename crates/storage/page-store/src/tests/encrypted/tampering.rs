@@ -9,6 +9,7 @@ use crate::journal_entry::{ENTRY_HEADER_BYTES, Entry, entry_header};
 use crate::layer::file_name;
 use crate::tests::archived::{asked, pass};
 use crate::tests::copies::Target;
+use crate::tests::filters::section_before;
 use crate::tests::repair::Twins;
 
 /// Sets the last four bytes so that the CRC-32C of all of them is `checksum`.
@@ -102,6 +103,25 @@ fn a_forged_index_is_corruption_and_is_repaired() {
         assert_eq!(read, Err(ReadError::Lost(SEGMENT)));
         assert_repaired(world);
     }
+}
+
+#[test]
+fn a_forged_page_filter_is_corruption_and_is_repaired() {
+    let mut world = marked_world(1);
+    let (name, mut bytes) = files(&world.disk, "layers").remove(0);
+    let index_at = section_before(&bytes, bytes.len());
+    let filters_at = section_before(&bytes, index_at);
+    let (filters, footer) = bytes[filters_at..index_at].split_last_chunk_mut::<28>().unwrap();
+    assert_ne!(filters[0], 0, "the first block has a filter");
+    filters[1] += 1;
+    footer[16..20].copy_from_slice(&crc32c::crc32c(filters).to_le_bytes());
+    overwrite(&world, &name, 0, &bytes);
+    world.reopen();
+    let read = world
+        .store
+        .read_pages(SEGMENT, &world.path, world.last.lsn, FORK.page(0), 1);
+    assert_eq!(read, Err(ReadError::Lost(SEGMENT)));
+    assert_repaired(world);
 }
 
 #[test]

@@ -1,0 +1,87 @@
+//! What the broker asks the storage nodes for.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use units::{Epoch, RelationKey};
+
+use super::*;
+use crate::catalog::ForkInfo;
+use crate::fake_node::{Node, copy, on_one_thread};
+
+/// Every fork has a hundred blocks.
+struct Hundred;
+
+impl Forks for Hundred {
+    fn fork(&self, _: ForkKey) -> ForkInfo {
+        ForkInfo {
+            blocks: Some(100),
+            unlogged: false,
+        }
+    }
+
+    fn list(&self, _: Option<u32>, _: Option<u32>, _: ForkKey, _: usize) -> Vec<ForkSize> {
+        Vec::new()
+    }
+}
+
+const DURABLE: Lsn = Lsn::from_raw(5000);
+const FORK: ForkKey = ForkKey {
+    relation: RelationKey {
+        tablespace: 1663,
+        database: 5,
+        relation: 9,
+    },
+    fork: 0,
+};
+
+/// A broker over one node, which reports the first block and the needed LSN of each request.
+async fn broker() -> (Rc<Broker>, UnboundedReceiver<(u32, Lsn)>) {
+    let (tell, asked) = unbounded_channel();
+    let source = PageSource::new(
+        Epoch::from_raw(7),
+        vec![copy("storage-1", Node::Tells(tell)).await],
+        Default::default(),
+        tokio::sync::watch::channel(DURABLE).1,
+        Duration::from_secs(10),
+        crate::config::Limits::default().hedge(),
+    );
+    let topology = Rc::new(Topology::new("instance-1", Default::default()));
+    let broker = Broker::new(
+        Rc::new(source),
+        Rc::new(RefCell::new(Hundred)),
+        topology,
+        64,
+        1,
+        |lsn| lsn,
+    );
+    (broker, asked)
+}
+
+#[test]
+fn what_is_read_ahead_comes_from_a_copy_that_has_all_log() {
+    on_one_thread(async {
+        let (broker, mut asked) = broker().await;
+        let page = broker.page(FORK.page(0), Lsn::from_raw(300), 8).await;
+        page.expect("the node answers");
+        let mut both = [asked.recv().await.unwrap(), asked.recv().await.unwrap()];
+        both.sort_unstable();
+        assert_eq!(both, [(0, Lsn::from_raw(300)), (1, DURABLE)]);
+    });
+}
+
+#[test]
+fn scattered_pages_take_one_request_and_one_answer() {
+    on_one_thread(async {
+        let ((broker, mut asked), mut announced) = (broker().await, Announced::default());
+        for (block, count) in [(70, 1), (3, 2), (99, 5), (100, 1), (40, 1)] {
+            broker.note_announced(FORK.page(block), count, &mut announced);
+        }
+        broker.read_announced(&mut announced);
+        let given = broker.pages(FORK.page(70), Lsn::ZERO, (1, 16), &mut announced.expected);
+        let given = given.await.expect("the node answers");
+        assert_eq!((given.blocks, given.complete), (vec![70, 3, 4, 99, 40], DURABLE));
+        assert_eq!(asked.try_recv(), Ok((3, DURABLE)));
+        assert!(asked.is_empty());
+    });
+}
