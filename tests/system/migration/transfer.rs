@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::hosts::{self, DISK};
-use harness::{Cluster, SOON, Session};
+use harness::{Cluster, SOON, Session, endpoint};
 use stock_postgresql::{Scratch, Server, command, run};
 
+use crate::backup::backups::Shelf;
 use fixture::{CONTENTS, UNLOGGED, amcheck, import, inventory, json, kill_at, refused, require_warnings, start_export};
 
 /// Imports a directory, exports the cluster under load, and imports the stock server on that export by its URL.
@@ -85,8 +86,10 @@ fn import_directory(scratch: &Scratch, cluster: &mut Cluster) -> Result<()> {
         "--key",
         &key,
     ];
-    kill_at(cluster, "import-loaded", &up)?;
-    refused(cluster, &["up"], "is not finished")?;
+    for point in ["import-sending", "import-loaded"] {
+        kill_at(cluster, point, &up)?;
+        refused(cluster, &["up"], "is not finished")?;
+    }
     let report = &json(cluster, &up)?["import"];
     ensure!(report["checksums_verified"] == true && inventory(source.data()) == before);
     require_warnings(
@@ -113,10 +116,28 @@ fn import_directory(scratch: &Scratch, cluster: &mut Cluster) -> Result<()> {
     );
     ensure!(Some(3) < cluster.status()?["volume"]["groups"].as_u64());
     amcheck(cluster.url());
+    check_copies(cluster, &expected)?;
     cluster.sql("UPDATE items SET id = -id WHERE id % 10 = 0; CREATE EXTENSION aws_s3 CASCADE; CREATE VIEW role AS SELECT borealis_role()")?;
     assert_eq!(cluster.caught_up("reader-1")?.sql(CONTENTS)?, cluster.sql(CONTENTS)?);
     // The new epoch has not used most groups.
     cluster.kill_writer()
+}
+
+/// The imported pages were never in the WAL, and most groups have had no WAL since.
+fn check_copies(cluster: &Cluster, expected: &str) -> Result<()> {
+    let shelf = Shelf::new("imported")?;
+    cluster.borealis(&["backup", "to", &shelf.url("main")])?;
+    cluster.borealis(&["snapshot", "create", "imported"])?;
+    for command in [
+        &["clone", "cloned"][..],
+        &["restore", "restored", "--snapshot", "imported"],
+    ] {
+        let created = cluster.borealis(command)?;
+        assert_eq!(cluster.sql_at(endpoint(&created)?, CONTENTS)?, expected, "{command:?}");
+        cluster.borealis(&["cluster", "stop", command[1]])?;
+        cluster.borealis(&["cluster", "remove", command[1], "--yes"])?;
+    }
+    cluster.borealis(&["backup", "off", "--yes"]).map(drop)
 }
 
 /// Runs `work` while transactions move money between accounts.

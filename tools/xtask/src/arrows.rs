@@ -100,6 +100,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
             "volume",
             "wire-format",
             "node-link",
+            "page-store",
             "telemetry",
             "metadata-store",
         ],

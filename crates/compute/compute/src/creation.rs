@@ -8,6 +8,9 @@
 //! Invariant: a storage node that holds anything of another volume is never written to. Then the metadata store was lost, and
 //! the other volume may be a user's only copy.
 
+mod layers;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata_store::message::StoredVolume;
@@ -15,11 +18,12 @@ use metadata_store::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
 use volume::descriptor::MemberDescriptor;
+use volume::fork::{Fork, Question, Step};
 use volume::growth::{self, GroupPlacer};
 use volume::placement::{StorageNode, spans_hosts};
 use volume::retention::WINDOW_USUAL;
 use volume::stripes::{STRIPES_BEYOND_SIZE, Stripes};
-use volume::{GroupMembers, Shipper, ShipperLimits, VolumeDescriptor, creation};
+use volume::{Shipper, ShipperLimits, VolumeDescriptor, creation};
 use wire_format::{Refusal, Request, Response};
 
 use crate::catalog::Catalog;
@@ -28,8 +32,10 @@ use crate::copies::Copies;
 use crate::database::{Database, FirstContents};
 use crate::ended::{Ended, broken};
 use crate::fleet::storage_node;
+use crate::fork::identities;
 use crate::loading;
 use crate::pages::ReadCopy;
+use crate::read_links::ReadLinks;
 use crate::shipping::Shipping;
 use crate::status::SharedStatus;
 use crate::system::random_bytes;
@@ -37,6 +43,8 @@ use crate::system::random_bytes;
 /// How long the storage nodes may take to answer.
 const NODES_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
+/// Where an import's pages lie, on a timeline of their own. Its catalog follows as log.
+const IMPORTED_PAGES_LSN: Lsn = Lsn::from_raw(1);
 
 /// Makes the cluster, the segments, the first log and the descriptor, in this order. `taken` is the metadata store's entry as it
 /// was when this attempt took its epoch.
@@ -69,7 +77,7 @@ pub(crate) async fn create<D: Database>(
     }
     create_segments(&descriptor, &copies).await?;
     told("creating the volume: importing the first pages");
-    ship(&descriptor, copies, (contents, Stripes::default()), &mut drop).await?;
+    ship(&descriptor, copies, (contents, Stripes::default())).await?;
     match control.create(taken.epoch, descriptor.to_text()).await {
         Ok(_) => {}
         Err(ControlError::Refused(_)) => {
@@ -108,17 +116,57 @@ pub async fn import(
         }
     };
     let unplanned = |error: ControlError| broken("plan the new volume", &error);
-    let epoch = control.take_epoch().await.map_err(unplanned)?.epoch;
-    let descriptor = creation::begun_anew(&plan, Epoch::from_raw(epoch));
+    let take_epoch = async || Ok::<_, Ended>(Epoch::from_raw(control.take_epoch().await.map_err(unplanned)?.epoch));
+    let (cut, epoch) = (
+        Position::new(take_epoch().await?, IMPORTED_PAGES_LSN),
+        take_epoch().await?,
+    );
+    let unforked = |error: &dyn std::fmt::Display| Ended::Broken(format!("the new volume: {error}"));
+    let (volume, mut identities) = identities().map_err(|error| unforked(&error))?;
+    let fork = Fork::plan(
+        &creation::begun_anew(&plan, cut.epoch),
+        cut,
+        (volume, epoch),
+        &mut identities,
+    );
+    let (mut fork, mut links) = (
+        fork.map_err(|error| unforked(&error))?,
+        ReadLinks::new(&instance.caller),
+    );
     control
-        .plan_fork(epoch, descriptor.to_text())
+        .plan_fork(epoch.raw(), fork.planned().to_text())
         .await
         .map_err(unplanned)?;
+    take_with_all(&mut fork, Step::Create, &mut links).await?;
+
+    let mut catalog = Catalog::new(plan.geometry(), groups_count);
+    let (mut contents, mut copies) = (contents(&mut catalog), BTreeMap::<_, Vec<_>>::new());
+    for (group, member) in fork.unborn() {
+        copies.entry(group).or_default().push(links.copy(group, &member));
+    }
+    let pages = std::mem::replace(&mut contents.pages, Box::new(std::iter::empty()));
+    layers::send(pages, (&catalog.stripes, copies), cut, progress).await?;
+    for (_, member) in fork.unborn() {
+        fork.filled(member.segment, cut.lsn);
+    }
+    take_with_all(&mut fork, Step::Begin, &mut links).await?;
+
+    let descriptor = fork.finish().map_err(|error| unforked(&error))?;
     let copies = Copies::connect(&descriptor.members(), &instance.caller);
-    create_segments(&descriptor, &copies).await?;
-    let mut catalog = Catalog::new(descriptor.geometry(), groups_count);
-    ship(&descriptor, copies, (contents(&mut catalog), catalog.stripes), progress).await?;
+    ship(&descriptor, copies, (contents, catalog.stripes)).await?;
     Ok(descriptor)
+}
+
+/// Takes a step of an import. Unlike other forks, it leaves no segment out.
+async fn take_with_all(fork: &mut Fork, step: Step, links: &mut ReadLinks) -> Result<(), Ended> {
+    for Question { member, request } in fork.questions(step) {
+        let copy = links.copy(GroupId::LEAD, &member);
+        match ask(&copy, &request, Instant::now() + NODES_LIMIT).await? {
+            response @ Response::SegmentCreated => fork.answered(&request, &response),
+            _ => return Err(other_answer(&copy)),
+        }
+    }
+    Ok(())
 }
 
 /// Before anything is made that only the plan names.
@@ -258,12 +306,11 @@ async fn create_segments(descriptor: &VolumeDescriptor, copies: &Copies) -> Resu
     Ok(())
 }
 
-/// Sends the contents at the lowest LSNs, below where the engine's log begins.
+/// Sends the contents to group 0, at the lowest LSNs of the last timeline, below where the engine's log begins.
 async fn ship(
     descriptor: &VolumeDescriptor,
     copies: Copies,
     (contents, stripes): (FirstContents, Stripes),
-    progress: &mut dyn FnMut(u64),
 ) -> Result<(), Ended> {
     let path = descriptor.path().map_err(|error| broken("the new volume", &error))?;
     let limits = ShipperLimits {
@@ -272,37 +319,10 @@ async fn ship(
         full_lag_max: Duration::ZERO,
         retained_bytes_max: 96 << 20,
     };
-    let mut shipper = Shipper::new(
-        descriptor.volume,
-        path,
-        descriptor.members(),
-        Position::ZERO,
-        Lsn::ZERO,
-        limits,
-    );
-    for group in &descriptor.groups[1..] {
-        shipper.add_group(GroupMembers {
-            group: GroupId::from_raw(group.group),
-            membership: group.membership(),
-            members: group.members.iter().map(MemberDescriptor::member).collect(),
-            last: Some(Position::ZERO),
-        });
-    }
-    let mut shipping = Shipping::new(shipper, copies)?;
-    // The load waits for all six segments of group 0, so the slowest of their nodes sets its pace.
+    let start = path.start();
+    let shipper = Shipper::new(descriptor.volume, path, descriptor.members(), start, start.lsn, limits);
+    // The load waits for all six segments, so the slowest of their nodes sets its pace.
     let reached = |shipper: &Shipper| shipper.all_complete().min(shipper.durable());
-    loading::ship(
-        &mut shipping,
-        contents.into_flushes(Lsn::ZERO, stripes),
-        reached,
-        progress,
-    )
-    .await?;
-    // The other groups hear nothing more until they are used. Without this, their segments keep the journal until then.
-    if 1 < descriptor.groups.len() && !shipping.until(NODES_LIMIT, Shipper::has_told_the_end).await? {
-        return Err(Ended::Broken(
-            "a storage node does not confirm the last pages".to_owned(),
-        ));
-    }
-    Ok(())
+    let flushes = contents.into_flushes(start.lsn, stripes);
+    loading::ship(&mut Shipping::new(shipper, copies)?, flushes, reached, &mut || ()).await
 }

@@ -18,12 +18,12 @@ use crate::ended::Ended;
 use crate::shipping::{Shipping, TICK};
 use crate::system::now_us;
 
-const PAGES_PER_FLUSH: usize = 128;
+pub(crate) const PAGES_PER_FLUSH: usize = 128;
 const CATALOG_BYTES_PER_FLUSH: usize = 1 << 20;
 /// An upper estimate for a catalog entry without its value.
 const KEY_BYTES: usize = 64;
 /// How long the storage nodes may make no progress.
-const STALL_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(60);
 
 /// What a new volume begins with.
 pub struct FirstContents {
@@ -35,9 +35,6 @@ pub struct FirstContents {
     pub marks: Bytes,
     /// Where the engine's log continues. Each flush takes at least one LSN below it.
     pub end: Lsn,
-    /// The LSNs that a flush takes for each page that it has room for. A segment keeps the end of its log in the journal, and measures
-    /// that in LSNs. So with zero, the journals hold the whole load until its last flush.
-    pub lsns_per_page: u64,
 }
 
 impl FirstContents {
@@ -45,13 +42,12 @@ impl FirstContents {
     pub fn into_flushes(self, mut after: Lsn, stripes: Stripes) -> impl Iterator<Item = io::Result<FlushParts>> {
         let mut entries = BTreeMap::new();
         entries.extend(self.catalog.into_iter().map(|entry| (entry.key, entry.value)));
-        let (mut pages, mut is_done) = (self.pages.fuse().peekable(), false);
+        let (mut pages, mut is_done) = (self.pages.fuse(), false);
         let mut next = move || {
             if std::mem::replace(&mut is_done, true) {
                 return Ok(None);
             }
-            let lsns = pages.peek().map_or(0, |_| PAGES_PER_FLUSH as u64 * self.lsns_per_page);
-            let mut end = after.advanced_by(lsns.max(1));
+            let mut end = after.advanced_by(1);
             if self.end < end {
                 return Err(io::Error::other(format!(
                     "the pages do not fit below the LSN {}",
@@ -98,27 +94,25 @@ impl FirstContents {
     }
 }
 
-/// Sends the flushes, and returns when `reached` covers them all. That is [`Shipper::durable`], or something stricter. `progress`
-/// gets the number of pages so far. A flush that cannot be made is [`Ended::Refused`].
+/// Sends the flushes, and returns when `reached` covers them all. That is [`Shipper::durable`], or something stricter. `on_flush`
+/// is called after each one. A flush that cannot be made is [`Ended::Refused`].
 pub(crate) async fn ship(
     shipping: &mut Shipping,
     flushes: impl Iterator<Item = io::Result<FlushParts>>,
     reached: impl Fn(&Shipper) -> Lsn,
-    progress: &mut dyn FnMut(u64),
+    on_flush: &mut dyn FnMut(),
 ) -> Result<(), Ended> {
     let (mut flushes, mut ticks) = (flushes.peekable(), tokio::time::interval(TICK));
-    let (mut pages_count, mut moved_at) = (0, Instant::now());
+    let mut moved_at = Instant::now();
     let mut in_flight = VecDeque::new();
     loop {
         let reached = reached(&shipping.shipper);
         in_flight.retain(|end| reached < *end);
         if let Some(flush) = flushes.next_if(|_| in_flight.len() < LOAD_FLUSHES_MAX && shipping.shipper.can_submit()) {
             let flush = flush.map_err(|error| Ended::Refused(error.to_string()))?;
-            let shares = flush.others.iter().map(|(_, share)| share).chain([&flush.lead]);
-            pages_count += shares.map(|share| share.items.len() as u64).sum::<u64>();
             in_flight.push_back(flush.end);
             shipping.submit(flush)?;
-            progress(pages_count);
+            on_flush();
             // The connections send it before the next one is read.
             tokio::task::yield_now().await;
             moved_at = Instant::now();
@@ -142,7 +136,7 @@ mod tests {
     use super::*;
     use crate::catalog::Catalog;
 
-    fn flushes(end: u64, lsns_per_page: u64) -> (io::Result<Vec<FlushParts>>, Catalog) {
+    fn flushes(end: u64) -> (io::Result<Vec<FlushParts>>, Catalog) {
         let geometry = Geometry {
             group_blocks: 100,
             stripe_blocks: 10,
@@ -168,7 +162,6 @@ mod tests {
             catalog: entries,
             marks: Bytes::new(),
             end: Lsn::from_raw(end),
-            lsns_per_page,
         };
         (
             contents
@@ -180,10 +173,10 @@ mod tests {
 
     #[test]
     fn pages_go_to_their_groups_and_a_large_catalog_is_divided() {
-        let (flushes, catalog) = flushes(1000, 2);
+        let (flushes, catalog) = flushes(1000);
         let flushes = flushes.expect("they fit");
         let ends = Vec::from_iter(flushes.iter().map(|flush| flush.end.raw()));
-        assert_eq!((&ends[..4], ends.last()), (&[266, 522, 778, 779][..], Some(&1000)));
+        assert_eq!((&ends[..4], ends.last()), (&[11, 12, 13, 14][..], Some(&1000)));
         assert!(1 < flushes.iter().filter(|flush| !flush.catalog.is_empty()).count());
         let (mut pages, mut received) = ([0; 3], Catalog::default());
         for flush in flushes {
@@ -201,7 +194,6 @@ mod tests {
 
     #[test]
     fn no_flush_passes_the_beginning_of_the_log() {
-        assert!((0..=14).all(|end| flushes(end, 0).0.is_err()));
-        assert!(flushes(778, 2).0.is_err());
+        assert!((0..=14).all(|end| flushes(end).0.is_err()));
     }
 }

@@ -184,7 +184,7 @@ impl<D: Database> Process<'_, D> {
         let flushes = removals.into_iter().map(io::Result::Ok).chain(additions);
         // It is announced only as far as the fork is durable.
         shipping.shipper.raise_floor(log_start);
-        loading::ship(&mut shipping, flushes, Shipper::durable, &mut |_| {
+        loading::ship(&mut shipping, flushes, Shipper::durable, &mut || {
             self.mesh.crash_point("upgrade-loading")
         })
         .await?;

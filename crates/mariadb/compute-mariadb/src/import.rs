@@ -128,7 +128,6 @@ fn read(data: &Path) -> io::Result<FirstContents> {
         catalog: entries,
         marks: encode_marks(innodb_lsn),
         end,
-        lsns_per_page: 0,
     })
 }
 

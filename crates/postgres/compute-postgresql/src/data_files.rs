@@ -32,8 +32,6 @@ pub use paged_file::PagedFile;
 
 /// Up to this size, `pg_largeobject` counts as a catalog, so that a template database is complete.
 const SMALL_BLOCKS: u32 = 128;
-/// With this, a segment keeps the last four flushes of an import for its peers.
-const IMPORT_LSNS_PER_PAGE: u64 = 512;
 
 /// The files of a data directory.
 pub struct DataFiles {
@@ -49,8 +47,6 @@ pub struct DataFiles {
     pub unlogged: Vec<PagedFile>,
     /// The files among the data that PostgreSQL does not know.
     pub unknown: Vec<String>,
-    /// The room below the end of the log, for [`FirstContents::lsns_per_page`].
-    lsns_per_page: u64,
 }
 
 /// Reads the control file of a data directory.
@@ -99,7 +95,6 @@ impl DataFiles {
             paged: BTreeMap::new(),
             unlogged: Vec::new(),
             unknown: Vec::new(),
-            lsns_per_page: 0,
         };
         for (name, bytes) in listing::files(data, files.control.major())? {
             let first = match classify(&name) {
@@ -205,10 +200,7 @@ impl DataFiles {
     /// Lets the log continue in the next WAL file and on timeline 1, as `pg_resetwal` can. No server then needs a history file.
     pub fn begin_new_log(&mut self) {
         self.blobs.remove(blob::IMPORTED_LOG_END);
-        self.lsns_per_page = IMPORT_LSNS_PER_PAGE;
-        // A server with `wal_level = minimal` may have used very few LSNs. The pages get at most half of them.
-        let end = self.marks.end.raw().max(2 * IMPORT_LSNS_PER_PAGE * self.pages_count());
-        self.marks.end = Lsn::from_raw(end.next_multiple_of(self.control.wal_file_bytes()));
+        self.marks.end = Lsn::from_raw(self.marks.end.raw().next_multiple_of(self.control.wal_file_bytes()));
         (self.marks.state.timeline, self.marks.state.previous_timeline) = (1, 1);
     }
 
@@ -316,7 +308,6 @@ impl DataFiles {
             catalog: entries,
             marks: marks.into(),
             end,
-            lsns_per_page: self.lsns_per_page,
         }
     }
 }

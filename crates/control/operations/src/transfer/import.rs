@@ -382,7 +382,10 @@ async fn fill_volume(config: &InstanceConfig, files: DataFiles, progress: &dyn F
         config.instance().map_err(anyhow::Error::msg)?,
         Vec::from_iter(files.forks().into_values()),
     );
-    let mut progress = |pages_count| progress(pages_count * PAGE_BYTES as u64);
+    let mut progress = |pages_count| {
+        crash_point("import-sending");
+        progress(pages_count * PAGE_BYTES as u64);
+    };
     let filling = compute::creation::import(
         &instance,
         config.major.engine_id(),
