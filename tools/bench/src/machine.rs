@@ -8,6 +8,9 @@ use anyhow::{Context, Result, bail, ensure};
 /// The machine is at rest if its CPUs work for less than this share of so long.
 const BUSY_SHARE_MAX: f64 = 0.25;
 const REST_LOOK: Duration = Duration::from_secs(3);
+/// A benchmark that needs the whole machine refuses it if others use more than this share, in so many looks in a row.
+const FOREIGN_SHARE_MAX: f64 = 0.1;
+const IDLE_LOOKS_COUNT: usize = 20;
 const REST_LIMIT: Duration = Duration::from_secs(600);
 
 /// The machine as it was before the run.
@@ -61,12 +64,23 @@ pub struct CpuTimes {
 impl CpuTimes {
     /// Up to now.
     pub fn read() -> Result<CpuTimes> {
+        CpuTimes::sum(|label| label == "cpu")
+    }
+
+    /// The same for some of the CPUs.
+    pub fn of(cpus: &[usize]) -> Result<CpuTimes> {
+        CpuTimes::sum(|label| cpus.iter().any(|cpu| label == format!("cpu{cpu}")))
+    }
+
+    fn sum(is_chosen: impl Fn(&str) -> bool) -> Result<CpuTimes> {
         let text = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
-        let ticks = text.split_whitespace().skip(1).take(8).map(str::parse);
-        let ticks = ticks.collect::<Result<Vec<f64>, _>>()?;
-        let [user, nice, system, idle, waiting, interrupts, soft_interrupts, stolen] = ticks[..] else {
-            bail!("/proc/stat has another form");
-        };
+        let (lines, mut ticks) = (text.lines().filter_map(|line| line.split_once(' ')), [0.0; 8]);
+        for (_, counts) in lines.filter(|(label, _)| is_chosen(label)) {
+            for (sum, count) in ticks.iter_mut().zip(counts.split_whitespace()) {
+                *sum += count.parse::<f64>()?;
+            }
+        }
+        let [user, nice, system, idle, waiting, interrupts, soft_interrupts, stolen] = ticks;
         let busy = user + nice + system + interrupts + soft_interrupts;
         let all = busy + idle + waiting + stolen;
         Ok(CpuTimes { busy, stolen, all })
@@ -74,10 +88,41 @@ impl CpuTimes {
 
     /// The shares of the time since then in which they worked, and which was stolen.
     pub fn shares_since(&self) -> Result<(f64, f64)> {
-        let now = CpuTimes::read()?;
-        let all = now.all - self.all;
-        Ok(((now.busy - self.busy) / all, (now.stolen - self.stolen) / all))
+        Ok(self.shares_until(&CpuTimes::read()?))
     }
+
+    /// The same up to a later reading of the same CPUs.
+    pub fn shares_until(&self, later: &CpuTimes) -> (f64, f64) {
+        let all = later.all - self.all;
+        ((later.busy - self.busy) / all, (later.stolen - self.stolen) / all)
+    }
+}
+
+/// Fails unless the machine becomes idle soon. The caller runs nothing meanwhile.
+pub fn require_idle() -> Result<()> {
+    let mut share = 0.0;
+    for _ in 0..IDLE_LOOKS_COUNT {
+        let before = CpuTimes::read()?;
+        std::thread::sleep(Duration::from_secs(1));
+        let (busy, stolen) = before.shares_since()?;
+        share = busy + stolen;
+        if share < FOREIGN_SHARE_MAX {
+            return Ok(());
+        }
+    }
+    bail!(
+        "other work uses {:.0}% of the CPUs, which would distort the results",
+        100.0 * share
+    )
+}
+
+/// Writes a file to `tools/bench/results` under the subcommand's name, unless options have changed its sizes.
+pub fn keep(extension: &str, text: &str) -> Result<()> {
+    if let [name] = &Vec::from_iter(std::env::args().skip(1))[..] {
+        std::fs::create_dir_all("tools/bench/results")?;
+        std::fs::write(format!("tools/bench/results/{name}.{extension}"), text)?;
+    }
+    Ok(())
 }
 
 /// Waits until what a load leaves behind is done: merges, autovacuum.
@@ -136,10 +181,6 @@ impl Machine {
         let page = format!(
             "# {title}\n\n`cargo xtask bench {command}`: {date}, commit {commit}. {hardware}. Load average before the start {load_before}.\n\n{body}"
         );
-        if let [name] = &arguments[..] {
-            std::fs::create_dir_all("tools/bench/results")?;
-            std::fs::write(format!("tools/bench/results/{name}.md"), &page)?;
-        }
-        Ok(page)
+        keep("md", &page).map(|()| page)
     }
 }

@@ -40,6 +40,7 @@ mod time;
 mod tpch;
 mod transfer;
 mod turn;
+mod zones;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -84,13 +85,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Borealis beside tuned PostgreSQL in three zones with equal disks and memory, and with data larger than that. It needs root.
+    Zones(zones::Sizes),
     /// Borealis with its defaults beside tuned PostgreSQL, alone and with two quorum standbys. It needs root.
     Fair(peers::fair::Sizes),
     /// The same beside tuned MariaDB, alone and with two semi-synchronous replicas. It needs root.
     FairMariadb(peers::fair::Sizes),
     /// Random writes across checkpoints on both engines, with every disk limited as cloud disks are. It needs root.
     Disks(peers::disks::Sizes),
-    /// Serves one limited disk for `disks`.
+    /// Serves one limited disk for `zones` and `disks`.
     #[command(hide = true)]
     ServeDisk { file: PathBuf },
     /// Six full segments a group against three full ones and three tails.
@@ -149,6 +152,7 @@ const TMPFS: &str = "/dev/shm";
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     match &arguments.command {
+        Some(Command::Zones(sizes)) => return zones::run(sizes),
         Some(Command::Fair(sizes)) => return peers::fair::run(Engine::Postgresql, sizes),
         Some(Command::FairMariadb(sizes)) => return peers::fair::run(Engine::Mariadb, sizes),
         Some(Command::Disks(sizes)) => return peers::disks::run(sizes),

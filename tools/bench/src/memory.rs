@@ -1,7 +1,6 @@
 //! Hosts with little memory: cgroups that hold the processes of a system and their share of the page cache.
 //!
-//! They are made only below a group that the operator has named: the one that this process happens to be in belongs to
-//! whoever started it, such as a service manager or a container.
+//! They are made below an existing group, whose own limits stay as they are and apply to them too.
 
 use std::path::{Path, PathBuf};
 
@@ -19,8 +18,8 @@ pub struct Host {
     folder: PathBuf,
 }
 
-/// The group that this process is in, to return to.
-fn own() -> Result<PathBuf> {
+/// The group that this process is in.
+pub fn own() -> Result<PathBuf> {
     let text = std::fs::read_to_string("/proc/self/cgroup").context("read /proc/self/cgroup")?;
     own_of(&text).context("this process is in no cgroup that could limit its memory")
 }
@@ -41,7 +40,8 @@ impl Host {
     /// Makes a group with this limit below `parent`.
     pub fn make(parent: &Path, name: &str, bytes: u64) -> Result<Host> {
         let folder = parent.join(format!("borealis-bench-{}-{name}", std::process::id()));
-        std::fs::create_dir(&folder).with_context(|| format!("make the cgroup {}", folder.display()))?;
+        // A run that was killed has left its empty group behind.
+        std::fs::create_dir_all(&folder).with_context(|| format!("make the cgroup {}", folder.display()))?;
         let host = Host { folder };
         let limit = LIMITS
             .iter()
@@ -50,6 +50,25 @@ impl Host {
         let limit = limit.with_context(|| format!("groups below {} limit no memory", parent.display()))?;
         std::fs::write(&limit, bytes.to_string()).with_context(|| format!("write {}", limit.display()))?;
         Ok(host)
+    }
+
+    /// A process joins the group by writing 0 to this file.
+    pub fn processes_file(&self) -> PathBuf {
+        self.folder.join(PROCESSES)
+    }
+
+    /// The IDs of its processes.
+    pub fn processes(&self) -> Result<Vec<u32>> {
+        let text = std::fs::read_to_string(self.processes_file())?;
+        Ok(text.lines().map(str::parse).collect::<Result<_, _>>()?)
+    }
+
+    /// The private and shared memory of its processes. The rest of the limit is left for the kernel's caches.
+    pub fn process_bytes(&self) -> Result<u64> {
+        let text = std::fs::read_to_string(self.folder.join("memory.stat"))?;
+        let counters = text.lines().filter_map(|line| line.split_once(' '));
+        let own = counters.filter(|(name, _)| ["rss", "anon", "shmem"].contains(name));
+        Ok(own.map(|(_, bytes)| bytes.parse::<u64>()).sum::<Result<_, _>>()?)
     }
 
     /// Puts a process here; what it starts afterwards is here as well.

@@ -1,12 +1,12 @@
 //! Borealis with its defaults beside what a user would run instead: a tuned stock server with two synchronous replicas.
 
-mod client;
+pub mod client;
 pub mod deployment;
 pub mod disk_server;
 pub mod disks;
 pub mod fair;
-mod figures;
-mod limited_disk;
+pub mod figures;
+pub mod limited_disk;
 mod namespaces;
 mod round;
 mod usage;

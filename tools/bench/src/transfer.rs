@@ -1,12 +1,16 @@
 //! The rate and the memory of an import and an export, beside `cp` with a sync. The source is in the kernel's cache for both.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::Cluster;
 use stock_postgresql::{Scratch, Server, run as output};
+
+/// The writes of a command include those of the compactions in this time after it.
+const DEFERRED_WORK_TIME: Duration = Duration::from_secs(15);
 
 /// How large.
 #[derive(Args)]
@@ -47,19 +51,29 @@ pub fn run(size: &Size) -> Result<()> {
         ),
     ];
     println!(
-        "| {megabytes:.0} MB | Time (s) | Rate (MB/s) | Rate relative to `cp` | Peak memory of the command (MB) |\n|---|---|---|---|---|"
+        "| {megabytes:.0} MB | Time (s) | Rate (MB/s) | Rate relative to `cp` | Peak memory of the command (MB) | Disk writes relative to the data |\n|---|---|---|---|---|---|"
     );
     let mut baseline = None;
     for (name, command) in commands {
-        output(Command::new("sync").arg("-f").arg(scratch.folder()));
+        let written_before = synced_disk_writes(scratch.folder())?;
         let (seconds, peak_bytes) = measure(command)?;
+        std::thread::sleep(DEFERRED_WORK_TIME);
+        let written = (synced_disk_writes(scratch.folder())? - written_before) / 1e6 / megabytes;
         let (rate, ratio) = (megabytes / seconds, *baseline.get_or_insert(seconds) / seconds);
         println!(
-            "| {name} | {seconds:.1} | {rate:.0} | {ratio:.2} | {} |",
+            "| {name} | {seconds:.1} | {rate:.0} | {ratio:.2} | {} | {written:.1} |",
             peak_bytes / 1_000_000
         );
     }
     Ok(())
+}
+
+/// The bytes that the whole machine has written to its disks, once the folder's file system is synced.
+fn synced_disk_writes(folder: &Path) -> Result<f64> {
+    output(Command::new("sync").arg("-f").arg(folder));
+    let statistics = std::fs::read_to_string("/proc/vmstat")?;
+    let kibibytes = statistics.lines().find_map(|line| line.strip_prefix("pgpgout "));
+    Ok(kibibytes.context("pgpgout in /proc/vmstat")?.parse::<f64>()? * 1024.0)
 }
 
 /// The seconds that a command takes, and its peak resident memory in bytes.

@@ -42,6 +42,11 @@ pub fn workspace() -> Result<()> {
     cargo(&[], WORKSPACE).map(drop)
 }
 
+/// The same for the versions of PostgreSQL that this variable names.
+pub fn workspace_with((name, value): (&str, String)) -> Result<()> {
+    cargo(&[(name, &value)], WORKSPACE).map(drop)
+}
+
 /// Builds the test programs too, and returns Cargo's description of each artifact.
 pub fn with_tests(variable: (&str, &str)) -> Result<Vec<Value>> {
     // The user's own wrapper, such as a cache, takes precedence.

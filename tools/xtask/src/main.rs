@@ -46,6 +46,7 @@ usage: cargo xtask COMMAND
   bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
                  (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
                  in memory; --help tells the parts, and more)
+  bench zones    build, then measure beside tuned PostgreSQL in three zones, with data larger than memory, as root (--help)
   bench fair     build, then measure beside tuned PostgreSQL with two standbys, as root (fair-mariadb: beside MariaDB with two
                  replicas; disks: both engines on disks with limited IOPS and bandwidth)
   bench api      build, then measure the API's latency, memory and sampling cost with boto3 (--clusters N)
@@ -107,6 +108,7 @@ fn main() -> Result<()> {
         ["limits"] => steps::limits(),
         ["cli"] => steps::cli(),
         ["bench", "api", options @ ..] => bench_api(options),
+        ["bench", "zones", options @ ..] => bench_zones(options),
         ["bench", options @ ..] => bench(options),
         ["bench-redo"] => bench_redo::run(),
         ["bench-full"] => bench(&["--full"]),
@@ -155,6 +157,17 @@ fn bench(options: &[&str]) -> Result<()> {
     }
     build::workspace()?;
     steps::built("bench", options)
+}
+
+/// It runs on the newest version of PostgreSQL, which has the best prefetching, unless another one is selected.
+fn bench_zones(options: &[&str]) -> Result<()> {
+    dependencies::install_for_zones_bench()?;
+    let versions = majors::Versions::provide(false)?;
+    let newest = versions.environment(majors::NEWEST).filter(|_| !versions.is_selected);
+    let environment = newest.or(versions.environment(versions.default)).unwrap_or_default();
+    build::workspace_with(versions.build_variable())?;
+    let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
+    steps::run(&environment, &steps::program("bench"), &[&["zones"], options].concat())
 }
 
 fn bench_api(options: &[&str]) -> Result<()> {

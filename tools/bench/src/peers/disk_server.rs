@@ -1,10 +1,11 @@
-//! A process that serves one file through FUSE, with limited IOPS and bandwidth. The message layouts are those of `linux/fuse.h`.
+//! A process that serves one file through FUSE, with a latency and limited IOPS and bandwidth. The message layouts are those of `linux/fuse.h`.
 //!
-//! Each line of its input sets the limits (`IOPS BYTES_A_SECOND`), and is answered with the requests and bytes so far. It exits at
-//! the end of its input. Requests are served in their order of arrival.
+//! Each line of its input sets the limits (`IOPS BYTES_A_SECOND LATENCY_SECONDS`), and is answered with the requests and bytes so far. It exits at
+//! the end of its input. Requests are answered in their order of arrival, and their latencies overlap.
 
+use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{IoSlice, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +13,8 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustix::io::Errno;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, retry_on_intr};
 
 use super::namespaces::prioritize;
 use crate::system::output_of;
@@ -61,10 +63,27 @@ impl Bucket {
     }
 }
 
-/// The buckets for requests and for bytes.
-fn buckets() -> MutexGuard<'static, [Bucket; 2]> {
-    static BUCKETS: Mutex<[Bucket; 2]> = Mutex::new([Bucket::UNLIMITED; 2]);
-    BUCKETS.lock().expect("no holder of the lock panics")
+struct Limits {
+    requests: Bucket,
+    bytes: Bucket,
+    latency_seconds: f64,
+}
+
+impl Limits {
+    /// How long after `now` a request of this size is answered.
+    fn delay(&mut self, now: f64, size: u32) -> Duration {
+        let queued = self.requests.take(now, 1.0).max(self.bytes.take(now, size.into()));
+        Duration::from_secs_f64(queued + self.latency_seconds)
+    }
+}
+
+fn limits() -> MutexGuard<'static, Limits> {
+    static LIMITS: Mutex<Limits> = Mutex::new(Limits {
+        requests: Bucket::UNLIMITED,
+        bytes: Bucket::UNLIMITED,
+        latency_seconds: 0.0,
+    });
+    LIMITS.lock().expect("no holder of the lock panics")
 }
 
 /// Creates `file`, and mounts the limited view of it in its place.
@@ -95,7 +114,9 @@ pub fn run(file: &Path) -> Result<()> {
     prioritize();
     let started = Instant::now();
     let (mut request, mut reply) = (vec![0; REQUEST_BYTES_MAX + PAGE_BYTES], vec![0; REQUEST_BYTES_MAX]);
+    let mut delayed = VecDeque::new();
     loop {
+        send_until_readable(&kernel, &mut delayed)?;
         match kernel.read(&mut request) {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NODEV) => return Ok(()),
             length => ensure!(HEADER_BYTES <= length?, "a FUSE request is too short"),
@@ -104,36 +125,57 @@ pub fn run(file: &Path) -> Result<()> {
         if UNANSWERED.contains(&operation) {
             continue;
         }
-        let length = answer(&image, started, operation, &request[HEADER_BYTES..], &mut reply)?;
+        let (arrived, body) = (Instant::now(), &request[HEADER_BYTES..]);
+        let length = answer(&image, operation, body, &mut reply)?;
         let (length, error) = length.map_or((0, -Errno::NOSYS.raw_os_error()), |length| (length, 0));
         // `fuse_out_header` has the length, the error and the request's ID.
-        let total = 16 + length;
         let parts = [
-            &(total as u32).to_le_bytes()[..],
+            &(16 + length as u32).to_le_bytes()[..],
             &error.to_le_bytes(),
             &request[8..16],
             &reply[..length],
         ];
-        ensure!(
-            kernel.write_vectored(&parts.map(IoSlice::new))? == total,
-            "a FUSE reply was cut short"
-        );
+        let delay = match operation {
+            READ | WRITE => limits().delay((arrived - started).as_secs_f64(), size_of_transfer(body)?),
+            _ => Duration::ZERO,
+        };
+        delayed.push_back((arrived + delay, parts.concat()));
     }
 }
 
-fn control() -> Result<()> {
-    for line in std::io::stdin().lines() {
-        let mut buckets = buckets();
-        for (bucket, rate) in buckets.iter_mut().zip(line?.split(' ')) {
-            bucket.rate = rate.parse()?;
+/// Sends each reply when it is due. Returns when none is left, or when the kernel has another request.
+fn send_until_readable(mut kernel: &File, delayed: &mut VecDeque<(Instant, Vec<u8>)>) -> Result<()> {
+    while let Some((due, reply)) = delayed.front() {
+        let left = due.saturating_duration_since(Instant::now());
+        let timeout = Timespec::try_from(left)?;
+        if left.is_zero() {
+            ensure!(kernel.write(reply)? == reply.len(), "a FUSE reply was cut short");
+            delayed.pop_front();
+        } else if 0 < retry_on_intr(|| poll(&mut [PollFd::new(kernel, PollFlags::IN)], Some(&timeout)))? {
+            break;
         }
-        println!("{} {}", buckets[0].used, buckets[1].used);
     }
     Ok(())
 }
 
+fn control() -> Result<()> {
+    for line in std::io::stdin().lines() {
+        let numbers = line?.split(' ').map(str::parse).collect::<Result<Vec<f64>, _>>()?;
+        let [requests, bytes, seconds] = numbers[..].try_into().context("a line has three numbers")?;
+        let mut limits = limits();
+        (limits.requests.rate, limits.bytes.rate, limits.latency_seconds) = (requests, bytes, seconds);
+        println!("{} {}", limits.requests.used, limits.bytes.used);
+    }
+    Ok(())
+}
+
+/// `fuse_read_in` and `fuse_write_in` have it at the same place.
+fn size_of_transfer(body: &[u8]) -> Result<u32> {
+    Ok(u32::from_le_bytes(body[16..20].try_into()?))
+}
+
 /// Fills in the reply and returns its length, or `None` if the operation is not supported.
-fn answer(image: &File, started: Instant, operation: u32, body: &[u8], reply: &mut [u8]) -> Result<Option<usize>> {
+fn answer(image: &File, operation: u32, body: &[u8], reply: &mut [u8]) -> Result<Option<usize>> {
     const BYTES_MAX: u32 = REQUEST_BYTES_MAX as u32;
     Ok(Some(match operation {
         // The version, the flags, the requests in flight, and the size of a request in bytes and in pages.
@@ -164,8 +206,7 @@ fn answer(image: &File, started: Instant, operation: u32, body: &[u8], reply: &m
         OPEN => encode(reply, 16, &[(8, FOPEN_DIRECT_IO)]),
         READ | WRITE => {
             let offset = u64::from_le_bytes(body[8..16].try_into()?);
-            let size = u32::from_le_bytes(body[16..20].try_into()?);
-            throttle(started.elapsed().as_secs_f64(), size);
+            let size = size_of_transfer(body)?;
             if operation == READ {
                 image.read_at(&mut reply[..size as usize], offset)?
             } else {
@@ -175,14 +216,6 @@ fn answer(image: &File, started: Instant, operation: u32, body: &[u8], reply: &m
         }
         _ => return Ok(None),
     }))
-}
-
-fn throttle(now: f64, size: u32) {
-    let seconds = {
-        let [requests, bytes] = &mut *buckets();
-        requests.take(now, 1.0).max(bytes.take(now, size.into()))
-    };
-    std::thread::sleep(Duration::from_secs_f64(seconds));
 }
 
 /// Writes a structure of `length` bytes that is zero except for the fields at these offsets.

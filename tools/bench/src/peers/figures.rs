@@ -25,6 +25,14 @@ pub enum Figure {
     AllIops,
     Backlog,
     MachineBusy,
+    WriterCpuBusy,
+    OtherCpusBusy,
+    ProcessMebibytes,
+    PagesRead,
+    LayerBlocks,
+    BackendSleeps,
+    DiskReads,
+    DiskReadKilobytes,
     WriterCpu,
     Cpu,
     DeferredCpu,
@@ -39,7 +47,7 @@ pub enum Figure {
 }
 
 const SPEED: &str = "Throughput and latency";
-const DISKS: &str = "Use of the disks";
+const MACHINE: &str = "Use of the machine";
 const COSTS: &str = "Costs of a transaction";
 
 impl Figure {
@@ -50,13 +58,21 @@ impl Figure {
             Figure::P99 => (SPEED, "p99, ms"),
             Figure::Checkpoints => (SPEED, "Checkpoints"),
             Figure::OthersCpu => (SPEED, "Idle systems, % of a core"),
-            Figure::BusiestIops => (DISKS, "Busiest disk, IOPS"),
-            Figure::BusiestMegabytes => (DISKS, "Busiest disk, MB/s"),
-            Figure::BusiestShare => (DISKS, "Busiest disk, % of its limit"),
-            Figure::WriterIops => (DISKS, "Writer's disk, IOPS"),
-            Figure::AllIops => (DISKS, "All disks, IOPS"),
-            Figure::Backlog => (DISKS, "Most requests to a disk after the round"),
-            Figure::MachineBusy => (DISKS, "CPUs busy, %"),
+            Figure::BusiestIops => (MACHINE, "Busiest disk, IOPS"),
+            Figure::BusiestMegabytes => (MACHINE, "Busiest disk, MB/s"),
+            Figure::BusiestShare => (MACHINE, "Busiest disk, % of its limit"),
+            Figure::WriterIops => (MACHINE, "Writer's disk, IOPS"),
+            Figure::AllIops => (MACHINE, "All disks, IOPS"),
+            Figure::Backlog => (MACHINE, "Most requests to a disk after the round"),
+            Figure::MachineBusy => (MACHINE, "CPUs busy, %"),
+            Figure::WriterCpuBusy => (MACHINE, "Writer's CPU busy, %"),
+            Figure::OtherCpusBusy => (MACHINE, "Other CPUs busy, %"),
+            Figure::ProcessMebibytes => (MACHINE, "Processes in the writer's zone, MiB"),
+            Figure::PagesRead => (COSTS, "Pages from storage nodes"),
+            Figure::LayerBlocks => (COSTS, "Layer blocks for each of them"),
+            Figure::BackendSleeps => (COSTS, "Sleeps of the backends"),
+            Figure::DiskReads => (COSTS, "Disk reads"),
+            Figure::DiskReadKilobytes => (COSTS, "Disk reads, kB"),
             Figure::WriterCpu => (COSTS, "CPU on the writer's host, µs"),
             Figure::Cpu => (COSTS, "CPU in total, µs"),
             Figure::DeferredCpu => (COSTS, "Of that deferred, µs"),
@@ -123,10 +139,11 @@ impl Report {
         if let Some(figures) = self.tolerate(&what, measured) {
             let rate = cell(figures.get(Figure::Rate).as_slice());
             eprintln!("{:4} s  {what}: {rate} a second", self.started.elapsed().as_secs());
-            if self.workloads.last().is_none_or(|(name, _)| name != workload) {
-                self.workloads.push((workload.to_owned(), Rounds::new()));
-            }
-            let (_, rounds) = self.workloads.last_mut().expect("the workload has an entry");
+            let known = self.workloads.iter().position(|(name, _)| name == workload);
+            let index = known.unwrap_or(self.workloads.len());
+            self.workloads
+                .extend(known.is_none().then(|| (workload.to_owned(), Rounds::new())));
+            let (_, rounds) = &mut self.workloads[index];
             rounds.entry(topology).or_default().insert(round, figures);
         }
         self.machine
@@ -141,6 +158,14 @@ impl Report {
             self.failures.push(format!("{what}: {error:#}"));
         }
         outcome.ok()
+    }
+
+    /// Each workload with the ratios of its rounds.
+    pub fn relative_rates(&self, peer: Topology) -> Vec<(&str, Vec<f64>)> {
+        let workloads = self.workloads.iter();
+        workloads
+            .map(|(name, rounds)| (name.as_str(), relative_rates(rounds, peer)))
+            .collect()
     }
 
     /// Prints and saves the report, and fails if any step has.

@@ -1,13 +1,15 @@
 //! ext4 on a loop device over the file of a disk server.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use harness::new_directory;
+use rustix::fs::{major, minor};
 
 use super::disk_server::BURST_SECONDS;
 use crate::system::output_of;
@@ -64,6 +66,29 @@ impl Limit {
     }
 }
 
+/// What a block device has served so far.
+pub struct DiskCounts {
+    pub reads: f64,
+    pub read_bytes: f64,
+    pub writes: f64,
+    pub written_bytes: f64,
+}
+
+impl DiskCounts {
+    /// Of the device that holds a folder, if there is one. See the kernel's `Documentation/block/stat.rst`.
+    pub fn of(folder: &Path) -> Option<DiskCounts> {
+        let device = folder.metadata().ok()?.dev();
+        let text = std::fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
+        let field = |index| text.split_whitespace().nth(index)?.parse::<f64>().ok();
+        Some(DiskCounts {
+            reads: field(0)?,
+            read_bytes: field(2)? * 512.0,
+            writes: field(4)?,
+            written_bytes: field(6)? * 512.0,
+        })
+    }
+}
+
 /// It is mounted until it is dropped, and has no limit at first.
 pub struct LimitedDisk {
     folder: PathBuf,
@@ -74,7 +99,12 @@ pub struct LimitedDisk {
 impl LimitedDisk {
     /// Moves a folder to a new disk. No process may be working in it.
     pub fn mount(folder: &Path) -> Result<LimitedDisk> {
-        let file = new_directory("disk").join("image");
+        LimitedDisk::mount_from(folder, &new_directory("disk").join("image"))
+    }
+
+    /// The same, with the disk's contents in a new `file`.
+    pub fn mount_from(folder: &Path, file: &Path) -> Result<LimitedDisk> {
+        let file = file.to_owned();
         let mut server = Command::new(std::env::current_exe()?);
         let server = server
             .arg("serve-disk")
@@ -116,11 +146,34 @@ impl LimitedDisk {
         &self.folder
     }
 
+    pub fn counts(&self) -> Result<DiskCounts> {
+        DiskCounts::of(&self.folder).context("read the statistics of a loop device")
+    }
+
+    /// The blocks a second that `dd` reads with one request at a time, and with [`PROBES_COUNT`].
+    pub fn probe_reads(&self) -> Result<[f64; 2]> {
+        const BLOCKS_COUNT: f64 = 1000.0;
+        let options = format!("bs=4096 count={BLOCKS_COUNT}");
+        self.shell(&format!(r#"dd if=/dev/zero of="$folder/probe" {options} conv=fsync"#))?;
+        let measure = |probes_count: f64| {
+            let dd = format!(r#"dd if="$folder/probe" of=/dev/null {options} iflag=direct"#);
+            let began = Instant::now();
+            self.shell(&format!("seq {probes_count} | xargs -P0 -I% {dd}"))?;
+            anyhow::Ok(probes_count * BLOCKS_COUNT / began.elapsed().as_secs_f64())
+        };
+        Ok([measure(1.0)?, measure(PROBES_COUNT)?])
+    }
+
     /// Sets the limit. Returns the requests and bytes that the disk has served so far.
     pub fn limit(&mut self, limit: Limit) -> Result<[f64; 2]> {
-        let [requests, bytes] = limit.rates();
+        self.limit_with_latency(limit, Duration::ZERO)
+    }
+
+    /// The same, and each request also takes this long.
+    pub fn limit_with_latency(&mut self, limit: Limit, latency: Duration) -> Result<[f64; 2]> {
+        let ([requests, bytes], seconds) = (limit.rates(), latency.as_secs_f64());
         let input = self.server.stdin.as_mut().context("the server's input")?;
-        input.write_all(format!("{requests} {bytes}\n").as_bytes())?;
+        input.write_all(format!("{requests} {bytes} {seconds}\n").as_bytes())?;
         let mut line = String::new();
         BufReader::new(self.server.stdout.as_mut().context("the server's output")?).read_line(&mut line)?;
         let (requests, bytes) = line.trim().split_once(' ').context("a disk's server has exited")?;

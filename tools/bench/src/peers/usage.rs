@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 use harness::{Lines, SOON};
-use rustix::fs::{major, minor};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::deployment::Deployment;
 use super::figures::{Figure, Figures};
+use super::limited_disk::DiskCounts;
 use crate::cpu;
 use crate::system::output_of;
 
@@ -99,7 +97,8 @@ impl Traffic {
         if folders.is_empty() {
             folders.push(system.directories()[0]);
         }
-        let add = |sum: [f64; 2], folder| written(folder).map(|own| [sum[0] + own[0], sum[1] + own[1]]);
+        let add =
+            |sum: [f64; 2], folder| DiskCounts::of(folder).map(|own| [sum[0] + own.writes, sum[1] + own.written_bytes]);
         let pids = cpu::processes(&system.directories());
         let owners = Vec::from_iter(pids.iter().map(|process| format!("pid={},", process.pid)));
         let sockets = output_of(Command::new("ss").args(["-tinpHO", "state", "established"]))?;
@@ -126,14 +125,6 @@ impl Traffic {
         let bytes: f64 = cpu::difference(&earlier.received, &self.received).values().sum();
         figures.add(Figure::NetworkKilobytes, bytes / 1e3 / transactions);
     }
-}
-
-/// The write requests and bytes of the block device that holds a folder. See the kernel's `Documentation/block/stat.rst`.
-fn written(folder: &Path) -> Option<[f64; 2]> {
-    let device = folder.metadata().ok()?.dev();
-    let text = std::fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
-    let field = |index| text.split_whitespace().nth(index)?.parse::<f64>().ok();
-    Some([field(4)?, field(6)? * 512.0])
 }
 
 /// System calls for a transaction. `next_interval` waits for the end of an interval and returns its rate. `perf` attaches

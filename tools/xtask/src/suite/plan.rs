@@ -17,6 +17,7 @@ const CLUSTER_PROGRAMS: [&str; 3] = [SYSTEM, "mariadb", "upgrade"];
 /// The system tests whose names begin like this also run on the newest version in `make test`, even if they are long tests otherwise.
 const ON_NEWEST: &[&str] = &[
     "postgresql::compare_mode::every_page_read_back",
+    "postgresql::prefetching::",
     "query::aggregates::aggregates_give_the_answers_of_the_executor",
     "readers::pgvector::",
     "replication::failures::consumers_get_exactly_the_durable_commits",

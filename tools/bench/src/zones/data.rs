@@ -1,0 +1,105 @@
+//! The data: one table in sysbench's layout for each size, in a database of its own.
+
+use anyhow::{Context, Result};
+use harness::Session;
+
+use super::system::System;
+
+/// With its share of both indexes.
+const ROW_BYTES: u64 = 274;
+/// So that no statement of the load reaches the session's timeout.
+const STATEMENT_ROWS_COUNT: u32 = 1_000_000;
+/// Each pass updates one row in a hundred, and so a third of the pages.
+pub const AGING_PASSES_COUNT: u32 = 3;
+/// A vacuum finds this many rows' pages that are not all-visible.
+pub const VACUUMED_ROWS_COUNT: u32 = 1000;
+/// Both systems get the same plans, which do not depend on parallel workers.
+const PLANNER: [&str; 3] = [
+    "random_page_cost = 1.1",
+    "jit = off",
+    "max_parallel_workers_per_gather = 0",
+];
+
+pub struct DataSet {
+    pub database: String,
+    pub mebibytes: u64,
+    pub rows_count: u32,
+    /// Its size relative to a zone's memory.
+    percent: u64,
+}
+
+impl DataSet {
+    pub fn new(memory_mib: u64, percent: u64) -> Result<DataSet> {
+        let mebibytes = memory_mib.saturating_mul(percent) / 100;
+        let rows_count = i32::try_from(mebibytes.saturating_mul(1 << 20) / ROW_BYTES);
+        Ok(DataSet {
+            database: format!("percent_{percent}"),
+            mebibytes,
+            rows_count: rows_count.context("a data set has at most 2^31 rows")?.cast_unsigned(),
+            percent,
+        })
+    }
+
+    /// What the report calls it.
+    pub fn name(&self) -> String {
+        format!("data {}× memory", self.percent as f64 / 100.0)
+    }
+
+    /// Creates the database, fills its table, and ages it.
+    pub fn load(&self, system: &System) -> Result<()> {
+        let (database, session) = (&self.database, system.session("postgres")?);
+        session.sql(&format!("CREATE DATABASE {database}"))?;
+        for setting in PLANNER {
+            session.sql(&format!("ALTER DATABASE {database} SET {setting}"))?;
+        }
+        let session = system.session(database)?;
+        session.sql("CREATE EXTENSION pg_prewarm; SET maintenance_work_mem = '1GB'")?;
+        create_table(&session, "sbtest1", self.rows_count)?;
+        session.sql("CREATE INDEX k_1 ON sbtest1 (k)")?;
+        for pass in 0..AGING_PASSES_COUNT {
+            let remainder = pass * 100 / AGING_PASSES_COUNT;
+            session.sql(&format!("UPDATE sbtest1 SET pad = id WHERE id % 100 = {remainder}"))?;
+        }
+        session.sql("VACUUM (FREEZE, ANALYZE) sbtest1").map(drop)
+    }
+
+    /// Reads what uniformly random access would keep in the caches: the indexes, and the table if it fits.
+    pub fn prewarm(&self, system: &System) -> Result<()> {
+        let session = system.session(&self.database)?;
+        for relation in ["sbtest1", "k_1", "sbtest1_pkey"] {
+            if relation != "sbtest1" || self.percent < 100 {
+                session.sql(&format!("SELECT pg_prewarm('{relation}')"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves scattered pages that are not all-visible, and no dead index entries. Both systems get the same pages.
+    pub fn leave_work_for_vacuum(&self, system: &System, round: usize) -> Result<()> {
+        let (session, rows_count) = (system.session(&self.database)?, self.rows_count);
+        session.sql("VACUUM (INDEX_CLEANUP on) sbtest1")?;
+        let id = format!("1 + (hashint4(n + {round} * {VACUUMED_ROWS_COUNT}) & 2147483647) % {rows_count}");
+        let ids = format!("ARRAY(SELECT {id} FROM generate_series(1, {VACUUMED_ROWS_COUNT}) n)");
+        session
+            .sql(&format!("BEGIN; DELETE FROM sbtest1 WHERE id = ANY ({ids}); ROLLBACK"))
+            .map(drop)
+    }
+}
+
+/// Creates a table with its primary key. `k` is uniformly random, and LZ4 compresses the rows to about half.
+pub fn create_table(session: &Session, name: &str, rows_count: u32) -> Result<()> {
+    session.sql(&format!(
+        "CREATE TABLE {name} (id int NOT NULL, k int NOT NULL, c char(120) NOT NULL, pad char(60) NOT NULL) \
+         WITH (fillfactor = 95, autovacuum_vacuum_insert_threshold = -1)"
+    ))?;
+    for first in (1..=rows_count).step_by(STATEMENT_ROWS_COUNT as usize) {
+        let last = rows_count.min(first + STATEMENT_ROWS_COUNT - 1);
+        session.sql(&format!(
+            "INSERT INTO {name} SELECT id, 1 + (hashint4(id) & 2147483647) % {rows_count}, encode(sha384(int4send(id)), 'hex'), '' \
+             FROM (SELECT generate_series({first}, {last}) AS id) ids"
+        ))?;
+    }
+    session
+        .sql(&format!("ALTER TABLE {name} ADD PRIMARY KEY (id)"))
+        .map(drop)
+}
