@@ -66,7 +66,13 @@ fn applied(mut record: Vec<u8>, page: &Page) {
     for key in keys {
         for mut page in [page.clone(), Page::zeroed()] {
             let mut again = page.clone();
-            let excerpt = PostgreSql(Major::V15).excerpt(&record, key);
+            let excerpt = PostgreSql(Major::V15).excerpt(&record, key).map(|excerpt| {
+                assert!(
+                    excerpt.record.ends_with(&record[excerpt.shared]),
+                    "an excerpt shares its end"
+                );
+                excerpt.record
+            });
             let applied = PostgreSql(Major::V15).apply(&record, end, key, &mut page);
             assert_eq!(
                 PostgreSql(Major::V15).apply(excerpt.as_deref().unwrap_or(&record), end, key, &mut again),

@@ -37,7 +37,10 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "control-file" => vec![include_bytes!("control_file.bin").to_vec()],
         "wire-frames" => messages::all_frames(),
         "wire-messages" => messages::all_messages(),
-        "wire-batch" => vec![unsealed(values::batch().bytes())],
+        "wire-batch" => vec![
+            unsealed(values::batch().bytes()),
+            [&[2], &lz4_flex::compress_prepend_size(values::batch().bytes())[..]].concat(),
+        ],
         "wire-broker" => messages::broker(),
         "scan-context" => crate::scan::context_seeds(),
         "scan-page" => crate::scan::page_seeds(),

@@ -172,10 +172,10 @@ fn page_key(out: &mut Vec<u8>) {
     varint(out, 0);
 }
 
-/// A manifest that names nothing, or one layer.
+/// A manifest of version 5, which has no data keys. It names nothing, or one layer.
 fn manifest_bytes(has_layer: bool) -> Vec<u8> {
     let mut out = b"BORMANI1".to_vec();
-    varint(&mut out, page_store::STORE_VERSION.into());
+    varint(&mut out, 5);
     varint(&mut out, 2);
     varint(&mut out, u64::from(has_layer));
     if has_layer {

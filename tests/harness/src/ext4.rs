@@ -49,13 +49,15 @@ impl Ext4Disk {
         )
     }
 
-    /// Takes all free space, except for this much.
+    /// Takes all free space, except for this much, which stays free meanwhile.
     pub fn fill(&self, remaining_megabytes: u64) -> Result<()> {
-        let script = format!(
-            r#"{FIND_DEVICE}; fallocate -l 1T "$folder/filler" || test -s "$folder/filler"
-            truncate -s -{remaining_megabytes}M "$folder/filler""#
-        );
-        shell(&self.folder, &script)
+        let script = match remaining_megabytes {
+            0 => r#"fallocate -l 1T "$folder/filler" || test -s "$folder/filler""#.to_owned(),
+            _ => format!(
+                r#"fallocate -l $(($(stat -f -c '%a * %S' "$folder") - ({remaining_megabytes} << 20))) "$folder/filler""#
+            ),
+        };
+        shell(&self.folder, &format!("{FIND_DEVICE}; {script}"))
     }
 
     /// Returns that space.

@@ -161,10 +161,7 @@ impl Replay {
         let after = after.transpose()?.flatten();
         let page = self.state.pages.entry(key).or_insert_with(Page::zeroed);
         let engine = PostgreSql(decoded.header.major);
-        // As in a storage node, only the first page gets the whole record.
-        let excerpt = block
-            .filter(|block| block.id != 0)
-            .and_then(|_| engine.excerpt(&record.bytes, key));
+        let excerpt = engine.excerpt(&record.bytes, key).map(|excerpt| excerpt.record);
         let applied = engine.apply(excerpt.as_deref().unwrap_or(&record.bytes), record.end, key, page);
         if is_copy {
             tally.copied += 1;

@@ -67,7 +67,7 @@ fn encryption_and_rotation_survive_kills_and_leave_no_marker_and_no_old_key() ->
     assert_eq!(code(&cluster, &["up", "--key", &first])?, "invalid-argument");
     cluster.borealis(&["encryption", "on", "--key", &first, "--dry-run"])?;
     let cluster_file = cluster.directory().join("cluster.json");
-    ensure!(std::fs::read_to_string(&cluster_file)?.contains(r#""format_version": 6"#));
+    ensure!(std::fs::read_to_string(&cluster_file)?.contains(r#""format_version": 8"#));
 
     // A node that is down keeps its unencrypted files, so the encryption cannot be complete.
     let ledger = Ledger::start_in_background(&cluster, 2)?;
@@ -79,7 +79,7 @@ fn encryption_and_rotation_survive_kills_and_leave_no_marker_and_no_old_key() ->
         encryption["state"] == "encrypting" && encryption["parts"][0]["waiting_for"].is_string(),
         "{encryption}"
     );
-    ensure!(std::fs::read_to_string(&cluster_file)?.contains(r#""format_version": 7"#));
+    ensure!(std::fs::read_to_string(&cluster_file)?.contains(r#""format_version": 9"#));
     assert_eq!(
         code(&cluster, &["encryption", "on", "--key", &second])?,
         "invalid-state"

@@ -48,8 +48,12 @@ pub fn exceed_journals(primary: &Region) -> Result<()> {
     }
     files.retain(|file| !file.file_name().to_string_lossy().contains("spare"));
     primary.sql("CREATE SCHEMA IF NOT EXISTS bulk; CREATE TABLE IF NOT EXISTS bulk.filler (id int, body text)")?;
-    let insert = "INSERT INTO bulk.filler WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000)
-                  SELECT n, repeat('x', 1800) FROM numbers;";
+    // These rows cannot be compressed, so they take their size in the journals.
+    let digests = Vec::from_iter((0..56).map(|part| format!("md5(concat(n, '-{part}'))"))).join(", ");
+    let insert = format!(
+        "INSERT INTO bulk.filler WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000)
+         SELECT n, concat({digests}) FROM numbers;"
+    );
     primary.sql(&insert.repeat(25))?;
     primary.wait_for("the recycling of the journals", || {
         Ok(files.iter().all(|file| !file.path().exists()))

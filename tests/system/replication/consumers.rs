@@ -35,7 +35,10 @@ impl Consumers {
     pub fn start(url: &str) -> Result<Consumers> {
         let (publisher, scratch) = (Session::open(url)?, Scratch::new("consumers"));
         publisher.sql(&format!("{TABLE}; CREATE PUBLICATION p FOR TABLE t"))?;
+        publisher.sql("CREATE TABLE indexed AS SELECT ARRAY[n] AS tags FROM generate_series(1, 20000) n")?;
         publisher.sql("SELECT pg_create_logical_replication_slot(name, 'test_decoding') FROM unnest('{polled,idle,streamed}'::name[]) name")?;
+        // Each of these WAL records has 32 page images, which storage divides among their pages.
+        publisher.sql("CREATE INDEX ON indexed USING gin (tags)")?;
         let with_mode = |mode: &str| format!("{}?sslmode={mode}", url.split('?').next().unwrap_or(url));
         let mut receiver_command = Command::new(Path::new(postgresql_bin()).join("pg_recvlogical"));
         receiver_command

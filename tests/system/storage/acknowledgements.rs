@@ -342,9 +342,10 @@ fn trace(cluster: &Cluster, pid: u64, work: impl FnOnce() -> Result<()>) -> Resu
     Ok((durable, left.map(|line| format!("{line}\n")).collect()))
 }
 
-/// Commits a little more than so much log.
+/// Commits a little more than so much log, which cannot be compressed.
 fn commit_log(cluster: &Cluster, bytes_count: usize) -> Result<()> {
-    let message = format!("SELECT pg_logical_emit_message(true, 'filling', repeat('x', {bytes_count}))");
+    let noise = format!("string_agg(sha512(int4send(n)), '') FROM generate_series(1, {bytes_count} / 64) n");
+    let message = format!("SELECT pg_logical_emit_message(true, 'filling', (SELECT {noise}))");
     cluster.sql(&message).map(drop)
 }
 

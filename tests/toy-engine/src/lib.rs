@@ -1,6 +1,6 @@
 //! A database engine for tests of the storage layer, whose records are easy to write by hand.
 
-use engine::{Engine, EngineError, Touch};
+use engine::{Engine, EngineError, Excerpt, Touch};
 use units::{EngineId, ForkKey, Lsn, PageKey, RelationKey};
 
 /// The only relation fork that records change.
@@ -21,6 +21,8 @@ pub const UNREADABLE: u8 = 254;
 pub const PANICKING: u8 = 253;
 /// The pair `[block, UNSUPPORTED]` can be parsed but not applied.
 pub const UNSUPPORTED: u8 = 13;
+/// A longer record has no excerpts, so tests can search for it in files.
+const DIVIDED_BYTES_MAX: usize = 8;
 
 /// The engine. A record is a sequence of pairs `[block, byte]`, each of which mixes the byte into that block's page.
 pub struct Toy;
@@ -69,5 +71,18 @@ impl Engine for Toy {
             }
         }
         Ok(())
+    }
+
+    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Excerpt> {
+        if DIVIDED_BYTES_MAX < record.len() {
+            return None;
+        }
+        let pairs = record.chunks_exact(2).enumerate();
+        let mut own = pairs.filter(|(_, pair)| u32::from(pair[0]) == key.block);
+        let (index, pair) = own.next().filter(|_| own.next().is_none())?;
+        Some(Excerpt {
+            record: pair.to_vec(),
+            shared: 2 * index + 1..2 * index + 2,
+        })
     }
 }

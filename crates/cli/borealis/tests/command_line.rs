@@ -336,11 +336,11 @@ fn a_setting_that_borealis_owns_is_refused_with_the_reason() {
 fn a_newer_format_is_refused_with_both_versions() {
     let sandbox = Sandbox::new("format");
     std::fs::create_dir(sandbox.cluster()).expect("a folder");
-    std::fs::write(sandbox.cluster().join("cluster.json"), r#"{"format_version": 9}"#).expect("a file");
+    std::fs::write(sandbox.cluster().join("cluster.json"), r#"{"format_version": 10}"#).expect("a file");
     for arguments in [&["status"][..], &["up"], &["down"]] {
         check_failed(
             &sandbox.run(arguments),
-            &["format version 9", "reads versions 2 to 7", "pg_dump"],
+            &["format version 10", "reads versions 2 to 9", "pg_dump"],
         );
     }
 }

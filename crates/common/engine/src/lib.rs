@@ -9,6 +9,8 @@
 
 mod scan;
 
+use std::ops::Range;
+
 use units::{EngineId, ForkKey, Lsn, PageKey};
 
 pub use scan::{PageScan, ScanError, Scanner};
@@ -87,7 +89,16 @@ pub trait Engine: Send + Sync {
     fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError>;
 
     /// A shorter record that does the same to this page, if most of `record` is about other pages.
-    fn excerpt(&self, _record: &[u8], _key: PageKey) -> Option<Vec<u8>> {
+    fn excerpt(&self, _record: &[u8], _key: PageKey) -> Option<Excerpt> {
         None
     }
+}
+
+/// One page's part of a record, as a record of its own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Excerpt {
+    /// The shorter record.
+    pub record: Vec<u8>,
+    /// The bytes of the whole record with which the shorter one ends. The storage keeps them only once.
+    pub shared: Range<usize>,
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use host_link::{HostLink, Service, foreign_host};
 use tokio::net::TcpStream;
-use wire_format::frame::PROTOCOL_VERSION;
+use wire_format::frame::{PROTOCOL_VERSION, REGION_PROTOCOL_VERSION};
 
 use crate::credentials::Credentials;
 use crate::stream::Stream;
@@ -51,13 +51,12 @@ impl Caller {
 
     /// Connects to a node and greets it. `recorded` is the address that a volume's descriptor has for it.
     pub async fn connect(&self, node: &str, recorded: Option<&str>) -> io::Result<Stream> {
-        Ok(self.connect_timed(PROTOCOL_VERSION, node, recorded).await?.0)
+        Ok(self.connect_timed(node, recorded).await?.0)
     }
 
-    /// The same in this version of the protocol, with the duration of one round trip and the node's distance.
+    /// The same, with the duration of one round trip and the node's distance.
     pub(crate) async fn connect_timed(
         &self,
-        version: u32,
         node: &str,
         recorded: Option<&str>,
     ) -> io::Result<(Stream, Duration, Distance)> {
@@ -67,7 +66,11 @@ impl Caller {
             Location::Remote(link, host, distance) => {
                 let mut stream = link.dial(&host, &Service::Storage { node: node.to_owned() }).await?;
                 let began = Instant::now();
-                handshake::greet_remote(version, &mut stream, &self.credentials.name).await?;
+                let version = match distance {
+                    Distance::OtherRegion => REGION_PROTOCOL_VERSION,
+                    _ => PROTOCOL_VERSION,
+                };
+                handshake::greet_remote(&mut stream, &self.credentials.name, version).await?;
                 return Ok((Stream::Remote(stream), began.elapsed(), distance));
             }
         };
@@ -75,7 +78,7 @@ impl Caller {
         let mut stream = TcpStream::connect(address).await?;
         let round_trip = began.elapsed();
         keepalive::configure(&stream)?;
-        handshake::greet_in(version, &mut stream, &self.credentials).await?;
+        handshake::greet(&mut stream, &self.credentials).await?;
         Ok((Stream::Local(stream), round_trip, Distance::SameHost))
     }
 }

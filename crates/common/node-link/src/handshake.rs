@@ -46,14 +46,9 @@ fn out_of_turn() -> io::Error {
 /// Greets the node at the other end, which has to prove first that it knows the cluster's secret, and waits for its welcome.
 /// Returns the node's name. Who proves nothing, or refuses, is [`io::ErrorKind::PermissionDenied`] with the reason.
 pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<String> {
-    greet_in(PROTOCOL_VERSION, stream, ours).await
-}
-
-/// The same in this version of the protocol.
-pub(crate) async fn greet_in(version: u32, stream: &mut TcpStream, ours: &Credentials) -> io::Result<String> {
     let nonce = nonce()?;
     let hello = Hello {
-        version,
+        version: PROTOCOL_VERSION,
         nonce,
         name: ours.name.clone(),
     };
@@ -89,7 +84,7 @@ pub(crate) async fn greet_in(version: u32, stream: &mut TcpStream, ours: &Creden
 }
 
 /// Greets a node of another host, and waits for its welcome.
-pub(crate) async fn greet_remote(version: u32, stream: &mut host_link::Stream, name: &str) -> io::Result<()> {
+pub(crate) async fn greet_remote(stream: &mut host_link::Stream, name: &str, version: u32) -> io::Result<()> {
     let hello = Hello {
         version,
         nonce: [0; 32],

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot, watch};
-use wire_format::frame::{PAGE_LIST_VERSION, PROTOCOL_VERSION, call_number, posted_number, posted_tag};
+use wire_format::frame::{call_number, posted_number, posted_tag};
 use wire_format::{Request, Response};
 
 use crate::caller::{Caller, Distance};
@@ -67,8 +67,6 @@ pub struct NodeLink {
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
     distance: Rc<Cell<Distance>>,
-    /// The protocol version of the latest connection.
-    version: Rc<Cell<u32>>,
     in_flight: Rc<Cell<usize>>,
     _open: watch::Sender<()>,
 }
@@ -114,22 +112,6 @@ impl NodeLink {
         bytes_sent: Rc<Cell<u64>>,
         on_event: impl Fn(LinkEvent) + 'static,
     ) -> NodeLink {
-        NodeLink::start_offering(PROTOCOL_VERSION, caller, node, recorded, bytes_sent, on_event)
-    }
-
-    /// Starts a link for calls, which [takes page lists](NodeLink::takes_page_lists) unless the node is of an earlier release.
-    pub fn start_for_reads(caller: &Caller, node: &str, recorded: &str) -> NodeLink {
-        NodeLink::start_offering(PAGE_LIST_VERSION, caller, node, recorded, Rc::default(), |_| ())
-    }
-
-    fn start_offering(
-        offered_version: u32,
-        caller: &Caller,
-        node: &str,
-        recorded: &str,
-        bytes_sent: Rc<Cell<u64>>,
-        on_event: impl Fn(LinkEvent) + 'static,
-    ) -> NodeLink {
         let (outgoing, queue) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let connected = Rc::new(Cell::new(false));
         let (open, mut closed) = watch::channel(());
@@ -138,7 +120,6 @@ impl NodeLink {
             connected: connected.clone(),
             round_trip: Rc::default(),
             distance: Rc::default(),
-            version: Rc::default(),
             in_flight: Rc::default(),
             _open: open,
         };
@@ -152,8 +133,6 @@ impl NodeLink {
             connected,
             round_trip: link.round_trip.clone(),
             distance: link.distance.clone(),
-            offered_version,
-            version: link.version.clone(),
             bytes_sent,
             on_event: Box::new(on_event),
         };
@@ -170,11 +149,6 @@ impl NodeLink {
     /// Whether messages can be sent right now.
     pub fn is_connected(&self) -> bool {
         self.connected.get()
-    }
-
-    /// Whether the node knows [`Request::ReadPageList`].
-    pub fn takes_page_lists(&self) -> bool {
-        PAGE_LIST_VERSION <= self.version.get()
     }
 
     /// The network's round-trip time: the shortest of the latest pings. It is `None` before the first connection.
@@ -242,8 +216,6 @@ struct LinkTask {
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
     distance: Rc<Cell<Distance>>,
-    offered_version: u32,
-    version: Rc<Cell<u32>>,
     bytes_sent: Rc<Cell<u64>>,
     on_event: Box<dyn Fn(LinkEvent)>,
 }
@@ -287,20 +259,7 @@ impl LinkTask {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let connect = async |version| {
-            self.version.set(version);
-            self.caller
-                .connect_timed(version, &self.node, Some(&self.recorded))
-                .await
-        };
-        let (stream, round_trip, distance) = match connect(self.offered_version).await {
-            Err(error)
-                if error.kind() == io::ErrorKind::PermissionDenied && PROTOCOL_VERSION < self.offered_version =>
-            {
-                connect(PROTOCOL_VERSION).await?
-            }
-            connected => connected?,
-        };
+        let (stream, round_trip, distance) = self.caller.connect_timed(&self.node, Some(&self.recorded)).await?;
         self.round_trip.borrow_mut().record(round_trip);
         self.distance.set(distance);
         Ok(stream)

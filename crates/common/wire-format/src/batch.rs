@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use units::{Epoch, GroupId, Lsn, PageKey, Position, VolumeId};
 
+use crate::batch_compression::{compress, decompress};
 use crate::sent_page::SentPage;
 use crate::{CatalogKey, CodecError};
 
@@ -55,27 +56,59 @@ impl Batch {
 pub struct EncodedBatch {
     position: Position,
     bytes: Bytes,
+    size: usize,
     batch: Arc<OnceLock<Arc<Batch>>>,
 }
 
 impl EncodedBatch {
     /// Encodes the batch and drops it.
     pub fn new(batch: Batch) -> EncodedBatch {
+        EncodedBatch::of(&batch)
+    }
+
+    fn of(batch: &Batch) -> EncodedBatch {
+        let bytes = batch.encode();
         EncodedBatch {
             position: batch.position(),
-            bytes: batch.encode(),
+            size: bytes.len(),
+            bytes,
             batch: Arc::default(),
+        }
+    }
+
+    /// The same, and compresses a long batch. It then stays compressed on the network and in all journals.
+    pub fn compressed(batch: Batch) -> EncodedBatch {
+        let encoded = EncodedBatch::new(batch);
+        EncodedBatch {
+            bytes: compress(&encoded.bytes).unwrap_or(encoded.bytes),
+            ..encoded
+        }
+    }
+
+    /// The same batch without compression.
+    #[must_use]
+    pub fn decompressed(self) -> EncodedBatch {
+        match self.size == self.bytes.len() {
+            true => self,
+            false => EncodedBatch::of(self.batch()),
         }
     }
 
     /// Decodes and checks the bytes of a batch, and keeps them.
     pub fn decode(bytes: Bytes) -> Result<EncodedBatch, CodecError> {
-        let batch = Arc::new(Batch::decode(bytes.clone())?);
+        let encoded = decompress(bytes.clone())?;
+        let (size, batch) = (encoded.len(), Arc::new(Batch::decode_uncompressed(encoded)?));
         Ok(EncodedBatch {
             position: batch.position(),
             bytes,
+            size,
             batch: Arc::new(OnceLock::from(batch)),
         })
+    }
+
+    /// Its bytes before compression. Limits count these, because a storage node holds the decoded batch.
+    pub fn size(&self) -> usize {
+        self.size
     }
 
     /// Where the batch ends.
@@ -83,7 +116,7 @@ impl EncodedBatch {
         self.position
     }
 
-    /// The batch. Its records are slices of the bytes.
+    /// The decoded batch.
     ///
     /// # Panics
     /// Never: the bytes were decoded before, or encoded here.
@@ -92,7 +125,7 @@ impl EncodedBatch {
         self.batch.get_or_init(|| Arc::new(decode()))
     }
 
-    /// Its bytes.
+    /// Its bytes as they are sent and stored.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

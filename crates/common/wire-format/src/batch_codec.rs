@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use units::{GroupId, Lsn, VolumeId};
 
+use crate::batch_compression::decompress;
 use crate::codec::{CodecError, Reader, Writer};
 use crate::sent_page::SentPage;
 use crate::{Batch, CatalogEntry, CatalogKey, Element, Elsewhere, FlushHeader, Item};
@@ -48,9 +49,12 @@ impl Batch {
         out.finish_to_keep()
     }
 
-    /// The batch in `bytes`; its records are slices of them.
+    /// The batch in `bytes`. Unless they are compressed, its records are slices of them.
     pub fn decode(bytes: Bytes) -> Result<Batch, CodecError> {
-        let mut body = bytes;
+        Batch::decode_uncompressed(decompress(bytes)?)
+    }
+
+    pub(crate) fn decode_uncompressed(mut body: Bytes) -> Result<Batch, CodecError> {
         let at = body
             .len()
             .checked_sub(CHECKSUM_BYTES)

@@ -11,12 +11,12 @@ use crate::element::Element;
 use crate::message::{Hello, HelloAnswer, HelloProof, Request, Response};
 
 /// Version of the protocol between instances, nodes and peers.
-pub const PROTOCOL_VERSION: u32 = 10;
-/// The version that adds [`Request::ReadPageList`]. Connections for reads offer it, and fall back to [`PROTOCOL_VERSION`].
-pub const PAGE_LIST_VERSION: u32 = 11;
-/// The versions that a node accepts in a greeting. So that adjacent releases interoperate, one release adds a version here, and only
-/// the next one raises [`PROTOCOL_VERSION`], which callers speak.
-pub const PROTOCOL_VERSIONS_ACCEPTED: std::ops::RangeInclusive<u32> = PROTOCOL_VERSION..=PAGE_LIST_VERSION;
+pub const PROTOCOL_VERSION: u32 = 11;
+/// The version for the nodes of another region, which may be upgraded later. It lacks page lists and compressed batches.
+pub const REGION_PROTOCOL_VERSION: u32 = 10;
+/// The versions that a node accepts in a greeting. For a rolling upgrade, one release adds a version here, and only the next one
+/// raises [`PROTOCOL_VERSION`], which callers speak.
+pub const PROTOCOL_VERSIONS_ACCEPTED: std::ops::RangeInclusive<u32> = REGION_PROTOCOL_VERSION..=PROTOCOL_VERSION;
 /// The longest frame that is taken, in bytes.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The longest batch that is sent: it fits a frame, also as the only one in a peer's answer.

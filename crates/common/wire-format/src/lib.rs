@@ -8,6 +8,7 @@
 
 pub mod batch;
 mod batch_codec;
+mod batch_compression;
 pub mod broker;
 pub mod catalog;
 pub mod codec;

@@ -176,8 +176,7 @@ pub enum Request {
         first: PageKey,
         count: u32,
     },
-    /// As [`Request::ReadPages`], for scattered pages, which the node reads from its disk concurrently. It needs
-    /// [`PAGE_LIST_VERSION`](crate::frame::PAGE_LIST_VERSION).
+    /// As [`Request::ReadPages`], for scattered pages, which the node reads from its disk concurrently.
     ReadPageList {
         segment: SegmentId,
         epoch: Epoch,

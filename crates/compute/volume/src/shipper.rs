@@ -305,7 +305,7 @@ impl Shipper {
         let above = self.sent_end().raw().saturating_sub(self.durable.raw());
         let in_flight = self.lead.sent.iter().rev();
         let in_flight = in_flight.take_while(|sent| self.durable < sent.boundary);
-        let small = in_flight.filter(|sent| sent.batch.bytes().len() < SMALL_FLUSH_BYTES);
+        let small = in_flight.filter(|sent| sent.batch.size() < SMALL_FLUSH_BYTES);
         above < self.limits.window_bytes_max && small.count() < self.limits.small_flushes_max
     }
 

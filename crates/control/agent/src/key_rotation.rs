@@ -126,7 +126,7 @@ impl Agent {
         record.is_some_and(|record| !record.current.is_complete || !record.divergent.is_empty())
     }
 
-    /// Makes earlier releases refuse the directory.
+    /// From now on, a missing key file is an error.
     fn mark_encrypted(&mut self) -> Result<()> {
         if !self.cluster.uses_encryption() {
             let mut marked = self.cluster.clone();

@@ -2,6 +2,7 @@
 
 mod additional;
 mod cluster;
+mod format;
 mod writers;
 
 use std::os::unix::fs::MetadataExt;
@@ -23,9 +24,9 @@ pub use cluster::{
 pub const ADMINISTRATOR: &str = "secrets/administrator";
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
-pub const FORMAT_VERSION: u32 = 6;
-/// The version in the top `cluster.json` once a cluster is encrypted. It only makes releases without encryption refuse the directory.
-pub const ENCRYPTED_FORMAT_VERSION: u32 = 7;
+pub const FORMAT_VERSION: u32 = 8;
+/// The version in the top `cluster.json` once a cluster is encrypted. Such a directory must have a key file.
+pub const ENCRYPTED_FORMAT_VERSION: u32 = 9;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 

@@ -39,7 +39,7 @@ mod spgist;
 mod spgutils;
 mod version;
 
-use engine::{Engine, EngineError, Touch};
+use engine::{Engine, EngineError, Excerpt, Touch};
 use pg_wal::{BlockReference, DecodedRecord, resource_manager};
 use units::{EngineId, Lsn, Page, PageKey, RelationKey, fork};
 
@@ -88,8 +88,8 @@ impl Engine for PostgreSql {
         })
     }
 
-    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Vec<u8>> {
-        pg_wal::extract_page_image(record, key)
+    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Excerpt> {
+        pg_wal::extract_page_image(record, key).map(|(record, shared)| Excerpt { record, shared })
     }
 }
 

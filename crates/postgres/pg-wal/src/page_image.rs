@@ -1,5 +1,7 @@
 //! A record that is nothing but a page: `log_newpage` in `access/transam/xloginsert.c`.
 
+use std::ops::Range;
+
 use units::{Lsn, PAGE_BYTES, PageKey};
 
 use crate::layout::write_header;
@@ -26,9 +28,9 @@ pub fn encode_page_image(previous: Lsn, key: PageKey, page: &[u8; PAGE_BYTES]) -
     encode(previous, key, &image)
 }
 
-/// The record with only this page's image, if `record` consists of images. Index builds log 32 pages at once (`log_newpages`), and from
-/// PostgreSQL 17 on so does every rewrite of a table.
-pub fn extract_page_image(record: &[u8], key: PageKey) -> Option<Vec<u8>> {
+/// If `record` consists of images: a record that ends with this page's image, and the place of that image in `record`. Index builds log 32
+/// pages at once (`log_newpages`), and from PostgreSQL 17 on so does every rewrite of a table.
+pub fn extract_page_image(record: &[u8], key: PageKey) -> Option<(Vec<u8>, Range<usize>)> {
     let header = RecordHeader::decode(record)?;
     if (header.resource_manager, header.operation()) != (resource_manager::XLOG, FULL_PAGE_IMAGE) {
         return None;
@@ -37,9 +39,11 @@ pub fn extract_page_image(record: &[u8], key: PageKey) -> Option<Vec<u8>> {
         .ok()?
         .blocks()
         .find(|block| block.key == key)?;
-    let mut single = encode(header.previous, key, &block.image.filter(|image| image.apply)?);
+    let image = block.image.filter(|image| image.apply)?;
+    let mut single = encode(header.previous, key, &image);
     set_major(&mut single, header.major);
-    Some(single)
+    let start = image.bytes.as_ptr().addr().checked_sub(record.as_ptr().addr())?;
+    Some((single, start..start + image.bytes.len()))
 }
 
 fn encode(previous: Lsn, key: PageKey, image: &BlockImage<'_>) -> Vec<u8> {
@@ -70,7 +74,7 @@ fn encode(previous: Lsn, key: PageKey, image: &BlockImage<'_>) -> Vec<u8> {
 }
 
 /// Not at the page's beginning: there PostgreSQL takes no hole. Empty, at 0, if there are no zeros.
-fn longest_zeros(page: &[u8; PAGE_BYTES]) -> std::ops::Range<usize> {
+fn longest_zeros(page: &[u8; PAGE_BYTES]) -> Range<usize> {
     let mut longest = 0..0;
     let mut start = 1;
     // The end of the page ends a run, too.
@@ -114,7 +118,8 @@ mod tests {
                 let block = DecodedRecord::decode(&record).expect("a record").block(0);
                 assert_eq!(block.and_then(|block| block.image), Some(image));
                 assert_eq!(extract_page_image(&record, key.fork.page(4)), None);
-                assert_eq!(extract_page_image(&record, key), Some(record));
+                let place = record.len() - image.bytes.len()..record.len();
+                assert_eq!(extract_page_image(&record, key), Some((record, place)));
             }
         }
     }

@@ -116,6 +116,8 @@ impl Subscriber {
                 .map_err(|error| refusal(error, position.epoch));
             match read.and_then(|batch| batch.ok_or(Refusal::LogCollected { oldest: position })) {
                 Ok(batch) => {
+                    // The stream has its own compression, and the other region may run an earlier release.
+                    let batch = batch.decompressed();
                     bytes += batch.bytes().len();
                     if bytes <= UPDATE_BYTES_MAX || update.batches.is_empty() {
                         self.sent.insert(id, position.lsn);

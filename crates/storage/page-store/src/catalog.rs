@@ -152,6 +152,7 @@ fn part(
             depth: Depth::Newest,
             found: Vec::new(),
             blocks_count: 0,
+            is_readers: false,
         };
         layer.search(&mut search, cache)?;
         versions.append(&mut search.found);

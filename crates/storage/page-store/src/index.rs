@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::{Bytes, BytesMut};
-use engine::{Engine, EngineError, Touch};
+use engine::{Engine, EngineError, Excerpt, Touch};
 use timeline::Path;
-use units::Position;
+use units::{PageKey, Position};
 use wire_format::{Batch, Item};
 
 use crate::header::KeptHeader;
 use crate::horizon::Horizon;
 use crate::key::{Key, Value, Version};
-use crate::log_index::{Place, Range, encode_all};
+use crate::log_index::{Part, Place, Range, encode_all};
 
 /// A batch with fewer bytes of records shares its receive buffer with other segments' batches, which its versions would keep in memory.
 const OWN_BUFFER_BYTES_MIN: usize = 64 << 10;
@@ -264,15 +264,13 @@ fn record(
         insert(Key::Unreadable, unreadable(position, &error));
         return Place::Here(bytes.clone());
     }
-    let mut place = None;
+    let pages = touches.iter().filter(|touch| matches!(touch, Touch::Page { .. }));
+    let mut division = Division::new(bytes, 1 < pages.count());
     for (touch, at) in touches.drain(..).zip(0_u32..) {
         let (key, value) = match touch {
             Touch::Page { .. } if elsewhere.binary_search(&at).is_ok() => continue,
             Touch::Page { key, from_nothing } => {
-                // The log needs the whole record only with its first page.
-                let excerpt = place.and_then(|_| engine.excerpt(bytes, key));
-                place.get_or_insert(key);
-                let record = excerpt.map_or_else(|| bytes.clone(), Bytes::from);
+                let record = division.record_for(engine, key);
                 (Key::Page(key), Value::Delta { record, from_nothing })
             }
             Touch::Truncate { fork, from_block } => (Key::Truncation(fork), Value::Truncation { from_block }),
@@ -283,5 +281,54 @@ fn record(
         };
         insert(key, Version { position, value });
     }
-    place.map_or_else(|| Place::Here(bytes.clone()), Place::Page)
+    division.finish()
+}
+
+/// Gives each page of a record its version of it, and notes how the log finds the whole record again.
+struct Division<'a> {
+    record: &'a Bytes,
+    has_several_pages: bool,
+    /// The first page that has got the whole record.
+    whole_with: Option<PageKey>,
+    parts: Vec<Part>,
+    /// Where the last part ends in the record.
+    end: usize,
+}
+
+impl<'a> Division<'a> {
+    fn new(record: &'a Bytes, has_several_pages: bool) -> Division<'a> {
+        Division {
+            record,
+            has_several_pages,
+            whole_with: None,
+            parts: Vec::new(),
+            end: 0,
+        }
+    }
+
+    fn record_for(&mut self, engine: &dyn Engine, page: PageKey) -> Bytes {
+        let excerpt = self.has_several_pages.then(|| engine.excerpt(self.record, page));
+        let Some(Excerpt { record, shared }) = excerpt.flatten() else {
+            self.whole_with.get_or_insert(page);
+            return self.record.clone();
+        };
+        let is_shared = |bytes: &[u8]| !bytes.is_empty() && record.ends_with(bytes);
+        if self.end <= shared.start && self.record.get(shared.clone()).is_some_and(is_shared) {
+            self.parts.push(Part {
+                before: self.record.slice(self.end..shared.start),
+                page,
+                shared_bytes: shared.len() as u32,
+            });
+            self.end = shared.end;
+        }
+        record.into()
+    }
+
+    fn finish(self) -> Place {
+        match self.whole_with {
+            Some(page) => Place::Page(page),
+            None if self.parts.is_empty() => Place::Here(self.record.clone()),
+            None => Place::Divided(self.parts, self.record.slice(self.end..)),
+        }
+    }
 }

@@ -30,7 +30,7 @@ impl PageStore {
             let Some(batch) = self.read_batch(segment, *position)? else {
                 break;
             };
-            bytes += batch.bytes().len();
+            bytes += batch.size();
             batches.push(batch);
         }
         Ok(batches)

@@ -57,6 +57,11 @@ pub(crate) fn file_name(layer: u64) -> String {
 /// Decoded blocks by layer and number.
 pub(crate) type BlockCache = Cache<(u64, u32), Block>;
 
+/// A page whose versions lie in so many layers is spread.
+const SPREAD_LAYERS_MIN: usize = 3;
+/// A compaction reads and writes about so many consecutive blocks with the disk time of one random read.
+const SPREAD_WEIGHT: usize = 8;
+
 /// An open layer. Its blocks are read when they are needed.
 pub(crate) struct Layer {
     pub(crate) number: u64,
@@ -79,7 +84,7 @@ pub(crate) struct Layer {
     obsolete: AtomicBool,
     corrupted: AtomicBool,
     unfetched: Unfetched,
-    /// Blocks that searches for single keys have read from the file.
+    /// Blocks that searches for single keys have read from the file. Those of a spread page count [`SPREAD_WEIGHT`] times.
     searched_blocks: AtomicUsize,
     samples: OnceLock<Vec<Sample>>,
     /// An estimate of what rewriting it would free, or zero unless that is due.
@@ -259,11 +264,11 @@ impl Layer {
         Ok((block, true))
     }
 
-    /// Offers the search what the layer has of its key.
-    pub(crate) fn search(&self, search: &mut Search<'_>, cache: &BlockCache) -> Result<(), ReadError> {
+    /// Offers the search what the layer has of its key. Returns whether it has read the file for that.
+    pub(crate) fn search(&self, search: &mut Search<'_>, cache: &BlockCache) -> Result<bool, ReadError> {
         let (key, after) = (search.key, search.after);
         if self.extent.newest() <= after {
-            return Ok(());
+            return Ok(false);
         }
         let mut blocks = self.blocks_of(key, key)?;
         if FEW_BLOCKS < blocks.len() {
@@ -273,17 +278,18 @@ impl Layer {
             // A key that begins a block seldom has versions in the one before, and after a base they are of no use.
             blocks.reverse();
         }
-        let found_before = search.found.len();
+        let (found_before, mut has_read_file) = (search.found.len(), false);
         for (at, entry) in blocks {
             let (block, is_from_file) = self.block(at, &entry, cache)?;
             self.searched_blocks.fetch_add(is_from_file.into(), Ordering::Relaxed);
+            has_read_file |= is_from_file;
             search.blocks_count += 1;
             block.collect(key, |version| search.offer_owned(version));
             if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
                 break;
             }
         }
-        Ok(())
+        Ok(has_read_file)
     }
 
     /// Of the blocks of one key keeps those that may have versions for the search. All but the first begin with that key, at
@@ -339,6 +345,28 @@ impl Layer {
         }
         Ok(blocks)
     }
+}
+
+/// Offers the search what these layers have of its key. If a reader's page is spread over several and one had to be read from the disk,
+/// all but the oldest come nearer to a compaction, after which the page lies in two.
+pub(crate) fn search_layers(
+    layers: &[Arc<Layer>],
+    search: &mut Search<'_>,
+    cache: &BlockCache,
+) -> Result<(), ReadError> {
+    let (mut searched, mut has_read_file) = (Vec::new(), false);
+    each_layer(newest_first(layers), |layer| {
+        let before = search.blocks_count;
+        has_read_file |= layer.search(search, cache)?;
+        searched.extend((search.is_readers && before < search.blocks_count).then_some(layer));
+        Ok(())
+    })?;
+    if has_read_file && SPREAD_LAYERS_MIN <= searched.len() {
+        for layer in &searched[..searched.len() - 1] {
+            layer.searched_blocks.fetch_add(SPREAD_WEIGHT - 1, Ordering::Relaxed);
+        }
+    }
+    Ok(())
 }
 
 /// The order for a search: once it has found a base, it skips the layers below.

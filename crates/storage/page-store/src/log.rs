@@ -176,9 +176,11 @@ impl LogReading<'_> {
             let (some, rest) = records.split_at(at_once.min(records.len()));
             (records, at_once) = (rest, RECORDS_AT_ONCE_MAX.min(2 * at_once));
             let mut found = self.find(some)?;
-            for (position, _) in some {
+            for (position, place) in some {
                 let missing = || ReadError::corrupt(VALUE, &format!("the record at {position} is not with its page"));
-                let record = found.remove(position).ok_or_else(missing)?;
+                let record = place
+                    .record(|page| found.remove(&(*position, page)))
+                    .ok_or_else(missing)?;
                 if answer.is_full() || !answer.add(position.lsn, record, std::mem::take(offset)) {
                     return Ok(false);
                 }
@@ -226,14 +228,13 @@ impl LogReading<'_> {
         Ok(records)
     }
 
-    /// The records themselves. Those of one page are looked up together.
-    fn find(&self, records: &[(Position, Place)]) -> Result<BTreeMap<Position, Bytes>, ReadError> {
+    /// What the pages have of these records. Those of one page are looked up together.
+    fn find(&self, records: &[(Position, Place)]) -> Result<BTreeMap<(Position, PageKey), Bytes>, ReadError> {
         let mut found = BTreeMap::new();
         let mut of_pages: BTreeMap<PageKey, Vec<Position>> = BTreeMap::new();
         for (position, place) in records {
-            match place {
-                Place::Here(record) => drop(found.insert(*position, record.clone())),
-                Place::Page(key) => of_pages.entry(*key).or_default().push(*position),
+            for page in place.pages() {
+                of_pages.entry(page).or_default().push(*position);
             }
         }
         for (key, positions) in of_pages {
@@ -247,7 +248,7 @@ impl LogReading<'_> {
                 if let Value::Delta { record, .. } = version.value
                     && positions.binary_search(&version.position).is_ok()
                 {
-                    found.insert(version.position, record);
+                    found.insert((version.position, key), record);
                 }
             }
         }

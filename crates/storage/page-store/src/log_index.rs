@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use units::{Lsn, PageKey};
-use wire_format::CodecError;
 use wire_format::codec::{Reader, Writer};
+use wire_format::{CodecError, Element, layout};
 
 /// Log under one key, in bytes, as a power of two.
 pub(crate) const RANGE_BITS: u32 = 22;
@@ -33,11 +33,55 @@ pub(crate) enum Place {
     Page(PageKey),
     /// Nowhere else.
     Here(Bytes),
+    /// Divided among several pages, which have excerpts of it. The given bytes follow the last part.
+    Divided(Vec<Part>, Bytes),
+}
+
+/// Consecutive bytes of a divided record: some that no page has, and then the end of one page's excerpt.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Part {
+    pub(crate) before: Bytes,
+    pub(crate) page: PageKey,
+    pub(crate) shared_bytes: u32,
+}
+
+layout! { struct Part { before, page, shared_bytes } }
+
+impl Place {
+    /// The pages whose versions make up the record.
+    pub(crate) fn pages(&self) -> impl Iterator<Item = PageKey> {
+        let (page, parts) = match self {
+            Place::Page(page) => (Some(*page), &[][..]),
+            Place::Here(_) => (None, &[][..]),
+            Place::Divided(parts, _) => (None, &parts[..]),
+        };
+        page.into_iter().chain(parts.iter().map(|part| part.page))
+    }
+
+    /// The whole record, from what those pages have of it.
+    pub(crate) fn record(&self, mut of_page: impl FnMut(PageKey) -> Option<Bytes>) -> Option<Bytes> {
+        match self {
+            Place::Page(page) => of_page(*page),
+            Place::Here(record) => Some(record.clone()),
+            Place::Divided(parts, rest) => {
+                let mut pieces = Vec::with_capacity(2 * parts.len() + 1);
+                for part in parts {
+                    let excerpt = of_page(part.page)?;
+                    let start = excerpt.len().checked_sub(part.shared_bytes as usize)?;
+                    pieces.extend([part.before.clone(), excerpt.slice(start..)]);
+                }
+                pieces.push(rest.clone());
+                Some(pieces.concat().into())
+            }
+        }
+    }
 }
 
 const PAGE: u8 = 0;
 
 const HERE: u8 = 1;
+
+const DIVIDED: u8 = 2;
 
 /// Where the records of a batch are, for each part of the log that one of them ends in, by the last one's end. Older files may have
 /// all of them in the part of the batch's last record. Nobody has checked that the records are in order.
@@ -62,6 +106,11 @@ fn encode(last: Lsn, places: &[(Lsn, Place)]) -> Bytes {
                 out.u8(HERE);
                 out.bytes(record);
             }
+            Place::Divided(parts, rest) => {
+                out.u8(DIVIDED);
+                parts.write(&mut out);
+                out.bytes(rest);
+            }
         }
     }
     out.finish()
@@ -76,6 +125,7 @@ pub(crate) fn decode(last: Lsn, bytes: Bytes) -> Result<Vec<(Lsn, Place)>, Codec
         let place = match input.u8("place of a record")? {
             PAGE => Place::Page(input.page_key("page of a record")?),
             HERE => Place::Here(input.bytes("record")?),
+            DIVIDED => Place::Divided(Vec::read(&mut input, "parts of a record")?, input.bytes("record")?),
             _ => return Err(CodecError::Malformed("place of a record")),
         };
         places.push((Lsn::from_raw(end), place));

@@ -17,9 +17,9 @@ use crate::{journal_files, layer};
 
 const NEXT: &str = "manifest.next";
 /// Version of the store's files: manifest, layers and journal.
-pub const STORE_VERSION: u32 = 5;
-/// The version of a store that uses encryption. Older builds refuse it.
-const ENCRYPTED_VERSION: u32 = 6;
+pub const STORE_VERSION: u32 = 7;
+/// The oldest version that is read. Its manifest names no data keys.
+const STORE_VERSION_MIN: u32 = 5;
 const MAGIC: &[u8; 8] = b"BORMANI1";
 /// No layer has a higher number: nobody ever writes so many.
 const LAYER_NUMBER_MAX: u64 = 1 << 62;
@@ -53,7 +53,7 @@ pub(crate) enum ManifestError {
     Io(String),
     #[error("manifest is damaged: {0}")]
     Damaged(String),
-    #[error("its files have format version {found}, this build reads version {STORE_VERSION} or {ENCRYPTED_VERSION}")]
+    #[error("its files have format version {found}, this build reads versions {STORE_VERSION_MIN} to {STORE_VERSION}")]
     Version { found: u32 },
 }
 
@@ -107,9 +107,7 @@ impl Manifest {
     fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(1024);
         out.raw(MAGIC);
-        let is_encrypted =
-            !self.completed_keys.is_empty() || self.segments.values().any(|segment| segment.key.is_some());
-        out.varint(u64::from(if is_encrypted { ENCRYPTED_VERSION } else { STORE_VERSION }));
+        out.varint(STORE_VERSION.into());
         out.varint(self.last_layer);
         out.count(self.segments.len());
         for (segment, layers) in &self.segments {
@@ -118,13 +116,9 @@ impl Manifest {
             out.u8(layers.loss.code());
             out.count(layers.layers.len());
             layers.layers.iter().for_each(|layer| out.varint(*layer));
-            if is_encrypted {
-                write_key_ids(layers.key.as_slice(), &mut out);
-            }
+            write_key_ids(layers.key.as_slice(), &mut out);
         }
-        if is_encrypted {
-            write_key_ids(&Vec::from_iter(self.completed_keys.clone()), &mut out);
-        }
+        write_key_ids(&Vec::from_iter(self.completed_keys.clone()), &mut out);
         let checksum = crc32c::crc32c(out.written());
         out.raw(&checksum.to_le_bytes());
         out.finish()
@@ -145,7 +139,7 @@ impl Manifest {
             return Err(CodecError::Malformed("magic"));
         }
         let found = input.u32("version")?;
-        if found != STORE_VERSION && found != ENCRYPTED_VERSION {
+        if !(STORE_VERSION_MIN..=STORE_VERSION).contains(&found) {
             return Ok(Err(ManifestError::Version { found }));
         }
         let mut manifest = Manifest {
@@ -156,8 +150,8 @@ impl Manifest {
             return Err(CodecError::Malformed("last layer"));
         }
         let keys = |input: &mut Reader| match found {
-            ENCRYPTED_VERSION => read_key_ids(input),
-            _ => Ok(Vec::new()),
+            STORE_VERSION_MIN => Ok(Vec::new()),
+            _ => read_key_ids(input),
         };
         for _ in 0..input.count(19, "segments")? {
             let segment = SegmentId::read(&mut input, "segment")?;

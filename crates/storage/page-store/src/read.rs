@@ -167,6 +167,7 @@ impl Reading<'_> {
             depth: Depth::Base,
             found: Vec::new(),
             blocks_count: 0,
+            is_readers: self.is_readers,
         };
         let searched = segment.search(&mut search, self.blocks);
         let ((), marks) = both(searched, || segment.marks(key.fork, self.blocks))?;
@@ -215,6 +216,7 @@ impl Reading<'_> {
                 depth: Depth::Base,
                 found,
                 blocks_count: 0,
+                is_readers: self.is_readers,
             };
             while let Some((_, version)) = recent.next_if(|(of, _)| *of == block) {
                 search.offer_owned(version);

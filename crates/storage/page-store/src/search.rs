@@ -41,6 +41,8 @@ pub(crate) struct Search<'a> {
     pub(crate) found: Vec<Version>,
     /// The blocks of layers that it has looked into.
     pub(crate) blocks_count: u64,
+    /// A reader waits for it, and not background work.
+    pub(crate) is_readers: bool,
 }
 
 impl Search<'_> {

@@ -17,7 +17,7 @@ use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
 use crate::key::{Key, Value, Version, order};
 use crate::layer::writer::LayerWriter;
-use crate::layer::{BlockCache, Layer, both, each_layer, newest_first};
+use crate::layer::{BlockCache, Layer, both, search_layers};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
@@ -407,6 +407,7 @@ impl SegmentStore {
             depth,
             found: Vec::new(),
             blocks_count: 0,
+            is_readers: false,
         };
         self.search(&mut search, cache).map(|()| search.found)
     }
@@ -420,8 +421,7 @@ impl SegmentStore {
             let of_key = memtables.both().filter_map(|memtable| memtable.versions.get(key));
             of_key.flatten().for_each(|version| search.offer(version));
         }
-        let layers = self.layers();
-        each_layer(newest_first(&layers), |layer| layer.search(search, cache))?;
+        search_layers(&self.layers(), search, cache)?;
         order(&mut search.found);
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use engine::{Engine, EngineError, Touch};
+use engine::{Engine, EngineError, Excerpt, Touch};
 use units::{EngineId, Lsn, PageKey};
 
 /// The engine inside.
@@ -32,7 +32,7 @@ impl Engine for Contained {
         contain(end, || self.0.apply(record, end, key, page))
     }
 
-    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Vec<u8>> {
+    fn excerpt(&self, record: &[u8], key: PageKey) -> Option<Excerpt> {
         telemetry::contain(|| self.0.excerpt(record, key)).unwrap_or_else(|panic| {
             tracing::error!(page = %key, %panic, "store.index: the engine panicked, so the page keeps the whole record");
             None

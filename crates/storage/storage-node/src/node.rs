@@ -131,7 +131,7 @@ impl Node {
     /// alone. The semaphore is never closed.
     pub(crate) async fn room_for(&self, request: &Request) -> Option<OwnedSemaphorePermit> {
         let bytes = match request {
-            Request::Append { batch, .. } => u32::try_from(batch.bytes().len()).unwrap_or(u32::MAX),
+            Request::Append { batch, .. } => u32::try_from(batch.size()).unwrap_or(u32::MAX),
             _ => 0,
         };
         let room = self.waiting_log.clone();

@@ -8,7 +8,7 @@ use units::ClusterId;
 use super::*;
 use crate::caller::Addresses;
 use crate::credentials::{Credentials, Secret};
-use crate::handshake::{admit, meet, refuse};
+use crate::handshake::{admit, meet};
 
 fn credentials() -> Credentials {
     Credentials {
@@ -113,31 +113,5 @@ fn a_call_is_in_flight_until_its_connection_ends() {
         drop(stream);
         happened.notified().await;
         assert_eq!(link.in_flight(), 0);
-    });
-}
-
-#[test]
-fn a_link_for_reads_falls_back_to_the_version_of_an_earlier_node() {
-    on_one_thread(async {
-        for is_earlier in [false, true] {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let caller = Caller {
-                credentials: credentials(),
-                addresses: Addresses::default(),
-            };
-            let link = NodeLink::start_for_reads(&caller, "storage-1", &listener.local_addr().unwrap().to_string());
-            if is_earlier {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                assert_ne!(stream.read(&mut [0; 512]).await.unwrap(), 0);
-                refuse(&mut stream, "it speaks version 11".to_owned()).await;
-            }
-            let (mut stream, _) = listener.accept().await.unwrap();
-            meet(&mut stream, &credentials()).await.expect("a greeting");
-            admit(&mut stream).await.expect("it listens");
-            while !link.is_connected() {
-                tokio::task::yield_now().await;
-            }
-            assert_eq!(link.takes_page_lists(), !is_earlier);
-        }
     });
 }

@@ -22,7 +22,7 @@ impl Shipper {
                     "kept batches leave no hole"
                 );
                 previous = Some(sent.batch.position());
-                retained_bytes += sent.batch.bytes().len() as u64;
+                retained_bytes += sent.batch.size() as u64;
             }
             assert!(
                 previous.is_none() || previous == group.last,

@@ -94,7 +94,7 @@ impl Shipper {
         header: Option<FlushHeader>,
         share: Share,
     ) -> Result<EncodedBatch, FlushTooLong> {
-        let batch = EncodedBatch::new(Batch {
+        let batch = EncodedBatch::compressed(Batch {
             volume: self.volume,
             group,
             epoch: self.path.epoch(),
@@ -104,7 +104,7 @@ impl Shipper {
             items: share.items,
             elsewhere: share.elsewhere,
         });
-        let bytes = batch.bytes().len();
+        let bytes = batch.size();
         if BATCH_BYTES_MAX < bytes {
             return Err(FlushTooLong { end, bytes });
         }
@@ -113,11 +113,11 @@ impl Shipper {
 
     /// Keeps a part of a flush and sends it to the copies of its group.
     fn keep(&mut self, id: GroupId, sent: Sent, effects: &mut Vec<ShipperEffect>) {
-        self.gather(id, sent.end, sent.batch.bytes().len());
+        self.gather(id, sent.end, sent.batch.size());
         let Some(group) = self.group_mut(id) else {
             return;
         };
-        let bytes = sent.batch.bytes().len() as u64;
+        let bytes = sent.batch.size() as u64;
         group.last = Some(sent.batch.position());
         group.sent.push_back(sent);
         let copies: Vec<SegmentId> = group.copies.keys().copied().collect();
@@ -190,7 +190,7 @@ impl Shipper {
                 self.starved.insert((copy.node, group.id, segment));
                 return;
             }
-            copy.sent(sent.end, sent.batch.bytes().len() as u64, flights);
+            copy.sent(sent.end, sent.batch.size() as u64, flights);
             effects.push(ShipperEffect::Send {
                 segment,
                 request: Request::Append {
@@ -255,7 +255,7 @@ impl Shipper {
 
     fn release_oldest(&mut self, id: GroupId) {
         if let Some(sent) = self.group_mut(id).and_then(|group| group.sent.pop_front()) {
-            self.retained_bytes -= sent.batch.bytes().len() as u64;
+            self.retained_bytes -= sent.batch.size() as u64;
         }
         self.list(id);
     }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use cluster_records::hosts::{self, Hosts};
 use cluster_records::identity::random_hex;
-use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_records::layout::{Cluster, Layout};
 use cluster_records::place::{Place, copied_while_running, mark, shared, unmark};
 use supervision::Process;
 
@@ -76,7 +76,8 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
     // Version 4 names the engine in the volume's descriptor and in each segment's state. The daemons add that with their next write.
     // Version 5 may have further clusters, layers that several segments name, and images beside deltas: nothing that is there changes.
     // Version 6 has the desired state in the metadata store: `desired::adopt` completes that migration.
-    cluster.format_version = cluster.format_version.max(FORMAT_VERSION);
+    // Version 8 may have compressed batches and divided records. Nothing that is there changes.
+    cluster.raise_format();
     Ok(arrival)
 }
 
@@ -94,7 +95,7 @@ fn take_further_over(layout: &Layout, mut cluster: Cluster, arrival: Arrival) ->
     }
     let runs = |name: &str| Process::from_file(&layout.pid_file(name), layout.directory()).is_some();
     ports::replace_taken(&mut cluster, runs)?;
-    cluster.format_version = FORMAT_VERSION;
+    cluster.raise_format();
     cluster.store(layout)
 }
 
@@ -120,7 +121,7 @@ fn bring_up_to_date(layout: &Layout, cluster: &mut Cluster, place: &Place, is_tr
         bail!(torn(layout.directory()));
     }
     cluster.place = before;
-    cluster.format_version = FORMAT_VERSION;
+    cluster.raise_format();
     cluster.store(layout)
 }
 

@@ -11,7 +11,7 @@ use control_api::scaling::ScalingSettings;
 use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
-use super::{Additional, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
+use super::{Additional, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
 use crate::engine_name::{Major, Series, stored_major};
 use crate::identity::Identity;
 use crate::network::{Alias, AllowList};
@@ -21,7 +21,7 @@ use crate::place::Place;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// [`FORMAT_VERSION`].
+    /// [`FORMAT_VERSION`](super::FORMAT_VERSION).
     pub format_version: u32,
     /// The identity that all clusters of the directory show to the storage nodes.
     pub cluster: String,
@@ -308,21 +308,6 @@ impl Cluster {
     /// Its engine and major version.
     pub fn series(&self) -> Series {
         Series::new(self.engine, self.major)
-    }
-
-    /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.
-    pub fn is_current(&self) -> bool {
-        FORMAT_VERSION <= self.format_version
-    }
-
-    /// For the top directory: whether any of its clusters is or was encrypted.
-    pub fn uses_encryption(&self) -> bool {
-        self.format_version == ENCRYPTED_FORMAT_VERSION
-    }
-
-    /// Whether it knows its place and marks what is being written, as it does from version 3 on.
-    pub fn is_movable(&self) -> bool {
-        3 <= self.format_version
     }
 
     /// The writer, or the first of several.

@@ -46,10 +46,6 @@ fn admit(home: &Layout, request: &[u8]) -> Result<JoinReply> {
     let request: JoinRequest = serde_json::from_slice(request).ok().with_context(other_release)?;
     let own = Hosts::load(home)?.context("this host has invited no other")?.own;
     let (store, mut clusters) = (home.store()?, home.clusters()?);
-    anyhow::ensure!(
-        request.supports_encryption || !clusters[0].1.uses_encryption(),
-        other_release()
-    );
     clusters.retain(|(_, cluster)| cluster.exists());
     let engines = Vec::from_iter(clusters.iter().map(|(_, cluster)| cluster.series()));
     let fingerprint = authority::read(&store)?.0.signer.fingerprint()?;
@@ -218,7 +214,6 @@ mod tests {
             secret: secret.to_owned(),
             attempt: Some(attempt.to_owned()),
             format_version: FORMAT_VERSION,
-            supports_encryption: true,
             host,
             disks: Vec::new(),
             keys: Some(host_link::Keys::generate().unwrap().public()),

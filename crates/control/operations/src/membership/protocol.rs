@@ -20,9 +20,6 @@ pub(crate) struct JoinRequest {
     pub attempt: Option<String>,
     /// The directory format of its release.
     pub format_version: u32,
-    /// Its release can read encrypted data.
-    #[serde(default)]
-    pub supports_encryption: bool,
     pub host: Host,
     pub disks: Vec<String>,
     /// The keys to certify. Without them the request is only checked.

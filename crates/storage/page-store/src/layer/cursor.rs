@@ -69,7 +69,7 @@ impl<'a> Cursor<'a> {
         // Of the blocks that begin before the key, only the last can have versions of it.
         self.next_index += before_count.saturating_sub(1);
         if FEW_BLOCKS < end_index - self.next_index {
-            return self.layer.search(search, cache);
+            return self.layer.search(search, cache).map(drop);
         }
         loop {
             while let Some((found, version)) = self.head.take_if(|(found, _)| *found <= *key) {

@@ -103,6 +103,46 @@ fn layers_are_merged_early_once_reads_have_cost_as_much_as_the_merge() {
     world.check();
 }
 
+#[test]
+fn a_few_reads_of_spread_pages_merge_all_layers_but_the_oldest() {
+    let mut world = World::new();
+    (0..3).for_each(|_| load(&mut world, 0, 1));
+    world.announce(0, true);
+    let config = crate::StoreConfig {
+        compaction_layers: 4,
+        ..config()
+    };
+    world.store = open_configured(&world.disk, config).store;
+    world.announce(0, true);
+    let layers = || {
+        Vec::from_iter(
+            world
+                .store
+                .segment(SEGMENT)
+                .expect("it is there")
+                .layers()
+                .iter()
+                .map(|layer| (layer.number, layer.blocks.count())),
+        )
+    };
+    let before = layers();
+    assert_eq!(before.len(), 3);
+    let (oldest, blocks_count) = *before.iter().min().expect("three layers");
+    for block in blocks(0).take(1 + blocks_count / 4) {
+        let read = world
+            .store
+            .read_page_list(SEGMENT, &world.path, world.last.lsn, &[FORK.page(block)]);
+        read.expect("a page");
+    }
+    world.upkeep();
+    let after = layers();
+    assert!(
+        after.len() == 2 && after.contains(&(oldest, blocks_count)),
+        "{before:?} became {after:?}"
+    );
+    world.check();
+}
+
 /// Blocks of all layers, and how many of them are known to be settled.
 fn settled_blocks(world: &World) -> (usize, usize) {
     let segment = world.store.segment(SEGMENT).expect("it is there");

@@ -7,6 +7,7 @@ use wire_format::log::LogAsked;
 use super::toy::*;
 use super::world::*;
 use crate::ReadError;
+use crate::key::{Key, Value};
 
 fn asked(world: &World, after: Lsn, offset: u32) -> LogAsked {
     LogAsked {
@@ -110,4 +111,22 @@ fn an_answer_that_is_full_between_two_parts_of_the_log_lacks_nothing() {
         let wanted = expected.iter().filter(|end| beginning.raw() < **end);
         assert!(ends.iter().eq(wanted), "above {beginning}");
     }
+}
+
+#[test]
+fn a_divided_record_is_whole_only_in_the_log() {
+    let (mut world, record) = (World::new(), vec![3, 50, 1, 60, 2, 70, TRUNCATE, 5]);
+    world.append(std::slice::from_ref(&record), 1);
+    world.sync();
+    world.store.write_memtables().expect("a good disk");
+    let segment = world.store.segment(SEGMENT).expect("it is there");
+    for block in 1..=3 {
+        let key = Key::Page(FORK.page(block));
+        let versions = segment.visible(&key, &world.path, Position::ZERO, Lsn::MAX, &world.store.blocks);
+        let value = &versions.expect("a good disk")[0].value;
+        assert!(matches!(value, Value::Delta { record, .. } if record.len() == 2));
+    }
+    let log = world.store.log(SEGMENT, &asked(&world, Lsn::ZERO, 0)).expect("the log");
+    assert!(matches!(&log.items[..], [Item::Record { bytes, .. }] if *bytes == record));
+    world.check();
 }

@@ -45,7 +45,11 @@ pub(super) fn open(disk: &MemoryDisk) -> Opened {
 }
 
 pub(super) fn open_with(disk: &MemoryDisk, keyring: Keyring) -> Opened {
-    PageStore::open(Arc::new(disk.clone()), StoreConfig { keyring, ..config() }, ToyVolumes).expect("the store opens")
+    open_configured(disk, StoreConfig { keyring, ..config() })
+}
+
+pub(super) fn open_configured(disk: &MemoryDisk, config: StoreConfig) -> Opened {
+    PageStore::open(Arc::new(disk.clone()), config, ToyVolumes).expect("the store opens")
 }
 
 pub(super) fn batch(position: Position, previous: Position, records: &[Vec<u8>], catalog: u8) -> EncodedBatch {

@@ -170,7 +170,6 @@ fn ask(
         secret: token.secret.clone(),
         attempt,
         format_version: FORMAT_VERSION,
-        supports_encryption: true,
         host: this_host::record(home, network, options.roles.clone())?,
         disks: options.disks.iter().map(|disk| disk.display().to_string()).collect(),
         keys,

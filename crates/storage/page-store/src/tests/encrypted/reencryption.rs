@@ -22,16 +22,9 @@ fn the_marker_is_in_no_file_once_nothing_is_pending() {
             "{place}"
         );
     }
-    let version = |world: &World| world.disk.read_all("manifest").unwrap()[8];
-    assert_eq!(version(&world), 5);
     for active in [1, 2] {
         activate(&world.store, active);
         write_markers(&mut world, 1);
-        assert_eq!(
-            version(&world),
-            6,
-            "older builds refuse the store from the first encrypted batch on"
-        );
         while 0 < pending_bytes(&world.store) {
             assert_eq!(world.store.reencrypt(Throttle::NONE), Ok(true));
             write_markers(&mut world, 2);
