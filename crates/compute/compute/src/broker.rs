@@ -1,155 +1,175 @@
-//! The page broker: one for the instance, asked by every backend over a unix socket.
+//! The page broker: one for the server, asked by every backend over a Unix socket.
 //!
-//! A backend asks one question at a time and waits. What a scan will want next is read ahead, and so is what a backend says that it
-//! will ask for; an answer brings along what is there of it. A page from there answers a question only if it was read from a copy
-//! that was complete up to the LSN the backend needs, so it is never staler than a fresh read may be; one that is brought along is
-//! given together with that LSN.
+//! The main thread only greets a backend, and passes its connection to a read thread. All threads share the pages that were read ahead.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+mod connection;
+
+use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-use bytes::{Buf, Bytes, BytesMut};
 use local_requests::{accept, listen};
-use node_link::Outbox;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
-use tokio::sync::Notify;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use units::{ForkKey, Lsn, PageKey};
-use wire_format::SentPage;
-use wire_format::broker::{
-    ANNOUNCED_RUNS_MAX, ANSWER_PAGES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion, BrokerRequest, ERROR_BYTES_MAX,
-    FORKS_LISTED_MAX, ForkSize, PagesHead, REQUEST_BYTES, Status,
-};
+use units::Lsn;
+use wire_format::broker::BROKER_VERSION;
 use wire_format::scan::SCAN_GREETING;
 
-use crate::catalog::Forks;
-use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
-use crate::pages::{PageSource, ReadPagesError};
-use crate::read_ahead::{BATCH_PAGES_MAX, ReadAhead};
-use crate::scans::Relay;
+use crate::config::{Limits, SCANS_MAX};
+use crate::metrics::{BACKENDS, BACKENDS_REFUSED, READ_AHEAD_HITS};
+use crate::pages::{PageSource, ReadState};
+use crate::read_ahead::ReadAhead;
+use crate::read_threads::{ReadThread, ReadThreads};
+use crate::remote::Remote;
 use crate::socket::QuietStream;
+use crate::system::locked;
+use crate::task::Task;
 use crate::topology::Topology;
-
-/// Room for what a backend sends before it waits: its question, and what it announces.
-const REQUESTS_BYTES: usize = (ANNOUNCED_RUNS_MAX + 1) * REQUEST_BYTES;
-/// So many times the pages that a scan asks for are read ahead of it: they are on their way while it uses those that it has.
-const DISTANCE: u16 = 4;
-/// A backend that announces its pages knows where a short range ends. Only a scan that wants this many is read ahead as well.
-const ANNOUNCED_SCAN_PAGES_MIN: u16 = 8;
-/// Pages that one backend announced and has not got yet, at most: the oldest are forgotten.
-const ANNOUNCED_MAX: usize = 1024;
-
-/// The broker's view of the volume.
-struct View {
-    source: Rc<PageSource>,
-    forks: Rc<RefCell<dyn Forks>>,
-}
-
-/// The pages that one backend has announced.
-#[derive(Default)]
-struct Announced {
-    /// Those that are read together once the rest of its message is decoded.
-    new: Vec<PageKey>,
-    /// Those that it has not got yet, in its order.
-    expected: VecDeque<PageKey>,
-}
+use connection::Connection;
 
 /// The page broker of one server.
 pub struct Broker {
-    view: RefCell<View>,
-    /// Of a reader that is being promoted: where its replay ends, and the view of its reign.
-    next_view: RefCell<Option<(Lsn, View)>>,
-    topology: Rc<Topology>,
-    ahead: RefCell<ReadAhead>,
+    states: Mutex<States>,
+    topology: Remote<Topology>,
+    ahead: Mutex<ReadAhead>,
     arrived: Notify,
-    relay: Rc<Relay>,
-    backends: Cell<usize>,
-    backends_max: usize,
-    record_end: Box<dyn Fn(Lsn) -> Lsn>,
-    /// Pages given to backends out of the read-ahead cache.
-    pub pages_read_ahead: Cell<u64>,
+    record_end: Box<dyn Fn(Lsn) -> Lsn + Send + Sync>,
+    pages_read_ahead: AtomicU64,
+}
+
+struct States {
+    current: Arc<ReadState>,
+    /// Of a reader that is being promoted: where its replay ends, and the state of its own epoch.
+    next: Option<(Lsn, Arc<ReadState>)>,
 }
 
 impl Broker {
-    /// A broker over `source` and `forks`. `record_end` gives the end of the last log record that a backend means by an LSN.
-    pub fn new(
-        source: Rc<PageSource>,
-        forks: Rc<RefCell<dyn Forks>>,
+    /// Listens on `socket`, and serves backends from `source` until the task is dropped. `record_end` gives the end of the last log
+    /// record that a backend means by an LSN.
+    pub fn start(
+        socket: &Path,
+        source: &PageSource,
         topology: Rc<Topology>,
+        limits: &Limits,
+        record_end: impl Fn(Lsn) -> Lsn + Send + Sync + 'static,
+    ) -> io::Result<(Arc<Broker>, Task)> {
+        let listener = server_user::impersonate(|| listen(socket))?;
+        let (remote, jobs) = Remote::channel();
+        let broker = Broker::new(source, remote, limits.readahead_pages_max, record_end);
+        let backends_max = limits.backends_max.min(Semaphore::MAX_PERMITS - SCANS_MAX);
+        let reception = Rc::new(Reception {
+            broker: broker.clone(),
+            threads: RefCell::new(ReadThreads::start(source)?),
+            connections: Arc::new(Semaphore::new(backends_max + SCANS_MAX)),
+            backends: Arc::new(Semaphore::new(backends_max)),
+        });
+        let serving = Task::spawn(async move {
+            tokio::join!(reception.serve(listener), jobs.run(topology));
+        });
+        Ok((broker, serving))
+    }
+
+    fn new(
+        source: &PageSource,
+        topology: Remote<Topology>,
         readahead_pages_max: usize,
-        backends_max: usize,
-        record_end: impl Fn(Lsn) -> Lsn + 'static,
-    ) -> Rc<Broker> {
-        Rc::new(Broker {
-            view: RefCell::new(View { source, forks }),
-            next_view: RefCell::default(),
+        record_end: impl Fn(Lsn) -> Lsn + Send + Sync + 'static,
+    ) -> Arc<Broker> {
+        Arc::new(Broker {
+            states: Mutex::new(States {
+                current: source.state().clone(),
+                next: None,
+            }),
             topology,
-            ahead: RefCell::new(ReadAhead::new(readahead_pages_max)),
+            ahead: Mutex::new(ReadAhead::new(readahead_pages_max)),
             arrived: Notify::new(),
-            relay: Relay::new(),
-            backends: Cell::new(0),
-            backends_max,
             record_end: Box::new(record_end),
-            pages_read_ahead: Cell::new(0),
+            pages_read_ahead: AtomicU64::new(0),
         })
     }
 
-    /// Answers from these once the server asks for a size as of `end`: it has replayed all log then, and written none.
-    pub fn change_over_at(&self, end: Lsn, source: Rc<PageSource>, forks: Rc<RefCell<dyn Forks>>) {
-        self.next_view.replace(Some((end, View { source, forks })));
+    /// Answers from `source` once the server asks for a size as of `end`: it has replayed all log then, and written none.
+    pub fn change_over_at(&self, end: Lsn, source: &PageSource) {
+        locked(&self.states).next = Some((end, source.state().clone()));
     }
 
-    fn source(&self) -> Rc<PageSource> {
-        self.view.borrow().source.clone()
+    /// How many pages backends have got that were read ahead.
+    pub fn pages_read_ahead(&self) -> u64 {
+        self.pages_read_ahead.load(Ordering::Relaxed)
     }
 
-    fn forks(&self) -> Rc<RefCell<dyn Forks>> {
-        self.view.borrow().forks.clone()
+    fn count_hits(&self, count: u64) {
+        self.pages_read_ahead.fetch_add(count, Ordering::Relaxed);
+        READ_AHEAD_HITS.add(count);
     }
 
-    /// Listens on `socket` and serves backends until the task is dropped.
-    pub async fn serve(self: Rc<Broker>, socket: &Path) -> io::Result<()> {
-        let listener = server_user::impersonate(|| listen(socket))?;
+    fn state(&self) -> Arc<ReadState> {
+        locked(&self.states).current.clone()
+    }
+
+    /// The state for a question about a size as of `needed`.
+    fn state_as_of(&self, needed: Lsn) -> Arc<ReadState> {
+        let mut states = locked(&self.states);
+        if let Some((_, next)) = states.next.take_if(|(end, _)| *end <= needed) {
+            states.current = next;
+        }
+        states.current.clone()
+    }
+}
+
+/// The main thread's part.
+struct Reception {
+    broker: Arc<Broker>,
+    threads: RefCell<ReadThreads>,
+    /// Of backends and of parallel scans together.
+    connections: Arc<Semaphore>,
+    backends: Arc<Semaphore>,
+}
+
+fn admit(places: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    let place = places.clone().try_acquire_owned().ok();
+    if place.is_none() {
+        BACKENDS_REFUSED.increment();
+        tracing::warn!("broker.refuse: more backends than `backends_max`");
+    }
+    place
+}
+
+fn log_end(outcome: io::Result<()>) {
+    if let Err(error) = outcome {
+        tracing::debug!(%error, "broker.disconnect");
+    }
+}
+
+impl Reception {
+    async fn serve(self: Rc<Reception>, listener: UnixListener) {
+        let mut greetings = JoinSet::new();
         loop {
-            let stream = accept(|| listener.accept()).await.0;
-            if self.backends_max + self.relay.scans_count() <= self.backends.get() {
-                BACKENDS_REFUSED.increment();
-                tracing::warn!(
-                    limit = self.backends_max,
-                    "broker.refuse: more backends than `backends_max`"
-                );
-                continue;
+            let (stream, reception) = (accept(|| listener.accept()).await.0, self.clone());
+            while greetings.try_join_next().is_some() {}
+            if let Some(place) = admit(&self.connections) {
+                greetings.spawn_local(async move { log_end(reception.greet(stream, place).await) });
             }
-            let broker = self.clone();
-            tokio::task::spawn_local(async move {
-                broker.backends.set(broker.backends.get() + 1);
-                let _counted = BACKENDS.hold();
-                if let Err(error) = broker.serve_backend(stream).await {
-                    tracing::debug!(%error, "broker.disconnect");
-                }
-                broker.backends.set(broker.backends.get() - 1);
-            });
         }
     }
 
-    async fn serve_backend(self: &Rc<Broker>, stream: UnixStream) -> io::Result<()> {
-        let mut stream = QuietStream::new(stream)?;
+    async fn greet(&self, mut stream: UnixStream, place: OwnedSemaphorePermit) -> io::Result<()> {
         let mut hello = [0; 8];
         stream.read_exact(&mut hello).await?;
         let version = u32::from_le_bytes([hello[0], hello[1], hello[2], hello[3]]);
-        let mut answer = [0; 8];
-        answer[..4].copy_from_slice(&BROKER_VERSION.to_le_bytes());
-        answer[4..].copy_from_slice(&std::process::id().to_le_bytes());
-        stream.write_all(&answer).await?;
-        if version == SCAN_GREETING {
-            let locate = |needed| (self.source(), (self.record_end)(needed));
-            return self.relay.serve(stream, locate).await;
+        let is_scan = version == SCAN_GREETING;
+        let backend_place = if is_scan { None } else { admit(&self.backends) };
+        if !is_scan && backend_place.is_none() {
+            return Ok(());
         }
-        if version != BROKER_VERSION {
+        let answer = [BROKER_VERSION, std::process::id()].map(u32::to_le_bytes);
+        stream.write_all(answer.as_flattened()).await?;
+        if !is_scan && version != BROKER_VERSION {
             tracing::error!(
                 theirs = version,
                 ours = BROKER_VERSION,
@@ -157,298 +177,22 @@ impl Broker {
             );
             return Ok(());
         }
-        let mut requests = BytesMut::with_capacity(REQUESTS_BYTES);
-        let mut announced = Announced::default();
-        let mut out = Outbox::default();
-        loop {
-            while let Some(bytes) = requests.first_chunk() {
-                let request = BrokerRequest::decode(bytes).map_err(io::Error::other)?;
-                requests.advance(REQUEST_BYTES);
-                self.answer(request, &mut announced, &mut out).await;
-                if out.bytes() != 0 {
-                    out.write_to(&mut stream).await?;
+        let (stream, broker) = (stream.into_std()?, self.broker.clone());
+        let work = async move |thread: Rc<ReadThread>| {
+            let _held = (BACKENDS.hold(), place, backend_place);
+            let serving = async {
+                let stream = QuietStream::from_std(stream)?;
+                let locate = |needed| (thread.source(&broker.state()), (broker.record_end)(needed));
+                match is_scan {
+                    true => thread.relay.serve(stream, locate).await,
+                    false => Connection { broker, thread }.serve(stream).await,
                 }
-            }
-            self.read_announced(&mut announced);
-            requests.reserve(REQUESTS_BYTES - requests.len());
-            if stream.read_buf(&mut requests).await? == 0 {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn answer(self: &Rc<Broker>, request: BrokerRequest, announced: &mut Announced, out: &mut Outbox) {
-        count_question(&request.question);
-        let number = request.number;
-        match request.question {
-            BrokerQuestion::ForkBlocks { fork, needed } => self.answer_fork(number, fork, needed, out).await,
-            BrokerQuestion::ListForks {
-                tablespace,
-                database,
-                after,
-            } => {
-                let forks = self
-                    .forks()
-                    .borrow()
-                    .list(tablespace, database, after, FORKS_LISTED_MAX);
-                answer_forks(number, &forks, out);
-            }
-            BrokerQuestion::ReadPage {
-                key,
-                needed,
-                count,
-                together,
-            } => {
-                let needed = (self.record_end)(needed);
-                self.read_announced(announced);
-                match self
-                    .pages(key, needed, (count, together), &mut announced.expected)
-                    .await
-                {
-                    Ok(given) => given.answer(number, out),
-                    Err(error) => {
-                        tracing::error!(page = %key, %needed, %error, "page.read");
-                        let status = match &error {
-                            ReadPagesError::Unreachable { .. } => Status::ReadFailed,
-                            ReadPagesError::Wrong { .. } => Status::Corrupt,
-                            ReadPagesError::Fenced { .. } => Status::Fenced,
-                        };
-                        answer_error(number, status, error.to_string(), out);
-                    }
-                }
-            }
-            BrokerQuestion::ReadAhead { key, count } => self.note_announced(key, count, announced),
-            BrokerQuestion::Topology => answer(number, Status::Ok, 0, self.topology.to_json().into_bytes(), out),
-            BrokerQuestion::Direct(directive) => answer(
-                number,
-                Status::Ok,
-                self.topology.direct(directive) as u32,
-                Vec::new(),
-                out,
-            ),
-        }
-    }
-
-    async fn answer_fork(&self, number: u32, fork: ForkKey, needed: Lsn, out: &mut Outbox) {
-        let needed = (self.record_end)(needed);
-        if let Some((_, view)) = self.next_view.borrow_mut().take_if(|(end, _)| *end <= needed) {
-            self.view.replace(view);
-        }
-        // What is durable was received before.
-        if let Err(durable) = self.source().reach(needed).await {
-            let text = format!("the log of its change at {needed} is durable up to {durable} only");
-            return answer_error(number, Status::ReadFailed, text, out);
-        }
-        let info = self.forks().borrow().fork(fork);
-        let status = if info.blocks.is_some() {
-            Status::Ok
-        } else {
-            Status::Absent
-        };
-        let value = info.blocks.unwrap_or(0);
-        answer(number, status, value, vec![u8::from(info.unlogged)], out);
-    }
-
-    /// The page, and what is at hand of those that the backend will want next.
-    async fn pages(
-        self: &Rc<Broker>,
-        key: PageKey,
-        needed: Lsn,
-        (count, together): (u16, u16),
-        announced: &mut VecDeque<PageKey>,
-    ) -> Result<Given, ReadPagesError> {
-        let is_predicted = count < ANNOUNCED_SCAN_PAGES_MIN && announced.contains(&key);
-        let page = self.page(key, needed, if is_predicted { 1 } else { count }).await?;
-        let mut given = Given {
-            complete: Lsn::MAX,
-            blocks: vec![key.block],
-            pages: vec![page],
-        };
-        let most = usize::from(together).min(ANSWER_PAGES_MAX);
-        let mut ahead = self.ahead.borrow_mut();
-        let soon = (key.block..=u32::MAX).take(usize::from(count)).skip(1);
-        for block in soon.take(most.saturating_sub(1)) {
-            let Some(page) = ahead.take_early(key.fork.page(block)) else {
-                break;
             };
-            given.add(block, page);
-        }
-        announced.retain(|wanted| {
-            if *wanted != key
-                && wanted.fork == key.fork
-                && given.pages.len() < most
-                && let Some(page) = ahead.take_early(*wanted)
-            {
-                given.add(wanted.block, page);
-            }
-            ahead.is_known(wanted)
-        });
-        drop(ahead);
-        let brought_along = given.pages.len() as u64 - 1;
-        self.pages_read_ahead.set(self.pages_read_ahead.get() + brought_along);
-        READ_AHEAD_HITS.add(brought_along);
-        Ok(given)
-    }
-
-    async fn page(self: &Rc<Broker>, key: PageKey, needed: Lsn, count: u16) -> Result<SentPage, ReadPagesError> {
-        loop {
-            let arriving = self.arrived.notified();
-            tokio::pin!(arriving);
-            arriving.as_mut().enable();
-            let taken = self.ahead.borrow_mut().take(key, needed);
-            if let Some(page) = taken {
-                self.pages_read_ahead.set(self.pages_read_ahead.get() + 1);
-                READ_AHEAD_HITS.increment();
-                self.read_ahead(key, count);
-                return Ok(page);
-            }
-            if !self.ahead.borrow().is_on_the_way(&key) {
-                break;
-            }
-            arriving.await;
-        }
-        self.ahead.borrow_mut().note_miss(key, count);
-        self.read_ahead(key, count);
-        let mut pages = self.source().read(key, 1, needed).await?;
-        pages.pop().ok_or_else(|| ReadPagesError::Wrong {
-            key,
-            what: "a storage node answered no page".into(),
-        })
-    }
-
-    /// Starts reading what a scan that wants `count` pages from `key` on will want behind them.
-    fn read_ahead(self: &Rc<Broker>, key: PageKey, count: u16) {
-        if count < 2 {
-            return;
-        }
-        let fork_blocks = self.forks().borrow().fork(key.fork).blocks.unwrap_or(0);
-        let count = count.saturating_mul(DISTANCE);
-        let runs = self.ahead.borrow_mut().begin(key, count, fork_blocks);
-        runs.into_iter().for_each(|keys| self.fetch(keys));
-    }
-
-    fn note_announced(&self, key: PageKey, count: u16, announced: &mut Announced) {
-        let fork_blocks = self.forks().borrow().fork(key.fork).blocks.unwrap_or(0);
-        let end = fork_blocks.min(key.block.saturating_add(count.min(BATCH_PAGES_MAX).into()));
-        announced.new.extend((key.block..end).map(|block| key.fork.page(block)));
-    }
-
-    /// Starts reading what a backend has just said that it will ask for.
-    fn read_announced(self: &Rc<Broker>, Announced { new, expected }: &mut Announced) {
-        if new.is_empty() {
-            return;
-        }
-        expected.extend(&*new);
-        expected.drain(..expected.len().saturating_sub(ANNOUNCED_MAX));
-        let wanted = self.ahead.borrow_mut().begin_wanted(std::mem::take(new));
-        wanted.runs.into_iter().for_each(|keys| self.fetch(keys));
-        if !wanted.scattered.is_empty() {
-            READ_AHEAD_PAGES.add(wanted.scattered.len() as u64);
-            tokio::task::spawn_local(self.clone().fetch_scattered(wanted.scattered));
-        }
-    }
-
-    /// Reads pages that follow each other and count as on their way, for the backend that asks for them.
-    fn fetch(self: &Rc<Broker>, keys: Vec<PageKey>) {
-        READ_AHEAD_PAGES.add(keys.len() as u64);
-        let broker = self.clone();
-        tokio::task::spawn_local(async move {
-            // What the pages will be good for: a copy that has less log would answer with older ones.
-            let complete = broker.source().durable();
-            let read = broker.source().read_ahead(keys[0], keys.len() as u32, complete).await;
-            broker.note_arrived(&keys, complete, read);
-        });
-    }
-
-    /// The same for scattered pages. The lists of all segments arrive together, so that the backend waits once for them.
-    async fn fetch_scattered(self: Rc<Broker>, keys: Vec<PageKey>) {
-        let (source, mut reads) = (self.source(), JoinSet::new());
-        let complete = source.durable();
-        for list in source.lists_of(&keys) {
-            let source = source.clone();
-            reads.spawn_local(async move { (source.read_list(&list, complete).await, list) });
-        }
-        for (read, list) in reads.join_all().await {
-            self.note_arrived(&list, complete, read);
-        }
-    }
-
-    fn note_arrived(&self, keys: &[PageKey], complete: Lsn, read: Result<Vec<SentPage>, ReadPagesError>) {
-        let pages = read.unwrap_or_else(|error| {
-            // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
-            tracing::debug!(%error, "page.read_ahead");
-            Vec::new()
-        });
-        self.ahead.borrow_mut().arrived(keys, complete, pages);
-        self.arrived.notify_waiters();
-    }
-}
-
-/// Pages for one backend.
-struct Given {
-    /// Up to where all log is in every page but the first.
-    complete: Lsn,
-    blocks: Vec<u32>,
-    pages: Vec<SentPage>,
-}
-
-impl Given {
-    fn add(&mut self, block: u32, (complete, page): (Lsn, SentPage)) {
-        self.complete = self.complete.min(complete);
-        self.blocks.push(block);
-        self.pages.push(page);
-    }
-
-    fn answer(self, number: u32, out: &mut Outbox) {
-        let head = PagesHead {
-            complete: self.complete,
-            blocks: self.blocks,
+            log_end(serving.await);
         };
-        let header = AnswerHeader {
-            number,
-            status: Status::Ok,
-            value: self.pages.len() as u32,
-            payload_bytes: (PagesHead::bytes_of(self.pages.len())
-                + self.pages.iter().map(|page| page.len()).sum::<usize>()) as u32,
-        };
-        out.push(Bytes::copy_from_slice(&header.encode()));
-        out.push(head.encode().into());
-        self.pages.into_iter().for_each(|page| out.push(page.into()));
+        match is_scan {
+            true => self.threads.borrow().first().spawn(work),
+            false => self.threads.borrow_mut().serve(work),
+        }
     }
 }
-
-fn answer(number: u32, status: Status, value: u32, payload: Vec<u8>, out: &mut Outbox) {
-    let header = AnswerHeader {
-        number,
-        status,
-        value,
-        payload_bytes: payload.len() as u32,
-    };
-    out.push(Bytes::copy_from_slice(&header.encode()));
-    out.push(payload.into());
-}
-
-fn answer_error(number: u32, status: Status, text: String, out: &mut Outbox) {
-    let mut text = text.into_bytes();
-    text.truncate(ERROR_BYTES_MAX);
-    answer(number, status, 0, text, out);
-}
-
-fn answer_forks(number: u32, forks: &[ForkSize], out: &mut Outbox) {
-    let payload = forks.iter().flat_map(ForkSize::encode).collect();
-    answer(number, Status::Ok, forks.len() as u32, payload, out);
-}
-
-/// Counts a question of a backend.
-fn count_question(question: &BrokerQuestion) {
-    let at = match question {
-        BrokerQuestion::ForkBlocks { .. } => 0,
-        BrokerQuestion::ListForks { .. } => 1,
-        BrokerQuestion::ReadPage { .. } => 2,
-        BrokerQuestion::ReadAhead { .. } | BrokerQuestion::Topology | BrokerQuestion::Direct(_) => return,
-    };
-    QUESTIONS.add(at, 1);
-}
-
-#[cfg(test)]
-mod tests;

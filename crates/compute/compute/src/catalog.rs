@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use engine::Touch;
@@ -19,12 +20,25 @@ pub struct ForkInfo {
     pub unlogged: bool,
 }
 
-/// What the broker knows of the volume's forks: the catalog of the log as far as it was received.
-pub trait Forks {
-    /// What is known of one.
-    fn fork(&self, fork: ForkKey) -> ForkInfo;
-    /// The first `count_max` after `after` of a tablespace and of a database, if one is given.
-    fn list(&self, tablespace: Option<u32>, database: Option<u32>, after: ForkKey, count_max: usize) -> Vec<ForkSize>;
+/// The catalog that the main thread and the read threads share. A thread must not lock it twice.
+#[derive(Clone, Default)]
+pub struct SharedCatalog(Arc<RwLock<Catalog>>);
+
+impl SharedCatalog {
+    /// Shares this one.
+    pub fn new(catalog: Catalog) -> SharedCatalog {
+        SharedCatalog(Arc::new(RwLock::new(catalog)))
+    }
+
+    /// Locks it for reading.
+    pub fn read(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks it for a change.
+    pub fn write(&self) -> RwLockWriteGuard<'_, Catalog> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Sizes of forks and small values, as of the last record that was looked at.
@@ -177,17 +191,23 @@ impl Catalog {
         self.take(&key, value.as_ref());
         entries.push(CatalogEntry { key, lsn, value });
     }
-}
 
-impl Forks for Catalog {
-    fn fork(&self, fork: ForkKey) -> ForkInfo {
+    /// What is known of a fork.
+    pub fn fork(&self, fork: ForkKey) -> ForkInfo {
         ForkInfo {
             blocks: self.forks.get(&fork).copied(),
             unlogged: self.forks.contains_key(&fork.relation.fork(fork::INIT)),
         }
     }
 
-    fn list(&self, tablespace: Option<u32>, database: Option<u32>, after: ForkKey, count_max: usize) -> Vec<ForkSize> {
+    /// The first `count_max` forks after `after` of a tablespace and of a database, if one is given.
+    pub fn list(
+        &self,
+        tablespace: Option<u32>,
+        database: Option<u32>,
+        after: ForkKey,
+        count_max: usize,
+    ) -> Vec<ForkSize> {
         let wanted = |relation: RelationKey| {
             tablespace.is_none_or(|tablespace| relation.tablespace == tablespace)
                 && database.is_none_or(|database| relation.database == database)

@@ -254,6 +254,8 @@ pub struct Limits {
     pub retained_bytes_max: u64,
     /// Pages read ahead of a sequential scan and not asked for yet.
     pub readahead_pages_max: usize,
+    /// Threads that read pages for the server. There are no more than CPUs, and at least one.
+    pub read_threads_max: usize,
     /// Connections of backends to the page broker.
     pub backends_max: usize,
     /// How long the server may take for a clean stop before it is killed, in milliseconds.
@@ -310,6 +312,7 @@ impl Default for Limits {
             flush_bytes_max: 1 << 20,
             retained_bytes_max: 128 << 20,
             readahead_pages_max: 4096,
+            read_threads_max: 8,
             backends_max: 2000,
             stop_ms_max: 20_000,
             opening_ms_max: 10_000,

@@ -2,7 +2,6 @@
 //!
 //! A reign calls [`Database`] in the order of its functions, and then the [`Server`] that it got. A reader gets a [`Standby`].
 
-use std::cell::RefCell;
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -15,7 +14,7 @@ use wire_format::CatalogEntry;
 use wire_format::feed::{Drain, StartingPoint};
 
 use crate::activity::Inspector;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, SharedCatalog};
 use crate::ended::Ended;
 pub use crate::loading::FirstContents;
 use crate::log::{LogReader, Records, Stretch};
@@ -93,8 +92,6 @@ pub struct ReaderStart<'a> {
     pub reader: &'a StateReader,
     /// Reads pages as of what the server has replayed,
     pub source: Rc<PageSource>,
-    /// and tells sizes as of there, once the server is started.
-    pub forks: Rc<RefCell<Catalog>>,
     /// Asks how far the log is durable.
     pub writer: DurableEnd,
 }
@@ -155,7 +152,7 @@ pub trait Database {
     fn start(
         &self,
         restored: Self::Restored,
-        catalog: Rc<RefCell<Catalog>>,
+        catalog: SharedCatalog,
         source: Rc<PageSource>,
     ) -> Result<Self::Server, Ended>;
 
@@ -287,12 +284,12 @@ pub trait Standby {
     fn promote(
         &self,
         promotion: &Self::Promotion,
-        catalog: Rc<RefCell<Catalog>>,
+        catalog: SharedCatalog,
         source: Rc<PageSource>,
     ) -> impl Future<Output = Result<(), Ended>>;
 
     /// The promoted server, which keeps `catalog` in step with its log.
-    fn into_server(self, promotion: Self::Promotion, catalog: Rc<RefCell<Catalog>>) -> Self::Server;
+    fn into_server(self, promotion: Self::Promotion, catalog: SharedCatalog) -> Self::Server;
 
     /// Ends it, to the last process.
     fn end(self) -> impl Future<Output = Result<(), Ended>>;

@@ -2,20 +2,24 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use node_link::keepalive::{PING, take_pings};
-use node_link::{Addresses, Caller, Credentials, NodeLink, Secret, handshake};
+use node_link::{Addresses, Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
-use units::{ClusterId, ForkKey, GroupId, Lsn, Page, Position, SegmentId};
+use tokio::sync::{mpsc, watch};
+use units::{ClusterId, Epoch, ForkKey, GroupId, Lsn, Page, SegmentId, SegmentKind, Zone};
 use wire_format::frame::encode_response;
 use wire_format::scan::ScanContext;
-use wire_format::{CatalogEntry, CatalogKey, Refusal, Request, Response};
+use wire_format::{CatalogEntry, CatalogKey, Member, Refusal, Request, Response};
 
-use crate::pages::ReadCopy;
-use crate::scan_link::ScanLink;
+use crate::config::Limits;
+use crate::latency::Hedge;
+use crate::pages::{PageSource, ReadCopy, ReadSettings, ReadState};
+use crate::read_links::ReadLinks;
 
+pub(crate) const DURABLE: Lsn = Lsn::from_raw(5000);
 const SEGMENT: SegmentId = SegmentId::from_bytes([3; 16]);
 
 /// How a node answers reads.
@@ -95,25 +99,45 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
             tokio::task::spawn_local(serve(stream, node.clone()));
         }
     });
-    let caller = Caller {
-        credentials: credentials(),
-        addresses: Addresses::default(),
+    let member = Member {
+        segment: SEGMENT,
+        node: name.to_owned(),
+        address,
+        zone: Zone::A,
+        kind: SegmentKind::Full,
     };
-    let link = NodeLink::start_for_reads(&caller, name, &address);
-    while !link.is_connected() {
+    let copy = ReadLinks::new(&caller()).copy(GroupId::LEAD, &member);
+    while !copy.link.is_connected() {
         tokio::task::yield_now().await;
     }
-    Rc::new(ReadCopy {
-        group: GroupId::LEAD,
-        segment: SEGMENT,
-        kind: units::SegmentKind::Full,
-        node: name.to_owned(),
-        link,
-        scan_link: ScanLink::new(&caller, name, &address),
-        complete: Cell::new(Position::ZERO),
-        late_at: Cell::new(None),
-        fetching_at: Cell::new(None),
-    })
+    copy
+}
+
+fn caller() -> Caller {
+    Caller {
+        credentials: credentials(),
+        addresses: Addresses::default(),
+    }
+}
+
+/// A source in epoch 7 whose reads may take `limit`, with the sender of its durable LSN, which is [`DURABLE`].
+pub(crate) fn source(copies: &[Rc<ReadCopy>], limit: Duration) -> (Rc<PageSource>, watch::Sender<Lsn>) {
+    source_hedged(copies, limit, Limits::default().hedge())
+}
+
+pub(crate) fn source_hedged(
+    copies: &[Rc<ReadCopy>],
+    limit: Duration,
+    hedge: Hedge,
+) -> (Rc<PageSource>, watch::Sender<Lsn>) {
+    let (sender, durable) = watch::channel(DURABLE);
+    let settings = ReadSettings {
+        limit,
+        hedge,
+        ..ReadSettings::new(&caller(), &Limits::default())
+    };
+    let state = ReadState::new(Epoch::from_raw(7), Default::default(), durable, settings);
+    (PageSource::new(state, copies.to_vec()), sender)
 }
 
 async fn serve(mut stream: TcpStream, node: Rc<Node>) {

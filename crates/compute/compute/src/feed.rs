@@ -10,6 +10,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -52,7 +53,7 @@ pub(crate) struct StartingPoints(Weak<Shared>);
 
 struct Shared {
     state: RefCell<State>,
-    groups: Rc<Groups>,
+    groups: Arc<Groups>,
     durable: watch::Receiver<Lsn>,
     /// Tells of what is no log. Each connection has a receiver.
     news: watch::Sender<()>,
@@ -96,7 +97,7 @@ impl Feed {
     pub(crate) fn start(
         instance: &Instance,
         descriptor: &VolumeDescriptor,
-        groups: Rc<Groups>,
+        groups: Arc<Groups>,
         durable: watch::Receiver<Lsn>,
     ) -> io::Result<Feed> {
         let lease = Duration::from_millis(instance.limits.hold_lease_ms);
@@ -249,7 +250,7 @@ impl Feed {
     pub(crate) fn tick(&self, floor: Lsn, starting_point: impl FnOnce() -> Option<StartingPoint>) {
         let state = &mut *self.shared.state.borrow_mut();
         state.floor = floor;
-        let awake_count = self.shared.groups.awake().len();
+        let awake_count = self.shared.groups.awake_count();
         if std::mem::replace(&mut state.awake_count, awake_count) != awake_count {
             self.shared.news.send_replace(());
         }

@@ -1,6 +1,5 @@
 //! Fences the volume of another writer, and reads pages at the end of its log.
 
-use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,12 +9,13 @@ use node_link::Caller;
 use units::{Epoch, Position, VolumeId};
 use volume::{Shipper, VolumeDescriptor};
 
+use crate::catalog::SharedCatalog;
 use crate::config::Limits;
 use crate::copies::Copies;
 use crate::ended::{Ended, broken};
 use crate::fleet::FleetWatch;
 use crate::metadata::Metadata;
-use crate::pages::PageSource;
+use crate::pages::{PageSource, ReadSettings, ReadState};
 use crate::recovery;
 use crate::shipping::{Shipping, TICK};
 use crate::state::StateReader;
@@ -70,14 +70,13 @@ pub async fn fence<T>(
         .await;
     let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
     let mut shipping = Shipping::new(Shipper::of(opened, limits.of_shipper()), copies)?;
-    let source = Rc::new(PageSource::new(
-        epoch,
-        shipping.copies.reads.clone(),
-        (Rc::new(RefCell::new(catalog)), shipping.groups.clone()),
-        shipping.durable(),
+    let settings = ReadSettings {
         limit,
-        limits.hedge(),
-    ));
+        ..ReadSettings::new(caller, limits)
+    };
+    let places = (SharedCatalog::new(catalog), shipping.groups.clone());
+    let state = ReadState::new(epoch, places, shipping.durable(), settings);
+    let source = PageSource::new(state, shipping.copies.reads.clone());
     let result = tokio::select! {
         result = read(source.clone()) => result.map_err(|error| broken("read the fenced volume", &error))?,
         Err(ended) = wake_groups(&mut shipping, &source) => return Err(ended),

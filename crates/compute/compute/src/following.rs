@@ -182,8 +182,8 @@ async fn follow<D: Database>(
     let catalog = reader.catalog(geometry, view.descriptor.groups.len()).await;
     let catalog = catalog.map_err(|error| broken("the state at the starting point", &error))?;
     if !D::HAS_PHYSICAL_READERS {
-        subscription.source.held.set(Some(point.at()));
-        subscription.replay.catalog.replace(catalog.clone());
+        subscription.source.state().hold_at(point.at());
+        *subscription.replay.catalog.write() = catalog.clone();
     }
     let start = ReaderStart {
         volume: view.descriptor.volume,
@@ -192,7 +192,6 @@ async fn follow<D: Database>(
         catalog: &catalog,
         reader: &reader,
         source: subscription.source.clone(),
-        forks: subscription.replay.catalog.clone(),
         writer: subscription.durable_end(),
     };
     let started = database.start_standby(start).await?;
@@ -206,7 +205,7 @@ async fn follow<D: Database>(
         stripe_blocks: geometry.stripe_blocks,
         stripes_counts: catalog.forks().iter().map(stripes_of).collect(),
     };
-    subscription.replay.catalog.replace(catalog);
+    *subscription.replay.catalog.write() = catalog;
     drop((view, reader));
     tokio::select! {
         ended = supply.run() => ended,
@@ -246,8 +245,8 @@ async fn watch_over(
         status.hears_writer = Some(silence.is_none());
         status.durable_lsn = Some(subscription.durable.get().lsn.to_string());
         status.replay_lsn = Some(replay.position().to_string());
-        status.epoch = Some(subscription.source.epoch.get().raw());
-        status.pages_read = subscription.source.pages_read.get();
+        status.epoch = Some(subscription.source.state().epoch().raw());
+        status.pages_read = subscription.source.state().pages_read();
         if status.state == InstanceState::Available {
             (status.failure, status.is_paused) = (None, false);
             status.activity = silence
@@ -350,7 +349,7 @@ impl<S: Standby> Supply<'_, S> {
         loop {
             let reader = self.subscription.state_at(lsn);
             let is_replaced = async {
-                while self.subscription.source.epoch.get() == reader.epoch {
+                while self.subscription.source.state().epoch() == reader.epoch {
                     sleep(TICK).await;
                 }
             };

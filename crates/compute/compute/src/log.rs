@@ -93,7 +93,7 @@ impl LogReader {
     /// For the history that a writer reads from `source`, with connections of its own, so that no page waits behind the log.
     pub fn of_writer(source: &PageSource, limit: Duration) -> Option<LogReader> {
         let history = source.history.borrow();
-        let (descriptor, path, caller) = history.as_ref()?;
+        let ((descriptor, path), caller) = (history.as_ref()?, &source.state().settings.caller);
         Some(LogReader::new(descriptor, path.clone(), caller, limit))
     }
 

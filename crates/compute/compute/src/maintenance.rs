@@ -34,7 +34,7 @@ impl Held {
         });
         let for_regions = process.mesh.hold(process.instance.limits.hold_bytes_max);
         let for_regions = for_regions.filter(|_| !self.gc_horizon.is_short_of_room);
-        let slots = D::slots(&self.catalog.borrow(), descriptor.volume);
+        let slots = D::slots(&self.catalog.read(), descriptor.volume);
         let for_slots = slots
             .iter()
             .filter_map(|slot| slot.needed_from)
@@ -50,7 +50,7 @@ impl Held {
             .min(for_backup)
             .min(D::log_needed_from(for_slots))
             .min(D::log_needed_from(durable.min(for_regions.unwrap_or(Lsn::MAX))))
-            .min(self.source.lowest_read_point())
+            .min(self.source.state().lowest_read_point())
             .min(self.feed.held());
         let status = &mut *process.status.borrow_mut();
         (status.retained_from, status.unarchived_from) = (retained.raw(), for_backup.min(durable).raw());
@@ -69,7 +69,7 @@ impl Held {
         process.yield_to_backtrack(&self.feed)?;
         let is_amended = self
             .holding
-            .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping, growth)?;
+            .tick(&mut self.catalog.write().stripes, &mut self.shipping, growth)?;
         if is_amended {
             self.feed.note_descriptor(self.holding.holder.descriptor());
             if let Some((descriptor, ..)) = &mut *self.source.history.borrow_mut() {
@@ -117,7 +117,7 @@ impl Held {
         let is_stalled = is_blocked && !status.is_paused && status.durable == self.shipping.shipper.durable();
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or_else(Instant::now));
         status.stalled_ms = self.stalled_since.map_or(0, |since| since.elapsed().as_millis() as u64);
-        let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
+        let (shipper, catalog) = (&self.shipping.shipper, self.catalog.read());
         let page_bytes = process.database.engine().page_bytes() as u64;
         (status.durable, status.floor) = (shipper.durable(), shipper.floor());
         status.durable_lsn = Some(status.durable.to_string());
@@ -128,7 +128,7 @@ impl Held {
         status.retention_seconds = self.gc_horizon.window_seconds();
         status.retention_gives_way = self.gc_horizon.gives_way;
         status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
-        status.pages_read = self.source.pages_read.get();
+        status.pages_read = self.source.state().pages_read();
         self.feed.note_own(InstanceStanding {
             durable: status.durable,
             pages_read: status.pages_read,

@@ -7,13 +7,16 @@ mod asked;
 mod list;
 mod operation;
 mod read_copy;
+mod state;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use node_link::{Caller, Distance};
+use node_link::Distance;
 use timeline::Path;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -21,16 +24,14 @@ use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentKind};
 use volume::VolumeDescriptor;
 use wire_format::{Refusal, Response, SentPage};
 
-use crate::catalog::Catalog;
-use crate::config::Limits;
-use crate::groups::Groups;
-use crate::latency::Hedge;
 use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_UNDER_WAY};
-use crate::replay::Replay;
+use crate::task::Task;
 pub(crate) use asked::Asked;
 pub(crate) use operation::{Operation, ReadAttempt};
 use operation::{PageRead, RETRY_PAUSE};
-pub use read_copy::ReadCopy;
+pub use read_copy::{CopyFacts, ReadCopy};
+pub(crate) use state::ReadSettings;
+pub use state::ReadState;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
@@ -71,119 +72,84 @@ pub enum ReadPagesError {
     },
 }
 
-/// Reads pages at the durable position; for a reader, at the position that it has replayed.
+/// Reads pages over the connections of one thread.
 pub struct PageSource {
-    /// A reader's changes with each writer.
-    pub(crate) epoch: Cell<Epoch>,
-    replay: Option<Rc<Replay>>,
-    /// Set for a reader that goes on reading as of its start.
-    pub(crate) held: Cell<Option<Lsn>>,
-    /// Of a writer: what it takes to read its log again.
-    pub(crate) history: RefCell<Option<(VolumeDescriptor, Path, Caller)>>,
+    state: Arc<ReadState>,
+    /// Of a writer's main thread: what it takes to read its log again.
+    pub(crate) history: RefCell<Option<(VolumeDescriptor, Path)>>,
     copies: RefCell<BTreeMap<GroupId, Vec<Rc<ReadCopy>>>>,
-    /// Which group has which page.
-    catalog: Rc<RefCell<Catalog>>,
-    groups: Rc<Groups>,
-    durable: watch::Receiver<Lsn>,
-    read_limit: Duration,
-    hedge: Hedge,
-    /// Read points of reads under way, each with how many: the floor stays below them.
-    under_way: RefCell<BTreeMap<Lsn, usize>>,
-    /// Pages read from storage nodes.
-    pub pages_read: Cell<u64>,
 }
 
 impl PageSource {
-    /// Reads from `copies` on the timeline of `epoch`, up to `durable`.
-    pub(crate) fn new(
-        epoch: Epoch,
-        copies: Vec<Rc<ReadCopy>>,
-        (catalog, groups): (Rc<RefCell<Catalog>>, Rc<Groups>),
-        durable: watch::Receiver<Lsn>,
-        read_limit: Duration,
-        hedge: Hedge,
-    ) -> PageSource {
-        let (under_way, pages_read) = (RefCell::default(), Cell::new(0));
-        let source = PageSource {
-            epoch: Cell::new(epoch),
-            replay: None,
-            held: Cell::new(None),
-            history: RefCell::default(),
-            copies: RefCell::default(),
-            catalog,
-            groups,
-            durable,
-            read_limit,
-            hedge,
-            under_way,
-            pages_read,
-        };
+    /// The source of the main thread, which decides which copies are read.
+    pub(crate) fn new(state: ReadState, copies: Vec<Rc<ReadCopy>>) -> Rc<PageSource> {
+        let source = PageSource::without_copies(Arc::new(state));
         source.set_copies(copies);
         source
     }
 
-    /// A reader's, which has no epoch and no copies yet.
-    pub(crate) fn of_reader(replay: Rc<Replay>, groups: Rc<Groups>, limits: &Limits) -> PageSource {
-        let (read_limit, hedge) = (Duration::from_millis(limits.page_read_ms_max), limits.hedge());
-        let places = (replay.catalog.clone(), groups);
-        let source = PageSource::new(Epoch::ZERO, Vec::new(), places, replay.positions(), read_limit, hedge);
-        PageSource {
-            replay: Some(replay),
-            ..source
-        }
+    /// The source of a read thread, and the task that gives it the same copies. `connect` supplies that thread's connections.
+    pub(crate) fn following(
+        state: &Arc<ReadState>,
+        connect: impl Fn(Vec<Arc<CopyFacts>>) -> Vec<Rc<ReadCopy>> + 'static,
+    ) -> (Rc<PageSource>, Task) {
+        let (source, mut named) = (PageSource::without_copies(state.clone()), state.copies.subscribe());
+        let follower = source.clone();
+        let follow = move |named: &mut watch::Receiver<Vec<Arc<CopyFacts>>>| {
+            let all = named.borrow_and_update().clone();
+            follower.use_copies(connect(all));
+        };
+        follow(&mut named);
+        let following = Task::spawn(async move {
+            while named.changed().await.is_ok() {
+                follow(&mut named);
+            }
+        });
+        (source, following)
     }
 
-    /// From now on these are asked, in the place of those before them. Reads under way go on with whom they have.
-    pub fn set_copies(&self, copies: Vec<Rc<ReadCopy>>) {
+    fn without_copies(state: Arc<ReadState>) -> Rc<PageSource> {
+        Rc::new(PageSource {
+            state,
+            history: RefCell::default(),
+            copies: RefCell::default(),
+        })
+    }
+
+    /// What it shares with the sources of other threads.
+    pub fn state(&self) -> &Arc<ReadState> {
+        &self.state
+    }
+
+    /// From now on all threads ask these, in the place of those before them. Reads under way go on with whom they have.
+    pub(crate) fn set_copies(&self, mut copies: Vec<Rc<ReadCopy>>) {
+        copies.retain(|copy| copy.kind == SegmentKind::Full);
+        let all = Vec::from_iter(copies.iter().map(|copy| copy.facts.clone()));
+        self.state.copies.send_if_modified(|named| {
+            let is_same = named.iter().map(Arc::as_ptr).eq(all.iter().map(Arc::as_ptr));
+            *named = all;
+            !is_same
+        });
+        self.use_copies(copies);
+    }
+
+    fn use_copies(&self, copies: Vec<Rc<ReadCopy>>) {
         let mut by_group: BTreeMap<GroupId, Vec<Rc<ReadCopy>>> = BTreeMap::new();
-        for copy in copies.into_iter().filter(|copy| copy.kind == SegmentKind::Full) {
+        for copy in copies {
             by_group.entry(copy.group).or_default().push(copy);
         }
         self.copies.replace(by_group);
     }
 
-    /// The lowest read point that is still in use: nothing at or above it may be collected.
-    pub fn lowest_read_point(&self) -> Lsn {
-        let lowest = self.under_way.borrow().keys().next().copied();
-        lowest.unwrap_or_else(|| self.durable())
-    }
-
-    /// Whether no read is under way.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.under_way.borrow().is_empty()
-    }
-
     /// Up to where the volume is durable, or a reader's read point.
     pub fn durable(&self) -> Lsn {
-        self.held.get().unwrap_or_else(|| *self.durable.borrow())
-    }
-
-    /// Waits until the volume is durable up to `needed`; up to where it is, in the end. The error is how far it got in time.
-    pub async fn reach(&self, needed: Lsn) -> Result<Lsn, Lsn> {
-        if let Some(replay) = &self.replay {
-            // A reader's server asks for nothing that it has not replayed.
-            replay.advance(needed);
-        }
-        let durable = self.durable();
-        if needed <= durable {
-            return Ok(durable);
-        }
-        let mut durable = self.durable.clone();
-        match timeout_at(
-            Instant::now() + self.read_limit,
-            durable.wait_for(|durable| needed <= *durable),
-        )
-        .await
-        {
-            Ok(Ok(durable)) => Ok(*durable),
-            _ => Err(self.durable()),
-        }
+        self.state.durable()
     }
 
     /// `count` pages from `first` on, from a copy that has all log up to `needed`. They may be newer, but only that much is
     /// promised: the copy may lack what is between `needed` and the read point.
     pub async fn read(&self, first: PageKey, count: u32, needed: Lsn) -> Result<Vec<SentPage>, ReadPagesError> {
-        let read = self.read_until(Instant::now() + self.read_limit, first, count, needed);
+        let read = self.read_until(Instant::now() + self.state.settings.limit, first, count, needed);
         self.counted(read).await.inspect_err(count_failure)
     }
 
@@ -194,7 +160,7 @@ impl PageSource {
         count: u32,
         needed: Lsn,
     ) -> Result<Vec<SentPage>, ReadPagesError> {
-        let deadline = Instant::now() + self.read_limit / READ_AHEAD_SHARE;
+        let deadline = Instant::now() + self.state.settings.limit / READ_AHEAD_SHARE;
         self.counted(self.read_until(deadline, first, count, needed)).await
     }
 
@@ -207,7 +173,7 @@ impl PageSource {
         let pages = read.await?;
         PAGE_READ_SECONDS.observe_duration(began.elapsed());
         PAGES_READ.add(pages.len() as u64);
-        self.pages_read.set(self.pages_read.get() + pages.len() as u64);
+        self.state.pages_read.fetch_add(pages.len() as u64, Ordering::Relaxed);
         Ok(pages)
     }
 
@@ -237,7 +203,7 @@ impl PageSource {
         count: u32,
         needed: Lsn,
     ) -> Result<O::Answer, ReadPagesError> {
-        let read_point = self
+        self.state
             .reach(needed)
             .await
             .map_err(|durable| ReadPagesError::Unreachable {
@@ -245,9 +211,9 @@ impl PageSource {
                 needed,
                 what: format!("the volume is durable up to {durable} only; is a write quorum missing?"),
             })?;
-        let _under_way = UnderWay::begin(&self.under_way, read_point);
+        let under_way = self.state.begin_read();
         let (group, count) = {
-            let catalog = self.catalog.borrow();
+            let catalog = self.state.catalog.read();
             (
                 catalog.stripes.group_of(first),
                 catalog.stripes.run(first, count).max(1),
@@ -255,7 +221,7 @@ impl PageSource {
         };
         let (mut patience, mut attempts_count, not_fetched) = (PATIENCE, 0, RefCell::new(None));
         loop {
-            let Some(needed) = self.groups.needed(group, needed) else {
+            let Some(needed) = self.state.groups.needed(group, needed) else {
                 if deadline < Instant::now() + RETRY_PAUSE {
                     let what = format!("{group} does not tell where it ends; is a read quorum missing?");
                     return Err(ReadPagesError::Unreachable {
@@ -272,15 +238,15 @@ impl PageSource {
                 first,
                 count,
                 needed,
-                read_point,
+                read_point: under_way.read_point,
                 patience,
                 deadline,
                 not_fetched: &not_fetched,
             };
             let what = match self.read_once(operation, &attempt).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::Fenced(epoch)) if self.replay.is_some() => {
-                    self.groups.forget_woken_without_writer();
+                Err(Failure::Fenced(epoch)) if self.state.replay.is_some() => {
+                    self.state.groups.forget_woken_without_writer();
                     format!("the writer of epoch {epoch} is not heard yet")
                 }
                 Err(Failure::Fenced(promised)) => return Err(ReadPagesError::Fenced { promised }),
@@ -296,7 +262,7 @@ impl PageSource {
                 });
             }
             tokio::time::sleep(RETRY_PAUSE).await;
-            patience = (2 * patience).min(self.read_limit / 4);
+            patience = (2 * patience).min(self.state.settings.limit / 4);
         }
     }
 
@@ -306,7 +272,7 @@ impl PageSource {
         let mut said = "no segment is connected".to_owned();
         let mut asked = Asked::default();
         let mut candidates = self.candidates(operation, attempt).into_iter();
-        let (mut pause, mut has_hedged) = (self.hedge.delay, false);
+        let (mut pause, mut has_hedged) = (self.state.settings.hedge.delay, false);
         loop {
             match candidates.next() {
                 Some(copy) => {
@@ -316,7 +282,7 @@ impl PageSource {
                     // Both segments of the own zone may be on one silent host, so another zone is always tried soon.
                     let may_share_host = copy.link.distance() == Distance::SameZone && 0 < candidates.len();
                     if !has_hedged || may_share_host {
-                        pause = self.hedge.delay_for(copy.link.remote_round_trip());
+                        pause = self.state.settings.hedge.delay_for(copy.link.remote_round_trip());
                     }
                     let answer = self.ask(operation, copy.clone(), attempt);
                     asked.add(copy, answer);
@@ -367,15 +333,16 @@ impl PageSource {
         copy: Rc<ReadCopy>,
         attempt: &ReadAttempt<'_>,
     ) -> Result<O::Answer, Failure> {
-        let wanted = Position::new(self.epoch.get(), attempt.read_point);
+        let wanted = Position::new(self.state.epoch(), attempt.read_point);
         let at = self
+            .state
             .groups
             .read_point_on(copy.group, copy.segment, wanted, attempt.needed);
         match operation.call(&copy, at, attempt).await {
             Ok(Response::Refused(Refusal::StaleEpoch { promised, .. })) => Err(Failure::Fenced(promised)),
             Ok(Response::Refused(Refusal::Redo { what })) => Err(Failure::Wrong(what)),
             Ok(Response::Refused(refusal)) => {
-                if let (Refusal::BelowFloor { floor, .. }, Some(replay)) = (&refusal, &self.replay) {
+                if let (Refusal::BelowFloor { floor, .. }, Some(replay)) = (&refusal, &self.state.replay) {
                     replay.hear_floor(floor.lsn);
                 }
                 Err(Failure::Other(refusal.to_string()))
@@ -407,31 +374,6 @@ enum Failure {
     Fenced(Epoch),
     Wrong(String),
     Other(String),
-}
-
-/// A read under way at its read point.
-struct UnderWay<'a> {
-    points: &'a RefCell<BTreeMap<Lsn, usize>>,
-    read_point: Lsn,
-}
-
-impl UnderWay<'_> {
-    fn begin(points: &RefCell<BTreeMap<Lsn, usize>>, read_point: Lsn) -> UnderWay<'_> {
-        *points.borrow_mut().entry(read_point).or_default() += 1;
-        UnderWay { points, read_point }
-    }
-}
-
-impl Drop for UnderWay<'_> {
-    fn drop(&mut self) {
-        let mut points = self.points.borrow_mut();
-        if let Some(readers) = points.get_mut(&self.read_point) {
-            *readers -= 1;
-            if *readers == 0 {
-                points.remove(&self.read_point);
-            }
-        }
-    }
 }
 
 #[cfg(test)]

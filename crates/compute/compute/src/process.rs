@@ -1,6 +1,6 @@
 //! The writer's instance process, and how it comes to hold the volume. That is the same for a new server and a promoted one.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use volume::fleet::{Identities, Pace};
 use volume::holder::Holder;
 use volume::{FlushParts, RecoveredVolume, Shipper, VolumeDescriptor};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, SharedCatalog};
 use crate::config::Instance;
 use crate::copies::Copies;
 use crate::database::{Database, VolumeEnd};
@@ -25,7 +25,7 @@ use crate::log::LogReader;
 use crate::mesh::Mesh;
 use crate::metadata::Metadata;
 use crate::metrics::OPEN_SECONDS;
-use crate::pages::PageSource;
+use crate::pages::{PageSource, ReadSettings, ReadState};
 use crate::pauses::Stage;
 use crate::pausing::Pausing;
 use crate::shipping::Shipping;
@@ -65,7 +65,7 @@ pub(crate) struct Held {
     pub(crate) gc_horizon: GcHorizon,
     pub(crate) slot_hold: SlotHold,
     pub(crate) feed: Feed,
-    pub(crate) catalog: Rc<RefCell<Catalog>>,
+    pub(crate) catalog: SharedCatalog,
     pub(crate) source: Rc<PageSource>,
     /// The changes of the copies that the source knows of.
     pub(crate) copy_changes: u64,
@@ -240,19 +240,19 @@ impl<'a, D: Database> Process<'a, D> {
             self.ship_first(&mut shipping, flush).await?;
         }
 
-        let catalog = Rc::new(RefCell::new(catalog));
-        let source = Rc::new(PageSource::new(
+        let (catalog, settings) = (
+            SharedCatalog::new(catalog),
+            ReadSettings::new(&self.instance.caller, limits),
+        );
+        let state = ReadState::new(
             epoch,
-            shipping.copies.reads.clone(),
             (catalog.clone(), shipping.groups.clone()),
             shipping.durable(),
-            Duration::from_millis(limits.page_read_ms_max),
-            limits.hedge(),
-        ));
+            settings,
+        );
+        let source = PageSource::new(state, shipping.copies.reads.clone());
         let (descriptor, path) = (holding.holder.descriptor().clone(), shipping.shipper.path().clone());
-        source
-            .history
-            .replace(Some((descriptor, path, self.instance.caller.clone())));
+        source.history.replace(Some((descriptor, path)));
         let feed = Feed::start(
             self.instance,
             holding.holder.descriptor(),

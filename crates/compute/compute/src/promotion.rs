@@ -47,7 +47,7 @@ pub(crate) async fn promote<D: Database>(
             .promote(&promotion, held.catalog.clone(), held.source.clone())
             .await?;
         // Such reads need the subscription, which ends with this function.
-        while !before.is_idle() {
+        while !before.state().is_idle() {
             sleep(Duration::from_millis(1)).await;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use node_link::{Caller, NodeLink};
@@ -11,7 +12,7 @@ use units::{GroupId, SegmentId};
 use volume::descriptor::GroupDescriptor;
 use wire_format::{Member, Request, Response};
 
-use crate::pages::ReadCopy;
+use crate::pages::{CopyFacts, ReadCopy};
 use crate::scan_link::ScanLink;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,14 +34,19 @@ impl ReadLinks {
 
     /// A member of a group, to be read. Starts connecting to its node, if it is the first one there.
     pub(crate) fn copy(&mut self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
+        self.copy_of(CopyFacts::new(group, member))
+    }
+
+    /// The same for a copy that another thread reads too.
+    pub(crate) fn copy_of(&mut self, facts: Arc<CopyFacts>) -> Rc<ReadCopy> {
         let start = || {
             (
-                NodeLink::start_for_reads(&self.caller, &member.node, &member.address),
-                ScanLink::new(&self.caller, &member.node, &member.address),
+                NodeLink::start(&self.caller, &facts.node, &facts.address, Rc::default(), |_| ()),
+                ScanLink::new(&self.caller, &facts.node, &facts.address),
             )
         };
-        let (link, scan_link) = self.by_node.entry(member.node.clone()).or_insert_with(start);
-        ReadCopy::new(group, member, link.clone(), scan_link.clone())
+        let (link, scan_link) = self.by_node.entry(facts.node.clone()).or_insert_with(start);
+        ReadCopy::new(facts, link.clone(), scan_link.clone())
     }
 
     /// Asks all members at once, and returns the answers that arrive in time.

@@ -34,7 +34,7 @@ use request::ScanRequest;
 
 /// A scan that has made no progress for this long is closed if others need its memory or its place.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Requests are shortened until their answers have about this size, because the thread that copies them also ships the log.
+/// Requests are shortened until their answers have about this size, because the thread that copies them also serves page reads.
 const ANSWER_BYTES: usize = 256 << 10;
 const REQUEST_PAGES_MIN: usize = 32;
 /// A frame from this length on is read into memory of its own.
@@ -64,10 +64,6 @@ impl Relay {
             memory: Memory::default(),
             latency: Cell::default(),
         })
-    }
-
-    pub(crate) fn scans_count(&self) -> usize {
-        SCANS_MAX - self.places.available_permits()
     }
 
     /// Serves a connection after its greeting. For a backend's LSN, `locate` gives the current source and the end of the record.

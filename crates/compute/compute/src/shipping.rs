@@ -1,14 +1,14 @@
 //! The shipper, carried out: its messages on the connections, their answers back to it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorum::Membership;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
-use units::{Epoch, GroupId, Lsn, Position, SegmentId};
+use units::{Epoch, GroupId, Lsn, SegmentId};
 use volume::{FlushParts, GroupMembers, Shipper, ShipperEffect};
 use wire_format::Member;
 
@@ -35,7 +35,7 @@ pub(crate) struct Shipping {
     /// Flushes that are not durable yet, for the metrics.
     in_flight: InFlight,
     /// What readers know of the other groups.
-    pub(crate) groups: Rc<Groups>,
+    pub(crate) groups: Arc<Groups>,
     /// What each copy last complained of, so that the log says it once.
     troubles: BTreeMap<SegmentId, String>,
 }
@@ -52,7 +52,7 @@ impl Shipping {
             began: Instant::now(),
             effects: Vec::new(),
             in_flight: InFlight::new(Duration::ZERO),
-            groups: Rc::default(),
+            groups: Arc::default(),
             troubles: BTreeMap::new(),
         };
         for segment in shipping.copies.log.connected() {
@@ -179,10 +179,9 @@ impl Shipping {
 
     /// Lets reads know how complete each copy is, by which they choose.
     pub(crate) fn note_completeness(&self) {
-        let epoch = self.shipper.epoch();
         for copy in &self.copies.reads {
             if let Some(complete) = self.shipper.complete_of(copy.segment) {
-                copy.complete.set(Position::new(epoch, complete));
+                copy.note_complete(complete);
             }
         }
     }

@@ -38,8 +38,13 @@ pub struct QuietStream {
 impl QuietStream {
     /// The same connection.
     pub fn new(stream: UnixStream) -> io::Result<QuietStream> {
+        QuietStream::from_std(stream.into_std()?)
+    }
+
+    /// The same for a non-blocking connection that another thread has accepted.
+    pub fn from_std(stream: std::os::unix::net::UnixStream) -> io::Result<QuietStream> {
         // The ends of a pipe ask no more of a file than `read` and `write`, and each is watched for its own direction.
-        let socket = Receiver::from_owned_fd_unchecked(stream.into_std()?.into())?;
+        let socket = Receiver::from_owned_fd_unchecked(stream.into())?;
         Ok(QuietStream { socket, waiting: None })
     }
 }

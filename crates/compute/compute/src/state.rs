@@ -196,7 +196,6 @@ mod tests {
     use units::{ForkKey, RelationKey, fork};
 
     use super::*;
-    use crate::catalog::Forks;
     use crate::fake_node::{Node, copy, on_one_thread};
 
     fn fork(relation: u32) -> ForkKey {

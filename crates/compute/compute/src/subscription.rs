@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -33,7 +34,7 @@ use crate::database::ReaderOrigin;
 use crate::feed::{HEARTBEAT, KEPT_BYTES_MAX};
 use crate::groups::Groups;
 use crate::log::{LogReader, Stretch};
-use crate::pages::{PageSource, ReadCopy};
+use crate::pages::{PageSource, ReadCopy, ReadSettings, ReadState};
 use crate::pin::DurableEnd;
 use crate::read_links::ReadLinks;
 use crate::replay::Replay;
@@ -75,9 +76,9 @@ pub(crate) enum Next {
 /// See the module.
 pub(crate) struct Subscription<'a> {
     instance: &'a Instance,
-    pub(crate) replay: Rc<Replay>,
+    pub(crate) replay: Arc<Replay>,
     pub(crate) source: Rc<PageSource>,
-    groups: Rc<Groups>,
+    groups: Arc<Groups>,
     view: RefCell<Option<Rc<View>>>,
     /// The name of the instance that it follows.
     writer: watch::Sender<Option<String>>,
@@ -113,10 +114,14 @@ fn bytes_of(flush: &FedFlush) -> usize {
 
 impl Subscription<'_> {
     pub(crate) fn new(instance: &Instance) -> Subscription<'_> {
-        let (replay, groups) = (Rc::<Replay>::default(), Rc::<Groups>::default());
+        let (replay, groups) = (Arc::<Replay>::default(), Arc::<Groups>::default());
+        let settings = ReadSettings::new(&instance.caller, &instance.limits);
         Subscription {
             instance,
-            source: Rc::new(PageSource::of_reader(replay.clone(), groups.clone(), &instance.limits)),
+            source: PageSource::new(
+                ReadState::of_reader(replay.clone(), groups.clone(), settings),
+                Vec::new(),
+            ),
             replay,
             groups,
             view: RefCell::default(),
@@ -235,7 +240,7 @@ impl Subscription<'_> {
     }
 
     async fn ask(&self, mut requests: WriteHalf<'_>) -> io::Result<()> {
-        let hold = || Some(self.source.lowest_read_point()).filter(|hold| *hold != Lsn::ZERO);
+        let hold = || Some(self.source.state().lowest_read_point()).filter(|hold| *hold != Lsn::ZERO);
         let hello = FeedRequest::Hello {
             version: FEED_VERSION,
             name: self.instance.name.clone(),
@@ -254,8 +259,8 @@ impl Subscription<'_> {
                 replayed: self.replay.position(),
                 hold,
                 lag_us: self.replay.lag_us(),
-                feedback: self.replay.feedback.get(),
-                pages_read: self.source.pages_read.get(),
+                feedback: self.replay.feedback(),
+                pages_read: self.source.state().pages_read(),
                 processor_permille: self.instance.topology.processor_permille(),
                 is_unused: self.replay.is_unused(),
             });
@@ -276,7 +281,7 @@ impl Subscription<'_> {
                 (FeedEvent::Refused(reason), _) => return Err(io::Error::other(reason)),
                 (FeedEvent::Descriptor(text), _) => {
                     self.describe(VolumeDescriptor::parse(&text).map_err(io::Error::other)?)?;
-                    epoch = Some(self.source.epoch.get());
+                    epoch = Some(self.source.state().epoch());
                     self.is_fed.set(true);
                     self.has_saved_descriptor.set(false);
                     self.groups.forget_woken_without_writer();
@@ -352,9 +357,9 @@ impl Subscription<'_> {
             .cloned()
             .collect();
         self.source.set_copies(copies);
-        if self.source.epoch.replace(path.epoch()) != path.epoch() {
+        if self.source.state().epoch() != path.epoch() {
             tracing::info!(epoch = %path.epoch(), "feed.begin");
-            self.groups.fall_asleep();
+            self.source.state().begin_epoch(path.epoch());
             self.stall.take();
         }
         self.view.replace(Some(Rc::new(View {

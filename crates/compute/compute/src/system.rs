@@ -1,6 +1,7 @@
 //! What the operating system gives: the time of day, and random bytes.
 
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use crate::ended::{Ended, broken};
@@ -32,4 +33,9 @@ pub fn random_bytes<const COUNT: usize>() -> Result<[u8; COUNT], Ended> {
     let mut bytes = [0; COUNT];
     getrandom::fill(&mut bytes).map_err(|error| broken("random bytes", &error))?;
     Ok(bytes)
+}
+
+/// Takes a lock whose critical sections leave what it guards whole.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

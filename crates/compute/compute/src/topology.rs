@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use global_state::report::{State, View};
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 use units::Epoch;
@@ -70,14 +71,14 @@ pub struct Topology {
     failover_by: Cell<Instant>,
 }
 
-/// What the kernel counts of this process's main thread: for how long it has run, and has waited for a processor.
+/// What the kernel counts: for how long the main thread has run and has waited for a processor, and for how long all threads have run.
 #[derive(Clone, Copy)]
 struct ProcessorUse {
-    /// When the window began, and both times until then.
+    /// When the window began, and those times until then.
     since: Instant,
-    before: [Duration; 2],
+    before: [Duration; 3],
     /// Their thousandths of the last window.
-    permille: [u32; 2],
+    permille: [u32; 3],
 }
 
 impl Topology {
@@ -93,8 +94,8 @@ impl Topology {
             failover_by: Cell::new(Instant::now()),
             processor: Cell::new(ProcessorUse {
                 since: Instant::now(),
-                before: [Duration::ZERO; 2],
-                permille: [0; 2],
+                before: [Duration::ZERO; 3],
+                permille: [0; 3],
             }),
         }
     }
@@ -104,9 +105,9 @@ impl Topology {
         self.directives.send(directive).unwrap_or(0)
     }
 
-    /// How busy this process was lately; 0 where the kernel does not count it.
+    /// How busy this process was lately.
     pub(crate) fn processor_permille(&self) -> u32 {
-        self.processor_use()[0]
+        self.processor_use()[2]
     }
 
     pub(crate) fn expect_failover(&self) {
@@ -115,21 +116,22 @@ impl Topology {
 
     /// For how long the writer gathers log for the reader of this session, after a send.
     pub(crate) fn gathering(&self, session: u32) -> Option<Duration> {
-        let permille = self.processor_use();
+        let [permille @ .., _] = self.processor_use();
         gathering(&self.participants.borrow(), session, permille).filter(|_| self.failover_by.get() < Instant::now())
     }
 
-    fn processor_use(&self) -> [u32; 2] {
+    fn processor_use(&self) -> [u32; 3] {
         let ProcessorUse { since, before, .. } = self.processor.get();
         if PROCESSOR_WINDOW <= since.elapsed() {
             let counts = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
             let mut counts = counts.split(' ').map(|count| count.parse().ok());
-            let now = before.map(|before| counts.next().flatten().map_or(before, Duration::from_nanos));
+            let mut now = before.map(|before| counts.next().flatten().map_or(before, Duration::from_nanos));
+            now[2] = clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or(before[2]);
             let share = |at: usize| now[at].saturating_sub(before[at]).div_duration_f64(since.elapsed());
             self.processor.set(ProcessorUse {
                 since: Instant::now(),
                 before: now,
-                permille: [0, 1].map(|at| (1000.0 * share(at)) as u32),
+                permille: [0, 1, 2].map(|at| (1000.0 * share(at)) as u32),
             });
         }
         self.processor.get().permille

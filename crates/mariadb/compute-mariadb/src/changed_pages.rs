@@ -2,12 +2,12 @@
 //!
 //! Invariant: no page reaches the local disk unencrypted. The file has no name, and its key exists only in this process.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use compute::pages::PageSource;
 use encryption::{DataKey, OVERHEAD_BYTES, Purpose, Salt};
@@ -23,7 +23,8 @@ const SLOT_BYTES: usize = PAGE_BYTES + OVERHEAD_BYTES;
 pub(crate) struct ChangedPages {
     file: File,
     key: DataKey,
-    offsets: RefCell<BTreeMap<PageId, u64>>,
+    /// Its lock also covers the file.
+    offsets: RwLock<BTreeMap<PageId, u64>>,
     /// The number of pages of each file at the reader's position. A page beyond them that was never written consists of zeros.
     stored_counts: BTreeMap<FileId, u64>,
 }
@@ -40,16 +41,20 @@ impl ChangedPages {
         Ok(ChangedPages {
             file,
             key: DataKey::generate(),
-            offsets: RefCell::default(),
+            offsets: RwLock::default(),
             stored_counts: entries
                 .map(|(file, entry)| (*file, entry.length / PAGE_BYTES as u64))
                 .collect(),
         })
     }
 
+    fn offsets(&self) -> RwLockReadGuard<'_, BTreeMap<PageId, u64>> {
+        self.offsets.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The size of the local file.
     pub(crate) fn bytes_count(&self) -> u64 {
-        (self.offsets.borrow().len() * SLOT_BYTES) as u64
+        (self.offsets().len() * SLOT_BYTES) as u64
     }
 
     /// InnoDB writes less than a page for a table with `PAGE_COMPRESSED`.
@@ -58,8 +63,9 @@ impl ChangedPages {
         page.get_mut(..bytes.len())
             .ok_or(io::ErrorKind::InvalidInput)?
             .copy_from_slice(bytes);
-        let end = self.bytes_count();
-        let offset = *self.offsets.borrow_mut().entry(id).or_insert(end);
+        let mut offsets = self.offsets.write().unwrap_or_else(PoisonError::into_inner);
+        let end = (offsets.len() * SLOT_BYTES) as u64;
+        let offset = *offsets.entry(id).or_insert(end);
         let ciphertext = self
             .key
             .encrypt(Salt::random(), Purpose::LocalPage, &offset.to_le_bytes(), &page);
@@ -76,7 +82,7 @@ impl ChangedPages {
             .get(&FileId::Tablespace(first.space))
             .copied()
             .unwrap_or(0);
-        let is_stored = |id: PageId| u64::from(id.block) < stored_count && !self.offsets.borrow().contains_key(&id);
+        let is_stored = |id: PageId| u64::from(id.block) < stored_count && !self.offsets().contains_key(&id);
         let stored = match ids.clone().rposition(is_stored) {
             Some(last) => pages::read(source, FileId::page_of(first), last as u32 + 1)
                 .await
@@ -85,7 +91,7 @@ impl ChangedPages {
         };
         let mut bytes = Vec::with_capacity(count as usize * PAGE_BYTES);
         for (index, id) in ids.enumerate() {
-            match (self.offsets.borrow().get(&id), stored.get(index)) {
+            match (self.offsets().get(&id), stored.get(index)) {
                 (Some(offset), _) => bytes.extend(self.read_local(*offset)?),
                 (None, Some(page)) => bytes.extend_from_slice(page.bytes()),
                 (None, None) => bytes.extend_from_slice(&[0; PAGE_BYTES]),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use compute::activity::Inspector;
-use compute::catalog::Catalog;
+use compute::catalog::{Catalog, SharedCatalog};
 use compute::config::{Instance, Limits, Readers, Site};
 use compute::database::{Database, FirstContents, ReaderOrigin, ReaderStart, VolumeEnd};
 use compute::pages::PageSource;
@@ -142,7 +142,7 @@ impl MariaDb {
         local: Local,
         source: Rc<PageSource>,
         comparison: Option<Rc<RefCell<Comparison>>>,
-        changed: Option<Rc<ChangedPages>>,
+        changed: Option<Arc<ChangedPages>>,
     ) -> io::Result<(Changes, Rc<Reserve>, Task)> {
         let folder = self.config.folder();
         let listener = impersonate(|| listen(&folder.join(socket::CHANGES)))?;
@@ -158,7 +158,7 @@ impl MariaDb {
             comparison,
         };
         let questions = questions::serve(impersonate(|| listen(&folder.join(socket::QUESTIONS)))?, answerer);
-        Ok((changes, reserve, Task::spawn(questions)))
+        Ok((changes, reserve, questions?))
     }
 
     /// Writes the files that the command names.
@@ -357,12 +357,7 @@ impl Database for MariaDb {
         Ok((restored, flush))
     }
 
-    fn start(
-        &self,
-        restored: Restored,
-        catalog: Rc<RefCell<Catalog>>,
-        source: Rc<PageSource>,
-    ) -> Result<Running, Ended> {
+    fn start(&self, restored: Restored, catalog: SharedCatalog, source: Rc<PageSource>) -> Result<Running, Ended> {
         let (folder, failed) = (self.config.folder(), |error| broken("start MariaDB", &error));
         let comparison = restored.settings.compares.then(Rc::default);
         let ends = (restored.end, restored.log.first_lsn());
@@ -428,7 +423,7 @@ impl Database for MariaDb {
         let local = self.lay_out(&directory, log)?;
         let follower = reader::follower_at(&start, &local).await.map_err(failed)?;
         let pages =
-            Rc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
+            Arc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
         let flushes = FlushBuilder::without_contents(directory, log.first_lsn());
         let (changes, _, questions) = self
             .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))

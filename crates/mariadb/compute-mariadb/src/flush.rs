@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use compute::catalog::Catalog;
+use compute::catalog::SharedCatalog;
 use compute::route::{Route, Shares, route};
 use engine::Touch;
 use innodb_log::page::PAGE_BYTES;
@@ -69,7 +69,7 @@ pub(crate) fn blocks_of(length: u64) -> Result<u32, FlushError> {
 
 /// The records of the next flush.
 struct Records {
-    catalog: Rc<RefCell<Catalog>>,
+    catalog: SharedCatalog,
     /// Redo that is not in `bytes` yet.
     redo: Merger,
     bytes: Vec<u8>,
@@ -103,7 +103,7 @@ impl Records {
     }
 
     fn append(&mut self, record: VolumeRecord<'_>) {
-        let (start, catalog) = (self.bytes.len(), self.catalog.borrow());
+        let (start, catalog) = (self.bytes.len(), self.catalog.read());
         record.encode(&mut self.bytes);
         let route = match catalog.stripes.is_one_group() {
             true => Route::Lead,
@@ -118,11 +118,11 @@ impl Records {
 
     /// Gives a file so many pages in the volume; `None`: it is not there any more.
     fn resize(&mut self, file: FileId, blocks: Option<u32>) {
-        let before = self.catalog.borrow().forks().get(&file.fork()).copied();
+        let before = self.catalog.read().forks().get(&file.fork()).copied();
         if blocks.unwrap_or(0) < before.unwrap_or(0) {
             self.add(VolumeRecord::Cut(file, blocks.unwrap_or(0)));
         }
-        (self.catalog.borrow_mut()).set_fork(file.fork(), blocks, Lsn::ZERO, &mut self.entries);
+        (self.catalog.write()).set_fork(file.fork(), blocks, Lsn::ZERO, &mut self.entries);
     }
 
     /// Bytes of a plain file, within its length.
@@ -162,7 +162,7 @@ pub(crate) struct FlushBuilder {
 impl FlushBuilder {
     /// Goes on at `end` of the volume's log, and `innodb_lsn` of InnoDB's.
     pub(crate) fn new(
-        (directory, catalog): (Rc<RefCell<Directory>>, Rc<RefCell<Catalog>>),
+        (directory, catalog): (Rc<RefCell<Directory>>, SharedCatalog),
         (end, innodb_lsn): (Lsn, u64),
         comparison: Option<Rc<RefCell<Comparison>>>,
     ) -> FlushBuilder {
@@ -192,7 +192,7 @@ impl FlushBuilder {
     pub(crate) fn without_contents(directory: Rc<RefCell<Directory>>, innodb_lsn: u64) -> FlushBuilder {
         FlushBuilder {
             keeps_contents: false,
-            ..FlushBuilder::new((directory, Rc::default()), (Lsn::ZERO, innodb_lsn), None)
+            ..FlushBuilder::new((directory, SharedCatalog::default()), (Lsn::ZERO, innodb_lsn), None)
         }
     }
 
@@ -224,7 +224,7 @@ impl FlushBuilder {
 
     /// Has the next flush remove the first pages of tablespaces that never got their files.
     pub(crate) fn remove_unborn(&mut self) {
-        let forks: Vec<_> = self.records.catalog.borrow().forks().keys().copied().collect();
+        let forks: Vec<_> = self.records.catalog.read().forks().keys().copied().collect();
         let spaces = forks
             .iter()
             .map(|fork| (FileId::Tablespace(fork.relation.relation), fork));
@@ -398,7 +398,7 @@ impl FlushBuilder {
     pub(crate) fn take(&mut self, written_at_us: u64) -> Option<FlushParts> {
         let records = &mut self.records;
         for (name, value) in self.directory.borrow_mut().take_changed() {
-            let mut catalog = records.catalog.borrow_mut();
+            let mut catalog = records.catalog.write();
             if catalog.blobs().get(&name) != value.as_ref() {
                 catalog.set_blob(name, value, Lsn::ZERO, &mut records.entries);
             }

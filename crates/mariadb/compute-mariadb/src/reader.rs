@@ -19,9 +19,10 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use compute::catalog::Catalog;
+use compute::catalog::{Catalog, SharedCatalog};
 use compute::database::{ReaderStart, ReplayProgress, Standby};
 use compute::log::{Records, Stretch};
 use compute::metrics::READER_RENEWALS;
@@ -72,7 +73,7 @@ pub(crate) struct Prepared {
     pub(crate) command: Command,
     pub(crate) changes: Changes,
     pub(crate) questions: Task,
-    pub(crate) pages: Rc<ChangedPages>,
+    pub(crate) pages: Arc<ChangedPages>,
     pub(crate) follower: Follower,
     pub(crate) renewals: Rc<RefCell<Renewals>>,
 }
@@ -81,7 +82,7 @@ pub(crate) struct Prepared {
 pub(crate) struct Reader {
     shared: Rc<Shared>,
     follower: RefCell<Follower>,
-    pages: Rc<ChangedPages>,
+    pages: Arc<ChangedPages>,
     renewals: Rc<RefCell<Renewals>>,
     resizer: Resizer,
     began: Instant,
@@ -377,11 +378,11 @@ impl Standby for Reader {
         Err(Ended::Broken("a reader's pages are not those of the volume".to_owned()))
     }
 
-    async fn promote(&self, never: &Infallible, _: Rc<RefCell<Catalog>>, _: Rc<PageSource>) -> Result<(), Ended> {
+    async fn promote(&self, never: &Infallible, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
         match *never {}
     }
 
-    fn into_server(self, never: Infallible, _: Rc<RefCell<Catalog>>) -> Running {
+    fn into_server(self, never: Infallible, _: SharedCatalog) -> Running {
         match never {}
     }
 

@@ -3,6 +3,7 @@
 //! InnoDB writes a page only when its log is durable, and reads it only after it has written it. So the volume's durable version is
 //! always the one that it expects.
 
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
@@ -41,9 +42,13 @@ pub(crate) fn read(
     let (pages, []) = into.as_chunks_mut::<PAGE_BYTES>() else {
         return Err(Errno::INVAL);
     };
-    let _waiting = StorageRead::begin(pages.len() as u64);
+    let statement = StorageRead::begin(pages.len() as u64);
     for (page, block) in pages.iter_mut().zip(block_at(offset)?..=u32::MAX) {
-        if copy_from_run(instance, (file, space), block, page).is_none() {
+        let run = locked(&READ_AHEAD).read(space, block, statement.is_none());
+        if run
+            .and_then(|run| copy_from_run(instance, (file, space), run, block, page))
+            .is_none()
+        {
             fetch(instance, space, block, 1, |bytes| page.copy_from_slice(bytes))?;
         }
         page::seal(page);
@@ -51,9 +56,14 @@ pub(crate) fn read(
     Ok(())
 }
 
-/// The result is `None` if the page is in no run, or if its run cannot be read, which may be the fault of another page.
-fn copy_from_run(instance: &Instance, (file, space): (BorrowedFd<'_>, u32), block: u32, into: &mut Page) -> Option<()> {
-    let (run, buffer) = locked(&READ_AHEAD).read(space, block)?;
+/// The result is `None` if the run cannot be read, which may be the fault of another page.
+fn copy_from_run(
+    instance: &Instance,
+    (file, space): (BorrowedFd<'_>, u32),
+    (run, buffer): (Range<u32>, RunBuffer),
+    block: u32,
+    into: &mut Page,
+) -> Option<()> {
     let fetched = buffer.get_or_init(|| {
         let file_end = block_at(rustix::fs::fstat(file)?.st_size.cast_unsigned())?;
         let count = run.end.min(file_end).saturating_sub(run.start).max(1);

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A run ends at a multiple of this, and has one bit of a `u32` for each page.
-pub(crate) const RUN_PAGES: u32 = u32::BITS;
+/// A run ends with an extent, which is what InnoDB reads ahead at once. It has one bit of a `u64` for each page.
+pub(crate) const RUN_PAGES: u32 = u64::BITS;
 /// Beyond this many runs, the oldest is dropped.
 const RUNS_MAX: usize = 8;
 /// How many of the latest reads are remembered.
@@ -15,13 +15,15 @@ const HISTORY_READS: usize = 64;
 /// A read belongs to a scan if this many of the [`SCAN_WINDOW_PAGES`] before it were read lately. Gaps are allowed, because
 /// several threads of InnoDB read for one scan.
 const SCAN_PAGES_MIN: u32 = 10;
+/// The same for InnoDB's own threads, which do its read-ahead and skip the pages that it has.
+const BACKGROUND_PAGES_MIN: u32 = 3;
 const SCAN_WINDOW_PAGES: u32 = 14;
 
 struct Run<T> {
     space: u32,
     blocks: Range<u32>,
     /// The pages that InnoDB has neither read nor written since the run was planned.
-    usable: u32,
+    usable: u64,
     buffer: T,
 }
 
@@ -34,17 +36,23 @@ pub struct ReadAhead<T> {
 
 impl<T: Clone + Default> ReadAhead<T> {
     /// Notes a read. Returns the blocks and the buffer of the run that has the page, or `None` if it must be fetched alone.
-    pub fn read(&mut self, space: u32, block: u32) -> Option<(Range<u32>, T)> {
+    /// `is_background` says that no statement waits in this thread.
+    pub fn read(&mut self, space: u32, block: u32, is_background: bool) -> Option<(Range<u32>, T)> {
         if self.history.len() == HISTORY_READS {
             self.history.pop_front();
         }
         self.history.push_back((space, block));
-        if self.find(space, block).is_none() && self.is_scan(space, block) {
+        let pages_min = if is_background {
+            BACKGROUND_PAGES_MIN
+        } else {
+            SCAN_PAGES_MIN
+        };
+        if self.find(space, block).is_none() && pages_min <= self.neighbors_count(space, block) {
             self.runs.truncate(RUNS_MAX - 1);
             self.runs.push_front(Run {
                 space,
                 blocks: block..(block | (RUN_PAGES - 1)).saturating_add(1),
-                usable: u32::MAX << (block % RUN_PAGES),
+                usable: u64::MAX << (block % RUN_PAGES),
                 buffer: T::default(),
             });
         }
@@ -61,16 +69,14 @@ impl<T: Clone + Default> ReadAhead<T> {
         self.runs.retain(|run| run.space != space);
     }
 
-    fn is_scan(&self, space: u32, block: u32) -> bool {
+    fn neighbors_count(&self, space: u32, block: u32) -> u32 {
         let window = block.saturating_sub(SCAN_WINDOW_PAGES)..block;
         let near = self
             .history
             .iter()
             .filter(|(of, read)| *of == space && window.contains(read));
-        SCAN_PAGES_MIN
-            <= near
-                .fold(0_u32, |pages, (_, read)| pages | (1 << (block - read)))
-                .count_ones()
+        near.fold(0_u32, |pages, (_, read)| pages | (1 << (block - read)))
+            .count_ones()
     }
 
     fn find(&self, space: u32, block: u32) -> Option<usize> {
@@ -100,10 +106,18 @@ mod tests {
     #[test]
     fn a_scan_is_fetched_in_runs_and_scattered_reads_are_not() {
         let mut ahead = ReadAhead::<()>::default();
-        let mut runs = Vec::from_iter((0..96).filter_map(|block| Some(ahead.read(5, block)?.0)));
+        let mut runs = Vec::from_iter((0..128).filter_map(|block| Some(ahead.read(5, block, false)?.0)));
         runs.dedup();
-        assert_eq!((runs, ahead.runs.len()), (vec![10..32, 32..64, 64..96], 0));
-        assert!((0..1000).all(|step| ahead.read(6, step * 2).is_none()));
+        assert_eq!((runs, ahead.runs.len()), (vec![10..64, 64..128], 0));
+        assert!((0..1000).all(|step| ahead.read(6, step * 2, false).is_none()));
+    }
+
+    #[test]
+    fn an_extent_that_innodb_reads_ahead_with_gaps_takes_one_run() {
+        let mut ahead = ReadAhead::<()>::default();
+        let runs = Vec::from_iter((64..128).step_by(3).map(|block| Some(ahead.read(5, block, true)?.0)));
+        assert!(runs[..3].iter().all(Option::is_none) && runs[3..].iter().all(|run| *run == Some(73..128)));
+        assert!((0..1000).all(|step| ahead.read(6, step * 5, true).is_none()));
     }
 
     #[test]
@@ -130,7 +144,7 @@ mod tests {
                 }
                 _ => {
                     *cursor = (*cursor + 1) % PAGES;
-                    if let Some((run, buffer)) = ahead.read(space, *cursor) {
+                    if let Some((run, buffer)) = ahead.read(space, *cursor, space == 0) {
                         let pages = buffer.get_or_init(|| file[run.start as usize..run.end as usize].to_vec());
                         assert_eq!(pages[(*cursor - run.start) as usize], file[*cursor as usize]);
                         hits_count += 1;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use compute::activity::Inspector;
-use compute::catalog::Catalog;
+use compute::catalog::{Catalog, SharedCatalog};
 use compute::database::{Conversion, Converted, Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::metrics::SPILL_BYTES;
 use compute::pages::PageSource;
@@ -157,12 +157,7 @@ impl Database for PostgreSql {
         Ok((restored, flush))
     }
 
-    fn start(
-        &self,
-        restored: Restored,
-        catalog: Rc<RefCell<Catalog>>,
-        source: Rc<PageSource>,
-    ) -> Result<Running, Ended> {
+    fn start(&self, restored: Restored, catalog: SharedCatalog, source: Rc<PageSource>) -> Result<Running, Ended> {
         Running::start(
             self.config.clone(),
             self.topology.clone(),

@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use compute::catalog::Catalog;
+use compute::catalog::SharedCatalog;
 use compute::route::{Route, Shares, route};
 use engine::Touch;
 use pg_redo::UnknownLayout;
@@ -44,7 +44,7 @@ pub(crate) struct FlushBuilder {
     decoder: StreamDecoder,
     marks: Marks,
     running: RunningTransactions,
-    catalog: Rc<RefCell<Catalog>>,
+    catalog: SharedCatalog,
     flush_bytes_max: usize,
     shares: Shares,
     entries: Vec<CatalogEntry>,
@@ -69,13 +69,8 @@ struct Long {
 
 impl FlushBuilder {
     /// Goes on right behind the record that `marks` are as of.
-    pub(crate) fn new(
-        marks: Marks,
-        catalog: Rc<RefCell<Catalog>>,
-        facts: LogFacts,
-        flush_bytes_max: usize,
-    ) -> FlushBuilder {
-        let running = RunningTransactions::new(marks.state.next_transaction, prepared(&catalog.borrow()));
+    pub(crate) fn new(marks: Marks, catalog: SharedCatalog, facts: LogFacts, flush_bytes_max: usize) -> FlushBuilder {
+        let running = RunningTransactions::new(marks.state.next_transaction, prepared(&catalog.read()));
         FlushBuilder {
             running,
             decoder: StreamDecoder::new(facts.major, marks.end, Some(marks.last_record), facts.wal_file_bytes),
@@ -184,7 +179,7 @@ impl FlushBuilder {
             let what = format!("database {database} is a copy of files, and the volume has no files");
             return Err(unsupported(record, what));
         }
-        let mut catalog = self.catalog.borrow_mut();
+        let mut catalog = self.catalog.write();
         if let Some(slots) = &mut self.slots {
             let followed = slots.follow(decoded, record.end, &mut catalog, &mut self.entries);
             followed.map_err(|error| unreadable(error.to_string()))?;
@@ -276,6 +271,8 @@ mod tests {
     use volume::stripes::Geometry;
     use wire_format::CatalogKey;
 
+    use compute::catalog::Catalog;
+
     use super::*;
 
     const WAL_FILE_BYTES: u64 = 1 << 20;
@@ -295,7 +292,7 @@ mod tests {
             last_record: Lsn::from_raw(begin.raw() - 64),
             ..Marks::default()
         };
-        let mut flushes = FlushBuilder::new(marks, Rc::default(), FACTS, FLUSH_BYTES_MAX);
+        let mut flushes = FlushBuilder::new(marks, SharedCatalog::default(), FACTS, FLUSH_BYTES_MAX);
         let mut writer = FACTS.page_writer(begin, &[]);
         let mut previous = marks.last_record;
         let mut first_end = begin;

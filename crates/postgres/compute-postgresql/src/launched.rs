@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use compute::broker::Broker;
-use compute::catalog::Catalog;
 use compute::metrics::POSTGRESQL_STARTS;
 use compute::pages::PageSource;
 use compute::status::InstanceStatus;
@@ -40,7 +40,6 @@ pub(crate) struct Launch<'a> {
     pub(crate) config: Rc<InstanceConfig>,
     pub(crate) cache: Rc<RefCell<Cache>>,
     pub(crate) topology: Rc<Topology>,
-    pub(crate) catalog: Rc<RefCell<Catalog>>,
     pub(crate) source: Rc<PageSource>,
     pub(crate) volume: VolumeId,
     /// As of the end of the data directory's log.
@@ -63,7 +62,7 @@ pub(crate) struct Launched {
     pub(crate) walsender: Walsender,
     pub(crate) channel: Rc<Channel>,
     pub(crate) cache: Rc<RefCell<Cache>>,
-    pub(crate) broker: Rc<Broker>,
+    pub(crate) broker: Arc<Broker>,
     pub(crate) resizer: Resizer,
     pub(crate) global_files: GlobalFiles,
     pub(crate) async_commits: Rc<ServerCommits>,
@@ -80,22 +79,9 @@ impl Launch<'_> {
         } = self;
         let global_files = GlobalFiles::create(&config.data_directory(), self.topology.clone())?;
         let record_end = move |lsn| without_page_header(lsn, wal_file_bytes);
-        let broker = Broker::new(
-            self.source,
-            self.catalog,
-            self.topology.clone(),
-            config.limits.readahead_pages_max,
-            config.limits.backends_max,
-            record_end,
-        );
-        let serving = Task::spawn({
-            let (broker, socket) = (broker.clone(), config.broker_socket());
-            async move {
-                if let Err(error) = broker.serve(&socket).await {
-                    tracing::error!(%error, "broker.serve");
-                }
-            }
-        });
+        let (socket, topology) = (config.broker_socket(), self.topology.clone());
+        let broker = Broker::start(&socket, &self.source, topology, &config.limits, record_end);
+        let (broker, serving) = broker.map_err(|error| broken("start the page broker", &error))?;
         let walsender = Walsender {
             socket: config.postgresql_socket(config.port),
             name: format!("borealis_{:016x}", u64::from_le_bytes(random_bytes()?)),
@@ -156,7 +142,7 @@ impl Launch<'_> {
 impl Launched {
     /// Time passes: it tells its part of the status.
     pub(crate) fn tick(&mut self, status: &mut InstanceStatus) {
-        status.pages_read_ahead = self.broker.pages_read_ahead.get();
+        status.pages_read_ahead = self.broker.pages_read_ahead();
         self.resizer.tick(&self.cache.borrow(), status);
         if let Err(error) = self.global_files.refresh() {
             tracing::warn!(?error, "global_files.write");

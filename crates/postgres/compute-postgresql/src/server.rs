@@ -9,7 +9,7 @@ use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use compute::catalog::Catalog;
+use compute::catalog::SharedCatalog;
 use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::metrics::LOG_RECEIVED_BYTES;
 use compute::pages::PageSource;
@@ -70,7 +70,7 @@ pub(crate) struct Running {
     replication: Replication,
     bytes_received: u64,
     flushes: FlushBuilder,
-    catalog: Rc<RefCell<Catalog>>,
+    catalog: SharedCatalog,
     /// Makes the asynchronous commits durable, after which the server is asked to stop.
     before_stop: Option<Task>,
     padding: WalPadding,
@@ -82,7 +82,7 @@ impl Running {
         topology: Rc<Topology>,
         cache: Rc<RefCell<Cache>>,
         restored: Restored,
-        catalog: Rc<RefCell<Catalog>>,
+        catalog: SharedCatalog,
         source: Rc<PageSource>,
     ) -> Result<Running, Ended> {
         inheritance::begin(&config, restored.volume, restored.epoch)
@@ -100,7 +100,6 @@ impl Running {
             config,
             topology,
             cache,
-            catalog: catalog.clone(),
             source,
             volume: restored.volume,
             marks: &restored.marks,
@@ -125,7 +124,7 @@ impl Running {
         launched: Launched,
         marks: Marks,
         facts: LogFacts,
-        catalog: Rc<RefCell<Catalog>>,
+        catalog: SharedCatalog,
         slots: Option<Slots>,
     ) -> Running {
         let flushes = FlushBuilder::new(marks, catalog.clone(), facts, launched.config.limits.flush_bytes_max);
@@ -313,7 +312,7 @@ impl Server for Running {
     }
 
     fn bequeath(&mut self, last: Position) -> Result<(), Ended> {
-        let catalog = self.catalog.borrow();
+        let catalog = self.catalog.read();
         let control = self.control_file()?;
         let unlogged = init_forks(&catalog).map(|(relation, _)| tablespaces::file(control.major(), relation));
         let unlogged_lsn = control.unlogged_lsn();

@@ -1,10 +1,9 @@
 //! The writer's logical replication slots in the volume's catalog. [`pg_slots::store`] has the rules.
 
-use std::cell::RefCell;
 use std::fs;
 use std::rc::Rc;
 
-use compute::catalog::Catalog;
+use compute::catalog::{Catalog, SharedCatalog};
 use compute::files::{at, make};
 use compute::pages::PageSource;
 use compute::slots::SlotStatus;
@@ -34,7 +33,7 @@ pub(crate) struct Takeover<'a> {
     /// As of the server's start.
     pub(crate) marks: &'a Marks,
     pub(crate) facts: LogFacts,
-    pub(crate) catalog: &'a RefCell<Catalog>,
+    pub(crate) catalog: &'a SharedCatalog,
     pub(crate) source: Rc<PageSource>,
 }
 
@@ -52,7 +51,7 @@ impl Takeover<'_> {
     /// Writes the slots into the data directory, with their snapshots and mappings in the folder `logical`, and serves their WAL.
     pub(crate) fn begin(self, logical: &str) -> Result<Slots, Ended> {
         let failed = |error: &dyn std::fmt::Display| broken("the replication slots", error);
-        let catalog = &mut *self.catalog.borrow_mut();
+        let catalog = &mut *self.catalog.write();
         let unshipped = store::recover(catalog.blobs(), self.volume, is_logical(&self.marks.parameters));
         let unshipped = write(catalog, unshipped.map_err(|error| failed(&error))?);
         let data = self.config.data_directory();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use compute::catalog::Catalog;
+use compute::catalog::{Catalog, SharedCatalog};
 use compute::database::{ReaderStart, ReplayProgress, Standby};
 use compute::log::{Records, Stretch};
 use compute::pages::PageSource;
@@ -146,7 +146,6 @@ impl HotStandby {
             config,
             topology,
             cache: Rc::new(RefCell::new(cache)),
-            catalog: start.forks,
             source: start.source,
             volume: start.volume,
             marks: &marks,
@@ -341,7 +340,7 @@ impl Standby for HotStandby {
     async fn promote(
         &self,
         promotion: &Promotion,
-        catalog: Rc<RefCell<Catalog>>,
+        catalog: SharedCatalog,
         source: Rc<PageSource>,
     ) -> Result<(), Ended> {
         let marks = &promotion.marks;
@@ -356,7 +355,7 @@ impl Standby for HotStandby {
             source: source.clone(),
         };
         self.slots.set(Some(takeover.begin(pg_slots::STAGED_FOLDER)?));
-        self.launched.borrow().broker.change_over_at(marks.end, source, catalog);
+        self.launched.borrow().broker.change_over_at(marks.end, &source);
         self.launched.borrow_mut().resizer.prepare_promotion();
         let own_cache = self.adopt_cache(promotion).await;
         let order = format!("{}{}", marks.end, if own_cache.is_some() { WITH_CACHE } else { "" });
@@ -381,7 +380,7 @@ impl Standby for HotStandby {
         promoting.await.map_err(|error| broken("promote PostgreSQL", &error))
     }
 
-    fn into_server(self, promotion: Promotion, catalog: Rc<RefCell<Catalog>>) -> Running {
+    fn into_server(self, promotion: Promotion, catalog: SharedCatalog) -> Running {
         let mut launched = self.launched.into_inner();
         launched.resizer.finish_promotion();
         Running::of(launched, promotion.marks, self.facts, catalog, self.slots.take())

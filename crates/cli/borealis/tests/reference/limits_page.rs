@@ -128,6 +128,11 @@ const INSTANCE: &[Setting] = &[
         "Read-ahead pauses.",
     ),
     (
+        "limits.read_threads_max",
+        "Threads that read pages for the server, and no more than CPUs",
+        "Its connections share them.",
+    ),
+    (
         "limits.backends_max",
         "Backends connected to the page broker",
         "Further backends get an error.",

@@ -214,11 +214,11 @@ impl Shared {
         if !before.is_some_and(|before| Rc::ptr_eq(&before, &state.descriptor)) {
             frames.extend_from_slice(&encode_fed(&FeedEvent::Descriptor(state.descriptor.to_text())));
         }
-        for (&group, &durable) in self.groups.awake().iter() {
+        self.groups.for_each_awake(|group, durable| {
             if told.groups.insert(group, durable) != Some(durable) {
                 frames.extend_from_slice(&encode_fed(&FeedEvent::Group { group, durable }));
             }
-        }
+        });
         if told.topology_at.is_none_or(|at| HEARTBEAT <= at.elapsed()) {
             told.topology_at = Some(Instant::now());
             let mut participants = self.topology.participants.borrow().clone();

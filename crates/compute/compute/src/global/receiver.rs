@@ -152,7 +152,7 @@ impl<'a, D: Database> Receiver<'a, D> {
         flush.catalog.retain(|entry| entry.key != CatalogKey::DurableTimes);
         gc_horizon.ride_along(&mut flush);
         for entry in &flush.catalog {
-            catalog.borrow_mut().take(&entry.key, entry.value.as_ref());
+            catalog.write().take(&entry.key, entry.value.as_ref());
         }
         let (after, now_us) = (shipping.shipper.sent_end(), now_us().unsigned_abs());
         let log_bytes = flush.end.raw().saturating_sub(after.raw());

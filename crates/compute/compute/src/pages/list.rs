@@ -20,7 +20,7 @@ const HEDGE_FACTOR: u32 = 4;
 impl PageSource {
     /// Divides pages into lists, each of which belongs to one group and prefers one of its segments.
     pub(crate) fn lists_of(&self, keys: &[PageKey]) -> Vec<Vec<PageKey>> {
-        let (catalog, copies, mut by_copy) = (self.catalog.borrow(), self.copies.borrow(), BTreeMap::new());
+        let (catalog, copies, mut by_copy) = (self.state.catalog.read(), self.copies.borrow(), BTreeMap::new());
         for key in keys {
             let group = catalog.stripes.group_of(*key);
             let copy = affinity(*key).checked_rem(copies.get(&group).map_or(0, Vec::len));
@@ -32,7 +32,7 @@ impl PageSource {
 
     /// Reads one of those lists before a backend asks for its pages, from a segment that has all log up to `needed`.
     pub(crate) async fn read_list(&self, keys: &[PageKey], needed: Lsn) -> Result<Vec<SentPage>, ReadPagesError> {
-        let deadline = Instant::now() + self.read_limit / READ_AHEAD_SHARE;
+        let deadline = Instant::now() + self.state.settings.limit / READ_AHEAD_SHARE;
         self.counted(self.read_run(&ListRead(keys), deadline, keys[0], 1, needed))
             .await
     }
@@ -43,9 +43,7 @@ struct ListRead<'a>(&'a [PageKey]);
 impl Operation for ListRead<'_> {
     type Answer = Vec<SentPage>;
 
-    /// A node of an earlier release is not asked, so its pages are read on demand.
     fn rank(&self, copies: &mut Vec<Rc<ReadCopy>>, needed: Lsn) {
-        copies.retain(|copy| copy.link.takes_page_lists());
         PageRead.rank(copies, needed);
     }
 

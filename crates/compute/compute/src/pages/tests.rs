@@ -2,6 +2,7 @@ use units::{ForkKey, RelationKey};
 
 use super::*;
 use crate::fake_node::{Node, copy, on_one_thread};
+use crate::latency::Hedge;
 
 const FORK: ForkKey = ForkKey {
     relation: RelationKey {
@@ -16,13 +17,12 @@ const HEDGE: Hedge = Hedge {
     follows_round_trip: true,
 };
 
-fn source(copies: &[Rc<ReadCopy>], limit: Duration) -> (PageSource, watch::Sender<Lsn>) {
-    let (keep, durable) = watch::channel(Lsn::from_raw(5000));
-    let copies = copies.to_vec();
-    (
-        PageSource::new(Epoch::from_raw(7), copies, Default::default(), durable, limit, HEDGE),
-        keep,
-    )
+fn source(copies: &[Rc<ReadCopy>], limit: Duration) -> (Rc<PageSource>, watch::Sender<Lsn>) {
+    crate::fake_node::source_hedged(copies, limit, HEDGE)
+}
+
+fn hedging_after(copies: &[Rc<ReadCopy>], delay: Duration) -> Rc<PageSource> {
+    crate::fake_node::source_hedged(copies, Duration::from_secs(20), Hedge { delay, ..HEDGE }).0
 }
 
 /// The block from whose first page on reads begin with the copy at this place.
@@ -45,7 +45,7 @@ fn two_copies_that_hang_stop_nobody() {
         assert_eq!(pages.expect("the third copy answers").len(), 2);
         test_support::assert_within("the read", began.elapsed(), 3 * PATIENCE);
         assert_eq!(asked.recv().await, Some((0, Lsn::from_raw(300))));
-        assert!(source.under_way.borrow().is_empty());
+        assert!(source.state.is_idle());
         let left_open: Vec<usize> = copies.iter().map(|copy| copy.link.in_flight()).collect();
         assert_eq!(left_open, [1, 1, 0], "a question that was given up is still open");
     });
@@ -75,11 +75,11 @@ fn a_copy_that_hangs_is_asked_last_in_the_end() {
             copy("storage-1", Node::Hangs).await,
             copy("storage-2", Node::Tells(tell)).await,
         ];
-        let (mut source, _keep) = source(&copies, Duration::from_secs(20));
+        let (mut source, _) = source(&copies, Duration::from_secs(20));
         for _ in 0..20 {
             // On a busy machine, a slow answer of the second node would cause a hedged request to the first.
             if copies[0].link.in_flight() == 8 {
-                source.hedge.delay = Duration::from_secs(10);
+                source = hedging_after(&copies, Duration::from_secs(10));
             }
             source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
         }
@@ -93,11 +93,10 @@ fn a_copy_that_fetches_is_waited_for_but_not_for_ever() {
         on_one_thread(async {
             let (tell, asked) = tokio::sync::mpsc::unbounded_channel();
             let copies = [
-                copy("storage-1", Node::Fetches(Cell::new(refusals))).await,
+                copy("storage-1", Node::Fetches(std::cell::Cell::new(refusals))).await,
                 copy("storage-2", Node::Tells(tell)).await,
             ];
-            let (mut source, _keep) = source(&copies, Duration::from_secs(20));
-            source.hedge.delay = 5 * RETRY_PAUSE;
+            let source = hedging_after(&copies, 5 * RETRY_PAUSE);
             source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
             assert_eq!(!asked.is_empty(), asks_second);
         });
@@ -119,7 +118,7 @@ fn where_nobody_answers_a_read_ends_with_its_limit() {
         );
         let error = read.await.expect("it has a limit").expect_err("nobody answers");
         assert!(matches!(error, ReadPagesError::Unreachable { .. }), "{error}");
-        assert!(source.under_way.borrow().is_empty());
+        assert!(source.state.is_idle());
     });
 }
 
@@ -130,6 +129,6 @@ fn a_read_that_is_given_up_does_not_hold_the_floor() {
         let (source, _keep) = source(&copies, Duration::from_secs(20));
         let read = source.read(block_of(0), 1, Lsn::from_raw(300));
         assert!(timeout_at(Instant::now() + HEDGE.delay, read).await.is_err());
-        assert!(source.under_way.borrow().is_empty());
+        assert!(source.state.is_idle());
     });
 }

@@ -1,10 +1,9 @@
 use tokio::net::UnixStream;
-use units::{Epoch, RelationKey};
+use units::RelationKey;
 use wire_format::scan::{ANSWER_BYTES_MAX, CONTEXT_BYTES_MAX, ScanContext};
 use wire_format::{Refusal, Response};
 
 use super::*;
-use crate::config::Limits;
 use crate::fake_node::{Node, copy, on_one_thread};
 use crate::pages::ReadCopy;
 use crate::socket::hear;
@@ -24,15 +23,7 @@ impl Backend {
         for node in nodes {
             copies.push(copy(&format!("storage-{}", copies.len()), node).await);
         }
-        let (durable, hedge) = (tokio::sync::watch::channel(DURABLE).1, Limits::default().hedge());
-        let source = Rc::new(PageSource::new(
-            Epoch::ZERO,
-            copies.clone(),
-            Default::default(),
-            durable,
-            Duration::from_secs(60),
-            hedge,
-        ));
+        let (source, _) = crate::fake_node::source(&copies, Duration::from_secs(60));
         let (relay, (stream, theirs)) = (Relay::new(), UnixStream::pair().unwrap());
         let serving = relay.clone();
         tokio::task::spawn_local(async move {

@@ -106,7 +106,7 @@ impl<D: Database> WriterEpoch<'_, D> {
         let end = self.volume_end();
         let restore = async |end: VolumeEnd<'_>| process.database.restore(end).await;
         let (catalog, restored, flush) = process.restore_at(&end, &self.held.shipping.copies, restore).await?;
-        self.held.catalog.replace(catalog);
+        *self.held.catalog.write() = catalog;
         self.held.shipping.tick()?;
         process.ship_first(&mut self.held.shipping, flush).await?;
         process.stage.set(Stage::Recovered);

@@ -51,7 +51,7 @@ impl Volume {
 
     /// What the next writer epoch would find in a file.
     fn read(&self, path: &[u8]) -> Option<Vec<u8>> {
-        let directory = Directory::of(self.flushes.records.catalog.borrow().blobs()).unwrap();
+        let directory = Directory::of(self.flushes.records.catalog.read().blobs()).unwrap();
         let file = directory.find(path)?;
         let page = |block| self.pages.get(&file.fork().page(block)).cloned();
         let bytes = (0..).flat_map(|block| page(block).unwrap_or(vec![0; PAGE_BYTES]));
@@ -94,7 +94,7 @@ fn a_plain_file_reads_as_on_a_disk_after_any_writes_and_cuts() {
     ];
     volume.ship(&changes).unwrap();
     assert_eq!((volume.read(b"t.MYD"), volume.pages.len()), (None, 0));
-    assert_eq!(volume.flushes.records.catalog.borrow().blocks(), 0);
+    assert_eq!(volume.flushes.records.catalog.read().blocks(), 0);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn the_pages_of_a_tablespace_that_never_got_its_file_go() {
     volume.flushes.remove_unborn();
     volume.ship(&[]).unwrap();
     assert_eq!(
-        (volume.flushes.records.catalog.borrow().blocks(), volume.pages.len()),
+        (volume.flushes.records.catalog.read().blocks(), volume.pages.len()),
         (0, 0)
     );
 }

@@ -3,29 +3,12 @@
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use units::{Epoch, RelationKey};
+use units::RelationKey;
 
 use super::*;
-use crate::catalog::ForkInfo;
-use crate::fake_node::{Node, copy, on_one_thread};
+use crate::fake_node::{DURABLE, Node, copy, on_one_thread, source};
+use crate::remote::Remote;
 
-/// Every fork has a hundred blocks.
-struct Hundred;
-
-impl Forks for Hundred {
-    fn fork(&self, _: ForkKey) -> ForkInfo {
-        ForkInfo {
-            blocks: Some(100),
-            unlogged: false,
-        }
-    }
-
-    fn list(&self, _: Option<u32>, _: Option<u32>, _: ForkKey, _: usize) -> Vec<ForkSize> {
-        Vec::new()
-    }
-}
-
-const DURABLE: Lsn = Lsn::from_raw(5000);
 const FORK: ForkKey = ForkKey {
     relation: RelationKey {
         tablespace: 1663,
@@ -35,27 +18,23 @@ const FORK: ForkKey = ForkKey {
     fork: 0,
 };
 
-/// A broker over one node, which reports the first block and the needed LSN of each request.
-async fn broker() -> (Rc<Broker>, UnboundedReceiver<(u32, Lsn)>) {
-    let (tell, asked) = unbounded_channel();
-    let source = PageSource::new(
-        Epoch::from_raw(7),
-        vec![copy("storage-1", Node::Tells(tell)).await],
-        Default::default(),
-        tokio::sync::watch::channel(DURABLE).1,
-        Duration::from_secs(10),
-        crate::config::Limits::default().hedge(),
-    );
-    let topology = Rc::new(Topology::new("instance-1", Default::default()));
-    let broker = Broker::new(
-        Rc::new(source),
-        Rc::new(RefCell::new(Hundred)),
-        topology,
-        64,
-        1,
-        |lsn| lsn,
-    );
-    (broker, asked)
+/// A broker over one node, which reports the first block and the needed LSN of each request. The fork has a hundred blocks.
+async fn broker() -> (Connection, UnboundedReceiver<(u32, Lsn)>) {
+    let (tell, mut asked) = unbounded_channel();
+    let (source, _) = source(&[copy("storage-1", Node::Tells(tell)).await], Duration::from_secs(10));
+    let state = source.state();
+    state
+        .catalog
+        .write()
+        .set_fork(FORK, Some(100), Lsn::ZERO, &mut Vec::new());
+    let connection = Connection {
+        broker: Broker::new(&source, Remote::channel().0, 64, |lsn| lsn),
+        thread: ReadThread::new(state),
+    };
+    // This waits until the thread's own link is connected.
+    let first = connection.source().read(FORK.page(50), 1, Lsn::ZERO).await;
+    assert!(first.is_ok() && asked.recv().await.is_some());
+    (connection, asked)
 }
 
 #[test]
