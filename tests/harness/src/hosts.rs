@@ -19,7 +19,7 @@ mod membership;
 mod network;
 mod wan;
 
-pub use clients::PORT;
+pub use clients::{Account, Connection, PORT};
 pub use host::{DIRECTORY, DISK, Host};
 pub use isolation::{isolated, isolated_program};
 pub use ledger::Ledger;

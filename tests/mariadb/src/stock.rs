@@ -34,7 +34,7 @@ impl Stock {
     }
 
     /// The same, not started yet.
-    pub fn install(name: &str, settings: &[&str]) -> Result<Stock> {
+    fn install(name: &str, settings: &[&str]) -> Result<Stock> {
         let folder = new_directory(name);
         let mut arguments = vec![
             "--no-defaults".to_owned(),

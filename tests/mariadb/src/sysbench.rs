@@ -25,7 +25,7 @@ pub struct Measured {
 }
 
 /// sysbench with the options that connect it to a server.
-pub fn connected_to(address: &Address) -> Command {
+fn connected_to(address: &Address) -> Command {
     let Address { port, user, password } = address;
     let mut command = Command::new("sysbench");
     command.args(["--db-driver=mysql", "--mysql-host=127.0.0.1"]).args([
@@ -45,15 +45,7 @@ impl Sysbench {
         run(sysbench.command("oltp_common", 2).arg("prepare")).map(|_| sysbench)
     }
 
-    /// The same tables, for runs that use only their first rows.
-    pub fn first(&self, rows_count: u32) -> Sysbench {
-        Sysbench {
-            address: self.address.clone(),
-            rows_count: rows_count.min(self.rows_count),
-        }
-    }
-
-    /// The same tables, at another writer.
+    /// The same tables at another writer.
     pub fn at_writer(&self, address: &Address) -> Sysbench {
         Sysbench {
             address: address.clone(),

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::cpu;
 use crate::machine::Machine;
 use crate::spread::{in_turns, ratios};
-use crate::stock::{Copies, Stock, as_postgres};
+use crate::stock::{Stock, as_postgres};
 
 const BACKENDS_COUNT: usize = 16;
 const IDLE_BACKENDS_COUNT: usize = 50;
@@ -67,7 +67,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             maximum: files_max,
         },
     )?;
-    let stock = Stock::start("clients-stock", Copies::None)?;
+    let stock = Stock::start("clients-stock")?;
     let cluster = Cluster::up_without_reader("clients", &[])?;
     // As stock's: passwords would take most of a login's time.
     std::fs::write(

@@ -36,12 +36,6 @@ pub fn prepare(system: &System, database: &str) -> Result<()> {
     Ok(())
 }
 
-/// What is run, for the report.
-pub fn command(seconds: u32) -> String {
-    let files = SCRIPTS.map(|(name, _)| format!(" -f {name}.sql"));
-    format!("pgbench -n -c 1 -T {seconds} -l{}", files.concat())
-}
-
 /// Runs all scripts, mixed at random; the latencies of each, in the order of [`SCRIPTS`].
 pub fn measure(system: &System, database: &str, seconds: u32) -> Result<[Latency; SCRIPTS.len()]> {
     let directory = new_directory("latency");

@@ -70,25 +70,6 @@ impl Host {
         let own = counters.filter(|(name, _)| ["rss", "anon", "shmem"].contains(name));
         Ok(own.map(|(_, bytes)| bytes.parse::<u64>()).sum::<Result<_, _>>()?)
     }
-
-    /// Puts a process here; what it starts afterwards is here as well.
-    pub fn take(&self, process: u32) -> Result<()> {
-        put(process, &self.folder)
-    }
-
-    /// Runs `start` as a process of this group, so that whatever it starts begins its life here.
-    pub fn inside<T>(&self, start: impl FnOnce() -> Result<T>) -> Result<T> {
-        let before = own()?;
-        self.take(std::process::id())?;
-        let started = start();
-        put(std::process::id(), &before)?;
-        started
-    }
-}
-
-fn put(process: u32, group: &Path) -> Result<()> {
-    let file = group.join(PROCESSES);
-    std::fs::write(&file, process.to_string()).with_context(|| format!("write {process} to {}", file.display()))
 }
 
 impl Drop for Host {

@@ -12,7 +12,7 @@ use crate::clients::transactions_a_second;
 use crate::cpu;
 use crate::machine::Machine;
 use crate::spread::{distribution, in_turns, median, ratios};
-use crate::stock::{Copies, Stock};
+use crate::stock::Stock;
 
 /// `pgbench` scale of what fits into stock's buffers: 100 MB.
 const SMALL_SCALE: u32 = 7;
@@ -71,7 +71,7 @@ struct Run<'a> {
 /// Measures, and publishes the report.
 pub fn run(sizes: &Sizes) -> Result<()> {
     let machine = Machine::observe()?;
-    let mut stock = Stock::start("standby", Copies::None)?;
+    let mut stock = Stock::start("standby")?;
     let mut run = Run {
         sizes,
         cluster: Cluster::up_without_reader("readers", &[STOCK_SCANS])?,

@@ -9,8 +9,8 @@ use clap::Args;
 use harness::{Cluster, STOCK_SCANS, new_directory};
 
 use crate::machine::Machine;
+use crate::output::number;
 use crate::spread::{in_turns, median, ratios};
-use crate::turn::number;
 use crate::{cpu, disk};
 
 /// The statements that most installations audit. TPC-B has none of them, but passes through pgaudit's hooks.

@@ -10,7 +10,7 @@ use clap::Args;
 use harness::Cluster;
 
 use crate::machine::Machine;
-use crate::turn::number;
+use crate::output::number;
 use crate::{cpu, spread};
 
 /// What is compared.

@@ -1,4 +1,4 @@
-//! Stock PostgreSQL and its receivers or standbys, each a process of its own on this machine.
+//! Stock PostgreSQL and its standbys, each a process of its own on this machine.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -8,10 +8,8 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::{Ports, new_directory, postgresql_bin};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How many copies of the log or the pages the peers keep, as many as ours.
-const COPIES_COUNT: usize = 6;
-/// Who must have a commit before it is reported.
-const QUORUM: usize = 4;
+/// So many ports are kept for standbys.
+const STANDBYS_MAX: usize = 6;
 /// Ends a PostgreSQL server at once, which gives its shared memory back.
 const IMMEDIATE_SHUTDOWN: Signal = Signal::QUIT;
 /// Ends it with a checkpoint, whoever is connected.
@@ -20,32 +18,12 @@ const FAST_SHUTDOWN: Signal = Signal::INT;
 const PRIMARY: &str = "primary";
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// What keeps the copies.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Copies {
-    /// Nobody.
-    None,
-    /// Six `pg_receivewal --synchronous`.
-    Receivers,
-    /// Six synchronous hot standbys.
-    Standbys,
-    /// Two hot standbys, of which a commit waits for either.
-    TwoStandbys,
-}
-
-/// Called with each server's data directory while that server is stopped, for example to move it to another disk.
-pub type Place<'a> = &'a mut dyn FnMut(&Path) -> Result<()>;
-
-/// A stock PostgreSQL with its copies.
+/// A stock PostgreSQL with its standbys.
 pub struct Stock {
     directory: PathBuf,
-    kind: Copies,
     ports: Ports,
-    /// `-c` of the primary.
-    settings: Vec<String>,
     primary: Child,
-    /// Each with the signal that ends it.
-    copies: Vec<(Child, Signal)>,
+    standbys: Vec<Child>,
 }
 
 /// A command that runs as `postgres` when we are root, because PostgreSQL refuses to run as root.
@@ -69,11 +47,6 @@ pub fn as_postgres(program: &Path) -> Command {
     command
 }
 
-/// What the copies are called, in `synchronous_standby_names` and on disk.
-fn copy_names() -> impl Iterator<Item = String> {
-    (1..=COPIES_COUNT).map(|number| format!("copy{number}"))
-}
-
 fn run(command: &mut Command) -> Result<()> {
     let output = command
         .stdin(Stdio::null())
@@ -92,13 +65,8 @@ fn postgresql(program: &str) -> PathBuf {
 }
 
 impl Stock {
-    /// Makes a cluster with PostgreSQL's own defaults and starts it and its copies.
-    pub fn start(name: &str, kind: Copies) -> Result<Stock> {
-        Stock::start_tuned(name, kind, &[], &mut |_| Ok(()))
-    }
-
-    /// The same with these settings (`name=value`) on the primary and its standbys.
-    pub fn start_tuned(name: &str, kind: Copies, tuning: &[&str], place: Place) -> Result<Stock> {
+    /// Makes a cluster with PostgreSQL's own defaults, and starts it.
+    pub fn start(name: &str) -> Result<Stock> {
         let directory = new_directory(name);
         if let Some(owner) = postgres_user()? {
             std::os::unix::fs::chown(&directory, Some(owner.0), Some(owner.1))?;
@@ -107,37 +75,14 @@ impl Stock {
         run(as_postgres(&postgresql("initdb"))
             .args(["-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust", "-D"])
             .arg(&data))?;
-        std::fs::write(data.join("postgresql.auto.conf"), tuning.join("\n") + "\n")?;
-        place(&data)?;
         let ports = Ports::take();
-        let port = ports.endpoint();
-        let (quorum, copies_count) = match kind {
-            Copies::TwoStandbys => (1, 2),
-            _ => (QUORUM, COPIES_COUNT),
-        };
-        let names: Vec<String> = copy_names().take(copies_count).collect();
-        let mut settings = Vec::new();
-        if kind != Copies::None {
-            settings.push(format!("synchronous_standby_names=ANY {quorum} ({})", names.join(", ")));
-        }
-        let primary = spawn_server(&directory, &data, port, &settings)?;
-        let mut stock = Stock {
+        let stock = Stock {
+            primary: spawn_server(&directory, &data, ports.endpoint())?,
             directory,
-            kind,
             ports,
-            settings,
-            primary,
-            copies: Vec::new(),
+            standbys: Vec::new(),
         };
-        stock.wait_until_ready(port)?;
-        for name in &names {
-            match kind {
-                Copies::None => {}
-                Copies::Receivers => stock.start_receiver(name)?,
-                Copies::Standbys | Copies::TwoStandbys => stock.start_placed_standby(name, place).map(drop)?,
-            }
-        }
-        Ok(stock)
+        stock.wait_until_ready(stock.port()).map(|()| stock)
     }
 
     /// Ends the primary as an operator does, with a checkpoint.
@@ -149,45 +94,12 @@ impl Stock {
 
     /// Starts the primary that was stopped.
     pub fn start_again(&mut self) -> Result<()> {
-        self.primary = spawn_server(
-            &self.directory,
-            &self.directory.join(PRIMARY),
-            self.port(),
-            &self.settings,
-        )?;
+        self.primary = spawn_server(&self.directory, &self.directory.join(PRIMARY), self.port())?;
         self.wait_until_ready(self.port())
-    }
-
-    fn start_receiver(&mut self, name: &str) -> Result<()> {
-        let folder = self.directory.join(name);
-        std::fs::create_dir(&folder)?;
-        if let Some(owner) = postgres_user()? {
-            std::os::unix::fs::chown(&folder, Some(owner.0), Some(owner.1))?;
-        }
-        let connection = format!(
-            "host=127.0.0.1 port={} user=postgres application_name={name}",
-            self.port()
-        );
-        let slot = format!("slot_{name}");
-        let program = postgresql("pg_receivewal");
-        run(as_postgres(&program).args(["--create-slot", "-S", &slot, "-d", &connection]))?;
-        let log = std::fs::File::create(self.directory.join(format!("{name}.log")))?;
-        let child = as_postgres(&program)
-            .args(["--synchronous", "-S", &slot, "-d", &connection, "-D"])
-            .arg(&folder)
-            .stdin(Stdio::null())
-            .stderr(log)
-            .spawn()?;
-        self.copies.push((child, Signal::TERM));
-        Ok(())
     }
 
     /// Copies the primary, and starts a streaming standby on the copy. Its port.
     pub fn start_standby(&mut self, name: &str) -> Result<u16> {
-        self.start_placed_standby(name, &mut |_| Ok(()))
-    }
-
-    fn start_placed_standby(&mut self, name: &str, place: Place) -> Result<u16> {
         let data = self.directory.join(name);
         let connection = format!(
             "host=127.0.0.1 port={} user=postgres application_name={name}",
@@ -206,10 +118,9 @@ impl Stock {
                 "-D",
             ])
             .arg(&data))?;
-        place(&data)?;
-        let port = self.ports.further(self.copies.len());
-        let child = spawn_server(&self.directory, &data, port, &[])?;
-        self.copies.push((child, IMMEDIATE_SHUTDOWN));
+        let port = self.ports.further(self.standbys.len());
+        let child = spawn_server(&self.directory, &data, port)?;
+        self.standbys.push(child);
         self.wait_until_ready(port).map(|()| port)
     }
 
@@ -232,39 +143,14 @@ impl Stock {
         }
     }
 
-    /// Removes the whole WAL files that receivers have written, as an archive would that takes them away: six copies of all
-    /// WAL of a long run are more than a disk holds. The receivers write on in the last one.
-    pub fn remove_received(&self) -> Result<()> {
-        if self.kind != Copies::Receivers {
-            return Ok(());
-        }
-        for name in copy_names() {
-            let folder = self.directory.join(name);
-            for entry in std::fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
-                let path = entry?.path();
-                if path.extension().is_none() {
-                    std::fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// The port of the primary.
     pub fn port(&self) -> u16 {
         self.ports.endpoint()
     }
 
-    /// The ports of its copies, if those are standbys.
-    pub fn standby_ports(&self) -> Vec<u16> {
-        (0..self.copies.len())
-            .map(|number| self.ports.further(number))
-            .collect()
-    }
-
-    /// One that no copy of it takes.
+    /// One that no standby takes.
     pub fn spare_port(&self) -> u16 {
-        self.ports.further(COPIES_COUNT)
+        self.ports.further(STANDBYS_MAX)
     }
 
     /// Where everything of this system lives; names its processes, too.
@@ -276,10 +162,8 @@ impl Stock {
 impl Drop for Stock {
     fn drop(&mut self) {
         // The children run under `setpriv`, which becomes them.
-        let primary = (&mut self.primary, IMMEDIATE_SHUTDOWN);
-        let copies = self.copies.iter_mut().map(|(child, signal)| (child, *signal));
-        for (child, signal) in copies.chain([primary]) {
-            if let Err(error) = kill_process(Pid::from_child(child), signal) {
+        for child in self.standbys.iter_mut().chain([&mut self.primary]) {
+            if let Err(error) = kill_process(Pid::from_child(child), IMMEDIATE_SHUTDOWN) {
                 eprintln!("stop process {}: {error}", child.id());
             } else if let Err(error) = child.wait() {
                 eprintln!("wait for process {}: {error}", child.id());
@@ -290,7 +174,7 @@ impl Drop for Stock {
     }
 }
 
-fn spawn_server(directory: &Path, data: &Path, port: u16, arguments: &[String]) -> Result<Child> {
+fn spawn_server(directory: &Path, data: &Path, port: u16) -> Result<Child> {
     let name = data
         .file_name()
         .and_then(|name| name.to_str())
@@ -302,9 +186,6 @@ fn spawn_server(directory: &Path, data: &Path, port: u16, arguments: &[String]) 
         .arg(data)
         .args(["-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="]);
     command.args(["-c", &format!("port={port}")]);
-    for argument in arguments {
-        command.args(["-c", argument]);
-    }
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())

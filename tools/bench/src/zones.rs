@@ -1,15 +1,21 @@
-//! `bench zones`: Borealis beside tuned PostgreSQL with two standbys, in three zones with equal disks, links and memory.
+//! `bench zones`: Borealis beside a tuned stock server with two synchronous replicas, in three zones with equal disks, links and memory.
 //!
 //! The systems take turns. Only one of them runs at a time, and each turn begins with empty caches.
 
 mod borealis;
 mod chart;
+mod client;
 mod cores;
 mod counters;
 mod data;
+pub mod disk_server;
+mod figures;
+mod limited_disk;
 mod method;
-mod stock;
+mod stock_mariadb;
+mod stock_postgresql;
 mod system;
+mod tpc;
 mod workloads;
 mod zone;
 
@@ -22,13 +28,28 @@ use harness::hosts::{self, Network};
 
 use crate::machine;
 use crate::memory::{self, Host as Cgroup};
-use crate::peers::deployment::Topology;
-use crate::peers::figures::Report;
 use crate::spread::alternating;
 use data::DataSet;
+use figures::{Report, Topology};
 use system::{Servers, System};
 use workloads::{Phase, Workload};
 use zone::Zone;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Engine {
+    Postgresql,
+    Mariadb,
+}
+
+impl Engine {
+    /// What the report calls the stock system.
+    fn baseline(self) -> &'static str {
+        match self {
+            Engine::Postgresql => "PostgreSQL with two standbys",
+            Engine::Mariadb => "MariaDB with two replicas",
+        }
+    }
+}
 
 /// What is measured. The report and the chart are kept only if no option is given.
 #[derive(Args, Clone)]
@@ -57,8 +78,10 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    fn workloads(&self) -> Vec<Workload> {
-        let is_chosen = |workload: &Workload| self.workloads.is_empty() || self.workloads.contains(workload);
+    fn workloads(&self, engine: Engine) -> Vec<Workload> {
+        let is_chosen = |workload: &Workload| {
+            workload.runs_on(engine) && (self.workloads.is_empty() || self.workloads.contains(workload))
+        };
         Workload::value_variants().iter().copied().filter(is_chosen).collect()
     }
 
@@ -78,7 +101,11 @@ impl Sizes {
 }
 
 /// Measures, and publishes the report.
-pub fn run(sizes: &Sizes) -> Result<()> {
+pub fn run(engine: Engine, sizes: &Sizes) -> Result<()> {
+    ensure!(
+        sizes.workloads.iter().all(|workload| workload.runs_on(engine)),
+        "a workload needs PostgreSQL; see --help"
+    );
     let smoke = Sizes {
         data: vec![2],
         rounds: 1,
@@ -95,7 +122,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         let cgroup = |zone| Cgroup::make(&parent, zone, sizes.memory << 20);
         let cgroups = [cgroup("a")?, cgroup("b")?, cgroup("c")?];
         let mut systems = Vec::new();
-        let outcome = compare(network, &cgroups, sizes, &data_sets, &mut systems);
+        let outcome = compare(network, &cgroups, (engine, sizes), &data_sets, &mut systems);
         // Each host has the earlier hosts' disks mounted, and a cgroup can be removed only when it is empty.
         let shut_down = systems.iter().flat_map(System::zones).try_for_each(Zone::shut_down);
         outcome.and(shut_down)
@@ -105,28 +132,26 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 fn compare<'a>(
     network: &Network,
     cgroups: &'a [Cgroup; 3],
-    sizes: &Sizes,
+    (engine, sizes): (Engine, &Sizes),
     data_sets: &[DataSet],
     systems: &mut Vec<System<'a>>,
 ) -> Result<()> {
-    let mut report = Report::new("Three zones".to_owned())?;
-    let workloads = sizes.workloads();
-    let all: [(Topology, Box<dyn Servers>); 2] = [
-        (
-            Topology::Borealis,
-            Box::new(borealis::Borealis::new(network, sizes.memory)),
-        ),
-        (
-            Topology::Replicated,
-            Box::new(stock::Stock::new(network, sizes.memory, data_sets)),
-        ),
-    ];
-    for (topology, servers) in all {
+    let mut report = Report::new(format!("Three zones, beside {}", engine.baseline()))?;
+    let workloads = sizes.workloads(engine);
+    let borealis: Box<dyn Servers> = Box::new(borealis::Borealis::new(network, engine, sizes.memory));
+    let stock: Box<dyn Servers> = match engine {
+        Engine::Postgresql => Box::new(stock_postgresql::Stock::new(network, sizes.memory, data_sets)),
+        Engine::Mariadb => Box::new(stock_mariadb::Stock::new(network, sizes.memory)),
+    };
+    for (topology, servers) in [(Topology::Borealis, borealis), (Topology::Replicated, stock)] {
         let began = Instant::now();
-        systems.push(System::new(network, cgroups, topology, servers)?);
+        systems.push(System::new(network, cgroups, (engine, topology), servers)?);
         let system = systems.last_mut().expect("it was just added");
         system.create(|system| {
             data_sets.iter().try_for_each(|data| data.load(system))?;
+            if workloads.iter().any(|workload| workload.phase() == Phase::Tpc) {
+                tpc::load(system)?;
+            }
             prepare_next_turn(system, &workloads, data_sets, 0)
         })?;
         eprintln!("{} has its data after {} s", topology.name(), began.elapsed().as_secs());
@@ -141,7 +166,7 @@ fn compare<'a>(
             system.end_turn(|system| prepare_next_turn(system, &workloads, data_sets, round + 1))?;
         }
     }
-    machine::keep("svg", &chart::draw(&report.relative_rates(Topology::Replicated))?)?;
+    machine::keep("svg", &chart::draw(engine.baseline(), &report.relative_rates())?)?;
     report.publish()
 }
 
@@ -155,12 +180,18 @@ fn measure_all(
     report: &mut Report,
 ) -> Result<()> {
     for phase in workloads.chunk_by(|one, next| one.phase() == next.phase()) {
-        for data in data_sets {
-            if phase[0].phase() != Phase::Cold {
-                data.prewarm(system)?;
+        let kind = phase[0].phase();
+        for data in if kind == Phase::Tpc { &data_sets[..1] } else { data_sets } {
+            match kind {
+                Phase::Cold => {}
+                Phase::Reads | Phase::Writes => data.prewarm(system)?,
+                Phase::Tpc => tpc::prewarm(system)?,
             }
             for workload in phase {
-                let name = format!("{}, {}", workload.name(), data.name());
+                let name = match kind {
+                    Phase::Tpc => workload.name().to_owned(),
+                    _ => format!("{}, {}", workload.name(), data.name()),
+                };
                 report.record(&name, system.topology, round, workload.measure(system, data, seconds))?;
             }
         }
@@ -169,6 +200,9 @@ fn measure_all(
 }
 
 fn prepare_next_turn(system: &System, workloads: &[Workload], data_sets: &[DataSet], round: usize) -> Result<()> {
+    if workloads.iter().any(|workload| workload.phase() == Phase::Tpc) {
+        tpc::finish_turn(system)?;
+    }
     let mut vacuumed = data_sets.iter().filter(|_| workloads.contains(&Workload::Vacuum));
     vacuumed.try_for_each(|data| data.leave_work_for_vacuum(system, round))
 }

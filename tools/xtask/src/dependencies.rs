@@ -82,15 +82,9 @@ pub fn install_for_mariadb_tests() -> Result<()> {
     install_with_program(&[MARIADB, BENCH])
 }
 
-/// What `bench zones` needs.
+/// What `bench zones` and `bench zones-mariadb` need.
 pub fn install_for_zones_bench() -> Result<()> {
-    install_with_program(&[BENCH, HOSTS])
-}
-
-/// What `bench fair` and `bench disks` need.
-pub fn install_for_peers_bench() -> Result<()> {
-    let (what, files, package) = ("perf, which counts system calls", &["/usr/bin/perf"], "linux-perf");
-    install_with_program(&[MARIADB, BENCH, HOSTS, &[Need { what, files, package }]])
+    install_with_program(&[MARIADB, BENCH, HOSTS])
 }
 
 /// What the program and the tests need.

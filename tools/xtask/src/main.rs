@@ -43,15 +43,11 @@ usage: cargo xtask COMMAND
   metrics        write docs/reference/metrics.md, the operator's page, from the declarations of the metrics
   limits         write the tables of docs/reference/limits.md and docs/reference/settings.md from the types that hold limits and settings
   cli            write docs/reference/cli.md and docs/reference/errors.md from the help texts and the error codes
-  bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
-                 (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
-                 in memory; --help tells the parts, and more)
-  bench zones    build, then measure beside tuned PostgreSQL in three zones, with data larger than memory, as root (--help)
-  bench fair     build, then measure beside tuned PostgreSQL with two standbys, as root (fair-mariadb: beside MariaDB with two
-                 replicas; disks: both engines on disks with limited IOPS and bandwidth)
+  bench          build, then measure beside tuned PostgreSQL in three zones, with data larger than memory, as root (--smoke: only
+                 check that it works; zones-mariadb: the same beside MariaDB; help: the other benchmarks)
   bench api      build, then measure the API's latency, memory and sampling cost with boto3 (--clusters N)
   bench-redo     how fast log is decoded and redone, on log that a stock server writes first
-  bench-full     bench --full
+  bench-full     the same with data of eight times the memory and rounds of a minute, in hours
   bench-repair   build, then a storage node whose disk is emptied, again and again: how fast it becomes whole, beside a plain copy
                  of the same bytes, and the latency of commits meanwhile (--scale N, --seconds N, --rounds N, --segments KINDS)
   soak           build, then load one cluster for a quarter of an hour: memory and disk must stay bounded
@@ -109,9 +105,10 @@ fn main() -> Result<()> {
         ["cli"] => steps::cli(),
         ["bench", "api", options @ ..] => bench_api(options),
         ["bench", "zones", options @ ..] => bench_zones(options),
+        ["bench", options @ ..] if options.first().is_none_or(|first| first.starts_with('-')) => bench_zones(options),
         ["bench", options @ ..] => bench(options),
         ["bench-redo"] => bench_redo::run(),
-        ["bench-full"] => bench(&["--full"]),
+        ["bench-full"] => bench_zones(&["--data", "50,800", "--seconds", "60"]),
         ["soak", options @ ..] => {
             let arguments: Vec<&str> = ["soak"].iter().chain(options).copied().collect();
             build::workspace().and_then(|()| steps::built("bench", &arguments))
@@ -145,7 +142,7 @@ fn main() -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
-        Some(&("fair" | "fair-mariadb" | "disks")) => dependencies::install_for_peers_bench()?,
+        Some(&"zones-mariadb") => dependencies::install_for_zones_bench()?,
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         Some(&"models") => dependencies::install_for_bench().and_then(|()| dependencies::install_for_models())?,

@@ -19,6 +19,7 @@ const DONE: &str = "-- done --";
 /// A lock timeout, a deadlock and a read-only server: after these errors of MariaDB a statement has had no effect.
 const MARIADB_FAILURES: [&str; 3] = ["ERROR 1205", "ERROR 1213", "ERROR 1290"];
 
+/// A user of either engine.
 #[derive(Clone)]
 pub struct Account {
     scheme: String,
@@ -26,11 +27,17 @@ pub struct Account {
     password: String,
 }
 
+/// A session with either engine.
 pub enum Connection {
+    /// Through a driver.
     Postgresql(Box<Session>),
+    /// Through the program `mariadb`.
     Mariadb {
+        /// That program.
         client: Child,
+        /// Its output.
         lines: Lines,
+        /// How long a statement may take.
         timeout: Duration,
         /// The lines of input so far.
         lines_count: usize,
@@ -45,6 +52,7 @@ pub enum Verdict {
 }
 
 impl Account {
+    /// The one in a URL with a password.
     pub fn from_url(url: &str) -> Option<Account> {
         let (scheme, rest) = url.split_once("://")?;
         let (user, password) = rest.split_once('@')?.0.split_once(':')?;
@@ -56,6 +64,7 @@ impl Account {
         self.scheme == "mysql"
     }
 
+    /// Its URL at this endpoint.
     pub fn url(&self, endpoint: SocketAddr) -> String {
         let database = if self.is_mariadb() { "" } else { "postgres" };
         format!(

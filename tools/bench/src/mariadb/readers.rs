@@ -9,8 +9,8 @@ use mariadb_tests::sysbench::Sysbench;
 use mariadb_tests::{Address, Session, readers, up};
 
 use crate::machine::Machine;
-use crate::report::{cell, table};
 use crate::spread::median;
+use crate::tables::{cell, table};
 
 const SCRIPT: &str = "oltp_write_only";
 const CLIENTS_COUNT: u32 = 8;

@@ -7,8 +7,8 @@ use mariadb_tests::sysbench::Sysbench;
 use mariadb_tests::{Address, Session, up};
 
 use crate::machine::Machine;
-use crate::report::{cell, table};
 use crate::spread::median;
+use crate::tables::{cell, table};
 
 const ROWS_COUNT: u32 = 10_000;
 

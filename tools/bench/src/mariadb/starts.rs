@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow};
 use harness::Cluster;
 use mariadb_tests::{Address, Session, up};
 
-use crate::report::cell;
+use crate::tables::cell;
 
 const TABLES_COUNT: usize = 10_000;
 const MAKERS_COUNT: usize = 10;

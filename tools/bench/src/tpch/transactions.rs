@@ -5,9 +5,9 @@ use std::fmt::Write;
 use anyhow::Result;
 
 use super::analyst::Analyst;
+use crate::output::number;
 use crate::spread::{in_turns, median, ratios};
 use crate::system::System;
-use crate::turn::number;
 use crate::{cpu, latency};
 
 /// The transactions have their own database, so that their tables are not evicted with those of the scan.

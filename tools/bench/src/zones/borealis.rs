@@ -8,6 +8,7 @@ use harness::exposition::Exposition;
 use harness::hosts::{DISK, Host, Network};
 use serde_json::Value;
 
+use super::Engine;
 use super::system::{Servers, StorageReads};
 use super::zone::Zone;
 use crate::cpu;
@@ -19,7 +20,8 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub struct Borealis {
     network: Network,
-    settings: [(&'static str, String); 3],
+    engine: Engine,
+    settings: Vec<(&'static str, String)>,
     /// The writer's epoch and the address of its metrics, since the last start.
     writer: Option<(Value, String)>,
     storage_metrics: Vec<(Host, String)>,
@@ -27,13 +29,20 @@ pub struct Borealis {
 
 impl Borealis {
     /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has.
-    pub fn new(network: &Network, memory_mib: u64) -> Borealis {
-        let settings = [
-            ("shared_buffers", format!("{}MB", memory_mib / 8)),
-            ("borealis.cache_size", format!("{}MB", memory_mib / 4)),
-            ("huge_pages", "off".to_owned()),
-        ];
+    pub fn new(network: &Network, engine: Engine, memory_mib: u64) -> Borealis {
+        let settings = match engine {
+            Engine::Postgresql => vec![
+                ("shared_buffers", format!("{}MB", memory_mib / 8)),
+                ("borealis.cache_size", format!("{}MB", memory_mib / 4)),
+                ("huge_pages", "off".to_owned()),
+            ],
+            Engine::Mariadb => vec![
+                ("innodb_buffer_pool_size", format!("{}M", memory_mib * 3 / 8)),
+                ("innodb_buffer_pool_load_at_startup", "0".to_owned()),
+            ],
+        };
         Borealis {
+            engine,
             network: network.clone(),
             settings,
             writer: None,
@@ -56,16 +65,20 @@ impl Borealis {
 }
 
 impl Servers for Borealis {
-    fn create(&mut self, zones: &[Zone; 3]) -> Result<String> {
+    fn create(&mut self, zones: &[Zone; 3]) -> Result<[String; 2]> {
+        let (prefix, arguments) = match self.engine {
+            Engine::Postgresql => ("PG", ["--readers", "0"]),
+            Engine::Mariadb => ("MARIADB", ["--engine", "mariadb"]),
+        };
         for (name, value) in &self.settings {
-            let variable = format!("BOREALIS_PG_{}", name.replace('.', "_").to_uppercase());
+            let variable = format!("BOREALIS_{prefix}_{}", name.replace('.', "_").to_uppercase());
             self.network.set_variable(&variable, value);
         }
         let hosts = zones.each_ref().map(|zone| zone.host.clone());
-        self.network.form_cluster(&hosts, &["--readers", "0"])?;
+        self.network.form_cluster(&hosts, &arguments)?;
         let url = hosts[0].url()?;
-        let login = url.split_once('@').and_then(|(login, _)| login.rsplit_once(':'));
-        Ok(login.context("a URL with a password")?.1.to_owned())
+        let login = url.split(['/', '@']).nth(2).and_then(|login| login.split_once(':'));
+        Ok(<[&str; 2]>::from(login.context("a URL with a password")?).map(str::to_owned))
     }
 
     fn add_replicas(&self, [first, others @ ..]: &[Zone; 3]) -> Result<()> {
@@ -120,7 +133,7 @@ impl Servers for Borealis {
     }
 
     fn describe(&self) -> String {
-        let settings = self.settings.each_ref().map(|(name, value)| format!("{name}={value}"));
+        let settings = Vec::from_iter(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
         format!(
             "**Borealis** has two storage nodes, the control plane and one instance in each zone. It has its defaults, except for `{}`.",
             settings.join("`, `")

@@ -20,7 +20,7 @@ fn x_of(ratio: f64) -> f64 {
 }
 
 /// One bar for each workload's median ratio, with a line for the range of its rounds.
-pub fn draw(workloads: &[(&str, Vec<f64>)]) -> Result<String> {
+pub fn draw(baseline: &str, workloads: &[(&str, Vec<f64>)]) -> Result<String> {
     let rows = Vec::from_iter(
         workloads
             .iter()
@@ -30,7 +30,7 @@ pub fn draw(workloads: &[(&str, Vec<f64>)]) -> Result<String> {
     let mut svg = format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {}" font-family="sans-serif" font-size="13" fill="#222">
 <rect width="100%" height="100%" fill="#fff"/>
-<text x="10" y="22" font-weight="bold">Throughput of Borealis relative to PostgreSQL with two standbys (median and range)</text>
+<text x="10" y="22" font-weight="bold">Throughput of Borealis relative to {baseline} (median and range)</text>
 "##,
         bottom + 10.0
     );
@@ -41,9 +41,9 @@ pub fn draw(workloads: &[(&str, Vec<f64>)]) -> Result<String> {
     }
     for (index, (name, Spread { least, median, most })) in rows.into_iter().enumerate() {
         let (y, name) = (TOP + ROW_HEIGHT * (index as f64 + 0.5), name.replace('`', ""));
-        let ([left, end, right], baseline) = ([least, median, most].map(x_of), y + 4.0);
+        let ([left, end, right], text_y) = ([least, median, most].map(x_of), y + 4.0);
         let color = if median < 1.0 { "#d9822b" } else { "#2b7bba" };
-        writeln!(svg, r#"<text x="10" y="{baseline}">{name}</text>"#)?;
+        writeln!(svg, r#"<text x="10" y="{text_y}">{name}</text>"#)?;
         writeln!(
             svg,
             r#"<path d="M{PARITY_X} {y}H{end:.1}" stroke="{color}" stroke-width="14"/>"#
@@ -51,7 +51,7 @@ pub fn draw(workloads: &[(&str, Vec<f64>)]) -> Result<String> {
         writeln!(svg, r##"<path d="M{left:.1} {y}H{right:.1}" stroke="#222"/>"##)?;
         writeln!(
             svg,
-            r#"<text x="{}" y="{baseline}" text-anchor="end">{median:.2}×</text>"#,
+            r#"<text x="{}" y="{text_y}" text-anchor="end">{median:.2}×</text>"#,
             WIDTH - 10.0
         )?;
     }
@@ -64,7 +64,11 @@ mod tests {
 
     #[test]
     fn a_loss_and_a_gain_of_the_same_factor_have_equal_bars() {
-        let svg = draw(&[("loss", vec![0.5]), ("failed", vec![]), ("gain", vec![1.0, 2.0, 100.0])]).unwrap();
+        let svg = draw(
+            "stock",
+            &[("loss", vec![0.5]), ("failed", vec![]), ("gain", vec![1.0, 2.0, 100.0])],
+        )
+        .unwrap();
         assert!(svg.contains("M580 68H510.0") && svg.contains("M580 92H650.0"), "{svg}");
         assert!(svg.contains("M580.0 92H790.0") && !svg.contains("failed"), "{svg}");
     }

@@ -8,12 +8,11 @@ use anyhow::Result;
 use harness::hosts::DISK;
 
 use super::cores::{CPUS, writer_processes};
-use super::data::DataSet;
+use super::figures::{Figure, Figures};
+use super::limited_disk::DiskCounts;
 use super::system::{StorageReads, System};
 use crate::cpu::{self, Process};
 use crate::machine::CpuTimes;
-use crate::peers::figures::{Figure, Figures};
-use crate::peers::limited_disk::DiskCounts;
 
 /// These words are on the command lines of the processes that emulate disks and links.
 const EMULATORS: [&str; 2] = ["serve-disk", "delay_line"];
@@ -30,6 +29,8 @@ pub struct Counters {
     seconds: BTreeMap<&'static str, f64>,
     /// The voluntary context switches of each backend that is connected to the data set.
     sleeps: BTreeMap<u32, f64>,
+    /// The same for each thread of the system.
+    wake_ups: BTreeMap<u32, f64>,
     storage_reads: Option<StorageReads>,
     disks: Vec<DiskCounts>,
     /// The writer's CPU, and all others together.
@@ -38,29 +39,32 @@ pub struct Counters {
 }
 
 impl Counters {
-    pub fn read(system: &System, data: &DataSet) -> Result<Counters> {
+    pub fn read(system: &System, database: &str) -> Result<Counters> {
         let (read_at, zones) = (Instant::now(), system.zones());
         let cpus = [CpuTimes::of(&CPUS[..1])?, CpuTimes::of(&CPUS[1..])?];
         let disks = zones.iter().map(|zone| zone.disk.counts()).collect::<Result<_>>()?;
-        let (writer, mut sleeps) = (writer_processes(&zones[0])?, BTreeMap::new());
+        let (writer, mut sleeps, mut wake_ups) = (writer_processes(&zones[0])?, BTreeMap::new(), BTreeMap::new());
         let mut seconds = BTreeMap::from([(EMULATION, cpu::total(&EMULATORS.map(Path::new)))]);
         for process in cpu::processes(&[Path::new(DISK)]) {
             let group = match (process.kind.as_str(), writer.contains(&process.pid)) {
                 ("storage", _) => STORAGE,
-                ("postgres", true) => SERVER,
+                ("postgres" | "mariadbd", true) => SERVER,
                 (_, true) => WRITER_DAEMONS,
                 (_, false) => OTHER_ZONES,
             };
             *seconds.entry(group).or_default() += process.seconds();
-            if group == SERVER && is_connected_to(&process, &data.database) {
-                let threads = process.context_switches().into_iter();
-                sleeps.extend(threads.map(|(thread, [voluntary, _])| (thread, voluntary)));
+            let threads = process.context_switches().into_iter();
+            let threads = Vec::from_iter(threads.map(|(thread, [voluntary, _])| (thread, voluntary)));
+            if group == SERVER && is_connected_to(&process, database) {
+                sleeps.extend(threads.clone());
             }
+            wake_ups.extend(threads);
         }
         Ok(Counters {
             read_at,
             seconds,
             sleeps,
+            wake_ups,
             storage_reads: system.servers.storage_reads(zones)?,
             disks,
             cpus,
@@ -78,9 +82,13 @@ impl Counters {
                 figures.add(Figure::Cpu, microseconds);
             }
         }
-        for (thread, count) in &self.sleeps {
-            let before = earlier.sleeps.get(thread).unwrap_or(&0.0);
-            figures.add(Figure::BackendSleeps, (count - before) / operations);
+        for (figure, now, before) in [
+            (Figure::BackendSleeps, &self.sleeps, &earlier.sleeps),
+            (Figure::WakeUps, &self.wake_ups, &earlier.wake_ups),
+        ] {
+            for (thread, count) in now {
+                figures.add(figure, (count - before.get(thread).unwrap_or(&0.0)) / operations);
+            }
         }
         if let Some((now, before)) = self.storage_reads.zip(earlier.storage_reads) {
             let pages = now.pages - before.pages;

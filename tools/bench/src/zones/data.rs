@@ -1,8 +1,9 @@
 //! The data: one table in sysbench's layout for each size, in a database of its own.
 
 use anyhow::{Context, Result};
-use harness::Session;
+use harness::hosts::Connection;
 
+use super::Engine;
 use super::system::System;
 
 /// With its share of both indexes.
@@ -11,6 +12,8 @@ const ROW_BYTES: u64 = 274;
 const STATEMENT_ROWS_COUNT: u32 = 1_000_000;
 /// Each pass updates one row in a hundred, and so a third of the pages.
 pub const AGING_PASSES_COUNT: u32 = 3;
+/// Afterwards one row in so many is read through the secondary index.
+pub const AGING_READS_DIVISOR: u32 = 100;
 /// A vacuum finds this many rows' pages that are not all-visible.
 pub const VACUUMED_ROWS_COUNT: u32 = 1000;
 /// Both systems get the same plans, which do not depend on parallel workers.
@@ -47,36 +50,46 @@ impl DataSet {
 
     /// Creates the database, fills its table, and ages it.
     pub fn load(&self, system: &System) -> Result<()> {
-        let (database, session) = (&self.database, system.session("postgres")?);
-        session.sql(&format!("CREATE DATABASE {database}"))?;
-        for setting in PLANNER {
-            session.sql(&format!("ALTER DATABASE {database} SET {setting}"))?;
-        }
-        let session = system.session(database)?;
-        session.sql("CREATE EXTENSION pg_prewarm; SET maintenance_work_mem = '1GB'")?;
-        create_table(&session, "sbtest1", self.rows_count)?;
+        let mut session = create_database(system, &self.database)?;
+        create_table(system.engine, &mut session, "sbtest1", self.rows_count)?;
         session.sql("CREATE INDEX k_1 ON sbtest1 (k)")?;
         for pass in 0..AGING_PASSES_COUNT {
             let remainder = pass * 100 / AGING_PASSES_COUNT;
             session.sql(&format!("UPDATE sbtest1 SET pad = id WHERE id % 100 = {remainder}"))?;
         }
-        session.sql("VACUUM (FREEZE, ANALYZE) sbtest1").map(drop)
+        let analyze = match system.engine {
+            Engine::Postgresql => "VACUUM (FREEZE, ANALYZE) sbtest1",
+            Engine::Mariadb => "ANALYZE TABLE sbtest1",
+        };
+        session.sql(analyze)?;
+        let rows_count = self.rows_count / AGING_READS_DIVISOR;
+        session
+            .sql(&format!("SELECT max(pad) FROM sbtest1 WHERE k <= {rows_count}"))
+            .map(drop)
     }
 
     /// Reads what uniformly random access would keep in the caches: the indexes, and the table if it fits.
     pub fn prewarm(&self, system: &System) -> Result<()> {
-        let session = system.session(&self.database)?;
-        for relation in ["sbtest1", "k_1", "sbtest1_pkey"] {
-            if relation != "sbtest1" || self.percent < 100 {
-                session.sql(&format!("SELECT pg_prewarm('{relation}')"))?;
-            }
+        let [table, indexes] = match system.engine {
+            Engine::Postgresql => [
+                "SELECT pg_prewarm('sbtest1')",
+                "SELECT pg_prewarm('k_1'), pg_prewarm('sbtest1_pkey')",
+            ],
+            Engine::Mariadb => [
+                "SELECT max(pad) FROM sbtest1",
+                "SELECT count(*) FROM sbtest1 FORCE INDEX (k_1) WHERE 0 < k",
+            ],
+        };
+        let mut session = system.session(&self.database)?;
+        if self.percent < 100 {
+            session.sql(table)?;
         }
-        Ok(())
+        session.sql(indexes).map(drop)
     }
 
     /// Leaves scattered pages that are not all-visible, and no dead index entries. Both systems get the same pages.
     pub fn leave_work_for_vacuum(&self, system: &System, round: usize) -> Result<()> {
-        let (session, rows_count) = (system.session(&self.database)?, self.rows_count);
+        let (mut session, rows_count) = (system.session(&self.database)?, self.rows_count);
         session.sql("VACUUM (INDEX_CLEANUP on) sbtest1")?;
         let id = format!("1 + (hashint4(n + {round} * {VACUUMED_ROWS_COUNT}) & 2147483647) % {rows_count}");
         let ids = format!("ARRAY(SELECT {id} FROM generate_series(1, {VACUUMED_ROWS_COUNT}) n)");
@@ -86,20 +99,48 @@ impl DataSet {
     }
 }
 
+/// Returns a session in the new database.
+pub fn create_database(system: &System, name: &str) -> Result<Connection> {
+    if system.engine == Engine::Mariadb {
+        system
+            .session("mysql")?
+            .sql(&format!("CREATE DATABASE {name} CHARACTER SET latin1"))?;
+        return system.session(name);
+    }
+    let mut session = system.session("postgres")?;
+    session.sql(&format!("CREATE DATABASE {name}"))?;
+    for setting in PLANNER {
+        session.sql(&format!("ALTER DATABASE {name} SET {setting}"))?;
+    }
+    let mut session = system.session(name)?;
+    session.sql("CREATE EXTENSION pg_prewarm; SET maintenance_work_mem = '1GB'")?;
+    Ok(session)
+}
+
 /// Creates a table with its primary key. `k` is uniformly random, and LZ4 compresses the rows to about half.
-pub fn create_table(session: &Session, name: &str, rows_count: u32) -> Result<()> {
-    session.sql(&format!(
-        "CREATE TABLE {name} (id int NOT NULL, k int NOT NULL, c char(120) NOT NULL, pad char(60) NOT NULL) \
-         WITH (fillfactor = 95, autovacuum_vacuum_insert_threshold = -1)"
-    ))?;
+pub fn create_table(engine: Engine, session: &mut Connection, name: &str, rows_count: u32) -> Result<()> {
+    const COLUMNS: &str = "id int NOT NULL, k int NOT NULL, c char(120) NOT NULL, pad char(60) NOT NULL";
+    session.sql(&match engine {
+        Engine::Postgresql => {
+            format!("CREATE TABLE {name} ({COLUMNS}) WITH (fillfactor = 95, autovacuum_vacuum_insert_threshold = -1)")
+        }
+        Engine::Mariadb => format!("CREATE TABLE {name} ({COLUMNS}, PRIMARY KEY (id))"),
+    })?;
     for first in (1..=rows_count).step_by(STATEMENT_ROWS_COUNT as usize) {
         let last = rows_count.min(first + STATEMENT_ROWS_COUNT - 1);
-        session.sql(&format!(
-            "INSERT INTO {name} SELECT id, 1 + (hashint4(id) & 2147483647) % {rows_count}, encode(sha384(int4send(id)), 'hex'), '' \
-             FROM (SELECT generate_series({first}, {last}) AS id) ids"
-        ))?;
+        let rows = match engine {
+            Engine::Postgresql => format!(
+                "id, 1 + (hashint4(id) & 2147483647) % {rows_count}, encode(sha384(int4send(id)), 'hex'), '' \
+                 FROM (SELECT generate_series({first}, {last}) AS id) ids"
+            ),
+            Engine::Mariadb => {
+                format!("seq, 1 + crc32(md5(seq)) % {rows_count}, sha2(seq, 384), '' FROM seq_{first}_to_{last}")
+            }
+        };
+        session.sql(&format!("INSERT INTO {name} SELECT {rows}"))?;
     }
-    session
-        .sql(&format!("ALTER TABLE {name} ADD PRIMARY KEY (id)"))
-        .map(drop)
+    if engine == Engine::Postgresql {
+        session.sql(&format!("ALTER TABLE {name} ADD PRIMARY KEY (id)"))?;
+    }
+    Ok(())
 }

@@ -3,11 +3,12 @@
 use anyhow::Result;
 use harness::postgresql_major;
 
-use super::Sizes;
-use super::data::{AGING_PASSES_COUNT, DataSet, VACUUMED_ROWS_COUNT};
+use super::data::{AGING_PASSES_COUNT, AGING_READS_DIVISOR, DataSet, VACUUMED_ROWS_COUNT};
 use super::system::System;
-use super::workloads::{LOADED_ROWS_COUNT, WARM_UP_SECONDS};
-use super::zone::{DISK_LATENCY, DISK_LIMIT, ROUND_TRIP};
+use super::tpc::{PGBENCH_SCALE, WAREHOUSES_COUNT};
+use super::workloads::{LOADED_ROWS_COUNT, SCANNED_ROWS_COUNT, WARM_UP_SECONDS};
+use super::zone::{DISK_LIMIT, ROUND_TRIP};
+use super::{Engine, Sizes};
 
 const COUNTS: &str = "Costs are for one transaction or operation, and include whatever the system does meanwhile. Work that is deferred \
     beyond the measured time is not counted. A backend sleeps once for each statement of its client, and otherwise when it waits, \
@@ -27,29 +28,39 @@ pub fn paragraphs(sizes: &Sizes, data_sets: &[DataSet], systems: &mut [System]) 
         seconds,
         ..
     } = sizes;
+    let (server, tls) = match systems[0].engine {
+        Engine::Postgresql => (format!("PostgreSQL {}", postgresql_major()), "use TLS"),
+        Engine::Mariadb => ("MariaDB with a binlog".to_owned(), "use no TLS"),
+    };
     let zones = format!(
-        "Each system runs PostgreSQL {} in three zones with a round trip of {ROUND_TRIP:?}. Clients are in the writer's zone, and \
-         use TLS. A zone has {memory} MiB of memory in a cgroup, including the kernel's caches, and one disk like {} with a latency of \
-         {DISK_LATENCY:?}. The disk is ext4 on a loop device over FUSE. `dd` read {one:.0} blocks a second from it with one request at \
-         a time, and {many:.0} with eight.",
-        postgresql_major(),
-        DISK_LIMIT.name()
+        "Each system runs {server} in three zones with a round trip of {ROUND_TRIP:?}. Clients are in the writer's zone, and {tls}. \
+         A zone has {memory} MiB of memory in a cgroup, including the kernel's caches, and one disk like Amazon EBS gp3: {} IOPS, \
+         {} MiB/s and a latency of {:?}. The disk is ext4 on a loop device over FUSE. `dd` read {one:.0} blocks a second from it with \
+         one request at a time, and {many:.0} with eight.",
+        DISK_LIMIT.requests_a_second,
+        DISK_LIMIT.bytes_a_second / f64::from(1 << 20),
+        DISK_LIMIT.latency
     );
     let size = |data: &DataSet| format!("{} rows in {} MiB", data.rows_count, data.mebibytes);
     let data = format!(
         "The data is one table in sysbench's layout for each size: {}, with both indexes. It compresses to about half. \
-         {AGING_PASSES_COUNT} passes have each updated a third of its pages. All keys are chosen uniformly, and the rows of an index \
+         {AGING_PASSES_COUNT} passes have each updated a third of its pages, and then one row in {AGING_READS_DIVISOR} was read. All keys are chosen uniformly, and the rows of an index \
          range or a bitmap scan are on scattered pages. These queries have one client.",
         Vec::from_iter(data_sets.iter().map(size)).join(" and ")
     );
+    let tpc = format!(
+        "TPC-B has scale {PGBENCH_SCALE}. The workload derived from TPC-C has {WAREHOUSES_COUNT} warehouses of a tenth of the standard \
+         size and no think time. Its consistency conditions are checked after each turn, and it is not comparable to published results."
+    );
     let turns = format!(
         "The systems take {rounds} turns each, in alternating order, and the other one is stopped meanwhile. A turn ends with stock's \
-         checkpoint or Borealis's pending compactions, which are not measured. It begins with empty caches and the vacuum, whose operations are the {VACUUMED_ROWS_COUNT} rows on whose pages it has work. The indexes are then \
+         checkpoint or Borealis's pending compactions, which are not measured. It begins with empty caches, PostgreSQL's vacuum of \
+         {VACUUMED_ROWS_COUNT} rows, each of which counts as an operation, and a scan of {SCANNED_ROWS_COUNT} rows. The indexes are then \
          prewarmed, and so is a table that fits into memory. Each workload runs for {seconds} s after a warm-up of {WARM_UP_SECONDS} s. \
-         The load inserts {LOADED_ROWS_COUNT} rows and builds their primary key."
+         The load inserts {LOADED_ROWS_COUNT} rows with their primary key."
     );
     let mut all = vec![zones];
     all.extend(systems.iter().map(|system| system.servers.describe()));
-    all.extend([data, turns, COUNTS.to_owned(), LIMITS.to_owned()]);
+    all.extend([data, tpc, turns, COUNTS.to_owned(), LIMITS.to_owned()]);
     Ok(all)
 }

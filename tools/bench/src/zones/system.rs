@@ -1,20 +1,24 @@
 //! One of the compared systems in its three zones, and its turns.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use harness::Session;
-use harness::hosts::{Network, PORT};
+use harness::hosts::{Account, Connection, Network, PORT};
+use harness::{Session, postgresql_bin};
 
-use super::cores;
+use super::figures::Topology;
 use super::zone::{ROUND_TRIP, Zone};
+use super::{Engine, cores};
 use crate::memory::Host as Cgroup;
-use crate::peers::deployment::Topology;
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// What differs between the systems. The writer is in the first zone, and each other zone has a readable replica.
 pub trait Servers {
-    /// Creates and starts the writer alone, and returns its superuser's password.
-    fn create(&mut self, zones: &[Zone; 3]) -> Result<String>;
+    /// Creates and starts the writer alone, and returns its superuser's name and password.
+    fn create(&mut self, zones: &[Zone; 3]) -> Result<[String; 2]>;
     /// Adds the replicas after the load, which is faster than replaying it.
     fn add_replicas(&self, zones: &[Zone; 3]) -> Result<()>;
     /// Returns when the writer and both replicas are available.
@@ -37,25 +41,27 @@ pub struct StorageReads {
 }
 
 pub struct System<'a> {
+    pub engine: Engine,
     pub topology: Topology,
     pub servers: Box<dyn Servers>,
     zones: [Zone<'a>; 3],
-    password: String,
+    login: [String; 2],
 }
 
 impl<'a> System<'a> {
     pub fn new(
         network: &Network,
         [a, b, c]: &'a [Cgroup; 3],
-        topology: Topology,
+        (engine, topology): (Engine, Topology),
         servers: Box<dyn Servers>,
     ) -> Result<System<'a>> {
         let zone = |name, cgroup| Zone::new(network, name, cgroup);
         Ok(System {
+            engine,
             topology,
             servers,
             zones: [zone("a", a)?, zone("b", b)?, zone("c", c)?],
-            password: String::new(),
+            login: Default::default(),
         })
     }
 
@@ -66,7 +72,7 @@ impl<'a> System<'a> {
 
     /// Creates the servers, calls `load` without any limit, and stops them.
     pub fn create(&mut self, load: impl FnOnce(&System) -> Result<()>) -> Result<()> {
-        self.password = self.servers.create(&self.zones)?;
+        self.login = self.servers.create(&self.zones)?;
         load(self).with_context(|| format!("load {}", self.topology.name()))?;
         self.servers.add_replicas(&self.zones)?;
         self.servers.stop(&self.zones)?;
@@ -97,33 +103,68 @@ impl<'a> System<'a> {
     }
 
     /// A session with the writer, without TLS.
-    pub fn session(&self, database: &str) -> Result<Session> {
-        let (address, password) = (self.zones[0].host.address(), &self.password);
-        Session::open(&format!("postgres://postgres:{password}@{address}:{PORT}/{database}"))
+    pub fn session(&self, database: &str) -> Result<Connection> {
+        connect(self.engine, &self.zones[0], &self.login, database)
     }
 
     /// A program that connects to the writer through libpq, with TLS.
-    pub fn client(&self, program: impl AsRef<std::ffi::OsStr>, database: &str) -> Command {
+    fn client(&self, program: impl AsRef<std::ffi::OsStr>, database: &str) -> Command {
         let mut command = Command::new(program);
         command.envs([
             ("PGHOST", self.zones[0].host.address().to_string().as_str()),
             ("PGPORT", &PORT.to_string()),
-            ("PGUSER", "postgres"),
-            ("PGPASSWORD", &self.password),
+            ("PGUSER", &self.login[0]),
+            ("PGPASSWORD", &self.login[1]),
             ("PGDATABASE", database),
             ("PGSSLMODE", "require"),
         ]);
         command
     }
 
-    /// The same for sysbench, whose defaults would override libpq's variables.
+    pub fn pgbench(&self, database: &str) -> Command {
+        self.client(Path::new(postgresql_bin()).join("pgbench"), database)
+    }
+
+    /// A file for a client's script, which replaces the previous one.
+    pub fn script_file(&self, extension: &str, text: &str) -> Result<PathBuf> {
+        let file = self.zones[0].host.disk().with_extension(extension);
+        Ok(std::fs::write(&file, text).map(|()| file)?)
+    }
+
+    /// sysbench with this script.
+    pub fn sysbench_script(&self, database: &str, script: &str) -> Result<Command> {
+        let mut command = self.sysbench(database);
+        command.arg(self.script_file("lua", script)?);
+        Ok(command)
+    }
+
+    /// Sysbench's defaults would override libpq's variables. It uses no TLS with MariaDB.
     pub fn sysbench(&self, database: &str) -> Command {
-        let mut command = self.client("sysbench", database);
-        command.args(["--db-driver=pgsql", "--pgsql-user=postgres"]).args([
-            format!("--pgsql-host={}", self.zones[0].host.address()),
-            format!("--pgsql-port={PORT}"),
-            format!("--pgsql-db={database}"),
+        let (mut command, [user, password]) = (self.client("sysbench", database), &self.login);
+        let driver = match self.engine {
+            Engine::Postgresql => "pgsql",
+            Engine::Mariadb => "mysql",
+        };
+        command.args([
+            format!("--db-driver={driver}"),
+            format!("--{driver}-host={}", self.zones[0].host.address()),
+            format!("--{driver}-port={PORT}"),
+            format!("--{driver}-user={user}"),
+            format!("--{driver}-password={password}"),
+            format!("--{driver}-db={database}"),
         ]);
         command
     }
+}
+
+/// A session with a zone's server.
+pub fn connect(engine: Engine, zone: &Zone, [user, password]: &[String; 2], database: &str) -> Result<Connection> {
+    let address = zone.host.address();
+    if engine == Engine::Postgresql {
+        let session = Session::open(&format!("postgres://{user}:{password}@{address}:{PORT}/{database}"))?;
+        return Ok(Connection::Postgresql(Box::new(session)));
+    }
+    let account = Account::from_url(&format!("mysql://{user}:{password}@")).context("an account")?;
+    let mut connection = account.connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
+    connection.sql(&format!("USE {database}")).map(|_| connection)
 }

@@ -6,15 +6,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use harness::hosts::{Host, Network};
+use harness::hosts::{DISK, Host, Network};
 use rustix::fs::{Advice, fadvise, syncfs};
 
+use super::limited_disk::{Limit, LimitedDisk};
 use crate::memory::Host as Cgroup;
-use crate::peers::limited_disk::{Limit, LimitedDisk};
-use crate::system::output_of;
+use crate::output::output_of;
 
-pub const DISK_LIMIT: Limit = Limit::Gp3;
-pub const DISK_LATENCY: Duration = Duration::from_millis(1);
+/// The baseline of Amazon EBS gp3.
+pub const DISK_LIMIT: Limit = Limit {
+    requests_a_second: 3000.0,
+    bytes_a_second: (125 << 20) as f64,
+    latency: Duration::from_millis(1),
+};
 pub const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub struct Zone<'a> {
@@ -29,7 +33,7 @@ impl<'a> Zone<'a> {
     pub fn new(network: &Network, name: &str, cgroup: &'a Cgroup) -> Result<Zone<'a>> {
         let host = network.add_host(name)?;
         host.kill()?;
-        let disk = LimitedDisk::mount_from(&host.disk(), &network.shared_folder().join(format!("{host:?}")))?;
+        let disk = LimitedDisk::mount(&host.disk(), &network.shared_folder().join(format!("{host:?}")))?;
         host.boot()?;
         Ok(Zone { host, disk, cgroup })
     }
@@ -41,11 +45,18 @@ impl<'a> Zone<'a> {
         self.host.shell(&script).map(drop)
     }
 
+    /// Writes a stock server's `server.key` and `server.crt` into its data directory.
+    pub fn make_certificate(&self, owner: &str) -> Result<()> {
+        let script = format!(
+            "cd {DISK}/data; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=stock \
+                 -keyout server.key -out server.crt
+             chown {owner} server.key server.crt; chmod 600 server.key"
+        );
+        self.host.shell(&script).map(drop)
+    }
+
     pub fn limit_disk(&mut self, is_limited: bool) -> Result<()> {
-        match is_limited {
-            true => self.disk.limit_with_latency(DISK_LIMIT, DISK_LATENCY).map(drop),
-            false => self.disk.limit(Limit::None).map(drop),
-        }
+        self.disk.limit(if is_limited { &DISK_LIMIT } else { &Limit::NONE })
     }
 
     /// Removes the disk's files from the kernel's cache. No server may be running.

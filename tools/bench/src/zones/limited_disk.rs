@@ -7,63 +7,27 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clap::ValueEnum;
-use harness::new_directory;
 use rustix::fs::{major, minor};
 
-use super::disk_server::BURST_SECONDS;
-use crate::system::output_of;
+use crate::output::output_of;
 
 /// So many `dd` run at once to saturate a disk.
 const PROBES_COUNT: f64 = 8.0;
 
 /// The limits of a disk, for reads and writes together.
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Limit {
-    /// The same disks without a limit.
-    None,
-    /// The baseline of Amazon EBS gp3.
-    Gp3,
-    /// Azure's Premium SSD P10, without bursting.
-    P10,
+pub struct Limit {
+    pub requests_a_second: f64,
+    pub bytes_a_second: f64,
+    /// What each request takes besides.
+    pub latency: Duration,
 }
 
 impl Limit {
-    /// What the report calls it.
-    pub fn name(self) -> &'static str {
-        match self {
-            Limit::None => "no limit",
-            Limit::Gp3 => "gp3 (3,000 IOPS, 125 MiB/s)",
-            Limit::P10 => "P10 (500 IOPS, 100 MB/s)",
-        }
-    }
-
-    /// Requests and bytes a second.
-    pub fn rates(self) -> [f64; 2] {
-        match self {
-            Limit::None => [f64::INFINITY; 2],
-            Limit::Gp3 => [3000.0, f64::from(125 << 20)],
-            Limit::P10 => [500.0, 100e6],
-        }
-    }
-
-    /// Measures with `dd` which rates a disk with this limit delivers, and fails if they are too high.
-    pub fn verify(self) -> Result<[f64; 2]> {
-        let mut disk = LimitedDisk::mount(&new_directory("probe"))?;
-        disk.limit(self)?;
-        let measure = |block_bytes: u32, blocks_a_second: f64| {
-            let count = (blocks_a_second / PROBES_COUNT).round();
-            let dd =
-                format!(r#"dd if=/dev/zero oflag=direct bs={block_bytes} count={count} of="$folder/{block_bytes}-%""#);
-            let began = Instant::now();
-            disk.shell(&format!("seq {PROBES_COUNT} | xargs -P0 -I% {dd}"))?;
-            let rate = PROBES_COUNT * count / (began.elapsed().as_secs_f64() + BURST_SECONDS);
-            ensure!(rate < 1.02 * blocks_a_second, "{} does not bind", self.name());
-            Ok(rate)
-        };
-        let ([requests, bytes], mebibyte) = (self.rates(), f64::from(1 << 20));
-        Ok([measure(4096, requests)?, measure(1 << 20, bytes / mebibyte)? * mebibyte])
-    }
+    pub const NONE: Limit = Limit {
+        requests_a_second: f64::INFINITY,
+        bytes_a_second: f64::INFINITY,
+        latency: Duration::ZERO,
+    };
 }
 
 /// What a block device has served so far.
@@ -97,13 +61,8 @@ pub struct LimitedDisk {
 }
 
 impl LimitedDisk {
-    /// Moves a folder to a new disk. No process may be working in it.
-    pub fn mount(folder: &Path) -> Result<LimitedDisk> {
-        LimitedDisk::mount_from(folder, &new_directory("disk").join("image"))
-    }
-
-    /// The same, with the disk's contents in a new `file`.
-    pub fn mount_from(folder: &Path, file: &Path) -> Result<LimitedDisk> {
+    /// Moves a folder to a new disk, whose contents are in a new `file`. No process may be working in the folder.
+    pub fn mount(folder: &Path, file: &Path) -> Result<LimitedDisk> {
         let file = file.to_owned();
         let mut server = Command::new(std::env::current_exe()?);
         let server = server
@@ -117,7 +76,7 @@ impl LimitedDisk {
             file,
             server,
         };
-        disk.limit(Limit::None)?;
+        disk.limit(&Limit::NONE)?;
         // Cloud disks have no volatile cache, so the kernel sends them no flushes. `nobarrier` has the same effect.
         disk.shell(
             r#"mkfs.ext4 -q -F -m 0 -E nodiscard,lazy_itable_init=1,lazy_journal_init=1 "$file"
@@ -164,20 +123,19 @@ impl LimitedDisk {
         Ok([measure(1.0)?, measure(PROBES_COUNT)?])
     }
 
-    /// Sets the limit. Returns the requests and bytes that the disk has served so far.
-    pub fn limit(&mut self, limit: Limit) -> Result<[f64; 2]> {
-        self.limit_with_latency(limit, Duration::ZERO)
-    }
-
-    /// The same, and each request also takes this long.
-    pub fn limit_with_latency(&mut self, limit: Limit, latency: Duration) -> Result<[f64; 2]> {
-        let ([requests, bytes], seconds) = (limit.rates(), latency.as_secs_f64());
+    /// Returns when the limit is in force.
+    pub fn limit(&mut self, limit: &Limit) -> Result<()> {
+        let (requests, bytes, seconds) = (
+            limit.requests_a_second,
+            limit.bytes_a_second,
+            limit.latency.as_secs_f64(),
+        );
         let input = self.server.stdin.as_mut().context("the server's input")?;
         input.write_all(format!("{requests} {bytes} {seconds}\n").as_bytes())?;
         let mut line = String::new();
         BufReader::new(self.server.stdout.as_mut().context("the server's output")?).read_line(&mut line)?;
-        let (requests, bytes) = line.trim().split_once(' ').context("a disk's server has exited")?;
-        Ok([requests.parse()?, bytes.parse()?])
+        ensure!(!line.is_empty(), "a disk's server has exited");
+        Ok(())
     }
 }
 

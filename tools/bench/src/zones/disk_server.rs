@@ -1,6 +1,6 @@
 //! A process that serves one file through FUSE, with a latency and limited IOPS and bandwidth. The message layouts are those of `linux/fuse.h`.
 //!
-//! Each line of its input sets the limits (`IOPS BYTES_A_SECOND LATENCY_SECONDS`), and is answered with the requests and bytes so far. It exits at
+//! Each line of its input sets the limits (`IOPS BYTES_A_SECOND LATENCY_SECONDS`), and is answered with a line. It exits at
 //! the end of its input. Requests are answered in their order of arrival, and their latencies overlap.
 
 use std::collections::VecDeque;
@@ -16,8 +16,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 
-use super::namespaces::prioritize;
-use crate::system::output_of;
+use crate::output::output_of;
 
 /// The file is sparse.
 const DISK_BYTES: u64 = 64 << 30;
@@ -25,7 +24,7 @@ const DISK_BYTES: u64 = 64 << 30;
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 const PAGE_BYTES: usize = 4096;
 /// An idle disk saves up the allowance of this many seconds.
-pub const BURST_SECONDS: f64 = 0.05;
+const BURST_SECONDS: f64 = 0.05;
 
 const GETATTR: u32 = 3;
 const OPEN: u32 = 14;
@@ -43,7 +42,6 @@ const HEADER_BYTES: usize = 40;
 /// A token bucket. Times are seconds since the server's start.
 struct Bucket {
     rate: f64,
-    used: f64,
     /// When the allowance covers all that was used.
     paid_at: f64,
 }
@@ -51,13 +49,11 @@ struct Bucket {
 impl Bucket {
     const UNLIMITED: Bucket = Bucket {
         rate: f64::INFINITY,
-        used: 0.0,
         paid_at: 0.0,
     };
 
     /// Returns how long the request has to wait.
     fn take(&mut self, now: f64, amount: f64) -> f64 {
-        self.used += amount;
         self.paid_at = self.paid_at.max(now - BURST_SECONDS) + amount / self.rate;
         (self.paid_at - now).max(0.0)
     }
@@ -111,7 +107,10 @@ pub fn run(file: &Path) -> Result<()> {
         std::process::exit(ended.is_err().into());
     });
     // A real disk does not wait for a CPU.
-    prioritize();
+    let pid = std::process::id().to_string();
+    if let Err(error) = output_of(Command::new("chrt").args(["--fifo", "--reset-on-fork", "--pid", "1", &pid])) {
+        eprintln!("timing is less exact without a real-time priority: {error:#}");
+    }
     let started = Instant::now();
     let (mut request, mut reply) = (vec![0; REQUEST_BYTES_MAX + PAGE_BYTES], vec![0; REQUEST_BYTES_MAX]);
     let mut delayed = VecDeque::new();
@@ -164,7 +163,7 @@ fn control() -> Result<()> {
         let [requests, bytes, seconds] = numbers[..].try_into().context("a line has three numbers")?;
         let mut limits = limits();
         (limits.requests.rate, limits.bytes.rate, limits.latency_seconds) = (requests, bytes, seconds);
-        println!("{} {}", limits.requests.used, limits.bytes.used);
+        println!("set");
     }
     Ok(())
 }

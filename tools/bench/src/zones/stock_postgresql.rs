@@ -58,7 +58,7 @@ fn primary(zones: &[Zone; 3]) -> Result<Session> {
 }
 
 impl Servers for Stock {
-    fn create(&mut self, zones: &[Zone; 3]) -> Result<String> {
+    fn create(&mut self, zones: &[Zone; 3]) -> Result<[String; 2]> {
         let host = &zones[0].host;
         host.shell(&as_postgres(
             "initdb -U postgres -E UTF8 --locale=C.UTF-8 --data-checksums -A trust -D data",
@@ -68,13 +68,9 @@ impl Servers for Stock {
         std::fs::write(data.join("postgresql.auto.conf"), format!("{tuning}\n{network}\n"))?;
         let rules = "host all all samenet trust\nhostssl replication all samenet trust\n";
         std::fs::write(data.join("pg_hba.conf"), rules)?;
-        host.shell(&format!(
-            "cd {DISK}/data; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=stock \
-                 -keyout server.key -out server.crt
-             chown postgres server.key server.crt; chmod 600 server.key"
-        ))?;
+        zones[0].make_certificate("postgres")?;
         host.shell(&start_script())?;
-        Ok(String::new())
+        Ok(["postgres".to_owned(), String::new()])
     }
 
     fn add_replicas(&self, zones: &[Zone; 3]) -> Result<()> {

@@ -10,7 +10,7 @@ use harness::{Lines, SOON, end_of, new_directory};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::latency;
-use crate::turn::{number, rate};
+use crate::output::{number, rate};
 
 /// A client's command with its connection and workload.
 pub enum Program {
@@ -20,7 +20,6 @@ pub enum Program {
 
 /// What the client did in an interval.
 pub struct Interval {
-    pub transactions: f64,
     /// Transactions a second.
     pub rate: f64,
     latencies: Latencies,
@@ -115,7 +114,6 @@ impl Client {
         let Some(folder) = self.log_folder.clone() else {
             let report = self.read_through("99th percentile:", seconds)?;
             return Ok(Interval {
-                transactions: number(&report, "transactions")?,
                 rate: rate(&report)?,
                 latencies: Latencies::P99Ms(number(&report, "99th percentile")?),
             });
@@ -129,7 +127,6 @@ impl Client {
             self.reported_at = time;
         }
         Ok(Interval {
-            transactions,
             rate: transactions / (self.reported_at - began),
             latencies: Latencies::Logged(folder, began..self.reported_at),
         })

@@ -6,25 +6,34 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use super::deployment::Topology;
 use crate::machine::Machine;
-use crate::report::{cell, table};
 use crate::spread::{median, ratios};
+use crate::tables::{cell, table};
+
+/// The systems that are compared.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topology {
+    Borealis,
+    /// A stock server with two standbys or replicas, of which a commit waits for either.
+    Replicated,
+}
+
+impl Topology {
+    /// What the report calls it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Topology::Borealis => "Borealis",
+            Topology::Replicated => "stock",
+        }
+    }
+}
 
 /// The columns of the report, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Figure {
     Rate,
     P99,
-    Checkpoints,
-    OthersCpu,
     BusiestIops,
-    BusiestMegabytes,
-    BusiestShare,
-    WriterIops,
-    AllIops,
-    Backlog,
-    MachineBusy,
     WriterCpuBusy,
     OtherCpusBusy,
     ProcessMebibytes,
@@ -33,17 +42,11 @@ pub enum Figure {
     BackendSleeps,
     DiskReads,
     DiskReadKilobytes,
-    WriterCpu,
     Cpu,
-    DeferredCpu,
     WakeUps,
-    Preemptions,
-    SystemCalls,
     DiskWrites,
     DiskKilobytes,
-    NetworkKilobytes,
     CpuOf(&'static str),
-    WakeUpsOf(&'static str),
 }
 
 const SPEED: &str = "Throughput and latency";
@@ -56,15 +59,7 @@ impl Figure {
         match self {
             Figure::Rate => (SPEED, "Rate, 1/s"),
             Figure::P99 => (SPEED, "p99, ms"),
-            Figure::Checkpoints => (SPEED, "Checkpoints"),
-            Figure::OthersCpu => (SPEED, "Idle systems, % of a core"),
             Figure::BusiestIops => (MACHINE, "Busiest disk, IOPS"),
-            Figure::BusiestMegabytes => (MACHINE, "Busiest disk, MB/s"),
-            Figure::BusiestShare => (MACHINE, "Busiest disk, % of its limit"),
-            Figure::WriterIops => (MACHINE, "Writer's disk, IOPS"),
-            Figure::AllIops => (MACHINE, "All disks, IOPS"),
-            Figure::Backlog => (MACHINE, "Most requests to a disk after the round"),
-            Figure::MachineBusy => (MACHINE, "CPUs busy, %"),
             Figure::WriterCpuBusy => (MACHINE, "Writer's CPU busy, %"),
             Figure::OtherCpusBusy => (MACHINE, "Other CPUs busy, %"),
             Figure::ProcessMebibytes => (MACHINE, "Processes in the writer's zone, MiB"),
@@ -73,17 +68,11 @@ impl Figure {
             Figure::BackendSleeps => (COSTS, "Sleeps of the backends"),
             Figure::DiskReads => (COSTS, "Disk reads"),
             Figure::DiskReadKilobytes => (COSTS, "Disk reads, kB"),
-            Figure::WriterCpu => (COSTS, "CPU on the writer's host, µs"),
             Figure::Cpu => (COSTS, "CPU in total, µs"),
-            Figure::DeferredCpu => (COSTS, "Of that deferred, µs"),
             Figure::WakeUps => (COSTS, "Wake-ups"),
-            Figure::Preemptions => (COSTS, "Preemptions"),
-            Figure::SystemCalls => (COSTS, "System calls"),
             Figure::DiskWrites => (COSTS, "Disk writes"),
             Figure::DiskKilobytes => (COSTS, "Disk writes, kB"),
-            Figure::NetworkKilobytes => (COSTS, "Network, kB"),
             Figure::CpuOf(kind) => ("CPU time of a transaction by kind of process, µs", kind),
-            Figure::WakeUpsOf(kind) => ("Wake-ups of a transaction by kind of process", kind),
         }
     }
 }
@@ -161,10 +150,10 @@ impl Report {
     }
 
     /// Each workload with the ratios of its rounds.
-    pub fn relative_rates(&self, peer: Topology) -> Vec<(&str, Vec<f64>)> {
+    pub fn relative_rates(&self) -> Vec<(&str, Vec<f64>)> {
         let workloads = self.workloads.iter();
         workloads
-            .map(|(name, rounds)| (name.as_str(), relative_rates(rounds, peer)))
+            .map(|(name, rounds)| (name.as_str(), relative_rates(rounds)))
             .collect()
     }
 
@@ -196,31 +185,17 @@ impl Report {
     }
 
     fn write_ratios(&self, text: &mut String) -> Result<()> {
-        let mut peers = vec![Topology::Replicated, Topology::Alone];
-        peers.retain(|peer| {
-            self.workloads
-                .iter()
-                .any(|(_, rounds)| !relative_rates(rounds, *peer).is_empty())
-        });
-        if peers.is_empty() {
-            return Ok(());
-        }
         let mut rows = Vec::new();
-        for (workload, rounds) in &self.workloads {
-            let mut row = vec![workload.clone()];
-            for values in peers.iter().map(|peer| relative_rates(rounds, *peer)) {
-                row.push(if values.len() < 2 {
-                    cell(&values)
-                } else {
-                    ratios(&values)?
-                });
-            }
-            rows.push(row);
+        for (workload, values) in self.relative_rates() {
+            let ratio = if values.len() < 2 {
+                cell(&values)
+            } else {
+                ratios(&values)?
+            };
+            rows.push(vec![workload.to_owned(), ratio]);
         }
-        let mut head = vec!["Workload".to_owned()];
-        head.extend(peers.iter().map(|peer| format!("Against {}", peer.name())));
         writeln!(text, "\n## Relative throughput of Borealis\n")?;
-        table(text, &head, &rows)
+        table(text, &["Workload", "Against stock"].map(str::to_owned), &rows)
     }
 
     fn write_table(&self, text: &mut String, columns: &[Figure]) -> Result<()> {
@@ -247,11 +222,11 @@ impl Report {
     }
 }
 
-/// Borealis's rate divided by the peer's, for each round that both have completed.
-fn relative_rates(rounds: &Rounds, peer: Topology) -> Vec<f64> {
+/// Borealis's rate divided by stock's, for each round that both have completed.
+fn relative_rates(rounds: &Rounds) -> Vec<f64> {
     let rate = |topology, round| rounds.get(&topology)?.get(round)?.get(Figure::Rate);
-    let numbers = rounds.get(&peer).into_iter().flat_map(BTreeMap::keys);
+    let numbers = rounds.get(&Topology::Replicated).into_iter().flat_map(BTreeMap::keys);
     numbers
-        .filter_map(|round| Some(rate(Topology::Borealis, round)? / rate(peer, round)?))
+        .filter_map(|round| Some(rate(Topology::Borealis, round)? / rate(Topology::Replicated, round)?))
         .collect()
 }
