@@ -114,6 +114,8 @@ impl Server {
             Server::Cluster(cluster, _) => {
                 let password = std::fs::read_to_string(cluster.directory().join("secrets/password"))?;
                 command.env("PGPASSWORD", password.trim());
+                // The expected files have libpq's messages for a connection without TLS, which stock does not offer.
+                command.env("PGSSLMODE", "disable");
                 command.args(["--host", "127.0.0.1", "--port", &cluster.port().to_string()]);
             }
         }
