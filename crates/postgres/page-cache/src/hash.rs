@@ -9,6 +9,7 @@ pub trait Hashed {
 }
 
 /// Mixes `words` into 64 well-spread bits.
+#[inline]
 pub fn mix(words: &[u32]) -> u64 {
     let mut hash = 0x9E37_79B9_7F4A_7C15_u64;
     for word in words {
@@ -29,6 +30,7 @@ pub const NEIGHBOURS_BYTES: usize = NEIGHBOURS * PAGE_BYTES;
 impl Hashed for PageKey {
     /// Neighbours differ in their last bits only. Which of them is the first differs from fork to fork, so that pages of forks that
     /// have just one or two spread, too.
+    #[inline]
     fn hashed(&self) -> u64 {
         let relation = self.fork.relation;
         let hash = mix(&[
@@ -43,6 +45,7 @@ impl Hashed for PageKey {
 }
 
 impl Hashed for ForkKey {
+    #[inline]
     fn hashed(&self) -> u64 {
         let relation = self.relation;
         mix(&[

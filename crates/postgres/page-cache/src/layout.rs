@@ -105,16 +105,19 @@ impl Layout {
     }
 
     /// How many pages there is room for in memory.
+    #[inline]
     pub fn pages(&self) -> usize {
         self.partitions * self.sets * WAYS
     }
 
     /// How many pages there is room for on disk.
+    #[inline]
     pub fn disk_pages(&self) -> usize {
         self.partitions * self.disk_sets * WAYS
     }
 
     /// The partition that a page belongs to.
+    #[inline]
     pub fn partition_of(&self, key: &PageKey) -> usize {
         (key.hashed() >> 48) as usize % self.partitions
     }
@@ -160,6 +163,7 @@ impl Layout {
     }
 
     /// Where what is known of the pages begins: in memory, on disk; the pages themselves come last.
+    #[inline]
     fn starts(&self) -> [usize; 6] {
         let tags = PARTITIONS_AT + 2 * self.partitions * size_of::<PartitionHeader>();
         let disk_tags = tags + self.pages() * size_of::<u32>();
@@ -172,17 +176,20 @@ impl Layout {
     }
 
     /// What a partition has in memory.
+    #[inline]
     pub fn memory(&self, partition: usize) -> PartitionParts {
         let [tags, _, entries, ..] = self.starts();
         self.parts(self.headers(), [tags, entries], partition, self.sets)
     }
 
     /// What is known in memory of what a partition has on disk; `None`: it has nothing there.
+    #[inline]
     pub fn disk(&self, partition: usize) -> Option<PartitionParts> {
         let [_, tags, _, entries, ..] = self.starts();
         (self.disk_sets != 0).then(|| self.parts(self.disk_headers(), [tags, entries], partition, self.disk_sets))
     }
 
+    #[inline]
     fn parts(&self, headers: Part, [tags, entries]: [usize; 2], partition: usize, sets: usize) -> PartitionParts {
         let count = sets * WAYS;
         let part = |start: usize, item_bytes: usize| Part {
@@ -200,6 +207,7 @@ impl Layout {
     }
 
     /// A partition's pages.
+    #[inline]
     pub fn pages_of(&self, partition: usize) -> Part {
         let [.., pages] = self.starts();
         let count = self.sets * WAYS;

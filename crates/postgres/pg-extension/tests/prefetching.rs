@@ -36,6 +36,18 @@ fn the_distance_grows_with_use_and_ends_with_a_limit() {
     assert_eq!(pace.distance(), 8, "a filter rejects more than it did");
 }
 
+#[test]
+fn without_a_limit_the_distance_counts_blocks() {
+    let (consecutive, scattered) = (|at: usize| at as u32 / 30, |at: usize| at as u32 * 7);
+    let mut pace = Pace::START;
+    pace.advance(2);
+    assert_eq!(pace.wanted(1..400, scattered), 1..6);
+    assert_eq!(pace.wanted(1..400, consecutive), 1..150);
+    assert_eq!(pace.wanted(1..100, consecutive), 1..100);
+    pace.note_demand(2, 10);
+    assert_eq!(pace.wanted(1..400, consecutive), 1..10);
+}
+
 /// A page of the visibility map in which all blocks are frozen, except for these, which have the given bits.
 fn map(exceptions: &[(u32, u8)]) -> [u8; PAGE_BYTES] {
     let mut page = [0xFF; PAGE_BYTES];

@@ -187,9 +187,9 @@ impl Progress {
         };
         // SAFETY: the scan holds no lock, and has its relations open.
         unsafe {
-            if !heap.relation.is_null() && self.batch_start <= current {
+            if !heap.relation.is_null() && self.batch_start <= current && self.entries_count < entries.len() {
                 let block = |at: usize| heap_block(&entries[if is_forward { at } else { entries.len() - 1 - at }]);
-                let wanted = current..entries.len().min(current + 1 + distance);
+                let wanted = self.pace.wanted(current..entries.len(), block);
                 heap.prefetch(self.next_batch(wanted, block, batch_pages));
             }
             if state.numArrayKeys != 0 {

@@ -1,5 +1,7 @@
 //! How far a scan looks ahead. The distance grows with use, unless a `LIMIT` tells how much is left.
 
+use std::ops::Range;
+
 /// Each item that has led to no row so far predicts this many further ones.
 const GROWTH: u64 = 4;
 
@@ -46,5 +48,16 @@ impl Pace {
             .map_or(0, |total| total.saturating_sub(self.consumed));
         let distance = expected.max(GROWTH * self.unexplained.saturating_sub(1));
         distance.min(i32::MAX as u64) as usize
+    }
+
+    /// Those of the current and the following entries whose blocks are worth prefetching. Without a limit the distance counts blocks,
+    /// so that a short range of consecutive rows takes one batch.
+    pub fn wanted(&self, entries: Range<usize>, block: impl Fn(usize) -> u32) -> Range<usize> {
+        let mut following = entries.start + 1..entries.end;
+        let first_unwanted = match self.expected_total {
+            Some(_) => following.nth(self.distance()),
+            None => following.filter(|at| block(*at) != block(at - 1)).nth(self.distance()),
+        };
+        entries.start..first_unwanted.unwrap_or(entries.end)
     }
 }
