@@ -75,6 +75,14 @@ impl Reader {
         Ok(self.bytes.split_to(count))
     }
 
+    /// Passes over `prefix` if it comes next, and returns whether it did.
+    #[inline]
+    pub fn skip_prefix(&mut self, prefix: &[u8]) -> bool {
+        let is_next = self.bytes.starts_with(prefix);
+        self.bytes.advance(if is_next { prefix.len() } else { 0 });
+        is_next
+    }
+
     /// Passes over bytes behind their length, and answers how many they were.
     #[inline]
     pub fn skip_bytes(&mut self, of: &'static str) -> Result<usize, CodecError> {

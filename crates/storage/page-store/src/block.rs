@@ -37,7 +37,12 @@ impl Block {
         while 0 < input.remaining() {
             let at = bytes.len() - input.remaining();
             let key = Key::read(&mut input)?;
+            let encoded_key = &bytes[at..bytes.len() - input.remaining()];
             Version::skip(&mut input)?;
+            // A page has many versions, whose keys need no decoding.
+            while input.skip_prefix(encoded_key) {
+                Version::skip(&mut input)?;
+            }
             match last.as_ref().map(|last| last.cmp(&key)) {
                 Some(std::cmp::Ordering::Equal) => continue,
                 Some(std::cmp::Ordering::Greater) => return Err(CodecError::Malformed("order of keys")),

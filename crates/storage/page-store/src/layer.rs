@@ -49,6 +49,8 @@ pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"BORLAYR3";
 /// Blocks of one key that a search reads rather than to choose among them.
 const FEW_BLOCKS: usize = 3;
+/// Most compressed blocks are no longer than this, and are read without an allocation.
+const STACK_BLOCK_BYTES_MAX: usize = 12 << 10;
 
 pub(crate) fn file_name(layer: u64) -> String {
     format!("{FOLDER}/{layer:016}")
@@ -65,6 +67,7 @@ const SPREAD_WEIGHT: usize = 8;
 /// An open layer. Its blocks are read when they are needed.
 pub(crate) struct Layer {
     pub(crate) number: u64,
+    file_name: String,
     pub(crate) file_bytes: u64,
     /// The positions of its versions.
     pub(crate) extent: Extent,
@@ -98,7 +101,7 @@ pub(crate) struct Layer {
 impl Drop for Layer {
     fn drop(&mut self) {
         if self.obsolete.load(Ordering::Relaxed)
-            && let Err(error) = self.disk.remove(&file_name(self.number))
+            && let Err(error) = self.disk.remove(&self.file_name)
         {
             tracing::warn!(layer = self.number, %error, "layer.remove: the file stays until the next start");
         }
@@ -149,6 +152,7 @@ impl Layer {
         }
         Ok(Layer {
             number,
+            file_name: name,
             file_bytes,
             extent: index.extent,
             disk,
@@ -176,7 +180,7 @@ impl Layer {
         &self,
         read: impl Fn(u64, &mut [u8]) -> Result<(), ReadError>,
     ) -> Result<(Section, Option<Section>), ReadError> {
-        let section = |end, footer| match Section::read_with(&file_name(self.number), end, &read)? {
+        let section = |end, footer| match Section::read_with(&self.file_name, end, &read)? {
             section if section.footer == footer => Ok(section),
             _ => Err(self.corrupt("its footer is another than it was")),
         };
@@ -210,15 +214,20 @@ impl Layer {
     }
 
     pub(crate) fn corrupt(&self, what: &str) -> ReadError {
-        ReadError::corrupt(&file_name(self.number), what)
+        ReadError::corrupt(&self.file_name, what)
     }
 
     /// The bytes of a block, from the file.
     fn unpack(&self, entry: &BlockEntry) -> Result<Bytes, ReadError> {
         self.require_fetched(entry.offset..entry.end())?;
-        let mut packed = buffer(entry.bytes as usize);
-        read_at(&*self.disk, &file_name(self.number), entry.offset, &mut packed)?;
-        unpack(&self.check_and_decrypt(entry, &packed)?).map_err(|what| self.corrupt(&what))
+        let unpack_in = |packed: &mut [u8]| {
+            read_at(&*self.disk, &self.file_name, entry.offset, packed)?;
+            unpack(&self.check_and_decrypt(entry, packed)?).map_err(|what| self.corrupt(&what))
+        };
+        match entry.bytes as usize {
+            bytes @ ..=STACK_BLOCK_BYTES_MAX => unpack_in(&mut [0; STACK_BLOCK_BYTES_MAX][..bytes]),
+            bytes => unpack_in(&mut buffer(bytes)),
+        }
     }
 
     /// The compressed block in bytes that were just read from the file.
@@ -236,7 +245,6 @@ impl Layer {
 
     /// Appends blocks to `into` as they lie in the file, one after the other.
     pub(crate) fn read_packed(&self, blocks: &[BlockEntry], into: &mut Vec<u8>) -> Result<(), ReadError> {
-        let name = file_name(self.number);
         // Blocks that follow each other are read at once.
         for stretch in blocks.chunk_by(|one, next| one.end() == next.offset) {
             let [first, ..] = stretch else { continue };
@@ -244,7 +252,7 @@ impl Layer {
             let bytes: usize = stretch.iter().map(|block| block.bytes as usize).sum();
             self.require_fetched(first.offset..first.offset + bytes as u64)?;
             into.resize(begin + bytes, 0);
-            read_at(&*self.disk, &name, first.offset, &mut into[begin..])?;
+            read_at(&*self.disk, &self.file_name, first.offset, &mut into[begin..])?;
             for block in stretch {
                 let at = begin + (block.offset - first.offset) as usize;
                 self.verify(block, &into[at..at + block.bytes as usize])?;

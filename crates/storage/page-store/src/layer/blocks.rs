@@ -33,6 +33,8 @@ pub(crate) struct IndexPart {
     entries: Vec<BlockEntry>,
     /// A byte string for each entry, unless the layer has no filters.
     filters: Bytes,
+    /// Where each of those strings begins.
+    filter_offsets: Vec<u32>,
 }
 
 /// A block, as the index names it.
@@ -286,7 +288,7 @@ impl Blocks {
             return Ok(part);
         }
         let part = Arc::new(self.read_part(number)?);
-        let bytes = size_of_val(&*part.entries) + part.filters.len();
+        let bytes = size_of_val(&*part.entries) + part.filters.len() + size_of_val(&*part.filter_offsets);
         self.cache.insert(key, part.clone(), bytes);
         Ok(part)
     }
@@ -311,7 +313,17 @@ impl Blocks {
             entries.push(entry.map_err(|error| ReadError::corrupt(&name, &error.to_string()))?);
         }
         let filters = part.filters.read(&*self.disk, &name)?;
-        Ok(IndexPart { entries, filters })
+        let (mut input, mut filter_offsets) = (Reader::new(filters.clone()), Vec::with_capacity(entries.len()));
+        while 0 < input.remaining() {
+            filter_offsets.push((filters.len() - input.remaining()) as u32);
+            let skipped = input.skip_bytes("filter");
+            skipped.map_err(|error| ReadError::corrupt(&name, &error.to_string()))?;
+        }
+        Ok(IndexPart {
+            entries,
+            filters,
+            filter_offsets,
+        })
     }
 }
 
@@ -344,11 +356,9 @@ impl Walk {
         let Some(part) = self.part.as_ref().filter(|part| !part.filters.is_empty()) else {
             return Ok(Bytes::new());
         };
-        let mut filters = Reader::new(part.filters.clone());
-        for _ in 0..self.at % PART_BLOCKS {
-            filters.skip_bytes("filter")?;
-        }
-        filters.bytes("filter")
+        let offset = part.filter_offsets.get(self.at % PART_BLOCKS);
+        let offset = *offset.ok_or(CodecError::Short("filter"))? as usize;
+        Reader::new(part.filters.slice(offset..)).bytes("filter")
     }
 
     /// Goes on to the next entry.

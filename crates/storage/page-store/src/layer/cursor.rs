@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{BlockCache, BlockEntry, FEW_BLOCKS, Layer, file_name, read_at};
+use super::{BlockCache, BlockEntry, FEW_BLOCKS, Layer, read_at};
 use crate::block::{Entries, buffer_bytes, entries};
 use crate::compression::Compressed;
 use crate::error::ReadError;
@@ -141,8 +141,8 @@ impl<'a> Cursor<'a> {
             if self.stored.len() < length {
                 self.stored = vec![0; buffer_bytes(length)];
             }
-            let name = file_name(self.layer.number);
-            read_at(&*self.layer.disk, &name, range.start, &mut self.stored[..length])?;
+            let name = &self.layer.file_name;
+            read_at(&*self.layer.disk, name, range.start, &mut self.stored[..length])?;
             self.stored_range = range;
         }
         let start = (block.offset - self.stored_range.start) as usize;
