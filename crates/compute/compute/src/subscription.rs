@@ -313,12 +313,12 @@ impl Subscription<'_> {
                     // The connection may end before the writer's next report.
                     let end = flush.records.last().map_or(flush.after, |(end, _)| *end);
                     self.durable.update(|known| known.max(Position::new(epoch, end)));
-                    self.flushes_bytes.update(|bytes| bytes + bytes_of(&flush));
-                    self.flushes.borrow_mut().push_back(flush);
-                    while self
-                        .take_flush_if(|_| KEPT_BYTES_MAX < self.flushes_bytes.get())
-                        .is_some()
-                    {}
+                    // The oldest are replayed next. Without them, a reader that stays behind would fetch everything a second time.
+                    let bytes = self.flushes_bytes.get() + bytes_of(&flush);
+                    if bytes <= KEPT_BYTES_MAX {
+                        self.flushes_bytes.set(bytes);
+                        self.flushes.borrow_mut().push_back(flush);
+                    }
                 }
                 (FeedEvent::Progress { durable, floor }, Some(epoch)) => {
                     self.durable.update(|known| known.max(Position::new(epoch, durable)));
