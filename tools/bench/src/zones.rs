@@ -67,7 +67,7 @@ pub struct Sizes {
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
     /// Measured seconds of each workload in a turn.
-    #[arg(long, default_value_t = 6, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
     /// The cgroup below which the zones get theirs. The default is this process's own, which works only with version 1.
     #[arg(long)]

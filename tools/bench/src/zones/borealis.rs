@@ -28,12 +28,13 @@ pub struct Borealis {
 }
 
 impl Borealis {
-    /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has.
+    /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has. The page cache can be
+    /// larger than InnoDB's buffer pool, because it shrinks when the daemons need more.
     pub fn new(network: &Network, engine: Engine, memory_mib: u64) -> Borealis {
         let settings = match engine {
             Engine::Postgresql => vec![
-                ("shared_buffers", format!("{}MB", memory_mib / 8)),
-                ("borealis.cache_size", format!("{}MB", memory_mib / 4)),
+                ("shared_buffers", format!("{}MB", memory_mib / 16)),
+                ("borealis.cache_size", format!("{}MB", memory_mib * 17 / 32)),
                 ("huge_pages", "off".to_owned()),
             ],
             Engine::Mariadb => vec![

@@ -62,6 +62,10 @@ impl DataSet {
             Engine::Mariadb => "ANALYZE TABLE sbtest1",
         };
         session.sql(analyze)?;
+        if system.engine == Engine::Postgresql {
+            // A bitmap scan would read the table almost sequentially, unlike an application's lookups.
+            session.sql("SET enable_bitmapscan = off; SET enable_seqscan = off")?;
+        }
         let rows_count = self.rows_count / AGING_READS_DIVISOR;
         session
             .sql(&format!("SELECT max(pad) FROM sbtest1 WHERE k <= {rows_count}"))

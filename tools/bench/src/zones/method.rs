@@ -44,8 +44,8 @@ pub fn paragraphs(sizes: &Sizes, data_sets: &[DataSet], systems: &mut [System]) 
     let size = |data: &DataSet| format!("{} rows in {} MiB", data.rows_count, data.mebibytes);
     let data = format!(
         "The data is one table in sysbench's layout for each size: {}, with both indexes. It compresses to about half. \
-         {AGING_PASSES_COUNT} passes have each updated a third of its pages, and then one row in {AGING_READS_DIVISOR} was read. All keys are chosen uniformly, and the rows of an index \
-         range or a bitmap scan are on scattered pages. These queries have one client.",
+         {AGING_PASSES_COUNT} passes have each updated a third of its pages, and then one row in {AGING_READS_DIVISOR} was read through \
+         the secondary index. All keys are chosen uniformly, and the rows of an index range or a bitmap scan are on scattered pages. These queries have one client.",
         Vec::from_iter(data_sets.iter().map(size)).join(" and ")
     );
     let tpc = format!(
