@@ -20,6 +20,7 @@ pub mod marker;
 mod model_server;
 pub mod models;
 mod ports;
+mod processes;
 mod programs;
 pub mod regions;
 mod session;
@@ -37,7 +38,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 pub use crash_check::{INSTANCES, expect_crash, expect_restart};
@@ -47,6 +48,7 @@ pub use ledger::{Ledger, Troubles};
 pub use load::Load;
 pub use model_server::{ModelFault, ModelRequest, ModelServer};
 pub use ports::Ports;
+pub use processes::kill_everything;
 pub use programs::{Lines, end_of, endpoint, expect_end_of, run_tool, run_tool_within, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
@@ -405,46 +407,12 @@ impl Cluster {
 
     /// Processes whose command line names this cluster's directory.
     pub fn processes(&self) -> Vec<u32> {
-        let needle = self.directory.to_string_lossy().into_owned();
-        let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-        entries
-            .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
-            .filter(|pid| *pid != std::process::id())
-            .filter(|pid| {
-                let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-                String::from_utf8_lossy(&line).contains(&needle)
-            })
-            .collect()
+        processes::of(&self.directory)
     }
 
     /// `kill -9` of every process of the cluster, PostgreSQL's included. They are gone when it returns.
     pub fn kill_everything(&self) -> Result<()> {
-        // The agent is among the first to die, but it may still see the end of another process.
-        self.processes().into_iter().for_each(crash_check::expect_kill);
-        expect_restart(INSTANCES);
-        self.kill_processes()
-    }
-
-    fn kill_processes(&self) -> Result<()> {
-        let started = Instant::now();
-        loop {
-            let processes = self.processes();
-            if processes.is_empty() {
-                return Ok(());
-            }
-            // One that waits for its disk dies after that.
-            ensure!(
-                started.elapsed() < SOON,
-                "{processes:?} live on after {SOON:?} of kill -9"
-            );
-            for pid in processes {
-                if let Some(pid) = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw) {
-                    // It may have died with its parent in the meantime.
-                    let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-                }
-            }
-            std::thread::sleep(PAUSE);
-        }
+        kill_everything(&self.directory)
     }
 }
 
@@ -461,7 +429,7 @@ impl Drop for Cluster {
         {
             eprintln!("borealis down: {error:#}");
         }
-        match self.kill_processes() {
+        match processes::kill(&self.directory) {
             // A second panic would end the program without a word of the first.
             Err(error) if std::thread::panicking() => eprintln!("{error:#}"),
             killed => killed.expect("nothing of a cluster outlives it"),

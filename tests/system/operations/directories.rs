@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{Cluster, Ports, SOON, new_directory, program, random_below};
+use harness::{Cluster, Ports, kill_everything, new_directory, program, random_below};
 use serde_json::Value;
 
 /// An ordinary user that every system has.
@@ -406,30 +406,4 @@ fn what_was_copied_while_the_cluster_ran_is_refused() -> Result<()> {
         "it would write to its original"
     );
     Ok(())
-}
-
-/// `kill -9` of every process that was started for a directory.
-fn kill_everything(directory: &Path) -> Result<()> {
-    let needle = directory.to_str().context("a plain name")?;
-    let began = std::time::Instant::now();
-    loop {
-        let mut found = false;
-        for entry in fs::read_dir("/proc")? {
-            let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {
-                continue;
-            };
-            let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            if String::from_utf8_lossy(&line).contains(needle) {
-                found = true;
-                let pid = rustix::process::Pid::from_raw(pid).context("a pid")?;
-                // It may have died with its parent in the meantime.
-                let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-            }
-        }
-        if !found {
-            return Ok(());
-        }
-        ensure!(began.elapsed() < SOON, "processes of {needle} live on");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
 }
