@@ -28,13 +28,13 @@ pub struct Borealis {
 }
 
 impl Borealis {
-    /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has. The page cache can be
-    /// larger than InnoDB's buffer pool, because it shrinks when the daemons need more.
+    /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has. Both engines get three
+    /// eighths of it for pages. With much more, the kernel evicts the daemons' code during a load, and the writer is replaced.
     pub fn new(network: &Network, engine: Engine, memory_mib: u64) -> Borealis {
         let settings = match engine {
             Engine::Postgresql => vec![
                 ("shared_buffers", format!("{}MB", memory_mib / 16)),
-                ("borealis.cache_size", format!("{}MB", memory_mib * 17 / 32)),
+                ("borealis.cache_size", format!("{}MB", memory_mib * 5 / 16)),
                 ("huge_pages", "off".to_owned()),
             ],
             Engine::Mariadb => vec![
