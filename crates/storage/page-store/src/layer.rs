@@ -49,8 +49,6 @@ pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"BORLAYR3";
 /// Blocks of one key that a search reads rather than to choose among them.
 const FEW_BLOCKS: usize = 3;
-/// Most compressed blocks are no longer than this, and are read without an allocation.
-const STACK_BLOCK_BYTES_MAX: usize = 12 << 10;
 
 pub(crate) fn file_name(layer: u64) -> String {
     format!("{FOLDER}/{layer:016}")
@@ -220,14 +218,9 @@ impl Layer {
     /// The bytes of a block, from the file.
     fn unpack(&self, entry: &BlockEntry) -> Result<Bytes, ReadError> {
         self.require_fetched(entry.offset..entry.end())?;
-        let unpack_in = |packed: &mut [u8]| {
-            read_at(&*self.disk, &self.file_name, entry.offset, packed)?;
-            unpack(&self.check_and_decrypt(entry, packed)?).map_err(|what| self.corrupt(&what))
-        };
-        match entry.bytes as usize {
-            bytes @ ..=STACK_BLOCK_BYTES_MAX => unpack_in(&mut [0; STACK_BLOCK_BYTES_MAX][..bytes]),
-            bytes => unpack_in(&mut buffer(bytes)),
-        }
+        let mut packed = buffer(entry.bytes as usize);
+        read_at(&*self.disk, &self.file_name, entry.offset, &mut packed)?;
+        unpack(&self.check_and_decrypt(entry, &packed)?).map_err(|what| self.corrupt(&what))
     }
 
     /// The compressed block in bytes that were just read from the file.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use encryption::{DecryptError, KeyId, KeyUnavailable, OVERHEAD_BYTES, Purpose, key_of};
 use wire_format::codec::Writer;
 
-use super::{BlockEntry, ENCRYPTED_MAGIC, Layer, MAGIC, Section, file_name, read_at};
+use super::{BlockEntry, ENCRYPTED_MAGIC, Layer, MAGIC, Section, read_at};
 use crate::cipher::{Cipher, write_key_ids};
 use crate::error::ReadError;
 
@@ -74,8 +74,8 @@ impl Layer {
         if let Some(key) = self.foreign_key(cipher) {
             return Err(self.corrupt(&format!("its key {key} does not belong to the volume")));
         }
-        let name = file_name(self.number);
-        let (index, filters) = self.sections(|at, buffer| read_at(&*self.disk, &name, at, buffer))?;
+        let name = &self.file_name;
+        let (index, filters) = self.sections(|at, buffer| read_at(&*self.disk, name, at, buffer))?;
         self.verify_sections(&index, filters.as_ref())?;
         self.authenticated.store(true, Ordering::Release);
         Ok(())

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use io::Disk;
 
-use super::{BlockEntry, Layer, file_name, read_error};
+use super::{BlockEntry, Layer, read_error};
 use crate::error::ReadError;
 use crate::key::Key;
 use crate::layer::runs::CheckedRun;
@@ -35,7 +35,7 @@ impl Layer {
     /// Reads everything from the disk again: is it what was written? `pace` hears how many bytes were read, and says whether to
     /// go on. Answers how many bytes that were.
     pub(crate) fn check(&self, pace: &dyn Fn(u64) -> bool) -> Result<u64, ReadError> {
-        let name = file_name(self.number);
+        let name = &self.file_name;
         let mut checked = 0;
         let mut run = Vec::new();
         for (numbers, ..) in self.blocks.parts(&self.last_key) {
@@ -52,7 +52,7 @@ impl Layer {
                     stretch.push(next);
                 }
                 run.resize((end - first.offset) as usize, 0);
-                read_at_rest(&*self.disk, &name, first.offset, &mut run)?;
+                read_at_rest(&*self.disk, name, first.offset, &mut run)?;
                 for block in stretch {
                     let at = (block.offset - first.offset) as usize;
                     self.verify(block, &run[at..at + block.bytes as usize])?;
@@ -63,7 +63,7 @@ impl Layer {
                 }
             }
         }
-        let (index, filters) = self.sections(|at, buffer| read_at_rest(&*self.disk, &name, at, buffer))?;
+        let (index, filters) = self.sections(|at, buffer| read_at_rest(&*self.disk, name, at, buffer))?;
         if self.is_authenticated() {
             self.verify_sections(&index, filters.as_ref())?;
         }
@@ -107,7 +107,7 @@ impl Layer {
     /// The bytes of a block, from the disk.
     fn sound_block(&self, block: &BlockEntry) -> Result<Vec<u8>, ReadError> {
         let mut packed = vec![0; block.bytes as usize];
-        read_at_rest(&*self.disk, &file_name(self.number), block.offset, &mut packed)?;
+        read_at_rest(&*self.disk, &self.file_name, block.offset, &mut packed)?;
         self.verify(block, &packed)?;
         Ok(packed)
     }

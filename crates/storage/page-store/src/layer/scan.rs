@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wire_format::versions::Extent;
 
-use super::{BlockEntry, Layer, Walk, file_name, read_at, unpack};
+use super::{BlockEntry, Layer, Walk, read_at, unpack};
 use crate::block::{Entries, entries};
 use crate::compression::Compressed;
 use crate::error::ReadError;
@@ -175,12 +175,12 @@ impl Scan {
             let ahead = if reads_ahead { entry.offset + READ_BYTES } else { 0 };
             let end = entry.end().max(ahead.min(self.layer.index_at));
             let mut bytes = vec![0; (end - entry.offset) as usize];
-            let name = file_name(self.layer.number);
+            let name = &self.layer.file_name;
             let disk = &*self.layer.disk;
-            if read_at(disk, &name, entry.offset, &mut bytes).is_err() {
+            if read_at(disk, name, entry.offset, &mut bytes).is_err() {
                 // It may be what lies behind the block that cannot be read.
                 bytes.truncate(entry.bytes as usize);
-                read_at(disk, &name, entry.offset, &mut bytes)?;
+                read_at(disk, name, entry.offset, &mut bytes)?;
             }
             (self.read, self.read_at) = (bytes.into(), entry.offset);
         }

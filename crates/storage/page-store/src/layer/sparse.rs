@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use wire_format::layout;
 use wire_format::versions::Origin;
 
-use super::{BlockEntry, Layer, file_name, read_at};
+use super::{BlockEntry, Layer, read_at};
 use crate::error::ReadError;
 use crate::lock::locked;
 
@@ -247,7 +247,7 @@ impl Layer {
     pub(crate) fn read_piece(&self, piece: &Piece) -> Result<Option<Vec<u8>>, ReadError> {
         let read = |length: usize| {
             let mut bytes = vec![0; length];
-            read_at(&*self.disk, &file_name(self.number), piece.at, &mut bytes).map(|()| bytes)
+            read_at(&*self.disk, &self.file_name, piece.at, &mut bytes).map(|()| bytes)
         };
         (read(HOLE.len())? != HOLE)
             .then(|| read(piece.bytes as usize))
@@ -255,9 +255,9 @@ impl Layer {
     }
 
     pub(crate) fn write_piece(&self, piece: &Piece, bytes: &[u8]) -> Result<(), ReadError> {
-        let name = file_name(self.number);
-        let written = self.disk.write_at(&name, piece.at, bytes);
-        written.map_err(|error| ReadError::io(&name, &error))
+        let name = &self.file_name;
+        let written = self.disk.write_at(name, piece.at, bytes);
+        written.map_err(|error| ReadError::io(name, &error))
     }
 
     /// Ends a claim whose blocks are in the file, so that reads may use them.
@@ -270,12 +270,12 @@ impl Layer {
             pieces.unsynced_bytes %= UNSYNCED_BYTES_MAX;
             (pieces.absent_bytes == 0, is_due)
         };
-        let (name, disk) = (file_name(self.number), &self.disk);
+        let (name, disk) = (&self.file_name, &self.disk);
         let synced = match (is_last, is_due) {
-            (true, _) => (disk.sync(&name))
-                .and_then(|()| disk.truncate(&name, self.file_bytes))
-                .and_then(|()| disk.sync(&name)),
-            (false, true) => disk.sync(&name),
+            (true, _) => (disk.sync(name))
+                .and_then(|()| disk.truncate(name, self.file_bytes))
+                .and_then(|()| disk.sync(name)),
+            (false, true) => disk.sync(name),
             (false, false) => Ok(()),
         };
         let mut pieces = locked(&self.unfetched.pieces);
@@ -287,7 +287,7 @@ impl Layer {
             Ok(()) => {}
             Err(_) => pieces.forget(),
         }
-        synced.map_err(|error| ReadError::io(&name, &error))
+        synced.map_err(|error| ReadError::io(name, &error))
     }
 }
 
