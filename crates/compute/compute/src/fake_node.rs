@@ -9,7 +9,7 @@ use node_link::{Addresses, Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use units::{ClusterId, Epoch, ForkKey, GroupId, Lsn, Page, SegmentId, SegmentKind, Zone};
+use units::{ClusterId, Epoch, ForkKey, GroupId, Lsn, Page, RelationKey, SegmentId, SegmentKind, Zone};
 use wire_format::frame::encode_response;
 use wire_format::scan::ScanContext;
 use wire_format::{CatalogEntry, CatalogKey, Member, Refusal, Request, Response};
@@ -20,6 +20,14 @@ use crate::pages::{PageSource, ReadCopy, ReadSettings, ReadState};
 use crate::read_links::ReadLinks;
 
 pub(crate) const DURABLE: Lsn = Lsn::from_raw(5000);
+pub(crate) const FORK: ForkKey = ForkKey {
+    relation: RelationKey {
+        tablespace: 1663,
+        database: 5,
+        relation: 0,
+    },
+    fork: 0,
+};
 const SEGMENT: SegmentId = SegmentId::from_bytes([3; 16]);
 
 /// How a node answers reads.

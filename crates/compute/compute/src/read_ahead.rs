@@ -160,18 +160,10 @@ impl ReadAhead {
 
 #[cfg(test)]
 mod tests {
-    use units::{ForkKey, Page, RelationKey};
+    use units::Page;
 
     use super::*;
-
-    const FORK: ForkKey = ForkKey {
-        relation: RelationKey {
-            tablespace: 1663,
-            database: 5,
-            relation: 9,
-        },
-        fork: 0,
-    };
+    use crate::fake_node::FORK;
 
     const NONE: [u32; 0] = [];
 

@@ -1,17 +1,7 @@
-use units::{ForkKey, RelationKey};
-
 use super::*;
-use crate::fake_node::{Node, copy, on_one_thread};
+use crate::fake_node::{FORK, Node, copy, on_one_thread};
 use crate::latency::Hedge;
 
-const FORK: ForkKey = ForkKey {
-    relation: RelationKey {
-        tablespace: 1663,
-        database: 5,
-        relation: 0,
-    },
-    fork: 0,
-};
 const HEDGE: Hedge = Hedge {
     delay: Duration::from_millis(10),
     follows_round_trip: true,

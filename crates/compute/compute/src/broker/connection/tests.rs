@@ -3,20 +3,10 @@
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use units::RelationKey;
 
 use super::*;
-use crate::fake_node::{DURABLE, Node, copy, on_one_thread, source};
+use crate::fake_node::{DURABLE, FORK, Node, copy, on_one_thread, source};
 use crate::remote::Remote;
-
-const FORK: ForkKey = ForkKey {
-    relation: RelationKey {
-        tablespace: 1663,
-        database: 5,
-        relation: 9,
-    },
-    fork: 0,
-};
 
 /// A broker over one node, which reports the first block and the needed LSN of each request. The fork has a hundred blocks.
 async fn broker() -> (Connection, UnboundedReceiver<(u32, Lsn)>) {
