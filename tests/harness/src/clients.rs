@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{Cluster, checked, postgresql_bin, random};
+use crate::{Cluster, SOON, checked, postgresql_bin, random};
 
 impl Cluster {
     /// One of PostgreSQL's own programs against the cluster endpoint. Its output.
@@ -95,6 +95,28 @@ impl Cluster {
                 .map(|node| node["segments"].as_u64())
                 .sum()
         })
+    }
+
+    /// The volume's protection groups.
+    pub fn groups_count(&self) -> Result<u64> {
+        self.status_with("the protection groups", |status| status["volume"]["groups"].as_u64())
+    }
+
+    /// Inserts rows until the volume has at least `count` protection groups. An amount of data does not determine their number: the
+    /// writer adds groups in the background, and overfills the existing ones meanwhile.
+    pub fn grow_to_groups(&self, count: u64) -> Result<()> {
+        let has_grown = |cluster: &Cluster| {
+            if count <= cluster.groups_count()? {
+                return Ok(true);
+            }
+            cluster.sql(
+                "CREATE TABLE IF NOT EXISTS padding (filler text) WITH (fillfactor = 10); \
+                 INSERT INTO padding SELECT repeat('x', 500) FROM generate_series(1, 256)",
+            )?;
+            Ok(false)
+        };
+        self.wait_for(&format!("{count} protection groups"), SOON, has_grown)
+            .map(drop)
     }
 
     /// Like [`Cluster::sql`], each statement in a transaction of its own.

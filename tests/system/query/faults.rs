@@ -62,7 +62,7 @@ fn scans_cross_stripes_and_wake_groups() -> Result<()> {
     let mut cluster = Cluster::prepare("query-groups", &[])?;
     cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB"])?;
     create_table(&connect(cluster.url())?)?;
-    ensure!(Some(1) < cluster.status()?["volume"]["groups"].as_u64());
+    ensure!(1 < cluster.groups_count()?);
     check(&connect(cluster.url())?)?;
     cluster.kill_everything()?;
     cluster.start()?;

@@ -70,11 +70,11 @@ fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> R
     cluster.sql("CREATE TABLE big (id int, filler text)")?;
     cluster.sql("INSERT INTO big SELECT i, repeat(md5(i::text), 20) FROM generate_series(1, 90000) i")?;
     cluster.sql("CREATE INDEX ON big (id)")?;
+    cluster.grow_to_groups(groups_before + 4)?;
     let sums = cluster.sql(SUMS)?;
     wait_until_whole(&cluster, &["storage-3"])?;
     let status = cluster.status()?;
     let made = status["volume"]["groups"].as_u64().context("groups")? - groups_before;
-    ensure!(4 <= made, "{made} groups were made");
     for name in ["storage-7", "storage-9"] {
         let held = segments(&status, name)?;
         ensure!(2 * made / 3 <= held, "{name} has {held} copies of {made} new groups");

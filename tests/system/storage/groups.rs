@@ -6,10 +6,6 @@ use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS};
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
 
-fn groups(cluster: &Cluster) -> Result<u64> {
-    cluster.status_with("groups", |status| status["volume"]["groups"].as_u64())
-}
-
 fn free_bytes(cluster: &Cluster) -> Result<u64> {
     cluster.status_with("free space", |status| status["volume"]["free_bytes"].as_u64())
 }
@@ -30,11 +26,11 @@ fn a_volume_of_many_groups_grows_survives_and_shrinks() -> Result<()> {
     let load = Load::start(&cluster, 4)?;
     let ledger = Ledger::start_in_background(&cluster, 2)?;
 
-    let before = groups(&cluster)?;
+    let before = cluster.groups_count()?;
     cluster.sql("CREATE TABLE big (id int, filler text)")?;
     cluster.sql("INSERT INTO big SELECT i, repeat(md5(i::text), 20) FROM generate_series(1, 100000) i")?;
     cluster.sql("CREATE INDEX ON big (id)")?;
-    cluster.wait_for("the volume to grow", SOON, |cluster| Ok(before + 8 <= groups(cluster)?))?;
+    cluster.grow_to_groups(before + 8)?;
     let sums = cluster.sql(SUMS)?;
 
     cluster.borealis(&["kill", "storage-1"])?;

@@ -31,8 +31,7 @@ fn loaded(name: &str, arguments: &[&str]) -> Result<(Cluster, Ledger, String)> {
     cluster.sql("INSERT INTO big SELECT i, repeat(md5(i::text), 20) FROM generate_series(1, 20000) i")?;
     cluster.sql("CREATE INDEX ON big (id)")?;
     let sums = cluster.sql(SUMS)?;
-    let groups = cluster.status_with("groups", |status| status["volume"]["groups"].as_u64())?;
-    ensure!(3 <= groups, "{groups} groups");
+    cluster.grow_to_groups(3)?;
     let ledger = Ledger::start_in_background(&cluster, 2)?;
     ledger.wait_for_more(20, SOON)?;
     Ok((cluster, ledger, sums))

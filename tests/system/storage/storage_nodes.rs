@@ -103,11 +103,9 @@ fn a_wiped_node_needs_no_spare_after_the_volume_has_grown() -> Result<()> {
     cluster.start_with(&["--group-size", "32MiB", "--stripe-size", "1MiB"])?;
     cluster.borealis(&["stop", "storage-1"])?;
     std::fs::remove_dir_all(cluster.directory().join("storage/storage-1"))?;
-    let groups = |cluster: &Cluster| cluster.status_with("the groups", |status| status["volume"]["groups"].as_u64());
-    let groups_before = groups(&cluster)?;
+    let groups_before = cluster.groups_count()?;
     cluster.borealis(&["start", "storage-1"])?;
-    cluster.sql("CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 5000)")?;
-    cluster.wait_for("another group", SOON, |cluster| Ok(groups_before < groups(cluster)?))?;
+    cluster.grow_to_groups(groups_before + 1)?;
 
     cluster.borealis(&["storage", "replace", "storage-1"])?;
     let is_whole = |cluster: &Cluster| Ok(cluster.storage_node("storage-1")?["lost"] == 0);
@@ -144,7 +142,6 @@ fn a_node_whose_copies_moved_while_it_was_away_is_emptied_by_the_next_writer() -
     cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB"])?;
     cluster.pgbench(&["-i", "-q", "-s", "3"])?;
     cluster.borealis(&["storage", "add", "--zone", "a"])?;
-    let groups = |cluster: &Cluster| cluster.status_with("the groups", |status| status["volume"]["groups"].as_u64());
     for round in 0..4 {
         let (away, takes_over) = match round % 2 {
             0 => ("storage-1", "storage-7"),
@@ -152,7 +149,7 @@ fn a_node_whose_copies_moved_while_it_was_away_is_emptied_by_the_next_writer() -
         };
         cluster.borealis(&["stop", away])?;
         cluster.borealis(&["storage", "replace", away])?;
-        wait_until_whole(&cluster, takes_over, groups(&cluster)?)?;
+        wait_until_whole(&cluster, takes_over, cluster.groups_count()?)?;
         cluster.kill_writer()?;
         cluster.borealis(&["start", away])?;
         wait_until_whole(&cluster, away, 0)?;

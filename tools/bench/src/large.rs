@@ -126,7 +126,7 @@ impl Run<'_> {
              {:.1} GB, and the files of all storage nodes {:.1} GB. The number of protection groups is {}.",
             table_bytes as f64 / GIGABYTE as f64,
             file_bytes as f64 / GIGABYTE as f64,
-            cluster.status_with("the groups", |status| status["volume"]["groups"].as_u64())?,
+            cluster.groups_count()?,
         ))
     }
 

@@ -21,7 +21,7 @@ pub(super) fn run(scale: u32) -> Result<String> {
     let cluster = loaded("forks", scale)?;
     let end_of_load = cluster.sql("SELECT clock_timestamp()")?;
     let half = half_rate(&cluster)?;
-    let groups = cluster.status_with("groups", |status| status["volume"]["groups"].as_u64())?;
+    let groups = cluster.groups_count()?;
     let mut rows = under_load(&cluster, &half, || clones(&cluster))?;
     let backtracks = in_turns(BACKTRACKS_COUNT, ["2s", &end_of_load], |moment| {
         under_load(&cluster, &half, || {
