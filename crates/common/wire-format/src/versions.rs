@@ -177,12 +177,12 @@ pub struct Outline {
 
 layout! { struct Origin { archive, list, random, offset } }
 layout! { struct Outline { from, next, runs, origin } }
-layout! { struct VersionCursor { key, above } }
+layout! { struct VersionCursor { key with copied, above } }
 layout! { struct Extent { oldest, newest } if Extent::has_rising_reigns }
 layout! { struct BlockName { first_key, bytes, checksum } }
 layout! { struct Run { blocks, last_key, extent } }
 layout! {
-    struct Versions { runs, content with attached, next, through, floor, splits, bytes_expected }
+    struct Versions { runs, content with attached, next, through, floor, splits with copied_list, bytes_expected }
     if Versions::are_as_long_as_their_blocks
 }
 
@@ -199,12 +199,38 @@ mod attached {
     }
 }
 
+/// A copy keeps the keys of each of its parts until it ends. As slices, they would keep megabytes of blocks in memory for each.
+mod copied {
+    use super::{Bytes, CodecError, Reader, Writer};
+
+    pub(super) fn write(key: &Bytes, out: &mut Writer) {
+        out.bytes(key);
+    }
+
+    pub(super) fn read(input: &mut Reader, of: &'static str) -> Result<Bytes, CodecError> {
+        input.bytes(of).map(|key| Bytes::copy_from_slice(&key))
+    }
+}
+
+mod copied_list {
+    use super::{Bytes, CodecError, Reader, Writer, copied};
+
+    pub(super) fn write(keys: &[Bytes], out: &mut Writer) {
+        out.list(keys, copied::write);
+    }
+
+    pub(super) fn read(input: &mut Reader, of: &'static str) -> Result<Vec<Bytes>, CodecError> {
+        input.list(of, |input| copied::read(input, of))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use timeline::Branch;
     use units::{Epoch, Lsn};
 
     use super::*;
+    use crate::Element;
 
     fn position(epoch: u64, lsn: u64) -> Position {
         Position::new(Epoch::from_raw(epoch), Lsn::from_raw(lsn))
@@ -214,6 +240,28 @@ mod tests {
         let mut extent = Extent::default();
         positions.iter().for_each(|position| extent.add(*position));
         extent
+    }
+
+    #[test]
+    fn what_is_kept_of_an_answer_does_not_keep_its_frame() {
+        let key = Bytes::from_static(b"key");
+        let sent = Versions {
+            runs: Vec::new(),
+            content: Bytes::new(),
+            next: Some(VersionCursor {
+                key: key.clone(),
+                above: Position::ZERO,
+            }),
+            through: Position::ZERO,
+            floor: Position::ZERO,
+            splits: vec![key],
+            bytes_expected: 0,
+        };
+        let mut out = Writer::with_capacity(64);
+        sent.write(&mut out);
+        let frame = Bytes::copy_from_slice(&out.finish());
+        let received = Versions::read(&mut Reader::new(frame.clone()), "versions").expect("it reads back");
+        assert!(received == sent && frame.is_unique());
     }
 
     #[test]

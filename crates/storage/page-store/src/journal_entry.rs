@@ -53,11 +53,11 @@ impl JournalEntry {
         JournalEntry::State { segment, bytes }
     }
 
-    /// Bytes that it takes in the journal without encryption.
-    pub(crate) fn journaled_bytes(&self) -> usize {
+    /// Bytes that it would take in the journal without compression and encryption.
+    pub(crate) fn plain_bytes(&self) -> usize {
         match self {
             JournalEntry::State { bytes, .. } => ENTRY_HEADER_BYTES + bytes.len(),
-            JournalEntry::Batch { batch, .. } => ENTRY_HEADER_BYTES + batch.bytes().len(),
+            JournalEntry::Batch { batch, .. } => ENTRY_HEADER_BYTES + batch.size(),
         }
     }
 }

@@ -147,7 +147,7 @@ impl PageStore {
     /// Journals the entries, in order. They count once [`PageStore::sync`] has returned. If memtables are written out much more
     /// slowly than log comes in, the caller is made to help: memory stays bounded.
     pub fn append(&self, entries: &[JournalEntry]) -> Result<(), AppendError> {
-        self.make_room(entries.iter().map(JournalEntry::journaled_bytes).sum())?;
+        self.make_room(entries.iter().map(JournalEntry::plain_bytes).sum())?;
         let (mut journal, encoded) = loop {
             let generation = self.config.keyring.generation();
             let encoded: Vec<_> = entries

@@ -86,7 +86,7 @@ fn what_a_full_disk_refused_stays_refused() {
 fn what_a_failed_write_left_behind_stays_refused() {
     let other = SegmentId::from_bytes([9; 16]);
     let refused = [state(SEGMENT, b'n'), state(other, b'o'), state(SEGMENT, b's')];
-    for written in 0..refused.iter().map(JournalEntry::journaled_bytes).sum() {
+    for written in 0..refused.iter().map(JournalEntry::plain_bytes).sum() {
         let mut world = World::new();
         // So that what is appended now overwrites what is allocated.
         let roomy = StoreConfig {
@@ -127,7 +127,7 @@ fn a_file_that_cannot_be_prepared_does_not_stop_appends() {
         .next()
         .map(entry)
         .expect("a batch")
-        .journaled_bytes() as u64;
+        .plain_bytes() as u64;
     let mut refusals = 0;
     loop {
         if append_until_full(&mut world) == 0 {
