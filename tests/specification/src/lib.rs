@@ -7,7 +7,7 @@
 //! takes for granted and what it leaves out stands in `docs/internals/specification.md`.
 //!
 //! Read [`names`], [`descriptor`], [`segment`], [`recovery`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
-//! The read [`lease`] and the [`global`] database have separate models.
+//! The read [`lease`], the [`global`] database and [`early_release`] of locks have separate models.
 //!
 //! Invariants:
 //! - A state is all the memory there is; a step depends on nothing else. No clock, no chance.
@@ -18,6 +18,7 @@ mod bug_scenarios;
 mod catalogue;
 mod configuration;
 pub mod descriptor;
+pub mod early_release;
 mod explorer;
 mod fingerprint;
 pub mod global;

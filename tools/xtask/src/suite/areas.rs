@@ -22,7 +22,7 @@ const AREAS: &[Area] = &[
         "agent cluster-config cluster-records control-api daemon-clients daemons local-requests operations planner",
     ),
     Area::new("encryption", "encryption key-service"),
-    Area::new("failover", "compute metadata-store node-link supervision"),
+    Area::new("failover", "compute early-release metadata-store node-link supervision"),
     Area::new("global", "global-state"),
     Area::new("hosts", "gateway host-link"),
     Area::new("integrations", "local-models model-gateway service-messages"),
