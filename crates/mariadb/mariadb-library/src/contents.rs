@@ -180,7 +180,8 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
     match known(handle) {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
-        Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
+        Some((instance, Handle::Log)) => log::sync_file(instance),
+        Some((instance, Handle::Written | Handle::Read)) => log::sync(instance),
         // No relay log outlives its server.
         None if instance().is_some_and(|instance| instance.setup.role == Role::Reader) => {}
         Some((_, Handle::Client(..) | Handle::DirectClient | Handle::Audit)) | None => return call(),

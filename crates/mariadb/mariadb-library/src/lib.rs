@@ -25,7 +25,8 @@
 //! | `calls`, `patches`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
-//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once.
+//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once. Only that of a
+//!   prepare returns at once, if the binlog's follows.
 //! - The log and the tablespaces are open for reading only, so a write that comes around this library fails.
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 

@@ -1,5 +1,6 @@
 //! InnoDB's log goes to the instance, and to no file.
 
+use std::cell::Cell;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,10 +16,45 @@ const PIECE_BYTES: usize = 256 << 10;
 /// InnoDB writes with one thread at a time.
 static TAIL: Mutex<Option<Tail>> = Mutex::new(None);
 static END: AtomicU64 = AtomicU64::new(0);
+static DURABLE_END: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    static SKIPS_WAITS: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The fresh log ends here.
 pub(crate) fn begin(end: u64) {
     END.fetch_max(end, Ordering::AcqRel);
+    DURABLE_END.fetch_max(end, Ordering::AcqRel);
+}
+
+/// Returns when every change so far is durable, and notes how much of the log that includes.
+pub(crate) fn sync(instance: &Instance) {
+    let end = end();
+    instance.sync();
+    DURABLE_END.fetch_max(end, Ordering::AcqRel);
+}
+
+/// InnoDB syncs its log file.
+pub(crate) fn sync_file(instance: &Instance) {
+    if !SKIPS_WAITS.get() {
+        sync(instance);
+    }
+}
+
+/// Runs `body`, during which this thread's syncs of the log file return at once.
+pub(crate) fn without_waiting<R>(body: impl FnOnce() -> R) -> R {
+    let before = SKIPS_WAITS.replace(true);
+    let result = body();
+    SKIPS_WAITS.set(before);
+    result
+}
+
+/// Returns when the log is durable up to `lsn`, which InnoDB has written.
+pub(crate) fn wait_for(instance: &Instance, lsn: u64) {
+    if DURABLE_END.load(Ordering::Acquire) < lsn {
+        sync(instance);
+    }
 }
 
 /// The end of the log that the instance knows.

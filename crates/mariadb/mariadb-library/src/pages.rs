@@ -1,7 +1,7 @@
 //! InnoDB's pages come from the volume, and go nowhere. Those that a reader writes go to its instance process.
 //!
-//! InnoDB writes a page only when its log is durable, and reads it only after it has written it. So the volume's durable version is
-//! always the one that it expects.
+//! The write of a page returns only when its log is durable, and InnoDB reads it only after it has written it. So the volume's durable
+//! version is always the one that it expects.
 
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
@@ -94,6 +94,7 @@ pub(crate) fn write(instance: &Instance, space: u32, offset: u64, page: &[u8]) -
             "page {block} of tablespace {space} is as of LSN {lsn}, but the log that the library saw ends at {end}"
         ));
     }
+    log::wait_for(instance, lsn);
     for (page, block) in page.chunks(PAGE_BYTES).zip(block..=u32::MAX) {
         if instance.setup.role == Role::Reader
             && let Err(errno) = instance.ask(Question::Write { space, block, page }, |_| Some(()))

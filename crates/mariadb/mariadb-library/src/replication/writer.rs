@@ -1,6 +1,7 @@
 //! The writer's hooks. It keeps the binlog complete, and reports the statements that do not commit together with it.
 
 mod commit_pause;
+mod prepares;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ pub(super) fn install() -> io::Result<()> {
     server::wrap(execute, lock)?;
     variables::install(check_assignment)?;
     unrepeatable::install(renew_readers)?;
+    prepares::install()?;
     commit_pause::install()
 }
 
@@ -103,15 +105,15 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         } else {
             is_ddl(session)
         };
-        let _open = (is_ddl || XA_STEPS.has_statement_of(session)).then(|| (Changing::begin(), NonAtomic::begin()));
+        let is_non_atomic = is_ddl || XA_STEPS.has_statement_of(session);
+        let _open = is_non_atomic.then(|| (Changing::begin(), NonAtomic::begin()));
         let executed = unrepeatable::watch(session, || read_only::execute(session, is_prepared));
         if executed.has_unlogged_rows || (executed.error == 0 && NEVER_LOGGED.has_statement_of(session)) {
             renew_readers("a statement has made a change without logging it");
         }
-        if unrepeatable::reason().is_none()
-            && UNREPEATABLE.take().is_some()
-            && let Some(instance) = instance()
-        {
+        let ends_unrepeatable = unrepeatable::reason().is_none() && UNREPEATABLE.take().is_some();
+        // InnoDB may have left the sync of this statement's last step to a prepare, which does not wait.
+        if let Some(instance) = instance().filter(|_| ends_unrepeatable || is_non_atomic) {
             instance.sync();
         }
         executed.error
@@ -128,6 +130,7 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
         (Kind::System, libc::F_UNLCK) => drop(locked(&LOCKED).remove(&handler.addr())),
         (Kind::Transactional | Kind::Registry, libc::F_WRLCK) => {
             comparison::note_write();
+            prepares::note_write();
             // SAFETY: the session is this thread's.
             unsafe { unrepeatable::note_write(session, kind) };
         }
