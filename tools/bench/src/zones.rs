@@ -20,7 +20,7 @@ mod workloads;
 mod zone;
 
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum, value_parser};
@@ -63,6 +63,9 @@ pub struct Sizes {
     /// The sizes of the data sets, in percent of that memory.
     #[arg(long, value_delimiter = ',', default_value = "50,300", value_parser = value_parser!(u64).range(1..))]
     data: Vec<u64>,
+    /// The round trip between zones in milliseconds.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..=100))]
+    round_trip: u64,
     /// The turns of each system.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
@@ -147,7 +150,7 @@ fn compare<'a>(
         let began = Instant::now();
         systems.push(System::new(network, cgroups, (engine, topology), servers)?);
         let system = systems.last_mut().expect("it was just added");
-        system.create(|system| {
+        system.create(Duration::from_millis(sizes.round_trip), |system| {
             data_sets.iter().try_for_each(|data| data.load(system))?;
             if workloads.iter().any(|workload| workload.phase() == Phase::Tpc) {
                 tpc::load(system)?;

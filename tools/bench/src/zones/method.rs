@@ -7,7 +7,7 @@ use super::data::{AGING_PASSES_COUNT, AGING_READS_DIVISOR, DataSet, VACUUMED_ROW
 use super::system::System;
 use super::tpc::{PGBENCH_SCALE, WAREHOUSES_COUNT};
 use super::workloads::{LOADED_ROWS_COUNT, SCANNED_ROWS_COUNT, WARM_UP_SECONDS};
-use super::zone::{DISK_LIMIT, ROUND_TRIP};
+use super::zone::DISK_LIMIT;
 use super::{Engine, Sizes};
 
 const COUNTS: &str = "Costs are for one transaction or operation, and include whatever the system does meanwhile. Work that is deferred \
@@ -24,6 +24,7 @@ pub fn paragraphs(sizes: &Sizes, data_sets: &[DataSet], systems: &mut [System]) 
     systems[0].limit_disks(false)?;
     let Sizes {
         memory,
+        round_trip,
         rounds,
         seconds,
         ..
@@ -33,7 +34,7 @@ pub fn paragraphs(sizes: &Sizes, data_sets: &[DataSet], systems: &mut [System]) 
         Engine::Mariadb => ("MariaDB with a binlog".to_owned(), "use no TLS"),
     };
     let zones = format!(
-        "Each system runs {server} in three zones with a round trip of {ROUND_TRIP:?}. Clients are in the writer's zone, and {tls}. \
+        "Each system runs {server} in three zones with a round trip of {round_trip} ms. Clients are in the writer's zone, and {tls}. \
          A zone has {memory} MiB of memory in a cgroup, including the kernel's caches, and one disk like Amazon EBS gp3: {} IOPS, \
          {} MiB/s and a latency of {:?}. The disk is ext4 on a loop device over FUSE. `dd` read {one:.0} blocks a second from it with \
          one request at a time, and {many:.0} with eight.",

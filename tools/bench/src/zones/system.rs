@@ -9,7 +9,7 @@ use harness::hosts::{Account, Connection, Network, PORT};
 use harness::{Session, postgresql_bin};
 
 use super::figures::Topology;
-use super::zone::{ROUND_TRIP, Zone};
+use super::zone::Zone;
 use super::{Engine, cores};
 use crate::memory::Host as Cgroup;
 
@@ -70,13 +70,13 @@ impl<'a> System<'a> {
         &self.zones
     }
 
-    /// Creates the servers, calls `load` without any limit, and stops them.
-    pub fn create(&mut self, load: impl FnOnce(&System) -> Result<()>) -> Result<()> {
+    /// Creates the servers, calls `load` without any limit, stops them, and delays the links between the zones.
+    pub fn create(&mut self, round_trip: Duration, load: impl FnOnce(&System) -> Result<()>) -> Result<()> {
         self.login = self.servers.create(&self.zones)?;
         load(self).with_context(|| format!("load {}", self.topology.name()))?;
         self.servers.add_replicas(&self.zones)?;
         self.servers.stop(&self.zones)?;
-        self.zones.iter().try_for_each(|zone| zone.host.delay(ROUND_TRIP / 2))
+        self.zones.iter().try_for_each(|zone| zone.host.delay(round_trip / 2))
     }
 
     /// Starts the servers with empty caches, and applies all limits.

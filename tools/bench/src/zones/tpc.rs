@@ -1,4 +1,4 @@
-//! The tables and clients of TPC-B and of the workload that is derived from TPC-C. They fit into memory.
+//! The tables and clients of TPC-B, of the hot row, and of the workload that is derived from TPC-C. They fit into memory.
 
 use std::process::Command;
 
@@ -19,6 +19,22 @@ pub fn tpcb(system: &System) -> Command {
     command
 }
 
+/// Every transaction updates the first branch. Stock PostgreSQL accepts the setting, and ignores it.
+pub fn contended_tpcb(system: &System) -> Command {
+    let mut command = tpcb(system);
+    command
+        .args(["-D", "scale=1"])
+        .env("PGOPTIONS", "-c borealis.provisional_replies=on");
+    command
+}
+
+/// Each transaction is one statement that increments the same counter.
+pub fn hot_row(system: &System) -> Result<Command> {
+    let script = "function thread_init() connection = sysbench.sql.driver():connect() end
+                  function event() connection:query('UPDATE counter SET n = n + 1 WHERE id = 1') end";
+    system.sysbench_script(DATABASE, script)
+}
+
 pub fn tpcc(system: &System) -> Result<Command> {
     let mut command = system.sysbench_script(DATABASE, include_str!("tpcc.lua"))?;
     command.arg(format!("--warehouses={WAREHOUSES_COUNT}"));
@@ -27,6 +43,8 @@ pub fn tpcc(system: &System) -> Result<Command> {
 
 pub fn load(system: &System) -> Result<()> {
     create_database(system, DATABASE)?;
+    let counter = "CREATE TABLE counter (id int PRIMARY KEY, n bigint); INSERT INTO counter VALUES (1, 0)";
+    system.session(DATABASE)?.sql(counter)?;
     if system.engine == Engine::Postgresql {
         output_of(system.pgbench(DATABASE).arg("-iq").arg(format!("-s{PGBENCH_SCALE}")))?;
     }

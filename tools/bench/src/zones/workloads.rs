@@ -38,6 +38,10 @@ pub enum Workload {
     Tpcb1,
     /// PostgreSQL only.
     Tpcb32,
+    /// PostgreSQL only.
+    ContendedTpcb,
+    Commit,
+    HotRow,
     Tpcc,
 }
 
@@ -68,6 +72,9 @@ impl Workload {
             Workload::Load => "Load of 1,000 rows",
             Workload::Tpcb1 => "TPC-B, 1 client",
             Workload::Tpcb32 => "TPC-B, 32 clients",
+            Workload::ContendedTpcb => "TPC-B on one branch, 16 clients, provisional replies",
+            Workload::Commit => "Update of one row, 1 client",
+            Workload::HotRow => "Hot row, 16 clients",
             Workload::Tpcc => "Derived from TPC-C, 8 clients",
         }
     }
@@ -76,14 +83,15 @@ impl Workload {
         engine == Engine::Postgresql
             || !matches!(
                 self,
-                Workload::Vacuum | Workload::BitmapScan | Workload::Tpcb1 | Workload::Tpcb32
+                Workload::Vacuum | Workload::BitmapScan | Workload::Tpcb1 | Workload::Tpcb32 | Workload::ContendedTpcb
             )
     }
 
     pub fn phase(self) -> Phase {
         match self {
             Workload::Vacuum | Workload::Scan => Phase::Cold,
-            Workload::Tpcb1 | Workload::Tpcb32 | Workload::Tpcc => Phase::Tpc,
+            Workload::Tpcb1 | Workload::Tpcb32 | Workload::ContendedTpcb => Phase::Tpc,
+            Workload::Commit | Workload::HotRow | Workload::Tpcc => Phase::Tpc,
             Workload::ReadWrite | Workload::WriteOnly | Workload::Load => Phase::Writes,
             _ => Phase::Reads,
         }
@@ -112,6 +120,7 @@ impl Workload {
                 seconds,
             )
         };
+        let cached = |program, clients_count| continuously(system, tpc::DATABASE, program, clients_count, seconds);
         match self {
             Workload::Vacuum => once(system, data, data::VACUUMED_ROWS_COUNT, |session| {
                 session.sql("VACUUM sbtest1").map(drop)
@@ -121,9 +130,12 @@ impl Workload {
                 let scan = format!("SELECT max(pad) FROM sbtest1 WHERE id <= {rows_count}");
                 once(system, data, rows_count / 1000, |session| session.sql(&scan).map(drop))
             }
-            Workload::Tpcb1 => continuously(system, tpc::DATABASE, Program::Pgbench(tpc::tpcb(system)), 1, seconds),
-            Workload::Tpcb32 => continuously(system, tpc::DATABASE, Program::Pgbench(tpc::tpcb(system)), 32, seconds),
-            Workload::Tpcc => continuously(system, tpc::DATABASE, Program::Sysbench(tpc::tpcc(system)?), 8, seconds),
+            Workload::Tpcb1 => cached(Program::Pgbench(tpc::tpcb(system)), 1),
+            Workload::Tpcb32 => cached(Program::Pgbench(tpc::tpcb(system)), 32),
+            Workload::ContendedTpcb => cached(Program::Pgbench(tpc::contended_tpcb(system)), 16),
+            Workload::Commit => cached(Program::Sysbench(tpc::hot_row(system)?), 1),
+            Workload::HotRow => cached(Program::Sysbench(tpc::hot_row(system)?), 16),
+            Workload::Tpcc => cached(Program::Sysbench(tpc::tpcc(system)?), 8),
             Workload::Lookup => query("id = :key0", ""),
             Workload::LimitOne => query("k >= :key0 ORDER BY k LIMIT 1", ""),
             Workload::IndexRange => query("k >= :key0 ORDER BY k LIMIT 100", ""),

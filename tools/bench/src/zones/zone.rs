@@ -19,7 +19,6 @@ pub const DISK_LIMIT: Limit = Limit {
     bytes_a_second: (125 << 20) as f64,
     latency: Duration::from_millis(1),
 };
-pub const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub struct Zone<'a> {
     pub host: Host,
