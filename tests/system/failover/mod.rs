@@ -2,6 +2,7 @@
 
 mod async_commit;
 mod control_process;
+mod early_release;
 mod frozen;
 mod lost_quorum;
 mod planned_steps;

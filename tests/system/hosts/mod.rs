@@ -5,6 +5,7 @@ mod chaos;
 pub(crate) mod encryption;
 mod failures;
 mod faults;
+mod hot_lists;
 mod identities;
 mod lease;
 mod membership;

@@ -47,6 +47,10 @@ telemetry::metrics! {
     pub(crate) ASYNC_WAITS: Sampled = Sampled::counter("instance_async_commit_waits_total", &[]);
     /// WAL between the durable LSN and the last asynchronous commit, which a crash could lose.
     pub(crate) ASYNC_PENDING_BYTES: Sampled = Sampled::gauge("instance_async_commit_pending_bytes", &[]);
+    /// Commits that released their locks before they were durable, since the server started.
+    pub(crate) EARLY_COMMITS: Sampled = Sampled::counter("instance_early_commits_total", &[]);
+    /// Replies that waited for such a commit of another session.
+    pub(crate) EARLY_WAITS: Sampled = Sampled::counter("instance_early_commit_waits_total", &[]);
     /// WAL that a logical replication slot retains in the volume.
     pub(crate) SLOT_RETAINED_BYTES: Sampled = Sampled::gauge("instance_replication_slot_retained_bytes", &["slot"]);
     /// The slot is invalidated if it retains more than this.

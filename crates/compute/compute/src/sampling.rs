@@ -14,7 +14,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     status.borrow_mut().forget_ended_server();
     look_up_memory(&status.borrow(), scrape);
     look_up_parallel_query(&status.borrow(), scrape);
-    look_up_async_commits(&status.borrow(), scrape);
+    look_up_commits(&status.borrow(), scrape);
     look_up_slots(&status.borrow(), scrape);
     let InstanceStatus {
         role,
@@ -148,7 +148,7 @@ fn look_up_parallel_query(status: &InstanceStatus, scrape: &mut Scrape) {
     scrape.set(&metrics::QUERY_BLOOM_FILTERED_ROWS, &[], work.bloom_filtered_rows);
 }
 
-fn look_up_async_commits(status: &InstanceStatus, scrape: &mut Scrape) {
+fn look_up_commits(status: &InstanceStatus, scrape: &mut Scrape) {
     let report = status.async_commits;
     scrape.set(
         &metrics::ASYNC_WINDOW_SECONDS,
@@ -158,6 +158,8 @@ fn look_up_async_commits(status: &InstanceStatus, scrape: &mut Scrape) {
     scrape.set(&metrics::ASYNC_COMMITS, &[], report.commits);
     scrape.set(&metrics::ASYNC_WAITS, &[], report.waits);
     scrape.set(&metrics::ASYNC_PENDING_BYTES, &[], report.pending_bytes);
+    scrape.set(&metrics::EARLY_COMMITS, &[], status.early_commits.commits);
+    scrape.set(&metrics::EARLY_WAITS, &[], status.early_commits.waits);
 }
 
 fn look_up_slots(status: &InstanceStatus, scrape: &mut Scrape) {

@@ -174,6 +174,9 @@ pub struct InstanceStatus {
     /// The asynchronous commits of a writer's latest server.
     #[serde(default)]
     pub async_commits: AsyncCommitStatus,
+    /// The commits of that server that have released their locks early.
+    #[serde(default)]
+    pub early_commits: EarlyCommitStatus,
     /// Of a writer: its logical replication slots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replication_slots: Vec<SlotStatus>,
@@ -247,6 +250,15 @@ pub struct AsyncCommitStatus {
     pub waits: u64,
     /// The WAL between the durable LSN and the last asynchronous commit.
     pub pending_bytes: u64,
+}
+
+/// Early lock release since the server started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct EarlyCommitStatus {
+    /// The commits that have released their locks before they were durable.
+    pub commits: u64,
+    /// The times that a session has waited for such a commit of another one.
+    pub waits: u64,
 }
 
 /// The page cache.

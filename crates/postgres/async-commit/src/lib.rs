@@ -12,5 +12,5 @@ pub mod shared;
 pub mod survival;
 mod window;
 
-pub use permit::{Permit, Progress};
+pub use permit::{Deadlines, Permit, Progress};
 pub use window::{Commit, Window};

@@ -1,4 +1,4 @@
-//! Decides until when the instance process lets its server commit asynchronously.
+//! Decides until when the instance process lets its server commit asynchronously, and release locks early.
 
 use std::time::Duration;
 
@@ -17,6 +17,15 @@ pub struct Progress {
     pub durable: Lsn,
 }
 
+/// Until when commits may be visible before they are durable, on the clock of [`lease_deadline::now`]. The default permits nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Deadlines {
+    /// For asynchronous commits.
+    pub asynchronous: Option<Duration>,
+    /// For early lock release, which stops while the storage nodes are not answering: reads would have to wait for them.
+    pub early: Option<Duration>,
+}
+
 /// The permit of one writer's server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Permit {
@@ -24,6 +33,8 @@ pub struct Permit {
     suspended_until: Option<Duration>,
     /// A writer that was frozen may have been replaced. Only a quorum for WAL beyond this LSN shows that it was not.
     frozen_at: Option<Lsn>,
+    /// What had been shipped at the previous renewal.
+    shipped: Lsn,
 }
 
 impl Permit {
@@ -32,8 +43,8 @@ impl Permit {
         self.suspended_until = Some(now + SUSPENSION);
     }
 
-    /// The permit's new deadline, or `None` if commits have to be synchronous.
-    pub fn renew(&mut self, now: Duration, progress: Progress) -> Option<Duration> {
+    /// The new deadlines.
+    pub fn renew(&mut self, now: Duration, progress: Progress) -> Deadlines {
         if self
             .renewed_at
             .replace(now)
@@ -47,7 +58,12 @@ impl Permit {
             self.suspend(now);
         }
         self.suspended_until.take_if(|until| *until <= now);
-        (self.frozen_at.is_none() && self.suspended_until.is_none()).then_some(now + PERMIT_TERM)
+        let asynchronous = (self.frozen_at.is_none() && self.suspended_until.is_none()).then_some(now + PERMIT_TERM);
+        let is_stalled = progress.durable < std::mem::replace(&mut self.shipped, progress.shipped);
+        Deadlines {
+            asynchronous,
+            early: asynchronous.filter(|_| !is_stalled),
+        }
     }
 }
 
@@ -55,18 +71,26 @@ impl Permit {
 mod tests {
     use super::*;
 
-    fn is_given(permit: &mut Permit, second: u64, lsns: [u64; 3]) -> bool {
+    fn renew(permit: &mut Permit, second: u64, lsns: [u64; 3]) -> Deadlines {
         let [committed, shipped, durable] = lsns.map(Lsn::from_raw);
-        permit
-            .renew(
-                Duration::from_secs(second),
-                Progress {
-                    committed,
-                    shipped,
-                    durable,
-                },
-            )
-            .is_some()
+        let progress = Progress {
+            committed,
+            shipped,
+            durable,
+        };
+        permit.renew(Duration::from_secs(second), progress)
+    }
+
+    fn is_given(permit: &mut Permit, second: u64, lsns: [u64; 3]) -> bool {
+        renew(permit, second, lsns).asynchronous.is_some()
+    }
+
+    #[test]
+    fn locks_are_not_released_early_while_an_older_flush_lacks_its_quorum() {
+        let permit = &mut Permit::default();
+        let renewals = [[0, 20, 10], [0, 30, 20], [0, 40, 20], [0, 40, 30], [0, 40, 40]];
+        let permits = renewals.map(|lsns| renew(permit, 0, lsns).early.is_some());
+        assert_eq!(permits, [true, true, false, false, true]);
     }
 
     #[test]

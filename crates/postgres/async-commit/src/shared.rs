@@ -1,4 +1,4 @@
-//! The small unnamed file with the permit and the server's report. The server maps it, and the instance process uses it as a file.
+//! The small unnamed file with the permits and the server's report. The server maps it, and the instance process uses it as a file.
 //!
 //! Invariant: a backend publishes its commit before it reads the permit, and the instance process withdraws the permit before it reads
 //! the report. So a commit either appears in that report, or waits for its quorum.
@@ -9,10 +9,11 @@ use std::mem::offset_of;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, fence};
-use std::time::Duration;
 
 use lease_deadline::Deadline;
 use units::Lsn;
+
+use crate::Deadlines;
 
 /// The variable of the server's environment that names the file.
 pub const VARIABLE: &str = "BOREALIS_ASYNC_COMMITS";
@@ -30,10 +31,16 @@ pub struct Shared {
     pub commits_count: AtomicU64,
     /// See [`Report::waits_count`].
     pub waits_count: AtomicU64,
+    /// See [`Report::early_commits_count`].
+    pub early_commits_count: AtomicU64,
+    /// See [`Report::early_waits_count`].
+    pub early_waits_count: AtomicU64,
     /// The commits that may be visible although `committed` does not cover them yet.
     in_progress_count: AtomicU64,
     /// Commits may be asynchronous until then.
     pub permit: Deadline,
+    /// Commits may release their locks early until then.
+    pub early_permit: Deadline,
 }
 
 /// What the server reports.
@@ -47,6 +54,10 @@ pub struct Report {
     pub commits_count: u64,
     /// The commits that had to wait because the window was full, or there was no permit.
     pub waits_count: u64,
+    /// The commits that have released their locks before they were durable.
+    pub early_commits_count: u64,
+    /// The times that a session has waited for such a commit of another one.
+    pub early_waits_count: u64,
 }
 
 impl Shared {
@@ -75,16 +86,25 @@ impl Shared {
 impl Report {
     /// Reads the file until two reads agree on the LSN, because the kernel need not copy a word atomically.
     pub fn read(file: &File) -> io::Result<Report> {
-        let (mut words, mut previous) = ([[0; 8]; 4], None);
+        let (mut words, mut previous) = ([[0; 8]; 6], None);
         for _ in 0..READ_ATTEMPTS_MAX {
             file.read_exact_at(words.as_flattened_mut(), 0)?;
-            let [committed, window_ms, commits_count, waits_count] = words.map(u64::from_ne_bytes);
+            let [
+                committed,
+                window_ms,
+                commits_count,
+                waits_count,
+                early_commits_count,
+                early_waits_count,
+            ] = words.map(u64::from_ne_bytes);
             if previous.replace(committed) == Some(committed) {
                 return Ok(Report {
                     committed: Lsn::from_raw(committed),
                     window_ms,
                     commits_count,
                     waits_count,
+                    early_commits_count,
+                    early_waits_count,
                 });
             }
         }
@@ -94,10 +114,11 @@ impl Report {
     }
 }
 
-/// Gives the permit until a deadline on the clock of [`lease_deadline::now`], or withdraws it.
-pub fn write_permit(file: &File, deadline: Option<Duration>) -> io::Result<()> {
-    let words = Deadline::encode(deadline.unwrap_or_default());
-    file.write_all_at(words.as_flattened(), offset_of!(Shared, permit) as u64)?;
+/// Gives or withdraws both permits.
+pub fn write_permits(file: &File, deadlines: Deadlines) -> io::Result<()> {
+    let words =
+        [deadlines.asynchronous, deadlines.early].map(|deadline| Deadline::encode(deadline.unwrap_or_default()));
+    file.write_all_at(words.as_flattened().as_flattened(), offset_of!(Shared, permit) as u64)?;
     fence(SeqCst);
     Ok(())
 }

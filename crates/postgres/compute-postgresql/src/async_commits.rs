@@ -1,4 +1,4 @@
-//! The instance process's part in asynchronous commit: it renews the server's permit, reports the commits, and waits for them.
+//! The instance process's part in asynchronous commit and early lock release: it renews the server's permits, reports the commits, and waits for them.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_commit::config::RENEWAL_INTERVAL;
-use async_commit::shared::{FLUSH_LOGIN, Report, Shared, write_permit};
-use async_commit::{Permit, Progress};
+use async_commit::shared::{FLUSH_LOGIN, Report, Shared, write_permits};
+use async_commit::{Deadlines, Permit, Progress};
 use compute::async_commits::{AsyncCommitter, Barrier, LaterCommits};
-use compute::status::{AsyncCommitStatus, InstanceState, InstanceStatus};
+use compute::status::{AsyncCommitStatus, EarlyCommitStatus, InstanceState, InstanceStatus};
 use compute::task::Task;
 use compute::topology::Topology;
 use units::Lsn;
@@ -59,37 +59,42 @@ impl ServerCommits {
         let now = lease_deadline::now();
         if self.next_renewal.get() <= now || status.state == InstanceState::Starting {
             self.next_renewal.set(now + RENEWAL_INTERVAL);
-            match self.renew(now, shipped) {
-                Ok(commits) => status.async_commits = commits,
-                Err(error) => tracing::warn!(%error, "async_commit.renew"),
+            if let Err(error) = self.renew(now, shipped, status) {
+                tracing::warn!(%error, "async_commit.renew");
             }
         }
     }
 
-    fn renew(&self, now: Duration, shipped: Lsn) -> io::Result<AsyncCommitStatus> {
+    fn renew(&self, now: Duration, shipped: Lsn, status: &mut InstanceStatus) -> io::Result<()> {
         let (report, durable) = (Report::read(&self.file)?, self.durable.get());
         let progress = Progress {
             committed: report.committed,
             shipped,
             durable,
         };
-        let deadline = self.permit.borrow_mut().renew(now, progress);
-        if report.window_ms != 0 {
-            // A global database's RPO holds only for commits that wait.
-            write_permit(&self.file, deadline.filter(|_| !self.topology.has_rpo()))?;
-        }
-        Ok(AsyncCommitStatus {
+        let deadlines = Some(self.permit.borrow_mut().renew(now, progress));
+        // A global database's RPO holds only for commits that wait, and must not delay reads.
+        write_permits(
+            &self.file,
+            deadlines.filter(|_| !self.topology.has_rpo()).unwrap_or_default(),
+        )?;
+        status.async_commits = AsyncCommitStatus {
             window_ms: report.window_ms,
             commits: report.commits_count,
             waits: report.waits_count,
             pending_bytes: report.committed.raw().saturating_sub(durable.raw()),
-        })
+        };
+        status.early_commits = EarlyCommitStatus {
+            commits: report.early_commits_count,
+            waits: report.early_waits_count,
+        };
+        Ok(())
     }
 
     /// Makes all further commits synchronous.
     pub(crate) fn suspend(&self) -> io::Result<()> {
         self.permit.borrow_mut().suspend(lease_deadline::now());
-        write_permit(&self.file, None)
+        write_permits(&self.file, Deadlines::default())
     }
 
     /// The end of the last asynchronous commit, unless it is durable.

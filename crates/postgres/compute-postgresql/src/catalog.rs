@@ -146,7 +146,6 @@ pub(crate) fn tablespaces(catalog: &Catalog) -> impl Iterator<Item = (u32, &Byte
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]

@@ -266,12 +266,11 @@ fn unsupported(record: &Record, what: String) -> FlushError {
 
 #[cfg(test)]
 mod tests {
+    use compute::catalog::Catalog;
     use pg_wal::{Major, encode_record, record_start, resource_manager};
     use units::{ForkKey, GroupId, RelationKey, fork};
     use volume::stripes::Geometry;
     use wire_format::CatalogKey;
-
-    use compute::catalog::Catalog;
 
     use super::*;
 

@@ -12,8 +12,8 @@ use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 use pg_wal::Parameters;
 
 pub use pg_settings::{
-    LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, aurora, batching, dynamic_library_path, library_path,
-    logical_replication, parallel_query, refusal, version,
+    LIBRARY_SETTINGS, OWNED, OwnedSetting, async_commit, aurora, batching, dynamic_library_path, early_release,
+    library_path, logical_replication, parallel_query, refusal, version,
 };
 use units::{Lsn, VolumeId};
 

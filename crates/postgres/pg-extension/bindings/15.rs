@@ -109,8 +109,6 @@ function! { fn HeapTupleSatisfiesVisibility(stup: HeapTuple, snapshot: Snapshot,
 function! { fn InvalidateCatalogSnapshot() }
 function! { fn IsLogicalWorker() -> bool }
 function! { fn IsSubTransaction() -> bool }
-function! { fn IsTransactionBlock() -> bool }
-function! { fn IsTransactionState() -> bool }
 function! { fn LWLockAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockConditionalAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockRelease(lock: *mut LWLock) }
@@ -158,6 +156,7 @@ function! { fn RegisterBackgroundWorker(worker: *mut BackgroundWorker) }
 function! { fn RegisterCustomScanMethods(methods: *const CustomScanMethods) }
 function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, handle: *mut *mut BackgroundWorkerHandle) -> bool }
 function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
+function! { fn RegisterResourceReleaseCallback(callback: ResourceReleaseCallback, arg: *mut c_void) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
@@ -892,6 +891,7 @@ pub const PGJIT_OPT3: u32 = 2;
 pub const PG_MAJORVERSION_NUM: u32 = 15;
 pub const PG_WAIT_CLIENT: u32 = 100663296;
 pub const PG_WAIT_EXTENSION: u32 = 117440512;
+pub const PG_WAIT_LOCK: u32 = 50331648;
 pub const PROC_IN_VACUUM: u32 = 2;
 pub const PROGRESS_VACUUM_PHASE: u32 = 0;
 pub const PROGRESS_VACUUM_PHASE_SCAN_HEAP: u32 = 1;
@@ -902,6 +902,7 @@ pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_INDEX: u8 = 105u8;
 pub const RELKIND_MATVIEW: u8 = 109u8;
+pub const RELKIND_PARTITIONED_TABLE: u8 = 112u8;
 pub const RELKIND_RELATION: u8 = 114u8;
 pub const RELKIND_SEQUENCE: u8 = 83u8;
 pub const RELKIND_TOASTVALUE: u8 = 116u8;
@@ -924,6 +925,7 @@ pub const SK_SEARCHNULL: u32 = 64;
 pub const STATUS_EOF: i32 = -2;
 pub const STATUS_ERROR: i32 = -1;
 pub const STATUS_OK: u32 = 0;
+pub const SYNC_REP_NOT_WAITING: u32 = 0;
 pub const SYNC_REP_WAITING: u32 = 1;
 pub const SYNC_REP_WAIT_APPLY: u32 = 2;
 pub const SYNC_REP_WAIT_COMPLETE: u32 = 2;
@@ -2192,6 +2194,14 @@ values! { mod JoinType: u32;
     JOIN_SEMI = 4,
     JOIN_ANTI = 5,
 }
+record! { struct LOCK, align 8, size 152;
+    pub tag: LOCKTAG = 0,
+    pub _gap16: Gap<48> = 16,
+    pub requested: [i32; 10] = 64,
+    pub _gap104: Gap<4> = 104,
+    pub granted: [i32; 10] = 108,
+    pub _gap148: Gap<4> = 148,
+}
 pub type LOCKMODE = i32;
 record! { struct LOCKTAG, align 4, size 16;
     pub locktag_field1: u32 = 0,
@@ -2266,6 +2276,7 @@ values! { mod LockAcquireResult: u32;
     LOCKACQUIRE_NOT_AVAIL = 0,
 }
 values! { mod LockTagType: u32;
+    LOCKTAG_TRANSACTION = 5,
     LOCKTAG_OBJECT = 8,
 }
 record! { struct LogicalDecodingContext, align 8, size 304;
@@ -2445,31 +2456,41 @@ values! { struct NodeTag: u32;
     T_List = 231,
     T_PlannedStmt = 237,
     T_GrantRoleStmt = 250,
+    T_ClosePortalStmt = 252,
     T_ClusterStmt = 253,
     T_CopyStmt = 254,
     T_DropStmt = 257,
     T_TruncateStmt = 258,
     T_CommentStmt = 259,
+    T_FetchStmt = 260,
     T_CreateFunctionStmt = 262,
     T_AlterFunctionStmt = 263,
+    T_DoStmt = 264,
     T_RenameStmt = 265,
     T_NotifyStmt = 267,
     T_ListenStmt = 268,
+    T_UnlistenStmt = 269,
     T_TransactionStmt = 270,
     T_CreatedbStmt = 274,
     T_DropdbStmt = 275,
     T_VacuumStmt = 276,
+    T_ExplainStmt = 277,
     T_VariableSetStmt = 281,
+    T_VariableShowStmt = 282,
     T_DiscardStmt = 283,
     T_CreateRoleStmt = 286,
     T_AlterRoleStmt = 287,
     T_DropRoleStmt = 288,
+    T_LockStmt = 289,
+    T_ConstraintsSetStmt = 290,
     T_ReindexStmt = 291,
     T_AlterDatabaseStmt = 294,
     T_AlterDatabaseSetStmt = 296,
     T_AlterRoleSetStmt = 297,
     T_PrepareStmt = 303,
+    T_ExecuteStmt = 304,
     T_DeallocateStmt = 305,
+    T_DeclareCursorStmt = 306,
     T_CreateTableSpaceStmt = 307,
     T_DropTableSpaceStmt = 308,
     T_AlterOwnerStmt = 311,
@@ -2482,6 +2503,7 @@ values! { struct NodeTag: u32;
     T_CreateSubscriptionStmt = 348,
     T_AlterSubscriptionStmt = 349,
     T_DropSubscriptionStmt = 350,
+    T_CallStmt = 353,
     T_RangeTblEntry = 381,
     T_RangeTblFunction = 382,
     T_ReturnSetInfo = 422,
@@ -2548,7 +2570,8 @@ record! { struct PGPROC, align 8, size 880;
     pub pid: i32 = 64,
     pub _gap68: Gap<36> = 68,
     pub cvWaitLink: proclist_node = 104,
-    pub _gap112: Gap<36> = 112,
+    pub waitLock: *mut LOCK = 112,
+    pub _gap120: Gap<28> = 120,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2833,7 +2856,8 @@ record! { struct PlannedStmt, align 8, size 128;
     pub jitFlags: i32 = 24,
     pub planTree: *mut Plan = 32,
     pub rtable: *mut List = 40,
-    pub _gap48: Gap<16> = 48,
+    pub resultRelations: *mut List = 48,
+    pub _gap56: Gap<8> = 56,
     pub subplans: *mut List = 64,
     pub _gap72: Gap<8> = 72,
     pub rowMarks: *mut List = 80,
@@ -3195,6 +3219,10 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
 pub type ResourceOwner = *mut ResourceOwnerData;
 record! { struct ResourceOwnerData, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+pub type ResourceReleaseCallback = Option<unsafe extern "C-unwind" fn(ResourceReleasePhase::Type, bool, bool, *mut c_void)>;
+values! { mod ResourceReleasePhase: u32;
+    RESOURCE_RELEASE_AFTER_LOCKS = 2,
 }
 record! { struct RestrictInfo, align 8, size 224;
     pub type_: NodeTag = 0,
@@ -3721,7 +3749,9 @@ pub type XLogSegNo = u64;
 pub type XactCallback = Option<unsafe extern "C-unwind" fn(XactEvent::Type, *mut c_void)>;
 values! { mod XactEvent: u32;
     XACT_EVENT_COMMIT = 0,
+    XACT_EVENT_PARALLEL_COMMIT = 1,
     XACT_EVENT_ABORT = 2,
+    XACT_EVENT_PARALLEL_ABORT = 3,
     XACT_EVENT_PREPARE = 4,
     XACT_EVENT_PRE_COMMIT = 5,
     XACT_EVENT_PRE_PREPARE = 7,

@@ -111,8 +111,6 @@ function! { fn InitializeSystemUser(authn_id: *const c_char, auth_method: *const
 function! { fn InvalidateCatalogSnapshot() }
 function! { fn IsLogicalWorker() -> bool }
 function! { fn IsSubTransaction() -> bool }
-function! { fn IsTransactionBlock() -> bool }
-function! { fn IsTransactionState() -> bool }
 function! { fn LWLockAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockConditionalAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockRelease(lock: *mut LWLock) }
@@ -160,6 +158,7 @@ function! { fn RegisterBackgroundWorker(worker: *mut BackgroundWorker) }
 function! { fn RegisterCustomScanMethods(methods: *const CustomScanMethods) }
 function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, handle: *mut *mut BackgroundWorkerHandle) -> bool }
 function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
+function! { fn RegisterResourceReleaseCallback(callback: ResourceReleaseCallback, arg: *mut c_void) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
@@ -895,6 +894,7 @@ pub const PGJIT_OPT3: u32 = 2;
 pub const PG_MAJORVERSION_NUM: u32 = 16;
 pub const PG_WAIT_CLIENT: u32 = 100663296;
 pub const PG_WAIT_EXTENSION: u32 = 117440512;
+pub const PG_WAIT_LOCK: u32 = 50331648;
 pub const PROC_IN_VACUUM: u32 = 2;
 pub const PROGRESS_VACUUM_PHASE: u32 = 0;
 pub const PROGRESS_VACUUM_PHASE_SCAN_HEAP: u32 = 1;
@@ -905,6 +905,7 @@ pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_INDEX: u8 = 105u8;
 pub const RELKIND_MATVIEW: u8 = 109u8;
+pub const RELKIND_PARTITIONED_TABLE: u8 = 112u8;
 pub const RELKIND_RELATION: u8 = 114u8;
 pub const RELKIND_SEQUENCE: u8 = 83u8;
 pub const RELKIND_TOASTVALUE: u8 = 116u8;
@@ -929,6 +930,7 @@ pub const SK_SEARCHNULL: u32 = 64;
 pub const STATUS_EOF: i32 = -2;
 pub const STATUS_ERROR: i32 = -1;
 pub const STATUS_OK: u32 = 0;
+pub const SYNC_REP_NOT_WAITING: u32 = 0;
 pub const SYNC_REP_WAITING: u32 = 1;
 pub const SYNC_REP_WAIT_APPLY: u32 = 2;
 pub const SYNC_REP_WAIT_COMPLETE: u32 = 2;
@@ -2211,6 +2213,14 @@ values! { mod JoinType: u32;
     JOIN_SEMI = 4,
     JOIN_ANTI = 5,
 }
+record! { struct LOCK, align 8, size 152;
+    pub tag: LOCKTAG = 0,
+    pub _gap16: Gap<48> = 16,
+    pub requested: [i32; 10] = 64,
+    pub _gap104: Gap<4> = 104,
+    pub granted: [i32; 10] = 108,
+    pub _gap148: Gap<4> = 148,
+}
 pub type LOCKMODE = i32;
 record! { struct LOCKTAG, align 4, size 16;
     pub locktag_field1: u32 = 0,
@@ -2286,6 +2296,7 @@ values! { mod LockAcquireResult: u32;
     LOCKACQUIRE_NOT_AVAIL = 0,
 }
 values! { mod LockTagType: u32;
+    LOCKTAG_TRANSACTION = 5,
     LOCKTAG_OBJECT = 8,
 }
 record! { struct LogicalDecodingContext, align 8, size 304;
@@ -2408,6 +2419,7 @@ values! { struct NodeTag: u32;
     T_GrantRoleStmt = 136,
     T_CopyStmt = 138,
     T_VariableSetStmt = 139,
+    T_VariableShowStmt = 140,
     T_CreateTableSpaceStmt = 143,
     T_DropTableSpaceStmt = 144,
     T_CreateExtensionStmt = 147,
@@ -2421,12 +2433,18 @@ values! { struct NodeTag: u32;
     T_DropStmt = 178,
     T_TruncateStmt = 179,
     T_CommentStmt = 180,
+    T_DeclareCursorStmt = 182,
+    T_ClosePortalStmt = 183,
+    T_FetchStmt = 184,
     T_CreateFunctionStmt = 189,
     T_AlterFunctionStmt = 191,
+    T_DoStmt = 192,
+    T_CallStmt = 194,
     T_RenameStmt = 196,
     T_AlterOwnerStmt = 199,
     T_NotifyStmt = 203,
     T_ListenStmt = 204,
+    T_UnlistenStmt = 205,
     T_TransactionStmt = 206,
     T_CreatedbStmt = 213,
     T_AlterDatabaseStmt = 214,
@@ -2435,9 +2453,13 @@ values! { struct NodeTag: u32;
     T_AlterSystemStmt = 218,
     T_ClusterStmt = 219,
     T_VacuumStmt = 220,
+    T_ExplainStmt = 222,
     T_DiscardStmt = 226,
+    T_LockStmt = 227,
+    T_ConstraintsSetStmt = 228,
     T_ReindexStmt = 229,
     T_PrepareStmt = 233,
+    T_ExecuteStmt = 234,
     T_DeallocateStmt = 235,
     T_CreatePublicationStmt = 242,
     T_CreateSubscriptionStmt = 244,
@@ -2568,7 +2590,8 @@ record! { struct PGPROC, align 8, size 880;
     pub pid: i32 = 64,
     pub _gap68: Gap<36> = 68,
     pub cvWaitLink: proclist_node = 104,
-    pub _gap112: Gap<36> = 112,
+    pub waitLock: *mut LOCK = 112,
+    pub _gap120: Gap<28> = 120,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2861,7 +2884,9 @@ record! { struct PlannedStmt, align 8, size 136;
     pub jitFlags: i32 = 24,
     pub planTree: *mut Plan = 32,
     pub rtable: *mut List = 40,
-    pub _gap48: Gap<24> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub resultRelations: *mut List = 56,
+    pub _gap64: Gap<8> = 64,
     pub subplans: *mut List = 72,
     pub _gap80: Gap<8> = 80,
     pub rowMarks: *mut List = 88,
@@ -3237,6 +3262,10 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
 pub type ResourceOwner = *mut ResourceOwnerData;
 record! { struct ResourceOwnerData, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+pub type ResourceReleaseCallback = Option<unsafe extern "C-unwind" fn(ResourceReleasePhase::Type, bool, bool, *mut c_void)>;
+values! { mod ResourceReleasePhase: u32;
+    RESOURCE_RELEASE_AFTER_LOCKS = 2,
 }
 record! { struct RestrictInfo, align 8, size 240;
     pub type_: NodeTag = 0,
@@ -3762,7 +3791,9 @@ pub type XLogSegNo = u64;
 pub type XactCallback = Option<unsafe extern "C-unwind" fn(XactEvent::Type, *mut c_void)>;
 values! { mod XactEvent: u32;
     XACT_EVENT_COMMIT = 0,
+    XACT_EVENT_PARALLEL_COMMIT = 1,
     XACT_EVENT_ABORT = 2,
+    XACT_EVENT_PARALLEL_ABORT = 3,
     XACT_EVENT_PREPARE = 4,
     XACT_EVENT_PRE_COMMIT = 5,
     XACT_EVENT_PRE_PREPARE = 7,

@@ -111,8 +111,6 @@ function! { fn InitializeSystemUser(authn_id: *const c_char, auth_method: *const
 function! { fn InvalidateCatalogSnapshot() }
 function! { fn IsLogicalWorker() -> bool }
 function! { fn IsSubTransaction() -> bool }
-function! { fn IsTransactionBlock() -> bool }
-function! { fn IsTransactionState() -> bool }
 function! { fn LWLockAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockConditionalAcquire(lock: *mut LWLock, mode: LWLockMode::Type) -> bool }
 function! { fn LWLockRelease(lock: *mut LWLock) }
@@ -160,6 +158,7 @@ function! { fn RegisterBackgroundWorker(worker: *mut BackgroundWorker) }
 function! { fn RegisterCustomScanMethods(methods: *const CustomScanMethods) }
 function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, handle: *mut *mut BackgroundWorkerHandle) -> bool }
 function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
+function! { fn RegisterResourceReleaseCallback(callback: ResourceReleaseCallback, arg: *mut c_void) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
@@ -899,6 +898,7 @@ pub const PGJIT_OPT3: u32 = 2;
 pub const PG_MAJORVERSION_NUM: u32 = 17;
 pub const PG_WAIT_CLIENT: u32 = 100663296;
 pub const PG_WAIT_EXTENSION: u32 = 117440512;
+pub const PG_WAIT_LOCK: u32 = 50331648;
 pub const PROC_IN_VACUUM: u32 = 2;
 pub const PROGRESS_VACUUM_PHASE: u32 = 0;
 pub const PROGRESS_VACUUM_PHASE_SCAN_HEAP: u32 = 1;
@@ -909,6 +909,7 @@ pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_INDEX: u8 = 105u8;
 pub const RELKIND_MATVIEW: u8 = 109u8;
+pub const RELKIND_PARTITIONED_TABLE: u8 = 112u8;
 pub const RELKIND_RELATION: u8 = 114u8;
 pub const RELKIND_SEQUENCE: u8 = 83u8;
 pub const RELKIND_TOASTVALUE: u8 = 116u8;
@@ -933,6 +934,7 @@ pub const SK_SEARCHNULL: u32 = 64;
 pub const STATUS_EOF: i32 = -2;
 pub const STATUS_ERROR: i32 = -1;
 pub const STATUS_OK: u32 = 0;
+pub const SYNC_REP_NOT_WAITING: u32 = 0;
 pub const SYNC_REP_WAITING: u32 = 1;
 pub const SYNC_REP_WAIT_APPLY: u32 = 2;
 pub const SYNC_REP_WAIT_COMPLETE: u32 = 2;
@@ -2222,6 +2224,14 @@ values! { mod JoinType: u32;
     JOIN_SEMI = 4,
     JOIN_ANTI = 5,
 }
+record! { struct LOCK, align 8, size 152;
+    pub tag: LOCKTAG = 0,
+    pub _gap16: Gap<48> = 16,
+    pub requested: [i32; 10] = 64,
+    pub _gap104: Gap<4> = 104,
+    pub granted: [i32; 10] = 108,
+    pub _gap148: Gap<4> = 148,
+}
 pub type LOCKMODE = i32;
 record! { struct LOCKTAG, align 4, size 16;
     pub locktag_field1: u32 = 0,
@@ -2297,6 +2307,7 @@ values! { mod LockAcquireResult: u32;
     LOCKACQUIRE_NOT_AVAIL = 0,
 }
 values! { mod LockTagType: u32;
+    LOCKTAG_TRANSACTION = 5,
     LOCKTAG_OBJECT = 8,
 }
 record! { struct LogicalDecodingContext, align 8, size 304;
@@ -2419,6 +2430,7 @@ values! { struct NodeTag: u32;
     T_GrantRoleStmt = 152,
     T_CopyStmt = 154,
     T_VariableSetStmt = 155,
+    T_VariableShowStmt = 156,
     T_CreateTableSpaceStmt = 159,
     T_DropTableSpaceStmt = 160,
     T_CreateExtensionStmt = 163,
@@ -2432,12 +2444,18 @@ values! { struct NodeTag: u32;
     T_DropStmt = 194,
     T_TruncateStmt = 195,
     T_CommentStmt = 196,
+    T_DeclareCursorStmt = 198,
+    T_ClosePortalStmt = 199,
+    T_FetchStmt = 200,
     T_CreateFunctionStmt = 205,
     T_AlterFunctionStmt = 207,
+    T_DoStmt = 208,
+    T_CallStmt = 210,
     T_RenameStmt = 212,
     T_AlterOwnerStmt = 215,
     T_NotifyStmt = 219,
     T_ListenStmt = 220,
+    T_UnlistenStmt = 221,
     T_TransactionStmt = 222,
     T_CreatedbStmt = 229,
     T_AlterDatabaseStmt = 230,
@@ -2446,9 +2464,13 @@ values! { struct NodeTag: u32;
     T_AlterSystemStmt = 234,
     T_ClusterStmt = 235,
     T_VacuumStmt = 236,
+    T_ExplainStmt = 238,
     T_DiscardStmt = 242,
+    T_LockStmt = 243,
+    T_ConstraintsSetStmt = 244,
     T_ReindexStmt = 245,
     T_PrepareStmt = 249,
+    T_ExecuteStmt = 250,
     T_DeallocateStmt = 251,
     T_CreatePublicationStmt = 258,
     T_CreateSubscriptionStmt = 260,
@@ -2577,7 +2599,8 @@ record! { struct PGPROC, align 8, size 888;
     pub vxid: PGPROC__bindgen_ty_1 = 68,
     pub _gap76: Gap<24> = 76,
     pub cvWaitLink: proclist_node = 100,
-    pub _gap108: Gap<40> = 108,
+    pub waitLock: *mut LOCK = 112,
+    pub _gap120: Gap<28> = 120,
     pub statusFlags: u8 = 148,
     pub waitLSN: XLogRecPtr = 152,
     pub syncRepState: i32 = 160,
@@ -2874,7 +2897,9 @@ record! { struct PlannedStmt, align 8, size 136;
     pub jitFlags: i32 = 24,
     pub planTree: *mut Plan = 32,
     pub rtable: *mut List = 40,
-    pub _gap48: Gap<24> = 48,
+    pub _gap48: Gap<8> = 48,
+    pub resultRelations: *mut List = 56,
+    pub _gap64: Gap<8> = 64,
     pub subplans: *mut List = 72,
     pub _gap80: Gap<8> = 80,
     pub rowMarks: *mut List = 88,
@@ -3256,6 +3281,10 @@ record! { struct ReplicationSlotPersistentData, align 8, size 184;
 pub type ResourceOwner = *mut ResourceOwnerData;
 record! { struct ResourceOwnerData, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+pub type ResourceReleaseCallback = Option<unsafe extern "C-unwind" fn(ResourceReleasePhase::Type, bool, bool, *mut c_void)>;
+values! { mod ResourceReleasePhase: u32;
+    RESOURCE_RELEASE_AFTER_LOCKS = 3,
 }
 record! { struct RestrictInfo, align 8, size 240;
     pub type_: NodeTag = 0,
@@ -3788,7 +3817,9 @@ pub type XLogSegNo = u64;
 pub type XactCallback = Option<unsafe extern "C-unwind" fn(XactEvent::Type, *mut c_void)>;
 values! { mod XactEvent: u32;
     XACT_EVENT_COMMIT = 0,
+    XACT_EVENT_PARALLEL_COMMIT = 1,
     XACT_EVENT_ABORT = 2,
+    XACT_EVENT_PARALLEL_ABORT = 3,
     XACT_EVENT_PREPARE = 4,
     XACT_EVENT_PRE_COMMIT = 5,
     XACT_EVENT_PRE_PREPARE = 7,

@@ -8,7 +8,7 @@
 //! | `hooks` | the entry points: one dispatcher for each of PostgreSQL's hooks |
 //! | `storage` | the storage manager, the page cache and the overlay |
 //! | `prefetch` | prefetching for B-tree scans and nested loops |
-//! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
+//! | `session` | authentication, the handover from the proxy, connection pooling, the commit guard and early lock release |
 //! | `wal` | flush notices for the instance process, the release of commits, and the reuse of WAL files |
 //! | `replica` | WAL replay on a reader, and promotion |
 //! | `replication` | outgoing logical replication |
@@ -67,6 +67,7 @@ pub extern "C-unwind" fn _PG_init() {
     query::settings::define();
     aws::ml::setting::define();
     server::async_commits::define();
+    session::early_release::settings::define();
     aws::s3::export::define();
     replication::settings::define();
     settings::define();
@@ -107,6 +108,7 @@ pub extern "C-unwind" fn _PG_init() {
     builtin_hba::install();
     physical_backups::install();
     server::async_commits::install();
+    session::early_release::install();
     protected_settings::install();
     session::rotated_passwords::install();
     auto_settings::install();

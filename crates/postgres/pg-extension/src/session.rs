@@ -9,6 +9,7 @@ pub mod client_socket;
 pub mod commit_guard;
 pub mod direct_clients;
 pub mod drain;
+pub mod early_release;
 pub mod encryption;
 pub mod endpoint;
 pub mod handover;

@@ -2,7 +2,7 @@
 //!
 //! The library itself cannot be linked outside of PostgreSQL, so its files are compiled into this test.
 
-#[path = "../src/session/pooling/library_names.rs"]
+#[path = "../src/server/library_names.rs"]
 mod library_names;
 #[path = "../src/memory"]
 mod memory {
@@ -395,4 +395,15 @@ fn only_known_and_allowed_libraries_are_poolable() {
     for allowed in ["postgis-3", "vector , \"postgis-3\"", "$libdir/postgis-3.so,"] {
         assert!(is_poolable("postgis-3", allowed), "{allowed}");
     }
+}
+
+#[test]
+fn only_a_known_library_without_a_way_out_is_contained() {
+    use library_names::is_contained;
+    assert!(["plpgsql", "hstore", "borealis"].into_iter().all(is_contained));
+    assert!(
+        !["dblink", "postgres_fdw", "pageinspect", "other"]
+            .into_iter()
+            .any(is_contained)
+    );
 }

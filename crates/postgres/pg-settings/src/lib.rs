@@ -8,6 +8,7 @@
 pub mod async_commit;
 pub mod aurora;
 pub mod batching;
+pub mod early_release;
 pub mod library;
 pub mod logical_replication;
 mod owned;
@@ -121,6 +122,8 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "insights",
     "poolable_libraries",
     "async_commit_window",
+    "early_lock_release",
+    "provisional_replies",
     "max_slot_wal_keep_size",
     "s3_export_file_size",
     "parallel_query_min_table_size",

@@ -11,7 +11,7 @@ use service_messages::{Class, Failure, Interest, SOCKET};
 use crate::aws::values::UTF8;
 use crate::binding::{self, PgSqlErrorCode, pg_sys};
 use crate::server::{errors, wait_events};
-use crate::session::iam;
+use crate::session::{early_release, iam};
 use crate::sql::functions::require_shared_memory;
 
 /// A connection whose waits can be interrupted. It must be used under a guard.
@@ -20,6 +20,7 @@ pub type Connection = service_messages::Connection<fn(BorrowedFd<'_>, Interest) 
 /// Connects through the socket in the instance's folder.
 pub fn connect() -> Connection {
     require_shared_memory();
+    early_release::suspend();
     let socket = iam::socket().with_file_name(SOCKET);
     Connection::open(&socket, wait).unwrap_or_else(|failure| raise(failure))
 }

@@ -4,6 +4,7 @@ use std::ffi::c_int;
 
 use crate::configuration::settings;
 use crate::server::{parent_death, self_check};
+use crate::session::early_release;
 use crate::wal::commit_wait;
 
 /// Patches the import, if an instance process has started this server. Runs in the postmaster.
@@ -14,6 +15,9 @@ pub fn install() {
 }
 
 unsafe extern "C" fn dispatch(set: c_int, events: *mut libc::epoll_event, count: c_int, limit_ms: c_int) -> c_int {
+    if early_release::before_sleep() {
+        return commit_wait::NO_EVENT;
+    }
     // SAFETY: the server's own arguments.
     unsafe { commit_wait::around(set, events, count, || parent_death::sleep(set, events, count, limit_ms)) }
 }

@@ -8,6 +8,7 @@ use crate::load::accounting;
 use crate::memory::sizing;
 use crate::prefetch::plans;
 use crate::query::bloom;
+use crate::session::early_release::tracking;
 use crate::session::{drain, pooling, read_lease};
 use crate::version::read_streams;
 
@@ -36,6 +37,7 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
             accounting::note_execution((*query).sourceText);
             drain::hold_if_late();
             read_lease::wait();
+            tracking::note_plan(&*(*query).plannedstmt);
             read_streams::fit(|| sizing::limits().buffer_pages);
         });
         PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);

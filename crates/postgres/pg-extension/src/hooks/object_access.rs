@@ -4,6 +4,7 @@ use std::ffi::{c_int, c_void};
 
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, ObjectAccessType, Oid};
+use crate::session::early_release::tracking;
 use crate::session::pooling::{self, connected};
 use crate::storage::{databases, tablespaces};
 
@@ -29,7 +30,10 @@ unsafe extern "C-unwind" fn dispatch(
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     unsafe {
         if access == ObjectAccessType::OAT_FUNCTION_EXECUTE {
-            guarded(|| pooling::note_function_use(object));
+            guarded(|| {
+                pooling::note_function_use(object);
+                tracking::note_function(object);
+            });
         }
         if let Some(previous) = PREVIOUS {
             previous(access, class, object, sub_object, argument);

@@ -6,6 +6,7 @@ use crate::aws::s3;
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, PlannedStmt};
 use crate::load::accounting;
+use crate::session::early_release::tracking;
 use crate::session::pooling;
 use crate::sql::{iam_role, utility_statements};
 
@@ -52,6 +53,7 @@ unsafe extern "C-unwind" fn dispatch(
         let is_at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
         guarded(|| accounting::note_execution(query));
         let pooled = guarded(|| pooling::Utility::begin(planned, query, is_at_top));
+        guarded(|| tracking::before_utility((*(*planned).utilityStmt).type_, is_at_top));
         guarded(|| iam_role::provide_for((*planned).utilityStmt));
         let prepared = guarded(|| utility_statements::prepare(planned, read_only, context));
         let execute = s3::import::executor_of(query).or(PREVIOUS);
@@ -69,6 +71,9 @@ unsafe extern "C-unwind" fn dispatch(
             guarded(|| statement.end(completion.as_ref()));
         }
         guarded(|| prepared.finish());
+        if is_at_top {
+            tracking::end_statement();
+        }
         accounting::note_progress();
     }
 }

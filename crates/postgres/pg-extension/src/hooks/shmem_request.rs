@@ -2,6 +2,7 @@
 
 use crate::binding::{pg_guard, pg_guard_ffi_boundary, pg_sys};
 use crate::memory::shared_memory;
+use crate::session::early_release::tracking;
 use crate::session::pooling;
 use crate::sql::resource_managers;
 
@@ -26,5 +27,6 @@ unsafe extern "C-unwind" fn dispatch() {
     }
     resource_managers::refuse_custom();
     pooling::warn_of_unknown_libraries();
+    pooling::loaded_libraries().for_each(|name| tracking::note_library(&name));
     shared_memory::request();
 }

@@ -7,7 +7,7 @@ use std::ffi::c_void;
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, XactEvent};
 use crate::load::accounting;
-use crate::session::{audit, commit_guard, login_triggers, pooling};
+use crate::session::{audit, commit_guard, early_release, login_triggers, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, init_forks, logged_later, relocation};
 
@@ -24,6 +24,7 @@ unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_v
 
 /// An error in a handler before the commit aborts the transaction, and the later handlers see only the abort.
 fn handle(event: XactEvent::Type) {
+    early_release::before_transaction_event(event);
     subscriptions::on_transaction_event(event);
     pooling::on_transaction_event(event);
     logged_later::on_transaction_event(event);
@@ -32,6 +33,7 @@ fn handle(event: XactEvent::Type) {
     databases::on_transaction_event(event);
     relocation::on_transaction_event(event);
     commit_guard::on_transaction_event(event);
+    early_release::on_transaction_event(event);
     file_numbers::on_transaction_event(event);
     accounting::on_transaction_event(event);
     login_triggers::on_transaction_event(event);

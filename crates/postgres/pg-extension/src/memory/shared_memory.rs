@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 
 use async_commit::Window;
+use early_release::Marks;
 use load_sample::{QueryTable, SharedText};
 use pg_scan::placement::PushedTables;
 use units::{ForkKey, PageKey};
@@ -32,6 +33,8 @@ const LAST_WRITTEN_SLOTS: usize = 1 << 20;
 const SIZES_PARTITIONS: usize = 64;
 const OVERLAY_PARTITIONS_MAX: usize = 128;
 const OVERLAY_PARTITIONS_MIN: usize = 4;
+/// The transactions that are committing at one time rarely share a slot.
+const CONTENTION_SLOTS: usize = 1024;
 const SLOTS_PER_PARTITION_WANTED: usize = 64;
 const TRANCHE: &std::ffi::CStr = c"borealis";
 
@@ -49,6 +52,8 @@ struct Shared {
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
     loss_window: *mut Window,
+    early_commits: *mut Marks,
+    contention_slots: *mut [AtomicU64],
     walsender_substitute: *mut u8,
     queries: *mut QueryTable,
     pushed_tables: *mut PushedTables,
@@ -151,6 +156,8 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         held_since: arena.take(1),
         direct_clients: arena.take(1),
         loss_window: arena.one(Window::default()),
+        early_commits: arena.take(1),
+        contention_slots: arena.zeros(CONTENTION_SLOTS),
         walsender_substitute: arena.take(flush_wakeup::SHARED_BYTES),
         queries: arena.take(1),
         pushed_tables: arena.take(1),
@@ -274,6 +281,19 @@ pub fn pause_state() -> &'static PauseState {
 pub fn client_states() -> &'static [ClientState] {
     // SAFETY: as in `counters`.
     unsafe { &*shared().client_states }
+}
+
+/// The commits that have released their locks early.
+#[inline]
+pub fn early_commits() -> &'static Marks {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().early_commits }
+}
+
+/// Where commits and the transactions that wait for them find each other.
+pub fn contention_slots() -> &'static [AtomicU64] {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().contention_slots }
 }
 
 /// The memory for `version/flush_wakeup.rs`.

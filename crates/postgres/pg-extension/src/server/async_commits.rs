@@ -1,6 +1,6 @@
 //! The setting that permits asynchronous commits, and how far such commits are visible.
 //!
-//! Any other commit is durable before it is visible. Code that relies on that also has to cover [`visible_end`].
+//! Other commits are durable before they are visible, unless they release their locks early. [`visible_end`] covers both kinds.
 
 use std::ffi::{c_int, c_void};
 use std::sync::OnceLock;
@@ -12,6 +12,7 @@ use units::Lsn;
 
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use crate::binding::{pg_guard, pg_guard_ffi_boundary};
+use crate::memory::shared_memory;
 use crate::server::memory_access::map_named;
 use crate::server::{builtin_functions, log_position};
 
@@ -67,15 +68,21 @@ pub fn shared() -> Option<&'static Shared> {
     SHARED.get().copied()
 }
 
-/// An LSN that covers every asynchronous commit that is visible by now. It is zero if the server has had none.
+/// An LSN that covers every commit that became visible without its quorum. It is zero if the server has had none.
 #[inline]
 pub fn visible_end() -> Lsn {
+    asynchronous_end().max(Lsn::from_raw(shared_memory::early_commits().latest()))
+}
+
+/// The same for the asynchronous commits alone, which clients may have learned of.
+#[inline]
+pub fn asynchronous_end() -> Lsn {
     shared().map_or(Lsn::ZERO, |shared| shared.visible_end(log_position::inserted))
 }
 
 /// Flushes the WAL of those commits, so that the instance process gets it.
 pub fn flush() {
-    log_position::flush(visible_end());
+    log_position::flush(asynchronous_end());
 }
 
 /// Applications pass this LSN to `borealis_wait_for_lsn` to read their own writes, so it has to cover their commits.

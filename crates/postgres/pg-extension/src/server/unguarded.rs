@@ -11,4 +11,6 @@ unsafe extern "C" {
     pub safe fn GetCurrentStatementStartTimestamp() -> TimestampTz;
     pub safe fn GetCurrentTimestamp() -> TimestampTz;
     pub safe fn GetTopFullTransactionIdIfAny() -> FullTransactionId;
+    pub safe fn IsTransactionBlock() -> bool;
+    pub safe fn IsTransactionState() -> bool;
 }

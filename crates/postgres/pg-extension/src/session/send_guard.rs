@@ -1,4 +1,4 @@
-//! Nothing leaves a server whose postmaster is dead.
+//! Nothing leaves a server whose postmaster is dead, or before the early commits that it depends on are durable.
 //!
 //! A commit that waits for its quorum gives up when the postmaster dies (`SyncRepWaitForLSN` in syncrep.c), and is then visible to
 //! other sessions until the kernel has killed them all, although the volume may lose it. So whatever a session has found out, it
@@ -13,7 +13,7 @@ use std::ffi::{c_char, c_int};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::server::postmaster;
-use crate::session::drain;
+use crate::session::{drain, early_release};
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`. That also covers
 /// the messages that bypass the buffer from 17 on.
@@ -68,6 +68,7 @@ fn stock() -> &'static Methods {
 
 /// Precedes every send. Ends this process if the postmaster is dead. Nobody is left who would miss what an orderly end cleans up.
 pub fn look() {
+    early_release::before_output();
     drain::hold_answer();
     if !postmaster::is_alive() {
         // SAFETY: ends the process without running any more of its code.
@@ -76,8 +77,9 @@ pub fn look() {
     UNSENT.store(0, Ordering::Relaxed);
 }
 
-/// Before so many bytes more are put into the buffer.
-fn look_before(bytes: usize) {
+/// Before a message of this kind and length is put into the buffer.
+fn look_before(kind: c_char, bytes: usize) {
+    early_release::before_message(kind as u8);
     let bytes = MESSAGE_HEAD_BYTES + bytes;
     if BUFFER_BYTES <= UNSENT.load(Ordering::Relaxed) + bytes {
         look();
@@ -108,13 +110,13 @@ unsafe extern "C-unwind" fn is_send_pending() -> bool {
 }
 
 unsafe extern "C-unwind" fn putmessage(kind: c_char, content: *const c_char, bytes: usize) -> c_int {
-    look_before(bytes);
+    look_before(kind, bytes);
     // SAFETY: as above, with what we were given.
     unsafe { (stock().putmessage)(kind, content, bytes) }
 }
 
 unsafe extern "C-unwind" fn putmessage_noblock(kind: c_char, content: *const c_char, bytes: usize) {
-    look_before(bytes);
+    look_before(kind, bytes);
     // SAFETY: as above, with what we were given.
     unsafe { (stock().putmessage_noblock)(kind, content, bytes) }
 }

@@ -14,7 +14,7 @@ use crate::binding::PgSqlErrorCode;
 use crate::binding::pg_sys::{self, FormData_pg_authid, Node, NodeTag, Oid, RoleSpec, SysCacheIdentifier};
 use crate::server::c_string::text;
 use crate::server::lists::pointers;
-use crate::server::{catalog, errors, shared_catalogs};
+use crate::server::{catalog, errors, shared_catalogs, unguarded};
 use crate::version::roles;
 
 /// The options of `CREATE ROLE` and `ALTER GROUP` that list roles.
@@ -24,7 +24,7 @@ const MEMBERSHIP_OPTIONS: [&str; 3] = ["addroleto", "rolemembers", "adminmembers
 pub fn is_master_user() -> bool {
     // SAFETY: the catalogs are read only in a transaction.
     unsafe {
-        pg_sys::IsTransactionState()
+        unguarded::IsTransactionState()
             && !pg_sys::superuser()
             && pg_sys::has_privs_of_role(pg_sys::GetUserId(), Oid::from_u32(RDS_SUPERUSER))
     }

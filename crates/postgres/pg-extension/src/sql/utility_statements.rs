@@ -6,7 +6,7 @@ use crate::configuration::{auto_settings, protected_settings};
 use crate::replication::{privileges, publications};
 use crate::server::c_string::text;
 use crate::server::elevation::Elevation;
-use crate::server::{errors, lists};
+use crate::server::{errors, lists, unguarded};
 use crate::session::pooling::connected::{self, ExclusiveUse};
 use crate::session::{commit_guard, drain, read_lease};
 use crate::sql::{event_triggers, master_extensions, move_database, protected_roles};
@@ -131,7 +131,7 @@ pub unsafe fn prepare(
                     TransactionStmtKind::TRANS_STMT_ROLLBACK_PREPARED,
                 ];
                 // Anywhere else PostgreSQL refuses it, and nothing would tell the guard when to end.
-                let at_top = is_top_level && !pg_sys::IsTransactionBlock() && !pg_sys::IsSubTransaction();
+                let at_top = is_top_level && !unguarded::IsTransactionBlock() && !pg_sys::IsSubTransaction();
                 needs_quorum = at_top && kinds.contains(&(*statement).kind);
             }
             NodeTag::T_VariableSetStmt => protected_settings::check((*planned).utilityStmt.cast()),

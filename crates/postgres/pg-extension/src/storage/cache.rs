@@ -33,7 +33,7 @@ fn store(key: PageKey, page: &PageBytes, facts: Facts) {
 
 /// Stores a page that PostgreSQL writes, copied after the log stood at `inserted`: the backend that changes a page logs that afterwards, or
 /// has it locked meanwhile. It is noted as written at `written`. A hint that it has tells of what is flushed by now,
-/// or of an asynchronous commit: an index entry is marked dead once its row is pruned, which waits for no flush.
+/// or of a commit that has no quorum yet: an index entry is marked dead once its row is pruned, which waits for no flush.
 ///
 /// A sequence gives values without logging them, since its last record is ahead of it: redo does not make this page, but one that no
 /// value follows that was given before. Only from the next checkpoint on it counts as it is, as PostgreSQL's own files do (`nextval_internal`).

@@ -5,13 +5,14 @@
 use std::ffi::{CStr, CString, c_char};
 
 use crate::binding::pg_sys::{self, UserAuth};
+use crate::server::unguarded;
 
 /// Whether a new backend has begun the transaction in which it authenticates its client. In 18 that takes no snapshot.
 pub fn can_read_roles() -> bool {
     // SAFETY: both read a variable of this process.
     unsafe {
         if cfg!(since_18) {
-            pg_sys::IsTransactionState()
+            unguarded::IsTransactionState()
         } else {
             pg_sys::FirstSnapshotSet
         }

@@ -12,7 +12,9 @@ use cluster_records::files::make_folder;
 use cluster_records::layout::{Layout, write_atomically};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
-use compute_postgresql::settings::{async_commit, aurora, batching, logical_replication, parallel_query, refusal};
+use compute_postgresql::settings::{
+    async_commit, aurora, batching, early_release, logical_replication, parallel_query, refusal,
+};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, SETTINGS};
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
@@ -115,10 +117,7 @@ impl ParameterRules for Rules {
                 .map(str::to_owned);
         }
         definitions.extend(SWITCHES.map(switch));
-        definitions.push(Definition {
-            default: Some("off".to_owned()),
-            ..switch((aurora::FORCE_SSL, aurora::FORCE_SSL_DESCRIPTION))
-        });
+        definitions.push(switch((aurora::FORCE_SSL, aurora::FORCE_SSL_DESCRIPTION, "off")));
         definitions.push(async_commit_window());
         definitions.extend(replication_definitions());
         Ok(definitions)
@@ -218,13 +217,19 @@ impl ParameterRules for Rules {
 }
 
 /// Borealis's library defines these parameters, and the trials run without that library.
-const SWITCHES: [(&CStr, &CStr); 2] = [
-    (parallel_query::SWITCH, parallel_query::DESCRIPTION),
-    (batching::SWITCH, batching::DESCRIPTION),
+const SWITCHES: [(&CStr, &CStr, &str); 4] = [
+    (parallel_query::SWITCH, parallel_query::DESCRIPTION, "on"),
+    (batching::SWITCH, batching::DESCRIPTION, "on"),
+    (early_release::SWITCH, early_release::SWITCH_DESCRIPTION, "on"),
+    (
+        early_release::PROVISIONAL,
+        early_release::PROVISIONAL_DESCRIPTION,
+        "off",
+    ),
 ];
 
 fn is_switch(name: &str) -> bool {
-    SWITCHES.iter().any(|(switch, _)| switch.to_bytes() == name.as_bytes())
+    SWITCHES.iter().any(|(switch, ..)| switch.to_bytes() == name.as_bytes())
 }
 
 /// The trials have no certificate, so these Boolean parameters are checked without them.
@@ -232,12 +237,12 @@ fn is_of_tls(name: &str) -> bool {
     name == SSL || name.as_bytes() == aurora::FORCE_SSL.to_bytes()
 }
 
-fn switch((name, description): (&CStr, &CStr)) -> Definition {
+fn switch((name, description, default): (&CStr, &CStr, &str)) -> Definition {
     Definition {
         name: name.to_string_lossy().into_owned(),
         description: description.to_string_lossy().into_owned(),
         data_type: DataType::Boolean,
-        default: Some("on".to_owned()),
+        default: Some(default.to_owned()),
         allowed_values: None,
         is_static: false,
         refusal: None,
@@ -261,9 +266,8 @@ fn replication_definitions() -> [Definition; 2] {
     use logical_replication::{RETENTION, RETENTION_DESCRIPTION, RETENTION_MIB, SWITCH, SWITCH_DESCRIPTION};
     [
         Definition {
-            default: Some("off".to_owned()),
             is_static: true,
-            ..switch((SWITCH, SWITCH_DESCRIPTION))
+            ..switch((SWITCH, SWITCH_DESCRIPTION, "off"))
         },
         Definition {
             name: RETENTION.to_string_lossy().into_owned(),

@@ -45,7 +45,7 @@ pub fn for_scan() -> Option<Lsn> {
     Some(durable())
 }
 
-/// The end of the WAL that the transaction may see before it is durable, apart from asynchronous commits.
+/// The end of the WAL that the transaction may see before it is durable, apart from asynchronous and early commits.
 fn visible_before_durable(transaction: pg_sys::LocalTransactionId) -> Lsn {
     // SAFETY: all of these read variables of this process.
     let (has_written, is_worker, keeps_snapshot, last_record_end) = unsafe {

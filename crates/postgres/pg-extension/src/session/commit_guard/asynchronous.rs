@@ -15,7 +15,7 @@ use crate::binding::pg_sys::{self, SyncCommitLevel};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
-use crate::server::{async_commits, log_position, process, unguarded};
+use crate::server::{async_commits, log_position, transaction};
 use crate::session::{pooling, read_lease};
 
 static IS_IN_PROGRESS: AtomicBool = AtomicBool::new(false);
@@ -66,22 +66,10 @@ fn take_in_progress() -> Option<&'static Shared> {
     Some(shared)
 }
 
-/// Whether this is a client's transaction that asks for no wait, and has changed rows but no catalog.
-///
-/// Subscription workers and sessions with a replication origin confirm their commits to another server. Changes of the catalog include
-/// those of passwords, and all that remove files or call `ForceSyncCommit`.
 fn is_eligible() -> bool {
-    let (mut messages, mut invalidates_file) = (std::ptr::null_mut(), false);
-    // SAFETY: all of these read the state of this process, whose subtransactions have ended. The copy of the messages is freed with
-    // the transaction.
-    unsafe {
-        pg_sys::synchronous_commit == SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32
-            && process::backend_type() == pg_sys::BackendType::B_BACKEND
-            && pg_sys::replorigin_session_origin == 0
-            && pg_sys::XactLastRecEnd != 0
-            && unguarded::GetTopFullTransactionIdIfAny().value != 0
-            && pg_sys::xactGetCommittedInvalidationMessages(&raw mut messages, &raw mut invalidates_file) == 0
-    }
+    // SAFETY: a plain variable of this process.
+    let level = unsafe { pg_sys::synchronous_commit };
+    level == SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32 && transaction::changes_only_rows()
 }
 
 /// Runs `step` if a commit that ends at `end` may be acknowledged now, and otherwise counts a wait.

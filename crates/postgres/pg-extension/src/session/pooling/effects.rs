@@ -8,10 +8,10 @@ use std::sync::OnceLock;
 use pg_session::{Change, Loss, Session, Topic};
 
 use super::attachment::{self, Attachment};
-use super::library_names::{is_poolable, name_of};
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, Datum, EState, FunctionCallInfo, Node, NodeTag, Oid, PGFunction};
 use crate::server::builtin_functions::{self, Function};
+use crate::server::library_names::{is_poolable, name_of};
 use crate::server::{lists, nodes};
 
 /// The journal has this name from such an effect to the end of its transaction block.

@@ -13,11 +13,11 @@ use std::ptr::null_mut;
 use pg_session::PinReason;
 
 use super::attachment;
-use super::library_names::{is_poolable, name_of};
 use crate::binding::pg_sys::{self, PGFunction};
 use crate::binding::{self, PgLogLevel, PgSqlErrorCode, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
+use crate::server::library_names::{is_poolable, name_of};
 use crate::server::process_local::ProcessLocal;
 use crate::server::{errors, unguarded};
 use crate::version::caches::HAS_ISN_SETTING;
@@ -93,9 +93,14 @@ pub(super) fn names_and_paths(paths: &[u8]) -> Vec<(String, CString)> {
         .collect()
 }
 
+/// The names of all loaded libraries.
+pub fn loaded_libraries() -> impl Iterator<Item = String> {
+    names_and_paths(&serialized()).into_iter().map(|(name, _)| name)
+}
+
 /// Runs in the postmaster, after all libraries were preloaded.
 pub fn warn_of_unknown_libraries() {
-    for (name, _) in names_and_paths(&serialized()) {
+    for name in loaded_libraries() {
         if !is_poolable(&name, &settings::poolable_libraries()) {
             errors::warn(format!(
                 "connection pooling is disabled, because the preloaded library {name:?} is not in borealis.poolable_libraries"

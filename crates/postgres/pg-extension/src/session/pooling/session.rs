@@ -75,7 +75,7 @@ pub(super) fn note_ready(is_idle: bool) {
     let libraries_bytes = unguarded::EstimateLibraryStateSpace();
     let has_named = is_idle && placeholders::have_changed();
     let durable = log_position::durable();
-    let seen = durable.max(async_commits::visible_end()).raw();
+    let seen = durable.max(async_commits::asynchronous_end()).raw();
     // SAFETY: plain variables of this process.
     let idle_timeout_ms = unsafe {
         if is_idle {

@@ -21,7 +21,7 @@ use crate::server::self_check;
 use crate::session::client_socket::FeBeWaitSet;
 use crate::session::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::session::send_guard::{self, METHODS, Methods};
-use crate::session::{drain, introduction, pause};
+use crate::session::{drain, early_release, introduction, pause};
 
 /// What the functions answer when the client is gone.
 const EOF: c_int = -1;
@@ -255,6 +255,7 @@ fn put(kind: u8, body: &[u8]) -> c_int {
     else {
         return 0;
     };
+    early_release::before_message(kind);
     if kind == message::KEY {
         sharing::note_login();
     }

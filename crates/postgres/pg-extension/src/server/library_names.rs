@@ -14,14 +14,24 @@ const KNOWN: &str = "borealis plpgsql llvmjit dict_snowball libpqwalreceiver pgo
     utf8_and_big5 utf8_and_cyrillic utf8_and_euc2004 utf8_and_euc_cn utf8_and_euc_jp utf8_and_euc_kr utf8_and_euc_tw utf8_and_gb18030
     utf8_and_gbk utf8_and_iso8859 utf8_and_iso8859_1 utf8_and_johab utf8_and_sjis utf8_and_sjis2004 utf8_and_uhc utf8_and_win";
 
+/// The known libraries that read or write rows past the executor, or that send them to a file, a program or another server.
+const UNCONTAINED: &str =
+    "adminpack amcheck file_fdw lo pageinspect pg_logicalinspect pg_surgery pg_visibility pg_walinspect pgrowlocks
+    pgstattuple postgres_fdw";
+
 /// The name of a library, without its directory and suffix.
-pub(super) fn name_of(path: &str) -> &str {
+pub fn name_of(path: &str) -> &str {
     let file = path.rsplit('/').next().unwrap_or(path);
     file.strip_suffix(".so").unwrap_or(file)
 }
 
 /// Whether sessions may share a backend that has this library. `allowed` is the value of `borealis.poolable_libraries`.
-pub(super) fn is_poolable(name: &str, allowed: &str) -> bool {
+pub fn is_poolable(name: &str, allowed: &str) -> bool {
     let allowed = allowed.split(',').map(|entry| name_of(entry.trim().trim_matches('"')));
     KNOWN.split_whitespace().chain(allowed).any(|poolable| poolable == name)
+}
+
+/// Whether a library is known to reach rows only through the executor, and to send them nowhere.
+pub fn is_contained(name: &str) -> bool {
+    is_poolable(name, "") && !UNCONTAINED.split_whitespace().any(|uncontained| uncontained == name)
 }

@@ -1,0 +1,189 @@
+//! Clients of either engine that append to a few hot lists and read them, and the check that every value that they saw has lasted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+use super::clients::{Connection, PORT, Verdict};
+use super::lan::locked;
+use super::network::Network;
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+const APPENDERS_COUNT: usize = 8;
+const READERS_COUNT: usize = 2;
+/// So many lists are appended to at a time.
+const HOT_LISTS_COUNT: u64 = 2;
+/// After so many appends the next lists follow, so that none gets long.
+const GENERATION_APPENDS: u64 = 200;
+
+/// The running clients. Each element is a number that is appended once.
+pub struct Lists {
+    record: Arc<Mutex<Record>>,
+    clients: Vec<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Record {
+    is_stopped: bool,
+    next_element: u64,
+    acknowledged: BTreeSet<u64>,
+    failed: BTreeSet<u64>,
+    /// The values of each list that were read, without those that are a prefix of a later one.
+    seen: BTreeMap<u64, Vec<String>>,
+}
+
+fn list_of(element: u64) -> u64 {
+    element / GENERATION_APPENDS * HOT_LISTS_COUNT + element % HOT_LISTS_COUNT
+}
+
+fn rows(answer: &str) -> Result<Vec<(u64, &str)>> {
+    let rows = answer.lines().map(|line| {
+        let (list, elements) = line.split_once('|').with_context(|| format!("a list in {line:?}"))?;
+        Ok((list.parse()?, elements))
+    });
+    rows.collect()
+}
+
+impl Lists {
+    /// Creates the table `lists.list`, and starts the clients.
+    pub fn start(network: &Network) -> Result<Lists> {
+        network.sql("CREATE SCHEMA lists; CREATE TABLE lists.list (id bigint PRIMARY KEY, elements text)")?;
+        let record = Arc::<Mutex<Record>>::default();
+        let start = |number| {
+            let (network, record) = (network.clone(), record.clone());
+            let step = if number < APPENDERS_COUNT { append } else { read };
+            std::thread::spawn(move || run_client(&network, number, &record, step))
+        };
+        Ok(Lists {
+            clients: (0..APPENDERS_COUNT + READERS_COUNT).map(start).collect(),
+            record,
+        })
+    }
+
+    /// Waits until `count` appends that begin after this call are acknowledged.
+    pub fn wait_for_more(&self, network: &Network, count: usize) -> Result<()> {
+        let first = locked(&self.record).next_element;
+        network.wait_for("acknowledged appends", || {
+            Ok(count <= locked(&self.record).acknowledged.range(first..).count())
+        })
+    }
+
+    /// Stops the clients, and describes each difference between what they were told and what the database has.
+    pub fn anomalies(mut self, network: &Network) -> Result<Vec<String>> {
+        locked(&self.record).is_stopped = true;
+        for client in std::mem::take(&mut self.clients) {
+            client.join().map_err(|_| anyhow!("a client has panicked"))?;
+        }
+        let mut answer = String::new();
+        network.wait_for("the lists", || {
+            answer = network.sql("SELECT id, elements FROM lists.list")?;
+            Ok(true)
+        })?;
+        let (lists, record) = (BTreeMap::from_iter(rows(&answer)?), locked(&self.record));
+        ensure!(!record.seen.is_empty(), "no list was read");
+        eprintln!("lists: {} appends were acknowledged", record.acknowledged.len());
+        let (mut present, mut anomalies) = (BTreeSet::new(), Vec::new());
+        for element in lists.values().flat_map(|elements| elements.split_terminator(',')) {
+            if !present.insert(element.parse::<u64>()?) {
+                anomalies.push(format!("{element} was appended twice"));
+            }
+        }
+        let lost = record.acknowledged.difference(&present);
+        anomalies.extend(lost.map(|element| format!("{element} was acknowledged, and is lost")));
+        let failed = record.failed.intersection(&present);
+        anomalies.extend(failed.map(|element| format!("{element} was reported as failed, and exists")));
+        for (list, values) in &record.seen {
+            let last = lists.get(list).unwrap_or(&"");
+            let lost = values.iter().filter(|value| !last.starts_with(*value));
+            anomalies.extend(lost.map(|value| format!("a value of list {list} did not last: {value} became {last}")));
+        }
+        Ok(anomalies)
+    }
+}
+
+impl Drop for Lists {
+    fn drop(&mut self) {
+        locked(&self.record).is_stopped = true;
+    }
+}
+
+type Step = fn(&mut Connection, &Mutex<Record>) -> Result<()>;
+
+/// A client that loses its connection tries the next host.
+fn run_client(network: &Network, mut position: usize, record: &Mutex<Record>, step: Step) {
+    let run_session = |position: usize| -> Result<()> {
+        let endpoints = network.endpoints();
+        let address = endpoints
+            .iter()
+            .cycle()
+            .nth(position)
+            .context("no host has an endpoint")?;
+        let mut connection = network
+            .lan
+            .account()?
+            .connect((*address, PORT).into(), STATEMENT_TIMEOUT)?;
+        while !locked(record).is_stopped {
+            step(&mut connection, record)?;
+        }
+        Ok(())
+    };
+    while !locked(record).is_stopped {
+        if run_session(position).is_err() {
+            position += 1;
+            std::thread::sleep(RECONNECT_PAUSE);
+        }
+    }
+}
+
+fn append(connection: &mut Connection, record: &Mutex<Record>) -> Result<()> {
+    let element = {
+        let next = &mut locked(record).next_element;
+        std::mem::replace(next, *next + 1)
+    };
+    let update = match connection {
+        Connection::Postgresql(_) => {
+            "ON CONFLICT (id) DO UPDATE SET elements = CONCAT(list.elements, excluded.elements)"
+        }
+        Connection::Mariadb { .. } => "ON DUPLICATE KEY UPDATE elements = CONCAT(elements, VALUES(elements))",
+    };
+    let list = list_of(element);
+    match connection.sql(&format!(
+        "INSERT INTO lists.list VALUES ({list}, '{element},') {update} RETURNING id, elements"
+    )) {
+        Ok(answer) => {
+            locked(record).acknowledged.insert(element);
+            note_seen(record, &answer);
+            Ok(())
+        }
+        Err(error) => {
+            if matches!(Verdict::of(&error), Verdict::Failed) {
+                locked(record).failed.insert(element);
+            }
+            Err(error)
+        }
+    }
+}
+
+fn read(connection: &mut Connection, record: &Mutex<Record>) -> Result<()> {
+    let first = list_of(locked(record).next_element).saturating_sub(2 * HOT_LISTS_COUNT);
+    note_seen(
+        record,
+        &connection.sql(&format!("SELECT id, elements FROM lists.list WHERE {first} <= id"))?,
+    );
+    Ok(())
+}
+
+fn note_seen(record: &Mutex<Record>, answer: &str) {
+    for (list, value) in rows(answer).expect("the statement returns lists") {
+        let mut record = locked(record);
+        let values = record.seen.entry(list).or_default();
+        if !values.iter().any(|known| known.starts_with(value)) {
+            values.retain(|known| !value.starts_with(known));
+            values.push(value.to_owned());
+        }
+    }
+}

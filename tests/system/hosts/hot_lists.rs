@@ -1,0 +1,69 @@
+//! Clients that contend for a few rows never see a value that a crash of the writer then loses.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::hosts::{self, Lists, Network};
+use test_support::scaled;
+
+/// In each direction.
+const DELAY: Duration = Duration::from_millis(10);
+/// Every so many crashes, the writer's whole host loses power.
+const POWER_CUT_PERIOD: usize = 5;
+
+/// Crashes the writer under load, and returns the anomalies. Its host is cut off first, so that the WAL in flight is lost.
+fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Result<Vec<String>> {
+    for host in network.three_hosts(&["--engine", engine])? {
+        host.delay(DELAY)?;
+    }
+    let lists = Lists::start(network)?;
+    for crash in 1..=crashes_count {
+        network.wait_until_redundant()?;
+        let writer = network.writer_host()?;
+        lists.wait_for_more(network, 50)?;
+        writer.isolate()?;
+        if crash % POWER_CUT_PERIOD == 0 {
+            writer.reboot()?;
+            writer.delay(DELAY)?;
+        } else {
+            // The instance process ends with its server.
+            writer.shell("pkill -KILL -x 'postgres|mariadbd'")?;
+            network.heal()?;
+        }
+        lists.wait_for_more(network, 1)?;
+    }
+    lists.anomalies(network)
+}
+
+fn every_value_lasts(engine: &'static str) -> Result<()> {
+    hosts::isolated(|network| {
+        let anomalies = crash_writers(network, engine, scaled(POWER_CUT_PERIOD, 100))?;
+        ensure!(anomalies.is_empty(), "{anomalies:#?}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn every_value_of_a_hot_postgresql_row_lasts() -> Result<()> {
+    every_value_lasts("postgresql")
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn every_value_of_a_hot_mariadb_row_lasts() -> Result<()> {
+    every_value_lasts("mariadb")
+}
+
+#[test]
+fn the_check_fails_without_the_wait_before_a_reply() -> Result<()> {
+    hosts::isolated(|network| {
+        network.set_variable("BOREALIS_TEST_INJECTED_BUGS", "no-wait-before-reply");
+        let anomalies = crash_writers(network, "postgresql", 2)?;
+        ensure!(
+            !anomalies.is_empty() && anomalies.iter().all(|anomaly| anomaly.contains("did not last")),
+            "{anomalies:#?}"
+        );
+        Ok(())
+    })
+}
