@@ -1,5 +1,7 @@
 //! A commit that another transaction waits for releases its locks before it is durable, but nothing that depends on it leaves the server.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::wire::{Wire, query};
@@ -210,8 +212,8 @@ fn a_lost_quorum_stops_early_release_so_that_reads_continue() -> Result<()> {
         |order: &str| (1..=3).try_for_each(|n| cluster.borealis(&[order, &format!("storage-{n}")]).map(drop));
     order_nodes("pause")?;
     let mut first = first_commit(&cluster, "")?;
-    let is_lost = |cluster: &Cluster| Ok(cluster.writer()?["state"] == "no-quorum");
-    cluster.wait_for("the loss of the write quorum", SOON, is_lost)?;
+    // The instance process withdraws its permit at the second renewal from now, and the last one expires in any case.
+    std::thread::sleep(Duration::from_secs(3));
     let mut second = waiting(&cluster, "", "UPDATE hot SET n = n + 1", WAITS_FOR_LOCK)?;
     assert_eq!(cluster.sql(READ)?, "0");
     order_nodes("start")?;

@@ -11,7 +11,8 @@ const DELAY: Duration = Duration::from_millis(10);
 /// Every so many crashes, the writer's whole host loses power.
 const POWER_CUT_PERIOD: usize = 5;
 
-/// Crashes the writer under load, and returns the anomalies. Its host is cut off first, so that the WAL in flight is lost.
+/// Crashes the writer under load, and returns the anomalies. Its host is cut off until another one commits, so that the WAL in
+/// flight is lost.
 fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Result<Vec<String>> {
     for host in network.three_hosts(&["--engine", engine])? {
         host.delay(DELAY)?;
@@ -22,15 +23,19 @@ fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Resul
         let writer = network.writer_host()?;
         lists.wait_for_more(network, 50)?;
         writer.isolate()?;
-        if crash % POWER_CUT_PERIOD == 0 {
-            writer.reboot()?;
-            writer.delay(DELAY)?;
+        let is_power_cut = crash % POWER_CUT_PERIOD == 0;
+        if is_power_cut {
+            writer.kill()?;
         } else {
             // The instance process ends with its server.
             writer.shell("pkill -KILL -x 'postgres|mariadbd'")?;
-            network.heal()?;
         }
         lists.wait_for_more(network, 1)?;
+        if is_power_cut {
+            writer.reboot()?;
+            writer.delay(DELAY)?;
+        }
+        network.heal()?;
     }
     lists.anomalies(network)
 }
