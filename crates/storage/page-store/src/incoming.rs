@@ -24,6 +24,8 @@ use crate::store::PageStore;
 
 /// Bytes in one layer, about: a layer of a long pass is finished, and another begun.
 const LAYER_BYTES: u64 = 1 << 30;
+/// The same in blocks, which bounds the memory of its index if they are compressed well.
+const LAYER_BLOCKS: usize = 60_000;
 
 /// A part of a pass over the versions of peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +108,9 @@ impl PageStore {
     fn finish_layers(&self, segment: &SegmentStore, incoming: &mut Incoming, part: PassPart) -> Result<(), ReadError> {
         let done = incoming.parts.values().filter(|expected| expected.is_none()).count();
         let ends = part.parts as usize <= done;
-        let is_due = |writer: &mut LayerWriter| ends || LAYER_BYTES <= writer.written();
+        let is_due = |writer: &mut LayerWriter| {
+            ends || LAYER_BYTES <= writer.written() || LAYER_BLOCKS <= writer.run_blocks_count()
+        };
         let mut layers: Vec<Arc<Layer>> = Vec::new();
         for writer in incoming.writers.iter_mut().filter_map(|place| place.take_if(is_due)) {
             let finished = writer.finish_unsynced();

@@ -16,6 +16,8 @@ use crate::log_index::{Part, Place, Range, encode_all};
 
 /// A batch with fewer bytes of records shares its receive buffer with other segments' batches, which its versions would keep in memory.
 const OWN_BUFFER_BYTES_MIN: usize = 64 << 10;
+/// A longer record is often divided into excerpts, which are copies. A few short records would then keep the whole batch in memory, too.
+const SHORT_RECORD_BYTES_MAX: usize = 8 << 10;
 
 /// Long records of which not every piece has come yet. What their pieces take is bounded: a record for which there is no
 /// room is followed to its end, and then counts as one that cannot be read.
@@ -158,13 +160,13 @@ pub(crate) fn versions(
 ) {
     let mut touches = Vec::new();
     let mut places = Vec::with_capacity(batch.items.len());
-    let mut copied = copy_of_few_records(batch);
+    let (mut copied, copied_bytes_max) = copy_of_few_records(batch);
     for item in &batch.items {
         match item {
             Item::Record { end, bytes } => {
                 let position = Position::new(batch.epoch, *end);
                 let elsewhere = elsewhere(batch, position);
-                let copy = copied.as_mut().map(|copied| copied.split_to(bytes.len()));
+                let copy = (bytes.len() <= copied_bytes_max).then(|| copied.split_to(bytes.len()));
                 let bytes = copy.as_ref().unwrap_or(bytes);
                 let place = record(engine, position, bytes, elsewhere, &mut touches, &mut insert);
                 places.push((*end, place));
@@ -220,18 +222,26 @@ pub(crate) fn versions(
     }
 }
 
-/// The whole records of a small batch, one after the other.
-fn copy_of_few_records(batch: &Batch) -> Option<Bytes> {
-    let records = batch.items.iter().filter_map(|item| match item {
-        Item::Record { bytes, .. } => Some(bytes),
-        Item::Fragment { .. } | Item::Image { .. } => None,
-    });
-    let bytes: usize = records.clone().map(Bytes::len).sum();
-    (bytes < OWN_BUFFER_BYTES_MIN).then(|| {
-        let mut copy = Vec::with_capacity(bytes);
-        records.for_each(|record| copy.extend_from_slice(record));
-        copy.into()
-    })
+/// The whole records of a small batch, or the short ones of a batch that is mostly long ones. They follow each other, and are all those of
+/// at most the length that is returned with them.
+fn copy_of_few_records(batch: &Batch) -> (Bytes, usize) {
+    let up_to = |bytes_max: usize| {
+        batch.items.iter().filter_map(move |item| match item {
+            Item::Record { bytes, .. } if bytes.len() <= bytes_max => Some(bytes),
+            _ => None,
+        })
+    };
+    let [all, short]: [usize; 2] = [usize::MAX, SHORT_RECORD_BYTES_MAX].map(|max| up_to(max).map(Bytes::len).sum());
+    let (bytes_max, bytes) = if all < OWN_BUFFER_BYTES_MIN {
+        (usize::MAX, all)
+    } else if short < all / 2 {
+        (SHORT_RECORD_BYTES_MAX, short)
+    } else {
+        return (Bytes::new(), 0);
+    };
+    let mut copy = Vec::with_capacity(bytes);
+    up_to(bytes_max).for_each(|record| copy.extend_from_slice(record));
+    (copy.into(), bytes_max)
 }
 
 fn unreadable(position: Position, error: &EngineError) -> Version {
@@ -330,5 +340,37 @@ impl<'a> Division<'a> {
             None if self.parts.is_empty() => Place::Here(self.record.clone()),
             None => Place::Divided(self.parts, self.record.slice(self.end..)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use units::{Epoch, GroupId, Lsn, VolumeId};
+
+    use super::*;
+
+    #[test]
+    fn records_are_copied_where_they_would_keep_much_more_in_memory() {
+        let copied_bytes = |lengths: &[usize]| {
+            let end = Lsn::from_raw(1 << 20);
+            let record = |length: &usize| Item::Record {
+                end,
+                bytes: vec![0; *length].into(),
+            };
+            let batch = Batch {
+                volume: VolumeId::from_bytes([1; 16]),
+                group: GroupId::LEAD,
+                epoch: Epoch::from_raw(1),
+                end,
+                previous: Position::ZERO,
+                header: None,
+                items: lengths.iter().map(record).collect(),
+                elsewhere: Vec::new(),
+            };
+            copy_of_few_records(&batch).0.len()
+        };
+        assert_eq!(copied_bytes(&[10, 20_000]), 20_010);
+        assert_eq!(copied_bytes(&[10, 200_000, 30]), 40);
+        assert_eq!(copied_bytes(&[1000; 200]), 0);
     }
 }

@@ -315,6 +315,11 @@ impl LayerWriter {
         self.written
     }
 
+    /// The blocks of runs so far, whose index entries are in memory.
+    pub(crate) fn run_blocks_count(&self) -> usize {
+        self.blocks.len()
+    }
+
     fn write_block(&mut self, first_key: Key, packed: &[u8], filter: &[u8]) -> std_io::Result<()> {
         self.filters.bytes(filter);
         let stored = self.cipher.encrypt_block(&first_key, packed);

@@ -11,6 +11,7 @@ use super::runs::{Runs, Wanted};
 use crate::error::ReadError;
 use crate::key::{Key, Version, order};
 use crate::layer::Scan;
+use crate::memtable::VERSION_BYTES;
 use crate::segment_store::SegmentStore;
 
 /// Where versions of the key come from, in the order of their positions.
@@ -110,7 +111,10 @@ pub(super) fn give(
             }
         }
         order(&mut same);
-        bytes += same.iter().map(Version::bytes).sum::<usize>();
+        bytes += same
+            .iter()
+            .map(|version| VERSION_BYTES + version.bytes())
+            .sum::<usize>();
         given.extend(same);
     }
     let mut runs = Runs::new(segment.keys.cipher()?);
