@@ -46,7 +46,7 @@ impl StoreConfig {
 }
 
 impl Default for StoreConfig {
-    /// About 80 MiB of memory; 130 MiB while memtables cannot be written out as fast as log comes in. Only while a record of
+    /// About 80 MiB of memory; 105 MiB while memtables cannot be written out as fast as log comes in. Only while a record of
     /// hundreds of megabytes comes in, it is as much more.
     fn default() -> StoreConfig {
         StoreConfig {

@@ -37,7 +37,7 @@ use crate::search::View;
 use crate::segment_store::SegmentStore;
 
 /// Memtables may outgrow their limit so many times before appending waits until one is written out.
-pub(crate) const MEMTABLES_OVERRUN: usize = 3;
+pub(crate) const MEMTABLES_OVERRUN: usize = 2;
 /// Appending measures the memtables so many times while as much log comes in as their limit is. It looks at every segment.
 const MEASUREMENTS_PER_MEMTABLE: usize = 256;
 

@@ -107,7 +107,7 @@ fn default_journal() -> u64 {
 }
 
 impl StorageConfig {
-    /// The page store's share: an eighth for memtables, but no more than by default (three times as much while they cannot be
+    /// The page store's share: an eighth for memtables, but no more than by default (twice as much while they cannot be
     /// written out as fast as log comes in), an eighth for cached blocks, a quarter of that for the indexes of layers, and what the
     /// page cache takes by default. The rest is for the journal's tail at start, messages on their way, scans, and the links of batches.
     pub fn store(&self) -> StoreConfig {
