@@ -105,15 +105,15 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         } else {
             is_ddl(session)
         };
-        let is_non_atomic = is_ddl || XA_STEPS.has_statement_of(session);
-        let _open = is_non_atomic.then(|| (Changing::begin(), NonAtomic::begin()));
+        let is_xa_step = XA_STEPS.has_statement_of(session);
+        let _open = (is_ddl || is_xa_step).then(|| (Changing::begin(), NonAtomic::begin()));
         let executed = unrepeatable::watch(session, || read_only::execute(session, is_prepared));
         if executed.has_unlogged_rows || (executed.error == 0 && NEVER_LOGGED.has_statement_of(session)) {
             renew_readers("a statement has made a change without logging it");
         }
         let ends_unrepeatable = unrepeatable::reason().is_none() && UNREPEATABLE.take().is_some();
-        // InnoDB may have left the sync of this statement's last step to a prepare, which does not wait.
-        if let Some(instance) = instance().filter(|_| ends_unrepeatable || is_non_atomic) {
+        // A step of XA reaches InnoDB after the binlog, and InnoDB may have left its sync to a prepare that does not wait.
+        if let Some(instance) = instance().filter(|_| ends_unrepeatable || is_xa_step) {
             instance.sync();
         }
         executed.error
