@@ -53,6 +53,11 @@ pub fn find(matches: impl Fn(&[u8]) -> bool) -> Vec<Oid> {
     }
 }
 
+/// The functions whose C names begin with one of these words.
+pub fn starting_with(beginnings: &str) -> Vec<Oid> {
+    find(|name| beginnings.split(' ').any(|start| name.starts_with(start.as_bytes())))
+}
+
 /// Replaces functions by name, and gives the stock ones; in the postmaster, so that every process has them.
 pub fn replace<const COUNT: usize>(replacements: [(&CStr, Function); COUNT]) -> [PGFunction; COUNT] {
     // SAFETY: both are PostgreSQL's own; the table has as many entries as the count says.

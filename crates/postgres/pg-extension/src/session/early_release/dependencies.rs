@@ -26,7 +26,7 @@ pub(super) fn with<R>(body: impl FnOnce(&mut Session, &Marks) -> R) -> R {
     SESSION.with_borrow_mut(|session| body(session, shared_memory::early_commits()))
 }
 
-/// The durable position, or anything beyond the marks if the server has had no early commit.
+/// The durable position. A server that has had no early commit need not read it.
 #[inline]
 fn durable() -> u64 {
     match shared_memory::early_commits().latest() {

@@ -48,9 +48,7 @@ static IS_IN_UNTRACKED_STATEMENT: ProcessLocal<Cell<bool>> = ProcessLocal(Cell::
 
 /// Runs in the postmaster.
 pub(super) fn install() {
-    FUNCTIONS.get_or_init(|| {
-        builtin_functions::find(|name| BUILT_INS.split(' ').any(|start| name.starts_with(start.as_bytes())))
-    });
+    FUNCTIONS.get_or_init(|| builtin_functions::starting_with(BUILT_INS));
     self_check::replace_import("dlopen", libc::dlopen as _, open_library as _);
 }
 

@@ -31,9 +31,7 @@ static STOCK_MESSAGES: OnceLock<[PGFunction; MESSAGES.len()]> = OnceLock::new();
 
 /// Runs in the postmaster.
 pub(super) fn install() {
-    FUNCTIONS.get_or_init(|| {
-        builtin_functions::find(|name| BUILT_INS.split(' ').any(|start| name.starts_with(start.as_bytes())))
-    });
+    FUNCTIONS.get_or_init(|| builtin_functions::starting_with(BUILT_INS));
     STOCK_MESSAGES.get_or_init(|| builtin_functions::replace(MESSAGES));
 }
 
