@@ -18,7 +18,7 @@ pub(super) const BLOCKS: u32 = 6;
 
 pub(super) fn config() -> StoreConfig {
     StoreConfig {
-        memtable_bytes_max: 6 << 10,
+        memtable_bytes_max: 9 << 10,
         cache_bytes_max: 64 << 10,
         index_cache_bytes_max: 1 << 10,
         page_cache_bytes_max: 40 << 10,
