@@ -40,24 +40,22 @@ fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Resul
     lists.anomalies(network)
 }
 
-fn every_value_lasts(engine: &'static str) -> Result<()> {
-    hosts::isolated(|network| {
-        let anomalies = crash_writers(network, engine, scaled(POWER_CUT_PERIOD, 100))?;
-        ensure!(anomalies.is_empty(), "{anomalies:#?}");
-        Ok(())
-    })
+fn every_value_lasts(network: &Network, engine: &str) -> Result<()> {
+    let anomalies = crash_writers(network, engine, scaled(POWER_CUT_PERIOD, 100))?;
+    ensure!(anomalies.is_empty(), "{anomalies:#?}");
+    Ok(())
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn every_value_of_a_hot_postgresql_row_lasts() -> Result<()> {
-    every_value_lasts("postgresql")
+    hosts::isolated(|network| every_value_lasts(network, "postgresql"))
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn every_value_of_a_hot_mariadb_row_lasts() -> Result<()> {
-    every_value_lasts("mariadb")
+    hosts::isolated(|network| every_value_lasts(network, "mariadb"))
 }
 
 #[test]
