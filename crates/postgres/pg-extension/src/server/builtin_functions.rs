@@ -40,8 +40,9 @@ pub fn is_replaced(function: Oid) -> bool {
     REPLACED.with_borrow(|replaced| replaced.contains(&function))
 }
 
-/// The functions whose C names match.
-pub fn find(matches: impl Fn(&[u8]) -> bool) -> Vec<Oid> {
+/// The functions whose C names begin with one of these words.
+pub fn starting_with(beginnings: &str) -> Vec<Oid> {
+    let matches = |name: &[u8]| beginnings.split(' ').any(|start| name.starts_with(start.as_bytes()));
     // SAFETY: the table has as many entries as the count says, and each name is a constant text.
     unsafe {
         let table = std::slice::from_raw_parts((&raw const fmgr_builtins).cast::<Builtin>(), fmgr_nbuiltins as usize);
@@ -51,11 +52,6 @@ pub fn find(matches: impl Fn(&[u8]) -> bool) -> Vec<Oid> {
             .map(|entry| entry.oid)
             .collect()
     }
-}
-
-/// The functions whose C names begin with one of these words.
-pub fn starting_with(beginnings: &str) -> Vec<Oid> {
-    find(|name| beginnings.split(' ').any(|start| name.starts_with(start.as_bytes())))
 }
 
 /// Replaces functions by name, and gives the stock ones; in the postmaster, so that every process has them.
