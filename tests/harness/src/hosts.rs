@@ -18,6 +18,7 @@ mod ledger;
 mod lists;
 mod membership;
 mod network;
+mod roaming;
 mod wan;
 
 pub use clients::{Account, Connection, PORT};

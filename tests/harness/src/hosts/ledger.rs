@@ -5,15 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Error, Result, anyhow, ensure};
 
-use super::clients::{PORT, Verdict};
+use super::clients::{Connection, Verdict};
 use super::lan::locked;
 use super::network::Network;
+use super::roaming::{self, Work};
 use crate::{PAUSE, SOON, Troubles};
-
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Clients of either engine that insert one row in each transaction. A client that loses its connection tries the next host.
 pub struct Ledger {
@@ -41,7 +39,7 @@ impl Ledger {
         let record = Arc::<Mutex<Record>>::default();
         let start = |number| {
             let (network, record) = (network.clone(), record.clone());
-            std::thread::spawn(move || run_client(&network, number, &record))
+            std::thread::spawn(move || roaming::run(&network, number, &*record))
         };
         Ok(Ledger {
             clients: (0..clients_count).map(start).collect(),
@@ -121,10 +119,10 @@ impl Drop for Ledger {
 }
 
 impl Record {
-    /// The ID of the next row, or `None` once the ledger has stopped.
-    fn begin(&mut self) -> Option<u64> {
+    /// The ID of the next row.
+    fn begin(&mut self) -> u64 {
         self.next_id += 1;
-        (!self.is_stopped).then_some(self.next_id - 1)
+        self.next_id - 1
     }
 
     /// Returns the error if it has ended the connection.
@@ -147,32 +145,22 @@ impl Record {
     }
 }
 
-fn run_client(network: &Network, mut position: usize, record: &Mutex<Record>) {
-    while !locked(record).is_stopped {
-        if let Err(error) = run_session(network, position, record) {
-            locked(record).troubles.dropped += 1;
-            locked(record).last_error = Some(format!("{error:#}"));
-            position += 1;
-            std::thread::sleep(RECONNECT_PAUSE);
-        }
+impl Work for Mutex<Record> {
+    fn is_stopped(&self) -> bool {
+        locked(self).is_stopped
     }
-}
 
-/// Inserts rows until the connection ends, the ledger stops or a host is added.
-fn run_session(network: &Network, position: usize, record: &Mutex<Record>) -> Result<()> {
-    let known = network.endpoints();
-    let address = known[position.checked_rem(known.len()).context("no endpoint is running")?];
-    let mut connection = network
-        .lan
-        .account()?
-        .connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
-    while network.endpoints().iter().all(|address| known.contains(address)) {
-        let Some(id) = locked(record).begin() else { break };
+    fn step(&self, connection: &mut Connection) -> Result<()> {
+        let id = locked(self).begin();
         let outcome = connection.sql(&format!("INSERT INTO ledger.entry VALUES ({id}, repeat('x', 100))"));
-        locked(record)
-            .finish(id, outcome)
-            .with_context(|| format!("at {address}"))?;
+        locked(self).finish(id, outcome)?;
         std::thread::sleep(test_support::scaled(PAUSE, Duration::from_millis(2)));
+        Ok(())
     }
-    Ok(())
+
+    fn note_disconnection(&self, error: Error) {
+        let mut record = locked(self);
+        record.troubles.dropped += 1;
+        record.last_error = Some(format!("{error:#}"));
+    }
 }

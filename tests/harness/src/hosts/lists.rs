@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use super::clients::{Connection, PORT, Verdict};
+use super::clients::{Connection, Verdict};
 use super::lan::locked;
 use super::network::Network;
+use super::roaming::{self, Work};
 
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 const APPENDERS_COUNT: usize = 8;
 const READERS_COUNT: usize = 2;
 /// So many lists are appended to at a time.
@@ -56,7 +54,7 @@ impl Lists {
         let start = |number| {
             let (network, record) = (network.clone(), record.clone());
             let step = if number < APPENDERS_COUNT { append } else { read };
-            std::thread::spawn(move || run_client(&network, number, &record, step))
+            std::thread::spawn(move || roaming::run(&network, number, &Client { record, step }))
         };
         Ok(Lists {
             clients: (0..APPENDERS_COUNT + READERS_COUNT).map(start).collect(),
@@ -111,31 +109,18 @@ impl Drop for Lists {
     }
 }
 
-type Step = fn(&mut Connection, &Mutex<Record>) -> Result<()>;
+struct Client {
+    record: Arc<Mutex<Record>>,
+    step: fn(&mut Connection, &Mutex<Record>) -> Result<()>,
+}
 
-/// A client that loses its connection tries the next host.
-fn run_client(network: &Network, mut position: usize, record: &Mutex<Record>, step: Step) {
-    let run_session = |position: usize| -> Result<()> {
-        let endpoints = network.endpoints();
-        let address = endpoints
-            .iter()
-            .cycle()
-            .nth(position)
-            .context("no host has an endpoint")?;
-        let mut connection = network
-            .lan
-            .account()?
-            .connect((*address, PORT).into(), STATEMENT_TIMEOUT)?;
-        while !locked(record).is_stopped {
-            step(&mut connection, record)?;
-        }
-        Ok(())
-    };
-    while !locked(record).is_stopped {
-        if run_session(position).is_err() {
-            position += 1;
-            std::thread::sleep(RECONNECT_PAUSE);
-        }
+impl Work for Client {
+    fn is_stopped(&self) -> bool {
+        locked(&self.record).is_stopped
+    }
+
+    fn step(&self, connection: &mut Connection) -> Result<()> {
+        (self.step)(connection, &self.record)
     }
 }
 
