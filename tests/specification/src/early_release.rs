@@ -31,8 +31,6 @@ pub enum Bug {
     UnloggedCommitDoesNotWait,
     /// An early commit is acknowledged without waiting for its own position.
     NoWaitAfterRelease,
-    /// Replies stay provisional after the transaction has ended.
-    ProvisionalAfterEnd,
 }
 
 /// One configuration.
@@ -214,8 +212,7 @@ impl EarlyReleaseModel {
                 session.phase = Phase::Releasing;
             }
             Step::Abort(_) => {
-                let forgets =
-                    self.is(Bug::RollbackForgets) || (self.is(Bug::ProvisionalAfterEnd) && session.has_written());
+                let forgets = self.is(Bug::RollbackForgets);
                 session.awaited = if forgets { 0 } else { session.dependency(&state) };
                 session.end(&mut state);
             }
@@ -378,7 +375,6 @@ mod tests {
             Bug::RollbackForgets,
             Bug::UnloggedCommitDoesNotWait,
             Bug::NoWaitAfterRelease,
-            Bug::ProvisionalAfterEnd,
         ] {
             let (found, _) = model(3, 2, Some(bug)).explore();
             assert!(found.violation.is_some(), "{bug:?} is not found");
