@@ -1,5 +1,7 @@
 //! A driver's connection, which outlives its errors and reports their numbers.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, anyhow};
 use mysql::prelude::Queryable;
 use mysql::{Conn, Error, OptsBuilder, Row, Value};
@@ -12,10 +14,16 @@ pub struct Connection(Conn);
 impl Connection {
     /// Logs in.
     pub fn open(address: &Address) -> Result<Connection> {
-        let options = OptsBuilder::new()
-            .ip_or_hostname(Some("127.0.0.1"))
-            .tcp_port(address.port)
-            .prefer_socket(false);
+        let options = OptsBuilder::new().ip_or_hostname(Some("127.0.0.1"));
+        Connection::log_in(options.tcp_port(address.port).prefer_socket(false), address)
+    }
+
+    /// Logs in with the same account at a server's Unix socket.
+    pub fn open_socket(socket: &Path, address: &Address) -> Result<Connection> {
+        Connection::log_in(OptsBuilder::new().socket(socket.to_str()), address)
+    }
+
+    fn log_in(options: OptsBuilder, address: &Address) -> Result<Connection> {
         let options = options
             .user(Some(&address.user))
             .pass(Some(&address.password))

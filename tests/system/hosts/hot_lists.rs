@@ -12,13 +12,17 @@ const DELAY: Duration = Duration::from_millis(10);
 const POWER_CUT_PERIOD: usize = 5;
 
 /// Crashes the writer under load, and returns the anomalies. Its host is cut off until another one commits, so that the WAL in
-/// flight is lost.
+/// flight is lost. MariaDB commits in another way once it has a reader, so it gets one halfway.
 fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Result<Vec<String>> {
     for host in network.three_hosts(&["--engine", engine])? {
         host.delay(DELAY)?;
     }
     let lists = Lists::start(network)?;
     for crash in 1..=crashes_count {
+        if engine == "mariadb" && crash == crashes_count / 2 + 1 {
+            network.wait_until_redundant()?;
+            network.writer_host()?.shell("borealis reader add")?;
+        }
         network.wait_until_redundant()?;
         let writer = network.writer_host()?;
         lists.wait_for_more(network, 50)?;
@@ -58,15 +62,22 @@ fn every_value_of_a_hot_mariadb_row_lasts() -> Result<()> {
     hosts::isolated(|network| every_value_lasts(network, "mariadb"))
 }
 
+fn check_fails_without_the_wait(network: &Network, engine: &str) -> Result<()> {
+    network.set_variable("BOREALIS_TEST_INJECTED_BUGS", "no-wait-before-reply");
+    let anomalies = crash_writers(network, engine, 2)?;
+    ensure!(
+        !anomalies.is_empty() && anomalies.iter().all(|anomaly| anomaly.contains("did not last")),
+        "{anomalies:#?}"
+    );
+    Ok(())
+}
+
 #[test]
-fn the_check_fails_without_the_wait_before_a_reply() -> Result<()> {
-    hosts::isolated(|network| {
-        network.set_variable("BOREALIS_TEST_INJECTED_BUGS", "no-wait-before-reply");
-        let anomalies = crash_writers(network, "postgresql", 2)?;
-        ensure!(
-            !anomalies.is_empty() && anomalies.iter().all(|anomaly| anomaly.contains("did not last")),
-            "{anomalies:#?}"
-        );
-        Ok(())
-    })
+fn the_check_fails_if_postgresql_does_not_wait_before_a_reply() -> Result<()> {
+    hosts::isolated(|network| check_fails_without_the_wait(network, "postgresql"))
+}
+
+#[test]
+fn the_check_fails_if_mariadb_does_not_wait_before_a_reply() -> Result<()> {
+    hosts::isolated(|network| check_fails_without_the_wait(network, "mariadb"))
 }

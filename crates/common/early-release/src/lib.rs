@@ -10,10 +10,12 @@
 //!   position. So either the commit stays invisible, or the suspension waits for it.
 
 pub mod config;
+mod group;
 mod marks;
 mod session;
 mod tables;
 
+pub use group::{Group, LogSync};
 pub use marks::Marks;
 pub use session::Session;
 pub use tables::Tables;

@@ -16,15 +16,20 @@ pub struct Marks {
 
 impl Default for Marks {
     fn default() -> Marks {
+        Marks::new()
+    }
+}
+
+impl Marks {
+    /// The marks of a server that has had no early commit.
+    pub const fn new() -> Marks {
         Marks {
             latest: AtomicU64::new(0),
             suspensions_count: AtomicU64::new(0),
             of_classes: [const { AtomicU64::new(0) }; TABLE_CLASSES_COUNT],
         }
     }
-}
 
-impl Marks {
     /// Marks the tables that a commit has written, and returns whether it may become visible. Its log ends at `position`, and must be
     /// on its way to the storage nodes.
     pub fn try_release(&self, written: &Tables, position: u64) -> bool {

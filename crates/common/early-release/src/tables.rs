@@ -22,6 +22,15 @@ impl Tables {
         self.0[class / WORD_BITS] |= 1 << (class % WORD_BITS);
     }
 
+    /// Adds all tables of another set.
+    pub fn add_all(&mut self, other: &Tables) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own |= other);
+    }
+
+    pub(crate) fn overlaps(&self, other: &Tables) -> bool {
+        self.0.iter().zip(other.0).any(|(own, other)| own & other != 0)
+    }
+
     pub(crate) fn classes(&self) -> impl Iterator<Item = usize> {
         self.0.iter().enumerate().flat_map(|(index, word)| {
             let rests = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));

@@ -29,6 +29,8 @@ pub struct Permits {
     _epoch_and_volume: [AtomicU64; 3],
     /// It is not zero while the volume is full.
     pub is_full: AtomicU64,
+    /// It is not zero while a global database has an RPO, which may hold commits for a long time.
+    pub has_rpo: AtomicU64,
 }
 
 impl Deadline {

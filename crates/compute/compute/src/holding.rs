@@ -39,6 +39,8 @@ pub(crate) struct Holding {
     metadata: Rc<Metadata>,
     lease: Lease,
     space: Space,
+    /// What the server was last told.
+    has_rpo: Option<bool>,
     sender: mpsc::UnboundedSender<Outcome>,
     outcomes: mpsc::UnboundedReceiver<Outcome>,
 }
@@ -52,6 +54,7 @@ impl Holding {
             watch,
             metadata: Rc::new(metadata),
             lease,
+            has_rpo: None,
             space: Space::default(),
             sender,
             outcomes,
@@ -118,6 +121,14 @@ impl Holding {
             status.is_full = is_full;
         }
         Ok(())
+    }
+
+    /// Has the server keep the locks of its commits while there is an RPO.
+    pub(crate) fn note_rpo(&mut self, has_rpo: bool) -> Result<(), Ended> {
+        match self.has_rpo.replace(has_rpo) == Some(has_rpo) {
+            true => Ok(()),
+            false => self.lease.publish_has_rpo(has_rpo),
+        }
     }
 
     /// Tells what moves.

@@ -65,6 +65,7 @@ pub(crate) fn prepare(instance: &Instance) -> std::io::Result<()> {
             let file = LeaseFile::open(&path)?;
             file.write_unlimited()?;
             file.write_is_full(false)?;
+            file.write_has_rpo(false)?;
             server_user::allow(&path, Permission::Read)
         }
     }
@@ -190,6 +191,12 @@ impl Lease {
     pub(crate) fn publish_is_full(&self, is_full: bool) -> Result<(), Ended> {
         let written = self.shared.state().file.write_is_full(is_full);
         written.map_err(|error| broken("tell the server whether the volume is full", &error))
+    }
+
+    /// Tells the server whether a global database has an RPO.
+    pub(crate) fn publish_has_rpo(&self, has_rpo: bool) -> Result<(), Ended> {
+        let written = self.shared.state().file.write_has_rpo(has_rpo);
+        written.map_err(|error| broken("tell the server whether there is an RPO", &error))
     }
 
     /// Whether the server may answer reads. `None`: the lease is not in force.

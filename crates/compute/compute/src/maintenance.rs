@@ -86,6 +86,7 @@ impl Held {
         }
         self.holding
             .watch_space(self.shipping.copies.bytes_sent.get(), &mut process.status.borrow_mut())?;
+        self.holding.note_rpo(process.instance.topology.has_rpo())?;
         self.tell(process);
         if self.next_survey <= Instant::now() {
             self.survey(process);

@@ -37,7 +37,7 @@ use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
 use crate::first_start::{ReplicationReset, last_binlog_number};
 use crate::flush::{FlushBuilder, decode_marks};
-use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
+use crate::local::{Local, TEMPORARY, make_file};
 use crate::maintenance::activity::ServerInspector;
 use crate::maintenance::{APPLIED_OPTIONS, Session, account};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
@@ -199,7 +199,7 @@ impl MariaDb {
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
             .arg(path_argument("pid-file", &temporary.join("mariadbd.pid")))
-            .arg(path_argument("socket", &folder.join(SOCKETS).join("mariadb")))
+            .arg(path_argument("socket", &folder.join(mariadb_messages::socket::SERVER)))
             .arg(format!("--bind-address={}", config.listen_address))
             .arg(format!("--port={}", config.port))
             .arg(format!("--innodb-log-file-size={}", log.file_bytes()))

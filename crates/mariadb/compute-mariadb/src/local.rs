@@ -30,7 +30,7 @@ use crate::{pages, unsettled};
 /// In an instance's folder: MariaDB's temporary files,
 pub(crate) const TEMPORARY: &str = "temporary";
 /// and the sockets.
-pub(crate) const SOCKETS: &str = "sockets";
+const SOCKETS: &str = "sockets";
 /// All that a writer epoch makes there.
 const FOLDERS: [&str; 3] = [DATA, TEMPORARY, SOCKETS];
 

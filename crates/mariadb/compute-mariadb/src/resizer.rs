@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use compute::capacity::{Assignment, CAPACITY_BYTES_MIN, POLL_INTERVAL};
 use compute::memory::Room;
-use compute::status::{InstanceStatus, MemoryStatus};
+use compute::status::{EarlyCommitStatus, InstanceStatus, MemoryStatus};
 use compute::task::Task;
-use mariadb_messages::memory::{Report, SOCKET};
+use mariadb_messages::memory::{Report, SOCKET, Words};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 
@@ -54,10 +54,14 @@ impl Resizer {
         }
     }
 
-    /// Reports the memory and the backends.
+    /// Reports the memory, the backends and the early commits.
     pub(crate) fn report(&self, status: &mut InstanceStatus) {
         let report = self.state.report.get();
         status.backends = report.map_or(0, |report| report.sessions.into());
+        status.early_commits = report.map_or_else(EarlyCommitStatus::default, |report| EarlyCommitStatus {
+            commits: report.early_commits_count,
+            waits: report.early_waits_count,
+        });
         status.memory = report.map(|report| MemoryStatus {
             capacity_bytes: self.state.assignment.borrow().applied(),
             capacity_bytes_max: self.capacity_bytes_max,
@@ -134,7 +138,7 @@ impl State {
 async fn read_report(folder: &Path) -> io::Result<Report> {
     let mut stream = UnixStream::connect(folder.join(SOCKET)).await?;
     server_user::verify_peer(&stream)?;
-    let mut words = [[0; 4]; 4];
+    let mut words = Words::default();
     stream.read_exact(words.as_flattened_mut()).await?;
     Ok(Report::decode(words))
 }

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use mariadb_messages::AUDIT_FILE;
+pub use mariadb_messages::early_release;
 use mariadb_messages::galera::FREE_SETTINGS;
 
 use crate::programs::SETTINGS_READER;

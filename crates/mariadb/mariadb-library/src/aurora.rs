@@ -14,28 +14,16 @@ use mariadb_messages::maintenance::RETENTION_VIEW;
 use mariadb_messages::{Role, Setup};
 
 use crate::calls;
-use crate::plugins::{self, Plugin, Variable};
+use crate::plugins::{self, BasicVariable, DAEMON, Plugin, Variable};
 use crate::protected_settings::innodb_variable;
 use crate::symbols::try_find;
 
-/// `MYSQL_DAEMON_PLUGIN`.
-const DAEMON: c_int = 3;
 /// `PLUGIN_VAR_STR`, `PLUGIN_VAR_READONLY` and `PLUGIN_VAR_NOCMDOPT`.
 const CONSTANT_TEXT: c_int = 0x5 | 0x200 | 0x800;
 
 /// The values of the two variables. Their texts are never freed, because a session may be reading them.
 static SERVER_ID: AtomicPtr<c_char> = AtomicPtr::new(null_mut());
 static VERSION: AtomicPtr<c_char> = AtomicPtr::new(null_mut());
-
-/// `DECLARE_MYSQL_SYSVAR_BASIC`.
-#[repr(C)]
-struct BasicVariable<T> {
-    header: Variable,
-    comment: *const c_char,
-    check_and_update: [usize; 2],
-    value: *mut T,
-    default: T,
-}
 
 /// Must run before MariaDB's `main`.
 pub(crate) fn install(setup: &Setup) {
@@ -50,9 +38,7 @@ pub(crate) fn install(setup: &Setup) {
         ),
         null_mut(),
     ];
-    // The interface version of these kinds of plugins, as of a storage engine, is that of the server.
-    // SAFETY: the descriptors of built-in plugins are constants that begin with their interface's version.
-    let version: &c_int = unsafe { &*(**plugins::csv_module()).info.cast() };
+    let version = plugins::server_version();
     let mut identity = Plugin::new(DAEMON, version, c"aurora", c"The system variables of Aurora MySQL");
     identity.variables = variables.leak().as_ptr();
     plugins::install(&[identity.with_init(suspend_binlog_expiry)]);

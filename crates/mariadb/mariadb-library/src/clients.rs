@@ -16,7 +16,7 @@ use libc::{sockaddr, socklen_t};
 use login_messages::LoginRules;
 use mariadb_messages::socket;
 use mariadb_session::layout::VERSION;
-use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketAddrAny, SocketAddrUnix, SocketFlags, SocketType, sockopt};
 
 use crate::calls::{self, errno_of, told};
 use crate::handles::{Handle, Login};
@@ -102,6 +102,25 @@ fn is_for_clients(socket: c_int) -> bool {
     matches!(address.map(SocketAddr::try_from), Ok(Ok(address)) if ports.contains(&c_uint::from(address.port())))
 }
 
+/// Whether this listening socket is MariaDB's Unix socket.
+fn is_for_local_clients(socket: c_int) -> bool {
+    // SAFETY: the socket is open, since it listens.
+    let address = rustix::net::getsockname(unsafe { BorrowedFd::borrow_raw(socket) });
+    let address = address.ok().and_then(|address| SocketAddrUnix::try_from(address).ok());
+    let own = instance().map(|instance| instance.setup.folder.join(socket::SERVER));
+    (address.zip(own)).is_some_and(|(address, own)| address.path_bytes() == Some(own.as_os_str().as_encoded_bytes()))
+}
+
+/// Returns what `accept4` returns for a new connection.
+fn note_client(accepted: c_int, kind: Handle) -> c_int {
+    let noted = kind.note(accepted);
+    if noted.is_err() {
+        // SAFETY: nobody else has the connection yet.
+        unsafe { calls::close(accepted) };
+    }
+    told(noted.map(|()| accepted), -1)
+}
+
 fn take_clients(lines: &UnixListener, port: SocketAddr) {
     // After a failure, the proxy sees the end of its connection, and tries again if the client is still there.
     local_requests::blocking::serve(lines, |line| ring(line, port), drop);
@@ -164,6 +183,9 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     // SAFETY: the arguments are the caller's.
     let accepted = unsafe { calls::accept4(socket, address, length, flags) };
     NEXT_CONNECTION_ID.take();
+    if 0 <= accepted && is_for_local_clients(socket) {
+        return note_client(accepted, Handle::LocalClient);
+    }
     if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) || !is_for_clients(socket) {
         return accepted;
     }
@@ -172,12 +194,7 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     let peer = peer.ok().flatten().and_then(|peer| SocketAddr::try_from(peer).ok());
     FIRST_CLIENT.call_once(before_first_client);
     let Some(waiting) = locked(&WAITING).take_if(|waiting| Some(waiting.bell) == peer) else {
-        if let Some(Err(errno)) = peer.map(|_| Handle::DirectClient.note(accepted)) {
-            // SAFETY: nobody else has the connection yet.
-            unsafe { calls::close(accepted) };
-            return told(Err(errno), -1);
-        }
-        return accepted;
+        return peer.map_or(accepted, |_| note_client(accepted, Handle::DirectClient));
     };
     TAKEN.notify_one();
     // SAFETY: nobody else has the ringing connection, and the caller has room for an address, or none. A client that has left keeps

@@ -15,7 +15,7 @@ use crate::instance::{Instance, instance};
 use crate::logins;
 use crate::replication::growth;
 use crate::sessions;
-use crate::{log, maintenance, pages};
+use crate::{commits, log, maintenance, pages};
 
 /// Of a plain file in one message.
 const PIECE_BYTES_MAX: usize = 256 << 10;
@@ -180,11 +180,13 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
     match known(handle) {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
-        Some((instance, Handle::Log)) => log::sync_file(instance),
-        Some((instance, Handle::Written | Handle::Read)) => log::sync(instance),
+        Some((instance, Handle::Log)) => commits::sync_log(instance),
+        Some((instance, Handle::Written | Handle::Read)) => commits::sync_plain_file(instance),
         // No relay log outlives its server.
         None if instance().is_some_and(|instance| instance.setup.role == Role::Reader) => {}
-        Some((_, Handle::Client(..) | Handle::DirectClient | Handle::Audit)) | None => return call(),
+        Some((_, Handle::Client(..) | Handle::DirectClient | Handle::LocalClient | Handle::Audit)) | None => {
+            return call();
+        }
     }
     0
 }

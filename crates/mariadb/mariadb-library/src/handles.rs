@@ -26,6 +26,8 @@ pub(crate) enum Handle {
     Client(c_int, Login),
     /// A client of the instance's own port.
     DirectClient,
+    /// A client of the Unix socket.
+    LocalClient,
     /// The log file of the server_audit plugin.
     Audit,
 }
@@ -67,6 +69,7 @@ impl Handle {
             Handle::Client(line, login) => (5 + login as u64, line.cast_unsigned()),
             Handle::DirectClient => (9, 0),
             Handle::Audit => (10, 0),
+            Handle::LocalClient => (11, 0),
         };
         slot(handle)
             .ok_or(Errno::MFILE)?
@@ -86,6 +89,7 @@ impl Handle {
             8 => Some(Handle::Client(word as c_int, Login::PendingInTls)),
             9 => Some(Handle::DirectClient),
             10 => Some(Handle::Audit),
+            11 => Some(Handle::LocalClient),
             _ => None,
         }
     }

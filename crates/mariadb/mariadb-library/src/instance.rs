@@ -7,7 +7,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Change, DATA, Need, Question, Setup, VERSION, socket, split_frame};
@@ -15,6 +15,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, Result};
 
 use crate::calls::{end, errno_of};
+use crate::durability::Durability;
 
 const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
@@ -30,19 +31,9 @@ pub(crate) struct Instance {
     /// Changes that were sent; and as many as had been when a name changed last.
     sent: AtomicU64,
     names_sent: AtomicU64,
-    durable: Mutex<Durable>,
-    heard: Condvar,
+    pub(crate) durability: Durability,
     /// Connections without a question, each with memory for its answers.
     idle: Mutex<Vec<(UnixStream, Vec<u8>)>>,
-}
-
-#[derive(Default)]
-struct Durable {
-    count: u64,
-    /// One of the threads that wait reads for all.
-    is_heard: bool,
-    /// Other threads wait for that one. Notifying them is a system call even if there are none.
-    has_followers: bool,
 }
 
 /// The right to change the data directory.
@@ -75,15 +66,15 @@ pub(crate) fn plain(mut base: PathBuf, path: &Path) -> PathBuf {
 
 pub(crate) fn connect(setup: Setup) -> io::Result<()> {
     let data = setup.folder.join(DATA);
+    let changes = UnixStream::connect(setup.folder.join(socket::CHANGES))?;
     let instance = Instance {
         data: [data.canonicalize()?, plain(PathBuf::new(), &data)],
-        changes: UnixStream::connect(setup.folder.join(socket::CHANGES))?,
+        durability: Durability::new(changes.try_clone()?)?,
+        changes,
         setup,
         order: Mutex::default(),
         sent: AtomicU64::new(0),
         names_sent: AtomicU64::new(0),
-        durable: Mutex::default(),
-        heard: Condvar::new(),
         idle: Mutex::default(),
     };
     let instance = INSTANCE.get_or_init(|| instance);
@@ -123,34 +114,25 @@ impl Instance {
         }
     }
 
-    /// Returns when every change so far is durable.
-    pub(crate) fn sync(&self) {
-        let (wanted, mut durable) = (self.sent.load(Ordering::SeqCst), locked(&self.durable));
-        while durable.count < wanted {
-            if std::mem::replace(&mut durable.is_heard, true) {
-                durable.has_followers = true;
-                durable = self.heard.wait(durable).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            }
-            drop(durable);
-            let count = self.hear_durable().unwrap_or_else(|error| lost(error));
-            durable = locked(&self.durable);
-            (durable.count, durable.is_heard) = (count, false);
-            if std::mem::take(&mut durable.has_followers) {
-                self.heard.notify_all();
-            }
-        }
+    /// How many changes there are so far.
+    pub(crate) fn sent_count(&self) -> u64 {
+        self.sent.load(Ordering::SeqCst)
     }
 
-    /// The last of the counts that have come.
-    fn hear_durable(&self) -> io::Result<u64> {
-        let (mut counts, mut filled) = ([0; 1024], 0);
-        loop {
-            filled += read(&self.changes, &mut counts[filled..])?;
-            if let ([.., last], []) = counts[..filled].as_chunks() {
-                return Ok(u64::from_le_bytes(*last));
-            }
-        }
+    /// Returns when every change so far is durable.
+    pub(crate) fn sync(&self) {
+        self.wait_for(self.sent_count());
+    }
+
+    /// Returns when so many changes are durable.
+    pub(crate) fn wait_for(&self, count: u64) {
+        self.wait_for_or_until(count, || false);
+    }
+
+    /// The same, but it also returns once `is_cut_short`, which is asked at first and after each [`Durability::interrupt`]. The result
+    /// says whether the changes are durable.
+    pub(crate) fn wait_for_or_until(&self, count: u64, is_cut_short: impl FnMut() -> bool) -> bool {
+        (self.durability.wait(count, is_cut_short)).unwrap_or_else(|error| lost(error))
     }
 
     /// Has a path of the data directory laid out on the local disk, and answers what it is.

@@ -3,7 +3,8 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `instance` | the connections to the instance process, and the one order of all changes |
+//! | `instance`, `durability` | the connections to the instance process, the one order of all changes, and the waits for them |
+//! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
 //! | `names`, `paths` | calls that take a path, and whether that lies in the data directory |
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
@@ -16,7 +17,7 @@
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `replication` | what keeps readers and further writers equal to the writer |
-//! | `system_variables`, `tables`, `threads` | the values of settings; the kinds of tables; the library's own threads |
+//! | `thd`, `system_variables`, `tables`, `threads` | sessions; the values of settings; the kinds of tables; the library's own threads |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
@@ -25,8 +26,8 @@
 //! | `calls`, `patches`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
-//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once. Only that of a
-//!   prepare returns at once, if the binlog's follows.
+//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once. Only
+//!   `commits` lets one return earlier.
 //! - The log and the tablespaces are open for reading only, so a write that comes around this library fails.
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 
@@ -35,7 +36,9 @@ mod audit;
 mod aurora;
 mod calls;
 mod clients;
+mod commits;
 mod contents;
+mod durability;
 mod functions;
 mod galera;
 mod handles;
@@ -63,6 +66,7 @@ mod sessions;
 mod symbols;
 mod system_variables;
 mod tables;
+mod thd;
 mod threads;
 mod time_zones;
 
@@ -75,7 +79,11 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 static BEGIN: extern "C" fn() = begin;
 
 extern "C" fn begin() {
-    let Some(setup) = std::env::var(Setup::VARIABLE).ok().as_deref().and_then(Setup::decode) else {
+    let variable = std::env::var(Setup::VARIABLE).unwrap_or_default();
+    if variable == Setup::TRIAL {
+        commits::define_variables();
+    }
+    let Some(setup) = Setup::decode(&variable) else {
         // In any other program every call is passed on.
         return;
     };
@@ -93,6 +101,7 @@ extern "C" fn begin() {
     rotated_passwords::install();
     sessions::install();
     replication::install(setup.role);
+    commits::install(setup.role);
     aurora::install(&setup);
     time_zones::install();
     if let Err(error) = read_lease::install() {

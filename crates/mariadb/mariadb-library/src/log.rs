@@ -1,6 +1,5 @@
 //! InnoDB's log goes to the instance, and to no file.
 
-use std::cell::Cell;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,10 +17,6 @@ static TAIL: Mutex<Option<Tail>> = Mutex::new(None);
 static END: AtomicU64 = AtomicU64::new(0);
 static DURABLE_END: AtomicU64 = AtomicU64::new(0);
 
-thread_local! {
-    static SKIPS_WAITS: Cell<bool> = const { Cell::new(false) };
-}
-
 /// The fresh log ends here.
 pub(crate) fn begin(end: u64) {
     END.fetch_max(end, Ordering::AcqRel);
@@ -30,24 +25,15 @@ pub(crate) fn begin(end: u64) {
 
 /// Returns when every change so far is durable, and notes how much of the log that includes.
 pub(crate) fn sync(instance: &Instance) {
-    let end = end();
-    instance.sync();
-    DURABLE_END.fetch_max(end, Ordering::AcqRel);
+    sync_or_until(instance, |_| false);
 }
 
-/// InnoDB syncs its log file.
-pub(crate) fn sync_file(instance: &Instance) {
-    if !SKIPS_WAITS.get() {
-        sync(instance);
+/// The same, but it also returns once `is_cut_short`, which gets the number of changes that it waits for.
+pub(crate) fn sync_or_until(instance: &Instance, mut is_cut_short: impl FnMut(u64) -> bool) {
+    let (end, count) = (end(), instance.sent_count());
+    if instance.wait_for_or_until(count, || is_cut_short(count)) {
+        DURABLE_END.fetch_max(end, Ordering::AcqRel);
     }
-}
-
-/// Runs `body`, during which this thread's syncs of the log file return at once.
-pub(crate) fn without_waiting<R>(body: impl FnOnce() -> R) -> R {
-    let before = SKIPS_WAITS.replace(true);
-    let result = body();
-    SKIPS_WAITS.set(before);
-    result
 }
 
 /// Returns when the log is durable up to `lsn`, which InnoDB has written.

@@ -15,6 +15,7 @@ use rustix::io::{Errno, Result};
 
 use crate::audit;
 use crate::calls;
+use crate::commits;
 use crate::handles::{Handle, Login};
 use crate::login_rules;
 use crate::read_lease;
@@ -45,7 +46,7 @@ pub(crate) fn before_plaintext(socket: c_int) -> Result<()> {
 }
 
 /// MariaDB is about to write to this descriptor. If that is its answer to a successful remote login, the endpoint is told.
-/// Any other output to a client waits for the read lease.
+/// Any other output to a client waits for the commits that it depends on, and over TCP for the read lease.
 pub(crate) fn before_output(handle: c_int) -> Result<()> {
     match Handle::of(handle) {
         Some(Handle::Client(line, Login::Pending | Login::PendingInTls)) if session_has_account() => {
@@ -56,7 +57,14 @@ pub(crate) fn before_output(handle: c_int) -> Result<()> {
             notify(line, &[0]);
             Handle::Client(line, Login::Done).note(handle)
         }
-        Some(Handle::Client(..) | Handle::DirectClient) => read_lease::wait(handle, || false),
+        Some(Handle::Client(..) | Handle::DirectClient) => {
+            commits::before_output();
+            read_lease::wait(handle, || false)
+        }
+        Some(Handle::LocalClient) => {
+            commits::before_output();
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

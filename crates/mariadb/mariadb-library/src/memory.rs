@@ -11,7 +11,7 @@ use mariadb_messages::memory::Report;
 
 use crate::maintenance::{self};
 use crate::plugins::{Show, StatusVariable, built_in, is_named};
-use crate::{calls, symbols};
+use crate::{calls, commits, symbols};
 
 /// `SHOW_ARRAY` and `SHOW_FUNC`.
 const ARRAY: c_int = 7;
@@ -50,7 +50,10 @@ fn report() -> io::Result<Report> {
                 .map(|one| one.value.cast::<usize>().read_volatile() as u32)
                 .ok_or_else(unknown)
         };
+        let [early_commits_count, early_waits_count] = commits::early_counts();
         Ok(Report {
+            early_commits_count,
+            early_waits_count,
             total_pages: count(c"buffer_pool_pages_total")?,
             data_pages: count(c"buffer_pool_pages_data")?,
             free_pages: count(c"buffer_pool_pages_free")?,

@@ -93,9 +93,9 @@ fn prologue(code: &[u8]) -> Option<&[u8]> {
             // `mov` and `xor` between registers.
             [0x89 | 0x31, 0xc0..=0xff, ..] => 2,
             [0x40..=0x4f, 0x89 | 0x31, 0xc0..=0xff, ..] => 3,
-            // `movq` and `punpcklqdq` between registers.
+            // `movq`, `punpcklqdq` and `pxor` between registers.
             [0x66, 0x48..=0x4f, 0x0f, 0x6e, 0xc0..=0xff, ..] => 5,
-            [0x66, 0x0f, 0x6c, 0xc0..=0xff, ..] => 4,
+            [0x66, 0x0f, 0x6c | 0xef, 0xc0..=0xff, ..] => 4,
             // `lea` from a register with a short offset.
             [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
             // `endbr64`, and `sub` from the stack pointer.

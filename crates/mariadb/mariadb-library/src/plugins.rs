@@ -10,6 +10,8 @@ use crate::calls;
 use crate::instance::instance;
 use crate::symbols::find;
 
+/// `MYSQL_DAEMON_PLUGIN`.
+pub(crate) const DAEMON: c_int = 3;
 /// `MYSQL_AUTHENTICATION_PLUGIN`.
 pub(crate) const AUTHENTICATION: c_int = 7;
 /// `CR_OK`.
@@ -23,6 +25,9 @@ const STABLE: c_uint = 5;
 /// `MYSQL_USERNAME_LENGTH`, and the final zero.
 const USER_NAME_BYTES: usize = 513;
 
+/// The function that starts a plugin.
+pub(crate) type Init = unsafe extern "C" fn(*mut c_void) -> c_int;
+
 /// `st_maria_plugin`.
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -33,7 +38,8 @@ pub(crate) struct Plugin {
     author: *const c_char,
     description: *const c_char,
     license: c_int,
-    init_and_deinit: [usize; 2],
+    pub(crate) init: Option<Init>,
+    deinit: usize,
     version: c_uint,
     pub(crate) status_variables: *const StatusVariable,
     pub(crate) variables: *const *mut Variable,
@@ -46,6 +52,16 @@ pub(crate) struct Plugin {
 pub(crate) struct Variable {
     pub(crate) flags: c_int,
     pub(crate) name: *const c_char,
+}
+
+/// `DECLARE_MYSQL_SYSVAR_BASIC`.
+#[repr(C)]
+pub(crate) struct BasicVariable<T> {
+    pub(crate) header: Variable,
+    pub(crate) comment: *const c_char,
+    pub(crate) check_and_update: [usize; 2],
+    pub(crate) value: *mut T,
+    pub(crate) default: T,
 }
 
 /// `SHOW_VAR`.
@@ -107,7 +123,8 @@ impl Plugin {
             author: c"Borealis".as_ptr(),
             description: description.as_ptr(),
             license: PERMISSIVE_LICENSE,
-            init_and_deinit: [0; 2],
+            init: None,
+            deinit: 0,
             version: 0x0100,
             status_variables: std::ptr::null(),
             variables: std::ptr::null(),
@@ -117,8 +134,8 @@ impl Plugin {
     }
 
     /// The same plugin, with a function that MariaDB calls after it has read its options.
-    pub(crate) fn with_init(mut self, init: unsafe extern "C" fn(*mut c_void) -> c_int) -> Plugin {
-        self.init_and_deinit[0] = init as usize;
+    pub(crate) fn with_init(mut self, init: Init) -> Plugin {
+        self.init = Some(init);
         self
     }
 }
@@ -137,6 +154,12 @@ pub(crate) fn install(plugins: &[Plugin]) {
         let all = Vec::from_iter(own.chain(plugins.iter().copied()).chain([std::mem::zeroed()]));
         *module = all.leak().as_mut_ptr();
     }
+}
+
+/// The interface version of daemons, storage engines and similar plugins, which is that of the server.
+pub(crate) fn server_version() -> &'static c_int {
+    // SAFETY: the descriptors of built-in plugins are constants that begin with their interface's version.
+    unsafe { &*(**csv_module()).info.cast() }
 }
 
 /// The place of the CSV engine's module.

@@ -56,6 +56,13 @@ pub(crate) fn wait(socket: c_int, is_cancelled: fn() -> bool) -> Result<()> {
     Ok(())
 }
 
+/// Whether a global database has an RPO. The instance process says so in the same file.
+pub(crate) fn has_rpo() -> bool {
+    PERMITS
+        .get()
+        .is_some_and(|permits| permits.has_rpo.load(Ordering::Relaxed) != 0)
+}
+
 /// Whether growth has to be refused. The instance process says so in the same file.
 pub(crate) fn is_volume_full() -> bool {
     PERMITS

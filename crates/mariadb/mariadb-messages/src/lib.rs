@@ -7,6 +7,7 @@
 
 pub mod accounts;
 pub mod comparison;
+pub mod early_release;
 mod frame;
 pub mod galera;
 pub mod maintenance;
@@ -31,6 +32,8 @@ pub const ANSWER_ROOM_BYTES: usize = 17 << 10;
 
 /// The sockets in an instance's folder.
 pub mod socket {
+    /// The Unix socket of MariaDB itself.
+    pub const SERVER: &str = "sockets/mariadb";
     /// Where the instance takes changes,
     pub const CHANGES: &str = "sockets/changes";
     /// and questions.

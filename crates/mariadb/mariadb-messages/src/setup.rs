@@ -35,6 +35,8 @@ pub struct Setup {
 impl Setup {
     /// The variable's name.
     pub const VARIABLE: &str = "BOREALIS_INSTANCE";
+    /// Its value for a run that only checks settings, in which the library only defines its system variables.
+    pub const TRIAL: &str = "trial";
 
     /// Its value.
     pub fn encode(&self) -> String {

@@ -12,5 +12,3 @@ pub const PROVISIONAL: &CStr = c"borealis.provisional_replies";
 /// What `pg_settings` and parameter groups say about it.
 pub const PROVISIONAL_DESCRIPTION: &CStr =
     c"Lets replies inside a writing transaction block depend on commits that are not durable yet. Its COMMIT waits for them.";
-/// The value of the variable for injected bugs that removes the waits for other sessions' commits.
-pub const NO_WAIT_BUG: &str = "no-wait-before-reply";

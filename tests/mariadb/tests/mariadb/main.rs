@@ -3,6 +3,7 @@
 mod audit;
 mod commands;
 mod conflicts;
+mod early_release;
 mod encryption;
 mod faults;
 mod functions;

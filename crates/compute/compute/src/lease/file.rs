@@ -1,7 +1,8 @@
-//! `run/NAME.lease`: the deadline that the server maps, followed by the lease's epoch and volume, and whether the volume is full.
+//! `run/NAME.lease`: the deadline that the server maps, followed by the lease's epoch and volume, and two flags.
 
 use std::fs::File;
 use std::io;
+use std::mem::offset_of;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -60,10 +61,15 @@ impl LeaseFile {
     }
 
     pub(crate) fn write_is_full(&self, is_full: bool) -> io::Result<()> {
-        self.0.write_all_at(
-            &u64::from(is_full).to_ne_bytes(),
-            std::mem::offset_of!(Permits, is_full) as u64,
-        )
+        self.write_flag(offset_of!(Permits, is_full), is_full)
+    }
+
+    pub(crate) fn write_has_rpo(&self, has_rpo: bool) -> io::Result<()> {
+        self.write_flag(offset_of!(Permits, has_rpo), has_rpo)
+    }
+
+    fn write_flag(&self, offset: usize, value: bool) -> io::Result<()> {
+        self.0.write_all_at(&u64::from(value).to_ne_bytes(), offset as u64)
     }
 
     pub(crate) fn write(&self, deadline: Duration, epoch: Epoch, volume: VolumeId) -> io::Result<()> {

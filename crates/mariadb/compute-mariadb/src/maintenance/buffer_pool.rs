@@ -92,7 +92,7 @@ mod tests {
                 total_pages: 64_000,
                 data_pages,
                 free_pages: 1000,
-                sessions: 1,
+                ..Report::default()
             };
             serverless_bytes(capacity_gib << 30, report) >> 20
         };

@@ -11,12 +11,12 @@ use std::process::Stdio;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use compute::files;
-use mariadb_messages::DATA;
+use mariadb_messages::{DATA, Setup};
 use server_user::impersonate;
 
 use super::built_ins;
 use super::session::{Session, literal};
-use crate::config::MemorySource;
+use crate::config::{LIBRARY, MemorySource};
 use crate::local::make_file;
 use crate::process::path_argument;
 use crate::programs::SERVER;
@@ -162,7 +162,8 @@ impl LiveSettings {
         let scratch = self.folder.join("trial");
         impersonate(|| files::make(&scratch))?;
         make_file(&scratch.join(FILE))?.write_all(&settings.file(self.memory.default_bytes()))?;
-        let output = server_user::command(SERVER)
+        let output = server_user::command_with_preload(SERVER, LIBRARY)
+            .env(Setup::VARIABLE, Setup::TRIAL)
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))
             .args(plugins)

@@ -17,9 +17,9 @@ use mariadb_messages::comparison::{self, DIFFERENCE, MESSAGE_BYTES_MAX};
 use parts::Part;
 use snapshot::{Snapshot, View};
 
-use super::server::{Commands, Session};
 use crate::instance::locked;
 use crate::restrictions::session::statement_of;
+use crate::thd::{Commands, Session};
 
 /// A round begins no further part after this time.
 const ROUND_TIME: Duration = Duration::from_millis(40);

@@ -1,14 +1,10 @@
 //! Counts the statements whose effects a snapshot does not hide, such as DDL.
 
-use std::ffi::c_uint;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::server::{Commands, Session, THD};
+use crate::thd::{Commands, Session, commits_implicitly};
 
-/// `CF_IMPLICIT_COMMIT_BEGIN`, which all DDL has.
-const IMPLICIT_COMMIT: c_uint = 1 << 6;
-
-/// These have that flag too, but change no data.
+/// These commit implicitly like DDL, but change no data.
 static HARMLESS: Commands =
     Commands::named(&[c"set_option", c"analyze", c"check", c"flush", c"backup", c"backup_lock"]);
 /// A replica runs these without an implicit commit if they are a part of `CREATE TABLE ... SELECT`.
@@ -45,7 +41,7 @@ pub(super) fn are_unchanged_since(ended_count: u64) -> bool {
 /// The session must be this thread's.
 pub(super) unsafe fn is_ddl(session: Session) -> bool {
     // SAFETY: see above.
-    unsafe { (THD.commits_implicitly)(session, IMPLICIT_COMMIT) && !HARMLESS.has_statement_of(session) }
+    unsafe { commits_implicitly(session) && !HARMLESS.has_statement_of(session) }
 }
 
 /// The same for a statement that has come from another server.

@@ -5,8 +5,9 @@
 use std::cell::Cell;
 use std::ffi::c_int;
 
-use super::server::{Commands, EXECUTE, Session};
+use super::server::EXECUTE;
 use crate::read_lease::is_volume_full;
+use crate::thd::{Commands, Session};
 
 /// The system tablespace and the undo tablespaces have lower numbers.
 const FIRST_TABLE_SPACE: u32 = 4;

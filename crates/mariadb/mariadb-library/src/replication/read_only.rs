@@ -4,9 +4,10 @@ use std::ffi::c_int;
 
 use super::definitions::is_ddl;
 use super::growth;
-use super::server::{Commands, LOCK, Session, TABLE_IS_READ_ONLY, is_in_transaction, refuse};
+use super::server::{LOCK, TABLE_IS_READ_ONLY, refuse};
 use crate::sessions::is_read_only;
 use crate::tables::{self, Handler, Kind};
+use crate::thd::{Commands, Session, is_in_transaction};
 
 const REFUSAL: &str = "This session began on a reader, and is read-only; use the cluster endpoint";
 

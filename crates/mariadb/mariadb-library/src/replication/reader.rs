@@ -11,12 +11,13 @@ use mariadb_messages::accounts::{MASTER_PRIVILEGES, WITHHELD_PRIVILEGES};
 use super::comparison::{self, Message};
 use super::definitions::{Changing, is_replicated_ddl};
 use super::read_only::REFUSED;
-use super::server::{self, Commands, EXECUTE, LOCK, Session, TABLE_IS_READ_ONLY, THD, refuse};
+use super::server::{self, EXECUTE, LOCK, TABLE_IS_READ_ONLY, refuse};
 use super::variables::{self, Assignment};
 use crate::patches::wrap_function;
 use crate::symbols::function;
 use crate::system_variables::Scope;
 use crate::tables::{self, Handler, Kind, Share};
+use crate::thd::{Commands, Session, THD};
 use crate::{audit, maintenance};
 
 /// The privilege to write despite `read_only` (privilege.h).

@@ -18,7 +18,7 @@ use mariadb_messages::galera::is_fixed_setting;
 use super::comparison::{self, Message};
 use super::definitions::{self, Changing};
 use super::growth;
-use super::server::{self, Commands, EXECUTE, LOCK, Session, TABLE_IS_READ_ONLY, refuse};
+use super::server::{self, EXECUTE, LOCK, TABLE_IS_READ_ONLY, refuse};
 use super::unrepeatable;
 use super::variables::{self, Assignment};
 use crate::audit;
@@ -26,6 +26,7 @@ use crate::instance::locked;
 use crate::symbols::function;
 use crate::system_variables::Scope;
 use crate::tables::{self, Handler, Kind};
+use crate::thd::{Commands, Session, is_galera_applier};
 
 /// The instance repeats its request more often than this.
 const LEAD_TIME: Duration = Duration::from_secs(3);
@@ -79,7 +80,7 @@ pub(super) fn send(message: Message) -> Option<()> {
 unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's, and the session is this thread's.
     unsafe {
-        if server::is_galera_applier(session) {
+        if is_galera_applier(session) {
             return apply(session, is_prepared);
         }
         if INBOUND_REPLICATION.has_statement_of(session) {

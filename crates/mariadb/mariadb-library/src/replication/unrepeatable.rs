@@ -14,7 +14,6 @@ use std::sync::{Mutex, OnceLock};
 use mariadb_messages::repeatability::{Repeatability, may_ignore_duplicates};
 
 use super::comparison;
-use super::server::{Commands, Session, THD, is_galera_applier, is_in_transaction};
 use super::variables;
 use crate::audit;
 use crate::instance::locked;
@@ -24,9 +23,8 @@ use crate::restrictions::session::statement_of;
 use crate::symbols::function;
 use crate::system_variables::Scope;
 use crate::tables::Kind;
+use crate::thd::{Commands, Session, THD, defers_commit, is_galera_applier, is_in_transaction};
 
-/// `OPTION_NOT_AUTOCOMMIT` and `OPTION_BEGIN`.
-const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
 /// `OPTION_NO_FOREIGN_KEY_CHECKS` and `OPTION_RELAXED_UNIQUE_CHECKS`, which together let InnoDB fill an empty table without undo records.
 const BULK_INSERT: u64 = 1 << 26 | 1 << 27;
 const BULK_REASON: &str = "InnoDB may have undone a whole bulk insert";
@@ -207,7 +205,7 @@ unsafe fn note(session: Session, why: &str) {
             return;
         }
         let may_commit = IS_IN_TRIGGER_OR_FUNCTION.get() || !NEVER_COMMITTING.has_statement_of(session);
-        if may_commit || (THD.options)(session, DEFERRED_COMMIT) == 0 {
+        if may_commit || !defers_commit(session) {
             mark(why);
         } else {
             set_transaction_reason((THD.id)(session), Some(why.to_owned()));

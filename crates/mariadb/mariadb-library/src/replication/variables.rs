@@ -9,11 +9,12 @@ use std::sync::{Mutex, OnceLock};
 
 use mariadb_messages::repeatability::is_safe_setting;
 
-use super::server::{Session, refuse};
+use super::server::refuse;
 use crate::instance::locked;
 use crate::patches::replace_method;
 use crate::symbols::function;
 use crate::system_variables::{Scope, text};
+use crate::thd::Session;
 
 /// `OPT_GLOBAL`.
 const GLOBAL: c_int = 2;

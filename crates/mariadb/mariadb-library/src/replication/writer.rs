@@ -1,7 +1,6 @@
 //! The writer's hooks. It keeps the binlog complete, and reports the statements that do not commit together with it.
 
 mod commit_pause;
-mod prepares;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,11 +13,12 @@ use mariadb_messages::{Change, Statement};
 
 use super::comparison::{self, Message};
 use super::definitions::{Changing, is_ddl, is_replicated_ddl};
-use super::server::{self, Commands, Session, THD};
+use super::server;
 use super::variables::{self, Assignment};
 use super::{read_only, unrepeatable};
 use crate::instance::{instance, locked};
 use crate::tables::{self, Handler, Kind};
+use crate::thd::{Commands, Session, THD, XA_STEPS};
 use crate::{audit, calls, maintenance};
 
 /// The only value of each variable. For the first two, 2 means `ROW` and `FULL`.
@@ -31,7 +31,6 @@ const REQUIRED: [(&str, u64); 6] = [
     ("sync_binlog", 1),
 ];
 
-static XA_STEPS: Commands = Commands::named(&[c"xa_prepare", c"xa_commit", c"xa_rollback"]);
 static NEVER_LOGGED: Commands = Commands::named(&[
     c"install_plugin",
     c"uninstall_plugin",
@@ -71,7 +70,6 @@ pub(super) fn install() -> io::Result<()> {
     server::wrap(execute, lock)?;
     variables::install(check_assignment)?;
     unrepeatable::install(renew_readers)?;
-    prepares::install()?;
     commit_pause::install()
 }
 
@@ -105,15 +103,13 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         } else {
             is_ddl(session)
         };
-        let is_xa_step = XA_STEPS.has_statement_of(session);
-        let _open = (is_ddl || is_xa_step).then(|| (Changing::begin(), NonAtomic::begin()));
+        let _open = (is_ddl || XA_STEPS.has_statement_of(session)).then(|| (Changing::begin(), NonAtomic::begin()));
         let executed = unrepeatable::watch(session, || read_only::execute(session, is_prepared));
         if executed.has_unlogged_rows || (executed.error == 0 && NEVER_LOGGED.has_statement_of(session)) {
             renew_readers("a statement has made a change without logging it");
         }
         let ends_unrepeatable = unrepeatable::reason().is_none() && UNREPEATABLE.take().is_some();
-        // A step of XA reaches InnoDB after the binlog, and InnoDB may have left its sync to a prepare that does not wait.
-        if let Some(instance) = instance().filter(|_| ends_unrepeatable || is_xa_step) {
+        if let Some(instance) = instance().filter(|_| ends_unrepeatable) {
             instance.sync();
         }
         executed.error
@@ -130,7 +126,6 @@ unsafe extern "C" fn lock(handler: *const Handler, session: Session, mode: c_int
         (Kind::System, libc::F_UNLCK) => drop(locked(&LOCKED).remove(&handler.addr())),
         (Kind::Transactional | Kind::Registry, libc::F_WRLCK) => {
             comparison::note_write();
-            prepares::note_write();
             // SAFETY: the session is this thread's.
             unsafe { unrepeatable::note_write(session, kind) };
         }

@@ -1,23 +1,16 @@
 //! The privileges and the statement of this thread's session.
 
-use std::ffi::{CStr, CString, c_char, c_int, c_uint, c_ulong, c_void};
+use std::ffi::{CStr, CString, c_int, c_uint, c_ulong, c_void};
 use std::io;
 use std::sync::LazyLock;
 
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
 
-use crate::symbols::{find, function};
+use crate::symbols::function;
+use crate::thd::command_number;
 
 /// `ER_SPECIFIC_ACCESS_DENIED_ERROR`, whose message takes the name of a privilege.
 const PRIVILEGE_NEEDED: c_uint = 1227;
-
-/// `SHOW_VAR`. In `com_status_vars`, the value is the offset of a counter.
-#[repr(C)]
-struct Counter {
-    name: *const c_char,
-    offset: usize,
-    kind: c_int,
-}
 
 struct Server {
     current_session: unsafe extern "C" fn() -> *mut c_void,
@@ -98,23 +91,6 @@ fn is_reserved(account: &str) -> bool {
     // SAFETY: the path is a C string. The call goes through this library's `access`, which fetches the name from the volume.
     let exists = unsafe { libc::access(path.as_ptr(), libc::F_OK) } == 0;
     exists || io::Error::last_os_error().kind() != io::ErrorKind::NotFound
-}
-
-/// The `enum_sql_command` of a kind of statement, which is named as in `SHOW STATUS LIKE 'Com%'`.
-pub(crate) fn command_number(kind: &CStr) -> c_int {
-    let first = find::<Counter>(c"com_status_vars");
-    // SAFETY: the list ends with an entry without a name.
-    let offset = |kind: &CStr| unsafe {
-        let mut counters = (0..)
-            .map(|index| &*first.add(index))
-            .take_while(|counter| !counter.name.is_null());
-        counters
-            .find(|counter| CStr::from_ptr(counter.name) == kind)
-            .expect("MariaDB counts these statements")
-            .offset
-    };
-    // The counters are an array that the command indexes, and `SELECT` is command 0.
-    ((offset(kind) - offset(c"select")) / size_of::<c_ulong>()) as c_int
 }
 
 /// The text of a session's statement.

@@ -18,6 +18,7 @@ use super::channel::{SharedFile, SocketChannel, is_ready};
 use super::openssl::Evp;
 use super::server::{self, ASSIGNED, Current, FINGERPRINT};
 use crate::calls::{self, checked, errno_of};
+use crate::commits;
 use crate::handles::Handle;
 use crate::instance::locked;
 
@@ -196,6 +197,7 @@ impl Client {
     }
 
     pub(super) fn write(&self, bytes: &[u8]) -> Result<usize> {
+        commits::before_output();
         let written = self.with_session(|session, server| session.write(bytes, server));
         written.ok_or(Errno::BADF)?.map_err(|error| errno_of(&error))
     }

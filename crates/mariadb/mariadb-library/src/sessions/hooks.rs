@@ -17,7 +17,7 @@ use crate::patches::Stock;
 use crate::symbols::function;
 use crate::system_variables::Text;
 use crate::tables::{self, Kind};
-use crate::{audit, calls};
+use crate::{audit, calls, commits};
 
 /// `SHOW_OPT_GLOBAL`.
 const GLOBAL_SCOPE: c_int = 2;
@@ -136,6 +136,7 @@ pub(crate) fn is_of_custom_endpoint() -> bool {
 
 /// The running statement is about to do something that no rollback undoes, so its transaction must not end with a retryable error.
 pub(crate) fn before_external_effect() {
+    commits::suspend_early_release();
     with_session(Session::note_lasting_effect);
 }
 
@@ -179,7 +180,9 @@ fn note_assigned(name: &[u8]) {
 unsafe extern "C" fn assign(variable: *const Variable, session: Opaque, assignment: *const Assignment) -> bool {
     // SAFETY: the arguments are the caller's.
     unsafe {
-        if (*assignment).scope != GLOBAL_SCOPE {
+        if (*assignment).scope == GLOBAL_SCOPE {
+            commits::suspend_early_release();
+        } else {
             note_assigned((*variable).name.bytes());
         }
         ASSIGN.get()(variable, session, assignment)

@@ -13,6 +13,7 @@ use compute::memory::Room;
 use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::SERVER;
+use compute_mariadb::settings::early_release::{PERMISSION, PROVISIONAL, Switch};
 use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, refusal, size};
 use compute_mariadb::time_zones::Zone;
 use compute_postgresql::config::InstanceConfig;
@@ -52,6 +53,9 @@ const ARGUMENTS: [&str; 8] = [
     "--innodb-log-file-size=4M",
     "--innodb-buffer-pool-size=16M",
 ];
+
+/// The variables that the library adds. The runs here are without it.
+const SWITCHES: [Switch; 2] = [PERMISSION, PROVISIONAL];
 
 pub(in crate::engines) struct Rules;
 
@@ -98,6 +102,7 @@ impl ParameterRules for Rules {
                 .or(is_of_host(one).then_some(OF_HOST));
             one.refusal = reason.map(str::to_owned).or(one.refusal.take());
         }
+        definitions.extend(SWITCHES.iter().map(definition_of));
         Ok(definitions)
     }
 
@@ -135,6 +140,7 @@ impl ParameterRules for Rules {
         // The trial runs without the library, which provides the named time zones.
         let mut parameters = parameters.clone();
         parameters.retain(|name, value| name != "default_time_zone" || Zone::find(value).is_none());
+        parameters.retain(|name, _| SWITCHES.iter().all(|switch| switch.full_name() != *name));
         let (output, log) = bootstrap(scratch, &parameters, "")?;
         // The server only warns of a value that is out of range.
         let marker = if output.is_some() { "option '" } else { "[ERROR]" };
@@ -163,6 +169,18 @@ fn bootstrap(scratch: &Path, parameters: &Parameters, statements: &str) -> Resul
         command.args(["--plugin-load-add=server_audit", "--server-audit=FORCE"]);
     }
     run_trial(command.args(ARGUMENTS).env("TMPDIR", scratch), scratch, statements)
+}
+
+fn definition_of(switch: &Switch) -> Definition {
+    Definition {
+        name: switch.full_name(),
+        description: switch.description.to_string_lossy().into_owned(),
+        data_type: DataType::Boolean,
+        default: Some(if switch.default { "ON" } else { "OFF" }.to_owned()),
+        allowed_values: Some("OFF,ON".to_owned()),
+        is_static: false,
+        refusal: None,
+    }
 }
 
 fn is_of_host(Definition { name, data_type, .. }: &Definition) -> bool {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use crate::instance::locked;
 use crate::patches::Stock;
-use crate::replication::server::Session;
 use crate::symbols::{find, function};
+use crate::thd::Session;
 use crate::{calls, sessions, threads};
 
 /// The header of a binlog event of an unknown type, which any server refuses. The reason follows as a C string.

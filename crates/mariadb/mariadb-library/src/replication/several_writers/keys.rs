@@ -9,11 +9,11 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use crate::patches::Stock;
-use crate::replication::server::{Session, THD, is_galera_applier};
 use crate::sessions;
 use crate::symbols::{find, function};
 use crate::system_variables::{Variable, built_in, value};
 use crate::tables::{self, Handler, Kind};
+use crate::thd::{Session, THD, is_galera_applier};
 
 /// `HA_ERR_FOUND_DUPP_KEY`, `HA_ERR_INTERNAL_ERROR` and `HA_ERR_LOCK_DEADLOCK`.
 const DUPLICATE: c_int = 121;

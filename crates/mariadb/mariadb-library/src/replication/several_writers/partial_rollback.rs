@@ -13,9 +13,9 @@ use std::sync::LazyLock;
 
 use crate::calls;
 use crate::patches::Stock;
-use crate::replication::server::{Session, is_galera_applier};
 use crate::replication::unrepeatable;
 use crate::symbols::function;
+use crate::thd::{Session, is_galera_applier};
 
 /// A value of `cache_type`.
 const WRITE_CACHE: c_int = 2;

@@ -14,9 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use super::total_order::{self, Failure};
 use crate::instance::locked;
 use crate::patches::Stock;
-use crate::replication::server::{Session, THD, identifier, is_galera_applier, raise};
+use crate::replication::server::{identifier, raise};
 use crate::symbols::function;
 use crate::tables::{self, Share};
+use crate::thd::{Session, THD, is_galera_applier};
 use crate::{audit, calls};
 
 /// `sequence_definition`, with which a `SEQUENCE` begins.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::audit;
 use crate::patches::Stock;
-use crate::replication::server::Session;
+use crate::thd::Session;
 
 /// How long new commits wait for the running ones. After that there is no pause.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);

@@ -3,7 +3,8 @@
 use std::ptr;
 use std::sync::LazyLock;
 
-use pg_settings::early_release::{NO_WAIT_BUG, PROVISIONAL, PROVISIONAL_DESCRIPTION, SWITCH, SWITCH_DESCRIPTION};
+use early_release::config::NO_WAIT_BUG;
+use pg_settings::early_release::{PROVISIONAL, PROVISIONAL_DESCRIPTION, SWITCH, SWITCH_DESCRIPTION};
 use pg_settings::parallel_query::INJECTED_BUGS_VARIABLE;
 
 use crate::binding::pg_sys::{self, GucContext};
