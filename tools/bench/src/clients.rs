@@ -9,11 +9,10 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use harness::wire::{Wire, execute, parse};
 use harness::{Cluster, SOON};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
 use crate::cpu;
-use crate::machine::Machine;
+use crate::machine::{self, Machine};
 use crate::spread::{in_turns, ratios};
 use crate::stock::{Stock, as_postgres};
 
@@ -59,14 +58,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         "there is no {PGBOUNCER}: Debian's package pgbouncer has it"
     );
     let machine = Machine::observe()?;
-    let files_max = getrlimit(Resource::Nofile).maximum;
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: files_max,
-            maximum: files_max,
-        },
-    )?;
+    let files_max = machine::raise_files_limit()?;
     let stock = Stock::start("clients-stock")?;
     let cluster = Cluster::up_without_reader("clients", &[])?;
     // As stock's: passwords would take most of a login's time.

@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The machine is at rest if its CPUs work for less than this share of so long.
 const BUSY_SHARE_MAX: f64 = 0.25;
@@ -114,6 +115,19 @@ pub fn require_idle() -> Result<()> {
         "other work uses {:.0}% of the CPUs, which would distort the results",
         100.0 * share
     )
+}
+
+/// Lets this process and its children open as many files as they may, and returns that limit, if there is one.
+pub fn raise_files_limit() -> Result<Option<u64>> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    Ok(maximum)
 }
 
 /// Writes a file to `tools/bench/results` under the subcommand's name, unless options have changed its sizes.

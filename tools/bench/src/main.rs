@@ -37,16 +37,24 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Parser;
 
-use crate::zones::Engine;
+use crate::zones::{Engine, Suite};
 
 /// Measures Borealis beside what a user would run instead.
 #[derive(Parser)]
 enum Command {
     /// Borealis beside tuned PostgreSQL in three zones with equal disks and memory, and with data larger than that. It needs root.
-    Zones(zones::Sizes),
+    Zones(zones::Options),
     /// The same beside tuned MariaDB with two semi-synchronous replicas. It needs root.
-    ZonesMariadb(zones::Sizes),
-    /// Serves one limited disk for those two.
+    ZonesMariadb(zones::Options),
+    /// The Aurora paper's experiments on data size, replica lag and hot rows, in the same zones beside PostgreSQL. It needs root.
+    Paper(zones::Options),
+    /// The same beside MariaDB. It needs root.
+    PaperMariadb(zones::Options),
+    /// The paper's experiment with 50 to 5,000 clients, in larger zones beside PostgreSQL with PgBouncer. It needs root.
+    Connections(zones::Options),
+    /// The same beside MariaDB with its thread pool. It needs root.
+    ConnectionsMariadb(zones::Options),
+    /// Serves one limited disk for those benchmarks.
     #[command(hide = true)]
     ServeDisk { file: PathBuf },
     /// Six full segments a group against three full ones and three tails.
@@ -101,8 +109,12 @@ enum Command {
 
 fn main() -> Result<()> {
     match &Command::parse() {
-        Command::Zones(sizes) => zones::run(Engine::Postgresql, sizes),
-        Command::ZonesMariadb(sizes) => zones::run(Engine::Mariadb, sizes),
+        Command::Zones(options) => zones::run(Engine::Postgresql, Suite::Reads, options),
+        Command::ZonesMariadb(options) => zones::run(Engine::Mariadb, Suite::Reads, options),
+        Command::Paper(options) => zones::run(Engine::Postgresql, Suite::Paper, options),
+        Command::PaperMariadb(options) => zones::run(Engine::Mariadb, Suite::Paper, options),
+        Command::Connections(options) => zones::run(Engine::Postgresql, Suite::Connections, options),
+        Command::ConnectionsMariadb(options) => zones::run(Engine::Mariadb, Suite::Connections, options),
         Command::ServeDisk { file } => zones::disk_server::run(file),
         Command::Segments(sizes) => segments::run(sizes),
         Command::Soak(sizes) => soak::run(sizes),

@@ -82,7 +82,12 @@ pub fn install_for_mariadb_tests() -> Result<()> {
     install_with_program(&[MARIADB, BENCH])
 }
 
-/// What `bench zones` and `bench zones-mariadb` need.
+/// The pooler that `bench connections` puts before stock PostgreSQL.
+pub fn install_pgbouncer() -> Result<()> {
+    install_all(&[PGBOUNCER])
+}
+
+/// What the benchmarks in three zones need.
 pub fn install_for_zones_bench() -> Result<()> {
     install_with_program(&[MARIADB, BENCH, HOSTS])
 }

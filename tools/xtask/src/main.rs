@@ -104,11 +104,13 @@ fn main() -> Result<()> {
         ["limits"] => steps::limits(),
         ["cli"] => steps::cli(),
         ["bench", "api", options @ ..] => bench_api(options),
-        ["bench", "zones", options @ ..] => bench_zones(options),
-        ["bench", options @ ..] if options.first().is_none_or(|first| first.starts_with('-')) => bench_zones(options),
+        ["bench", name @ ("zones" | "paper" | "connections"), options @ ..] => bench_zones(name, options),
+        ["bench", options @ ..] if options.first().is_none_or(|first| first.starts_with('-')) => {
+            bench_zones("zones", options)
+        }
         ["bench", options @ ..] => bench(options),
         ["bench-redo"] => bench_redo::run(),
-        ["bench-full"] => bench_zones(&["--data", "50,800", "--seconds", "60"]),
+        ["bench-full"] => bench_zones("zones", &["--data", "50,800", "--seconds", "60"]),
         ["soak", options @ ..] => {
             let arguments: Vec<&str> = ["soak"].iter().chain(options).copied().collect();
             build::workspace().and_then(|()| steps::built("bench", &arguments))
@@ -142,7 +144,7 @@ fn main() -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
-        Some(&"zones-mariadb") => dependencies::install_for_zones_bench()?,
+        Some(&("zones-mariadb" | "paper-mariadb" | "connections-mariadb")) => dependencies::install_for_zones_bench()?,
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         Some(&"models") => dependencies::install_for_bench().and_then(|()| dependencies::install_for_models())?,
@@ -157,14 +159,17 @@ fn bench(options: &[&str]) -> Result<()> {
 }
 
 /// It runs on the newest version of PostgreSQL, which has the best prefetching, unless another one is selected.
-fn bench_zones(options: &[&str]) -> Result<()> {
+fn bench_zones(name: &str, options: &[&str]) -> Result<()> {
     dependencies::install_for_zones_bench()?;
+    if name == "connections" {
+        dependencies::install_pgbouncer()?;
+    }
     let versions = majors::Versions::provide(false)?;
     let newest = versions.environment(majors::NEWEST).filter(|_| !versions.is_selected);
     let environment = newest.or(versions.environment(versions.default)).unwrap_or_default();
     build::workspace_with(versions.build_variable())?;
     let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
-    steps::run(&environment, &steps::program("bench"), &[&["zones"], options].concat())
+    steps::run(&environment, &steps::program("bench"), &[&[name], options].concat())
 }
 
 fn bench_api(options: &[&str]) -> Result<()> {

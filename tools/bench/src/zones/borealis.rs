@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use harness::exposition::Exposition;
-use harness::hosts::{DISK, Host, Network};
+use harness::hosts::{DISK, Host, Network, PORT};
 use serde_json::Value;
 
 use super::Engine;
+use super::many_clients::CLIENTS_MAX;
+use super::sizes::Sizes;
 use super::system::{Servers, StorageReads};
 use super::zone::Zone;
 use crate::cpu;
@@ -30,8 +32,9 @@ pub struct Borealis {
 impl Borealis {
     /// The defaults would leave 2 GiB of a host to the daemons and the system, which is more than a zone has. Both engines get three
     /// eighths of it for pages. With much more, the kernel evicts the daemons' code during a load, and the writer is replaced.
-    pub fn new(network: &Network, engine: Engine, memory_mib: u64) -> Borealis {
-        let settings = match engine {
+    pub fn new(network: &Network, engine: Engine, sizes: &Sizes) -> Borealis {
+        let memory_mib = sizes.memory;
+        let mut settings = match engine {
             Engine::Postgresql => vec![
                 ("shared_buffers", format!("{}MB", memory_mib / 16)),
                 ("borealis.cache_size", format!("{}MB", memory_mib * 5 / 16)),
@@ -42,6 +45,9 @@ impl Borealis {
                 ("innodb_buffer_pool_load_at_startup", "0".to_owned()),
             ],
         };
+        if engine == Engine::Mariadb && sizes.has_many_clients() {
+            settings.push(("max_connections", CLIENTS_MAX.to_string()));
+        }
         Borealis {
             engine,
             network: network.clone(),
@@ -131,6 +137,11 @@ impl Servers for Borealis {
             layer_blocks += scrape(host, address)?.value("storage_blocks_searched_total")?;
         }
         Ok(Some(StorageReads { pages, layer_blocks }))
+    }
+
+    /// The reader endpoint.
+    fn replica_port(&self) -> u16 {
+        PORT + 1
     }
 
     fn describe(&self) -> String {

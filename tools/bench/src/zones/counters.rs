@@ -32,6 +32,7 @@ pub struct Counters {
     /// The same for each thread of the system.
     wake_ups: BTreeMap<u32, f64>,
     storage_reads: Option<StorageReads>,
+    checkpoints_count: Option<f64>,
     disks: Vec<DiskCounts>,
     /// The writer's CPU, and all others together.
     cpus: [CpuTimes; 2],
@@ -66,6 +67,7 @@ impl Counters {
             sleeps,
             wake_ups,
             storage_reads: system.servers.storage_reads(zones)?,
+            checkpoints_count: system.servers.checkpoints_count(zones)?,
             disks,
             cpus,
             process_bytes: zones[0].cgroup.process_bytes()?,
@@ -96,6 +98,9 @@ impl Counters {
             if RATIO_PAGES_MIN <= pages {
                 figures.add(Figure::LayerBlocks, (now.layer_blocks - before.layer_blocks) / pages);
             }
+        }
+        if let Some((now, before)) = self.checkpoints_count.zip(earlier.checkpoints_count) {
+            figures.add(Figure::Checkpoints, now - before);
         }
         let mut busiest_requests = 0.0_f64;
         for (now, before) in self.disks.iter().zip(&earlier.disks) {

@@ -33,6 +33,9 @@ impl Topology {
 pub enum Figure {
     Rate,
     P99,
+    LagP50,
+    LagP99,
+    Checkpoints,
     BusiestIops,
     WriterCpuBusy,
     OtherCpusBusy,
@@ -49,7 +52,10 @@ pub enum Figure {
     CpuOf(&'static str),
 }
 
+/// The end of the name of a workload with a fixed rate.
+const FIXED_RATE: &str = " a second";
 const SPEED: &str = "Throughput and latency";
+const LAG: &str = "Replica lag";
 const MACHINE: &str = "Use of the machine";
 const COSTS: &str = "Costs of a transaction";
 
@@ -59,6 +65,9 @@ impl Figure {
         match self {
             Figure::Rate => (SPEED, "Rate, 1/s"),
             Figure::P99 => (SPEED, "p99, ms"),
+            Figure::LagP50 => (LAG, "p50, ms"),
+            Figure::LagP99 => (LAG, "p99, ms"),
+            Figure::Checkpoints => (MACHINE, "Checkpoints"),
             Figure::BusiestIops => (MACHINE, "Busiest disk, IOPS"),
             Figure::WriterCpuBusy => (MACHINE, "Writer's CPU busy, %"),
             Figure::OtherCpusBusy => (MACHINE, "Other CPUs busy, %"),
@@ -149,11 +158,12 @@ impl Report {
         outcome.ok()
     }
 
-    /// Each workload with the ratios of its rounds.
+    /// Each workload with the ratios of its rounds, unless its rate is fixed.
     pub fn relative_rates(&self) -> Vec<(&str, Vec<f64>)> {
         let workloads = self.workloads.iter();
         workloads
             .map(|(name, rounds)| (name.as_str(), relative_rates(rounds)))
+            .filter(|(name, _)| !name.ends_with(FIXED_RATE))
             .collect()
     }
 
@@ -206,7 +216,9 @@ impl Report {
                     |column: &Figure| Vec::from_iter(rounds.values().filter_map(|figures| figures.get(*column)));
                 let mut row = vec![workload.clone(), topology.name().to_owned()];
                 row.extend(columns.iter().map(|column| match values(column) {
-                    all if all.is_empty() || column.place().0 == SPEED || *column == Figure::Cpu => cell(&all),
+                    all if all.is_empty() || [SPEED, LAG].contains(&column.place().0) || *column == Figure::Cpu => {
+                        cell(&all)
+                    }
                     all => cell(&[median(&all)]),
                 }));
                 if columns.iter().any(|column| !values(column).is_empty()) {

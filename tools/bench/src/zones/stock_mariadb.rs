@@ -6,6 +6,8 @@ use anyhow::{Result, ensure};
 use harness::hosts::{DISK, Network, PORT};
 
 use super::Engine;
+use super::many_clients::CLIENTS_MAX;
+use super::sizes::Sizes;
 use super::system::{Servers, StorageReads, connect};
 use super::zone::Zone;
 use crate::output::output_of;
@@ -14,6 +16,8 @@ const PRIMARY: &str = "log_bin=binlog sync_binlog=1 binlog_format=ROW rpl_semi_s
     rpl_semi_sync_master_wait_point=AFTER_SYNC rpl_semi_sync_master_timeout=3600000";
 const REPLICA: &str =
     "rpl_semi_sync_slave_enabled=ON slave_parallel_threads=4 slave_parallel_max_queued=16M relay_log=relay";
+/// A commit that waits for a replica keeps its group of the thread pool busy, so there are far more groups than CPUs.
+const THREAD_GROUPS_COUNT: u32 = 64;
 const SYNCHRONOUS_REPLICAS_COUNT: &str = "SELECT group_concat(variable_value ORDER BY variable_name) FROM information_schema.global_status \
     WHERE variable_name IN ('rpl_semi_sync_master_clients', 'rpl_semi_sync_master_status')";
 
@@ -27,7 +31,7 @@ fn login() -> [String; 2] {
 }
 
 fn sql(zone: &Zone, statements: &str) -> Result<String> {
-    connect(Engine::Mariadb, zone, &login(), "mysql")?.sql(statements)
+    connect(Engine::Mariadb, (zone, PORT), &login(), "mysql")?.sql(statements)
 }
 
 fn shut_down(zone: &Zone) -> Result<()> {
@@ -37,12 +41,17 @@ fn shut_down(zone: &Zone) -> Result<()> {
 }
 
 impl Stock {
-    pub fn new(network: &Network, memory_mib: u64) -> Stock {
-        let tuning = format!(
+    pub fn new(network: &Network, sizes: &Sizes) -> Stock {
+        let mut tuning = format!(
             "innodb_buffer_pool_size={}M innodb_log_file_size=2G innodb_io_capacity=1000 innodb_io_capacity_max=2000 \
              innodb_flush_neighbors=0 innodb_buffer_pool_load_at_startup=0 character_set_server=utf8mb4",
-            memory_mib * 5 / 8
+            sizes.memory * 5 / 8
         );
+        if sizes.has_many_clients() {
+            tuning += &format!(
+                " max_connections={CLIENTS_MAX} thread_handling=pool-of-threads thread_pool_size={THREAD_GROUPS_COUNT}"
+            );
+        }
         Stock {
             network: network.clone(),
             tuning,

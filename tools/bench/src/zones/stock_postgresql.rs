@@ -4,22 +4,32 @@ use anyhow::{Result, ensure};
 use harness::hosts::{DISK, Network, PORT};
 use harness::{Major, Session, postgresql_bin, postgresql_major};
 
-use super::data::DataSet;
+use super::many_clients::{BACKENDS_COUNT, CLIENTS_MAX};
+use super::sizes::Sizes;
 use super::system::{Servers, StorageReads};
 use super::zone::Zone;
 
 /// The standbys are named after their zones.
 const QUORUM: &str = "ANY 1 (b, c)";
+const PGBOUNCER_PORT: u16 = 6432;
+const AS_POSTGRES: &str = "setpriv --reuid postgres --regid postgres --init-groups --reset-env";
 const STANDBYS_COUNT: &str = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'";
 
 pub struct Stock {
     network: Network,
     tuning: Vec<String>,
+    has_pgbouncer: bool,
 }
 
 impl Stock {
-    pub fn new(network: &Network, memory_mib: u64, data_sets: &[DataSet]) -> Stock {
-        let largest_mib = data_sets.iter().map(|data| data.mebibytes).max().unwrap_or_default();
+    pub fn new(network: &Network, sizes: &Sizes) -> Stock {
+        let memory_mib = sizes.memory;
+        let largest_mib = sizes
+            .data_sets
+            .iter()
+            .map(|data| data.mebibytes)
+            .max()
+            .unwrap_or_default();
         let mut tuning = vec![
             format!("shared_buffers={}MB", memory_mib / 4),
             format!("effective_cache_size={}MB", memory_mib * 3 / 4),
@@ -37,19 +47,34 @@ impl Stock {
         Stock {
             network: network.clone(),
             tuning,
+            has_pgbouncer: sizes.has_many_clients(),
         }
     }
 }
 
 /// A shell script that runs one of PostgreSQL's programs in the host's disk.
 fn as_postgres(command: &str) -> String {
-    let user = "setpriv --reuid postgres --regid postgres --init-groups --reset-env";
-    format!("cd {DISK}; {user} {}/{command}", postgresql_bin())
+    format!("cd {DISK}; {AS_POSTGRES} {}/{command}", postgresql_bin())
 }
 
 fn start_script() -> String {
     as_postgres(&format!(
         "pg_ctl start --timeout 180 -D {DISK}/data -l log/postgresql.log"
+    ))
+}
+
+fn start_pgbouncer(zone: &Zone) -> Result<()> {
+    let settings = format!(
+        "[databases]\n* = host={} port={PORT} user=postgres\n[pgbouncer]\nlisten_addr = *\nlisten_port = {PGBOUNCER_PORT}\n\
+         unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = {BACKENDS_COUNT}\n\
+         max_client_conn = {CLIENTS_MAX}\nclient_tls_sslmode = require\nclient_tls_key_file = data/server.key\n\
+         client_tls_cert_file = data/server.crt\nserver_tls_sslmode = disable\nlog_connections = 0\nlog_disconnections = 0\n\
+         logfile = log/pgbouncer.log\npidfile = data/pgbouncer.pid\n",
+        zone.host.address()
+    );
+    std::fs::write(zone.host.disk().join("pgbouncer.ini"), settings)?;
+    zone.start(&format!(
+        "cd {DISK}; {AS_POSTGRES} /usr/sbin/pgbouncer -q -d {DISK}/pgbouncer.ini"
     ))
 }
 
@@ -88,6 +113,9 @@ impl Servers for Stock {
 
     fn start(&mut self, zones: &[Zone; 3]) -> Result<()> {
         zones.iter().try_for_each(|zone| zone.start(&start_script()))?;
+        if self.has_pgbouncer {
+            start_pgbouncer(&zones[0])?;
+        }
         self.network
             .wait_for("both standbys", || self.check(zones).map(|()| true))
     }
@@ -107,6 +135,10 @@ impl Servers for Stock {
         let replayed = format!("SELECT count(*) FROM pg_stat_replication WHERE '{end}' <= replay_lsn");
         self.network
             .wait_for("the standbys' replay", || Ok(session.sql(&replayed)? == "2"))?;
+        let pid_file = format!("{DISK}/data/pgbouncer.pid");
+        zones[0]
+            .host
+            .shell(&format!("[ ! -e {pid_file} ] || kill $(cat {pid_file})"))?;
         let stop = as_postgres("pg_ctl stop --timeout 180 -D data");
         zones.iter().try_for_each(|zone| zone.host.shell(&stop).map(drop))
     }
@@ -115,10 +147,29 @@ impl Servers for Stock {
         Ok(None)
     }
 
+    fn checkpoints_count(&self, zones: &[Zone; 3]) -> Result<Option<f64>> {
+        let log = std::fs::read_to_string(zones[0].host.disk().join("log/postgresql.log"))?;
+        Ok(Some(log.matches("checkpoint complete").count() as f64))
+    }
+
+    fn port_for(&self, clients_count: u32) -> u16 {
+        if clients_count <= BACKENDS_COUNT {
+            PORT
+        } else {
+            PGBOUNCER_PORT
+        }
+    }
+
     fn describe(&self) -> String {
-        format!(
+        let mut text = format!(
             "**Stock** has data checksums, two hot standbys with `{QUORUM}` over TLS, and `{}`.",
             self.tuning.join("`, `")
-        )
+        );
+        if self.has_pgbouncer {
+            text += &format!(
+                " More than {BACKENDS_COUNT} clients share that many backends through PgBouncer in transaction mode."
+            );
+        }
+        text
     }
 }

@@ -28,6 +28,18 @@ pub trait Servers {
     fn stop(&self, zones: &[Zone; 3]) -> Result<()>;
     /// What has been read from storage nodes so far, if there are any.
     fn storage_reads(&self, zones: &[Zone; 3]) -> Result<Option<StorageReads>>;
+    /// How many checkpoints have ended so far, if the system has such separate events.
+    fn checkpoints_count(&self, _: &[Zone; 3]) -> Result<Option<f64>> {
+        Ok(None)
+    }
+    /// The port in the writer's zone that serves so many clients best.
+    fn port_for(&self, _clients_count: u32) -> u16 {
+        PORT
+    }
+    /// The port in another zone that leads to a replica.
+    fn replica_port(&self) -> u16 {
+        PORT
+    }
     /// A paragraph for the report.
     fn describe(&self) -> String;
 }
@@ -104,7 +116,17 @@ impl<'a> System<'a> {
 
     /// A session with the writer, without TLS.
     pub fn session(&self, database: &str) -> Result<Connection> {
-        connect(self.engine, &self.zones[0], &self.login, database)
+        connect(self.engine, (&self.zones[0], PORT), &self.login, database)
+    }
+
+    /// The same with a replica.
+    pub fn replica_session(&self, database: &str) -> Result<Connection> {
+        connect(
+            self.engine,
+            (&self.zones[1], self.servers.replica_port()),
+            &self.login,
+            database,
+        )
     }
 
     /// A program that connects to the writer through libpq, with TLS.
@@ -138,8 +160,12 @@ impl<'a> System<'a> {
         Ok(command)
     }
 
-    /// Sysbench's defaults would override libpq's variables. It uses no TLS with MariaDB.
     pub fn sysbench(&self, database: &str) -> Command {
+        self.sysbench_at(PORT, database)
+    }
+
+    /// Sysbench's defaults would override libpq's variables. It uses no TLS with MariaDB.
+    pub fn sysbench_at(&self, port: u16, database: &str) -> Command {
         let (mut command, [user, password]) = (self.client("sysbench", database), &self.login);
         let driver = match self.engine {
             Engine::Postgresql => "pgsql",
@@ -148,7 +174,7 @@ impl<'a> System<'a> {
         command.args([
             format!("--db-driver={driver}"),
             format!("--{driver}-host={}", self.zones[0].host.address()),
-            format!("--{driver}-port={PORT}"),
+            format!("--{driver}-port={port}"),
             format!("--{driver}-user={user}"),
             format!("--{driver}-password={password}"),
             format!("--{driver}-db={database}"),
@@ -158,13 +184,18 @@ impl<'a> System<'a> {
 }
 
 /// A session with a zone's server.
-pub fn connect(engine: Engine, zone: &Zone, [user, password]: &[String; 2], database: &str) -> Result<Connection> {
+pub fn connect(
+    engine: Engine,
+    (zone, port): (&Zone, u16),
+    [user, password]: &[String; 2],
+    database: &str,
+) -> Result<Connection> {
     let address = zone.host.address();
     if engine == Engine::Postgresql {
-        let session = Session::open(&format!("postgres://{user}:{password}@{address}:{PORT}/{database}"))?;
+        let session = Session::open(&format!("postgres://{user}:{password}@{address}:{port}/{database}"))?;
         return Ok(Connection::Postgresql(Box::new(session)));
     }
     let account = Account::from_url(&format!("mysql://{user}:{password}@")).context("an account")?;
-    let mut connection = account.connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
+    let mut connection = account.connect((address, port).into(), STATEMENT_TIMEOUT)?;
     connection.sql(&format!("USE {database}")).map(|_| connection)
 }

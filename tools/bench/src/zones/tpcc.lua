@@ -3,7 +3,7 @@
 -- It has the five transactions in the standard mix. Unlike TPC-C, it has no think time, runs at READ COMMITTED with row locks, and
 -- has a tenth of the items, customers and orders. Money is in cents. Its results are not comparable to published TPC-C results.
 
-sysbench.cmdline.options = { warehouses = { "Number of warehouses", 4 } }
+sysbench.cmdline.options = { warehouses = { "Number of warehouses", 4 }, setup = { "The first statement of each client", "SELECT 1" } }
 
 local DISTRICTS, CUSTOMERS, ITEMS, NAMES = 10, 300, 10000, 100
 -- Each customer begins with one order. The first 70% of them are delivered.
@@ -191,6 +191,7 @@ end
 
 function thread_init()
   connect()
+  execute("%s", sysbench.opt.setup)
   home = sysbench.tid % sysbench.opt.warehouses + 1
 end
 

@@ -1,5 +1,6 @@
 //! The workloads, and the measurement of one of them.
 
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -10,13 +11,19 @@ use super::client::{Client, Program};
 use super::counters::Counters;
 use super::data::{self, DataSet};
 use super::figures::{Figure, Figures};
+use super::lag::Probe;
+use super::sizes::Suite;
 use super::system::System;
-use super::{Engine, tpc};
+use super::tpc::{PGBENCH_SCALE, Replies};
+use super::{Engine, many_clients, tpc};
 
 pub const WARM_UP_SECONDS: u32 = 2;
 pub const LOADED_ROWS_COUNT: u32 = 250_000;
 pub const SCANNED_ROWS_COUNT: u32 = 500_000;
+/// Sustained writes are measured for so many times as long as other workloads.
+pub const SUSTAINED_FACTOR: u32 = 20;
 const SYSBENCH_CLIENTS_COUNT: u32 = 16;
+const WRITING_CLIENTS_COUNT: u32 = 64;
 
 /// In the order in which they run.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -31,18 +38,25 @@ pub enum Workload {
     BitmapScan,
     KeyList,
     ReadOnly,
+    Lag100,
+    Lag300,
     ReadWrite,
     WriteOnly,
+    WriteOnly64,
+    Clients50,
+    Clients500,
+    Clients5000,
     Load,
-    /// PostgreSQL only.
     Tpcb1,
-    /// PostgreSQL only.
     Tpcb32,
-    /// PostgreSQL only.
     ContendedTpcb,
+    ProvisionalTpcb,
     Commit,
     HotRow,
     Tpcc,
+    ContendedTpcc,
+    ProvisionalTpcc,
+    SustainedWrites,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,9 +64,13 @@ pub enum Phase {
     /// Before anything is cached.
     Cold,
     Reads,
+    /// On the smallest data set.
+    FixedRates,
     Writes,
     /// On tables of their own.
     Tpc,
+    /// On the largest data set.
+    Sustained,
 }
 
 impl Workload {
@@ -72,28 +90,49 @@ impl Workload {
             Workload::Load => "Load of 1,000 rows",
             Workload::Tpcb1 => "TPC-B, 1 client",
             Workload::Tpcb32 => "TPC-B, 32 clients",
-            Workload::ContendedTpcb => "TPC-B on one branch, 16 clients, provisional replies",
+            Workload::Tpcc => "Derived from TPC-C, 8 clients",
+            Workload::Lag100 => "`oltp_write_only` at 100 transactions a second",
+            Workload::Lag300 => "`oltp_write_only` at 300 transactions a second",
+            Workload::WriteOnly64 => "`oltp_write_only`, 64 clients",
+            Workload::SustainedWrites => "Sustained `oltp_write_only`, 64 clients",
+            Workload::ContendedTpcb => "TPC-B on one branch, 16 clients",
+            Workload::ProvisionalTpcb => "TPC-B on one branch, 16 clients, with the opt-in",
             Workload::Commit => "Update of one row, 1 client",
             Workload::HotRow => "Hot row, 16 clients",
-            Workload::Tpcc => "Derived from TPC-C, 8 clients",
+            Workload::ContendedTpcc => "Derived from TPC-C, 32 clients",
+            Workload::ProvisionalTpcc => "Derived from TPC-C, 32 clients, with the opt-in",
+            Workload::Clients50 => "`oltp_read_write`, 50 clients",
+            Workload::Clients500 => "`oltp_read_write`, 500 clients",
+            Workload::Clients5000 => "`oltp_read_write`, 5,000 clients",
         }
     }
 
     pub fn runs_on(self, engine: Engine) -> bool {
-        engine == Engine::Postgresql
-            || !matches!(
-                self,
-                Workload::Vacuum | Workload::BitmapScan | Workload::Tpcb1 | Workload::Tpcb32 | Workload::ContendedTpcb
-            )
+        engine == Engine::Postgresql || !matches!(self, Workload::Vacuum | Workload::BitmapScan)
+    }
+
+    pub fn suite(self) -> Suite {
+        match self {
+            Workload::Clients50 | Workload::Clients500 | Workload::Clients5000 => Suite::Connections,
+            Workload::Tpcc => Suite::Reads,
+            Workload::WriteOnly64 => Suite::Paper,
+            _ if matches!(self.phase(), Phase::FixedRates | Phase::Tpc | Phase::Sustained) => Suite::Paper,
+            _ => Suite::Reads,
+        }
     }
 
     pub fn phase(self) -> Phase {
         match self {
             Workload::Vacuum | Workload::Scan => Phase::Cold,
-            Workload::Tpcb1 | Workload::Tpcb32 | Workload::ContendedTpcb => Phase::Tpc,
-            Workload::Commit | Workload::HotRow | Workload::Tpcc => Phase::Tpc,
-            Workload::ReadWrite | Workload::WriteOnly | Workload::Load => Phase::Writes,
-            _ => Phase::Reads,
+            Workload::Lookup | Workload::LimitOne | Workload::IndexRange | Workload::BitmapScan => Phase::Reads,
+            Workload::KeyList | Workload::ReadOnly => Phase::Reads,
+            Workload::Lag100 | Workload::Lag300 => Phase::FixedRates,
+            Workload::ReadWrite | Workload::WriteOnly | Workload::WriteOnly64 | Workload::Load => Phase::Writes,
+            Workload::Clients50 | Workload::Clients500 | Workload::Clients5000 => Phase::Writes,
+            Workload::Tpcb1 | Workload::Tpcb32 | Workload::ContendedTpcb | Workload::ProvisionalTpcb => Phase::Tpc,
+            Workload::Commit | Workload::HotRow => Phase::Tpc,
+            Workload::Tpcc | Workload::ContendedTpcc | Workload::ProvisionalTpcc => Phase::Tpc,
+            Workload::SustainedWrites => Phase::Sustained,
         }
     }
 
@@ -103,24 +142,34 @@ impl Workload {
                 Engine::Postgresql => pgbench(system, data, condition, options)?,
                 Engine::Mariadb => sysbench(system, data, condition)?,
             };
-            continuously(system, &data.database, program, 1, seconds)
+            Run::of(program, 1, seconds).measure(system, &data.database)
         };
-        let oltp = |script: &str| {
-            let mut command = system.sysbench(&data.database);
-            command.args([
-                script,
-                "--rand-type=uniform",
-                &format!("--table-size={}", data.rows_count),
-            ]);
-            continuously(
-                system,
-                &data.database,
-                Program::Sysbench(command),
-                SYSBENCH_CLIENTS_COUNT,
-                seconds,
-            )
+        let on_table = |mut command: Command, arguments: &[&str]| {
+            command.args(arguments);
+            command.args(["--rand-type=uniform", &format!("--table-size={}", data.rows_count)]);
+            Program::Sysbench(command)
         };
-        let cached = |program, clients_count| continuously(system, tpc::DATABASE, program, clients_count, seconds);
+        let oltp = |script| {
+            let program = on_table(system.sysbench(&data.database), &[script]);
+            Run::of(program, SYSBENCH_CLIENTS_COUNT, seconds).measure(system, &data.database)
+        };
+        let writes = |rate: u32, seconds| {
+            let program = on_table(
+                system.sysbench(&data.database),
+                &["oltp_write_only", &format!("--rate={rate}")],
+            );
+            let mut run = Run::of(program, WRITING_CLIENTS_COUNT, seconds);
+            run.probe = Some(Probe::open(system)?);
+            run.measure(system, &data.database)
+        };
+        let many = |clients_count| {
+            let (command, warm_up_seconds) = many_clients::client(system, &data.database, clients_count)?;
+            let mut run = Run::of(on_table(command, &[]), clients_count, seconds);
+            run.warm_up_seconds = warm_up_seconds;
+            run.measure(system, &data.database)
+        };
+        let cached = |program, clients_count| Run::of(program, clients_count, seconds).measure(system, tpc::DATABASE);
+        let tpcc = |replies| tpc::tpcc(system, replies).map(Program::Sysbench);
         match self {
             Workload::Vacuum => once(system, data, data::VACUUMED_ROWS_COUNT, |session| {
                 session.sql("VACUUM sbtest1").map(drop)
@@ -130,12 +179,22 @@ impl Workload {
                 let scan = format!("SELECT max(pad) FROM sbtest1 WHERE id <= {rows_count}");
                 once(system, data, rows_count / 1000, |session| session.sql(&scan).map(drop))
             }
-            Workload::Tpcb1 => cached(Program::Pgbench(tpc::tpcb(system)), 1),
-            Workload::Tpcb32 => cached(Program::Pgbench(tpc::tpcb(system)), 32),
-            Workload::ContendedTpcb => cached(Program::Pgbench(tpc::contended_tpcb(system)), 16),
+            Workload::Tpcb1 => cached(tpc::tpcb(system, PGBENCH_SCALE, Replies::Durable)?, 1),
+            Workload::Tpcb32 => cached(tpc::tpcb(system, PGBENCH_SCALE, Replies::Durable)?, 32),
+            Workload::ContendedTpcb => cached(tpc::tpcb(system, 1, Replies::Durable)?, 16),
+            Workload::ProvisionalTpcb => cached(tpc::tpcb(system, 1, Replies::Provisional)?, 16),
             Workload::Commit => cached(Program::Sysbench(tpc::hot_row(system)?), 1),
             Workload::HotRow => cached(Program::Sysbench(tpc::hot_row(system)?), 16),
-            Workload::Tpcc => cached(Program::Sysbench(tpc::tpcc(system)?), 8),
+            Workload::Tpcc => cached(tpcc(Replies::Durable)?, 8),
+            Workload::ContendedTpcc => cached(tpcc(Replies::Durable)?, 32),
+            Workload::ProvisionalTpcc => cached(tpcc(Replies::Provisional)?, 32),
+            Workload::Lag100 => writes(100, seconds),
+            Workload::Lag300 => writes(300, seconds),
+            Workload::WriteOnly64 => writes(0, seconds),
+            Workload::SustainedWrites => writes(0, SUSTAINED_FACTOR * seconds),
+            Workload::Clients50 => many(50),
+            Workload::Clients500 => many(500),
+            Workload::Clients5000 => many(5000),
             Workload::Lookup => query("id = :key0", ""),
             Workload::LimitOne => query("k >= :key0 ORDER BY k LIMIT 1", ""),
             Workload::IndexRange => query("k >= :key0 ORDER BY k LIMIT 100", ""),
@@ -183,24 +242,45 @@ fn sysbench(system: &System, data: &DataSet, condition: &str) -> Result<Program>
     system.sysbench_script(&data.database, &script).map(Program::Sysbench)
 }
 
-fn continuously(
-    system: &System,
-    database: &str,
+/// A client that runs continuously.
+struct Run {
     program: Program,
     clients_count: u32,
+    warm_up_seconds: u32,
     seconds: u32,
-) -> Result<Figures> {
-    let mut client = Client::start(program, clients_count, &[WARM_UP_SECONDS, seconds])?;
-    client.next_interval()?;
-    let before = Counters::read(system, database)?;
-    let interval = client.next_interval()?;
-    let after = Counters::read(system, database)?;
-    drop(client);
-    ensure!(0.0 < interval.rate, "no transaction has ended");
-    let mut figures = after.since(&before, interval.rate * (after.read_at - before.read_at).as_secs_f64());
-    figures.add(Figure::Rate, interval.rate);
-    figures.add(Figure::P99, interval.p99_ms()?);
-    Ok(figures)
+    probe: Option<Probe>,
+}
+
+impl Run {
+    fn of(program: Program, clients_count: u32, seconds: u32) -> Run {
+        Run {
+            program,
+            clients_count,
+            warm_up_seconds: WARM_UP_SECONDS,
+            seconds,
+            probe: None,
+        }
+    }
+
+    fn measure(self, system: &System, database: &str) -> Result<Figures> {
+        let mut client = Client::start(self.program, self.clients_count, &[self.warm_up_seconds, self.seconds])?;
+        client.next_interval()?;
+        let measure = || {
+            let before = Counters::read(system, database)?;
+            let interval = client.next_interval()?;
+            let after = Counters::read(system, database)?;
+            drop(client);
+            ensure!(0.0 < interval.rate, "no transaction has ended");
+            let mut figures = after.since(&before, interval.rate * (after.read_at - before.read_at).as_secs_f64());
+            figures.add(Figure::Rate, interval.rate);
+            figures.add(Figure::P99, interval.p99_ms()?);
+            Ok(figures)
+        };
+        match self.probe {
+            Some(probe) => probe.during(measure),
+            None => measure(),
+        }
+    }
 }
 
 /// Measures work that counts as so many operations.

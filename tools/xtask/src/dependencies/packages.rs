@@ -211,6 +211,13 @@ pub const HOSTS_BENCH: &[Need] = &[
     },
 ];
 
+/// The pooler that `bench connections` compares with.
+pub const PGBOUNCER: &[Need] = &[Need {
+    what: "PgBouncer",
+    files: &["/usr/sbin/pgbouncer"],
+    package: "pgbouncer",
+}];
+
 /// What `drivers` needs beside.
 pub const DRIVERS: &[Need] = &[
     Need {

@@ -1,0 +1,100 @@
+//! Replica lag: the time from the acknowledgment of a commit until a replica shows it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use harness::hosts::Connection;
+
+use super::data::create_database;
+use super::figures::{Figure, Figures};
+use super::system::System;
+
+const DATABASE: &str = "heartbeat";
+pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(50);
+/// The pause between two reads is this fraction of the lag so far, so that a late replica is not read all the time.
+const POLL_DIVISOR: u32 = 10;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
+
+pub fn create_table(system: &System) -> Result<()> {
+    let table = "CREATE TABLE beat (id int PRIMARY KEY, n bigint); INSERT INTO beat VALUES (1, 0)";
+    create_database(system, DATABASE)?.sql(table).map(drop)
+}
+
+/// Sessions with the writer and with a replica.
+pub struct Probe {
+    writer: Connection,
+    replica: Connection,
+}
+
+fn read(session: &mut Connection) -> Result<u64> {
+    Ok(session.sql("SELECT n FROM beat")?.parse()?)
+}
+
+fn beat(writer: &mut Connection) -> Result<Instant> {
+    writer.sql("UPDATE beat SET n = n + 1").map(|_| Instant::now())
+}
+
+impl Probe {
+    /// Returns when the replica has caught up with the earlier workloads.
+    pub fn open(system: &System) -> Result<Probe> {
+        let (mut writer, mut replica) = (system.session(DATABASE)?, system.replica_session(DATABASE)?);
+        let (began, latest) = (beat(&mut writer)?, read(&mut writer)?);
+        while read(&mut replica)? < latest {
+            ensure!(began.elapsed() < CATCH_UP_TIMEOUT, "the replica does not catch up");
+            sleep(HEARTBEAT_PERIOD);
+        }
+        Ok(Probe { writer, replica })
+    }
+
+    /// Adds the lag during `measure` to its figures.
+    pub fn during(self, measure: impl FnOnce() -> Result<Figures>) -> Result<Figures> {
+        let Probe {
+            mut writer,
+            mut replica,
+        } = self;
+        let (first, has_ended, (sender, beats)) = (read(&mut writer)? + 1, &AtomicBool::new(false), mpsc::channel());
+        let (figures, beating, lags) = scope(|scope| {
+            let beating = scope.spawn(move || {
+                while !has_ended.load(Ordering::Relaxed) {
+                    sender.send(beat(&mut writer)?)?;
+                    sleep(HEARTBEAT_PERIOD);
+                }
+                anyhow::Ok(())
+            });
+            let following = scope.spawn(move || follow(&mut replica, first, &beats));
+            let figures = measure();
+            has_ended.store(true, Ordering::Relaxed);
+            (figures, beating.join(), following.join())
+        });
+        let (mut figures, mut lags) = (figures?, lags.expect("reading does not panic")?);
+        beating.expect("committing does not panic")?;
+        lags.sort_unstable();
+        for (figure, percent) in [(Figure::LagP50, 50), (Figure::LagP99, 99)] {
+            let lag = lags.get((lags.len() * percent).div_ceil(100).max(1) - 1);
+            figures.add(figure, 1e3 * lag.context("no heartbeat was committed")?.as_secs_f64());
+        }
+        Ok(figures)
+    }
+}
+
+/// The lag of each heartbeat. They are numbered from `first`, and come with the times of their acknowledgments.
+fn follow(replica: &mut Connection, first: u64, beats: &Receiver<Instant>) -> Result<Vec<Duration>> {
+    let (mut shown, mut shown_at, mut lags) = (0, Instant::now(), Vec::new());
+    for (acknowledged, number) in beats.iter().zip(first..) {
+        while shown < number {
+            (shown, shown_at) = (read(replica)?, Instant::now());
+            if shown < number {
+                ensure!(
+                    acknowledged.elapsed() < CATCH_UP_TIMEOUT,
+                    "the replica does not catch up"
+                );
+                sleep(acknowledged.elapsed() / POLL_DIVISOR);
+            }
+        }
+        lags.push(shown_at.saturating_duration_since(acknowledged));
+    }
+    Ok(lags)
+}
