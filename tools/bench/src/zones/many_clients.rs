@@ -10,10 +10,10 @@ use super::system::System;
 pub const CLIENTS_MAX: u32 = 5100;
 /// PostgreSQL's default for `max_connections` leaves room for this many backends of clients.
 pub const BACKENDS_COUNT: u32 = 90;
-const LOGINS_A_SECOND: u32 = 125;
+const LOGINS_A_SECOND: u32 = 100;
 /// Every client has ended a transaction after the warm-up, unless the system is slower than this.
 const WARM_UP_TRANSACTIONS_A_SECOND: u32 = 250;
-const SPARE_SECONDS: u32 = 5;
+const SPARE_SECONDS: u32 = 8;
 
 /// sysbench gives its threads only 30 s to start, so they log in during their first event.
 const SCRIPT: &str = r#"
@@ -26,18 +26,18 @@ function event()
   if con then
     return transaction()
   end
+  local start = os.time() + LOGIN_SECONDS
   ffi.C.usleep(sysbench.tid * 1000000 / LOGINS_A_SECOND)
   log_in()
-  assert(os.time() < START, "FATAL: the logins have taken too long")
-  ffi.C.usleep((START - os.time()) * 1000000)
+  assert(os.time() < start, "the logins have taken too long")
+  ffi.C.usleep((start - os.time()) * 1000000)
 end
 "#;
 
 /// The command, and the seconds that pass before it can be measured. PgBouncer has no prepared statements, so no system gets them.
 pub fn client(system: &System, database: &str, clients_count: u32) -> Result<(Command, u32)> {
     let login_seconds = SPARE_SECONDS + clients_count / LOGINS_A_SECOND;
-    let start = std::time::UNIX_EPOCH.elapsed()?.as_secs() + u64::from(login_seconds);
-    let script = format!("local START, LOGINS_A_SECOND = {start}, {LOGINS_A_SECOND}{SCRIPT}");
+    let script = format!("local LOGIN_SECONDS, LOGINS_A_SECOND = {login_seconds}, {LOGINS_A_SECOND}{SCRIPT}");
     let mut command = system.sysbench_at(system.servers.port_for(clients_count), database);
     command
         .arg(system.script_file("lua", &script)?)
