@@ -17,6 +17,8 @@ use rustix::io::{Errno, Result};
 use crate::calls::{end, errno_of};
 use crate::durability::Durability;
 
+/// Postponed messages are sent once they have this size.
+const POSTPONED_BYTES_MAX: usize = 32 << 10;
 const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
 static INSTANCE: OnceLock<Instance> = OnceLock::new();
@@ -26,11 +28,12 @@ pub(crate) struct Instance {
     /// The data directory, as the kernel names it and as MariaDB is told; both are [`plain`].
     pub(crate) data: [PathBuf; 2],
     changes: UnixStream,
-    /// The order's lock, with memory for a message.
+    /// The order's lock, with the messages that are postponed.
     order: Mutex<Vec<u8>>,
-    /// Changes that were sent; and as many as had been when a name changed last.
-    sent: AtomicU64,
-    names_sent: AtomicU64,
+    /// How many changes there are, how many of them were sent, and how many there were when a name changed last.
+    changes_count: AtomicU64,
+    sent_count: AtomicU64,
+    names_count: AtomicU64,
     pub(crate) durability: Durability,
     /// Connections without a question, each with memory for its answers.
     idle: Mutex<Vec<(UnixStream, Vec<u8>)>>,
@@ -39,7 +42,7 @@ pub(crate) struct Instance {
 /// The right to change the data directory.
 pub(crate) struct Order<'a> {
     instance: &'a Instance,
-    message: MutexGuard<'a, Vec<u8>>,
+    messages: MutexGuard<'a, Vec<u8>>,
 }
 
 /// A panic ends the process, so no lock is ever poisoned.
@@ -73,8 +76,9 @@ pub(crate) fn connect(setup: Setup) -> io::Result<()> {
         changes,
         setup,
         order: Mutex::default(),
-        sent: AtomicU64::new(0),
-        names_sent: AtomicU64::new(0),
+        changes_count: AtomicU64::new(0),
+        sent_count: AtomicU64::new(0),
+        names_count: AtomicU64::new(0),
         idle: Mutex::default(),
     };
     let instance = INSTANCE.get_or_init(|| instance);
@@ -91,18 +95,35 @@ fn lost(error: io::Error) -> ! {
 impl Order<'_> {
     /// Waits while the volume is far behind.
     pub(crate) fn tell(&mut self, change: Change<'_>) {
-        self.message.clear();
-        change.encode(&mut self.message);
-        let sent = (&self.instance.changes).write_all(&self.message);
-        sent.unwrap_or_else(|error| lost(error));
-        self.instance.sent.fetch_add(1, Ordering::SeqCst);
+        self.add(change);
+        self.send();
     }
 
-    /// The same, of a change that the instance has to know before it says what a path is.
+    /// The same, but a short message leaves only with the next one, or when a thread waits for it. The log of a prepare and the events of
+    /// the binlog then reach the storage nodes in one flush.
+    pub(crate) fn postpone(&mut self, change: Change<'_>) {
+        self.add(change);
+        if POSTPONED_BYTES_MAX <= self.messages.len() {
+            self.send();
+        }
+    }
+
+    /// As [`Order::tell`], for a change that the instance has to know before it says what a path is.
     pub(crate) fn tell_of_name(&mut self, change: Change<'_>) {
         self.tell(change);
-        let sent = self.instance.sent.load(Ordering::SeqCst);
-        self.instance.names_sent.store(sent, Ordering::SeqCst);
+        (self.instance.names_count).store(self.instance.changes_count(), Ordering::SeqCst);
+    }
+
+    fn add(&mut self, change: Change<'_>) {
+        change.encode(&mut self.messages);
+        self.instance.changes_count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn send(&mut self) {
+        let sent = (&self.instance.changes).write_all(&self.messages);
+        sent.unwrap_or_else(|error| lost(error));
+        self.messages.clear();
+        (self.instance.sent_count).store(self.instance.changes_count(), Ordering::SeqCst);
     }
 }
 
@@ -110,18 +131,18 @@ impl Instance {
     pub(crate) fn order(&self) -> Order<'_> {
         Order {
             instance: self,
-            message: locked(&self.order),
+            messages: locked(&self.order),
         }
     }
 
     /// How many changes there are so far.
-    pub(crate) fn sent_count(&self) -> u64 {
-        self.sent.load(Ordering::SeqCst)
+    pub(crate) fn changes_count(&self) -> u64 {
+        self.changes_count.load(Ordering::SeqCst)
     }
 
     /// Returns when every change so far is durable.
     pub(crate) fn sync(&self) {
-        self.wait_for(self.sent_count());
+        self.wait_for(self.changes_count());
     }
 
     /// Returns when so many changes are durable.
@@ -132,12 +153,15 @@ impl Instance {
     /// The same, but it also returns once `is_cut_short`, which is asked at first and after each [`Durability::interrupt`]. The result
     /// says whether the changes are durable.
     pub(crate) fn wait_for_or_until(&self, count: u64, is_cut_short: impl FnMut() -> bool) -> bool {
+        if self.sent_count.load(Ordering::SeqCst) < count {
+            self.order().send();
+        }
         (self.durability.wait(count, is_cut_short)).unwrap_or_else(|error| lost(error))
     }
 
     /// Has a path of the data directory laid out on the local disk, and answers what it is.
     pub(crate) fn prepare(&self, path: &[u8], need: Need) -> Result<Answer<'static>> {
-        let after = self.names_sent.load(Ordering::SeqCst);
+        let after = self.names_count.load(Ordering::SeqCst);
         self.ask(Question::Prepare { after, need, path }, |answer| match answer {
             Answer::Absent => Some(Answer::Absent),
             Answer::Tablespace(space) => Some(Answer::Tablespace(space)),

@@ -30,7 +30,7 @@ pub(crate) fn sync(instance: &Instance) {
 
 /// The same, but it also returns once `is_cut_short`, which gets the number of changes that it waits for.
 pub(crate) fn sync_or_until(instance: &Instance, mut is_cut_short: impl FnMut(u64) -> bool) {
-    let (end, count) = (end(), instance.sent_count());
+    let (end, count) = (end(), instance.changes_count());
     if instance.wait_for_or_until(count, || is_cut_short(count)) {
         DURABLE_END.fetch_max(end, Ordering::AcqRel);
     }
@@ -43,7 +43,7 @@ pub(crate) fn wait_for(instance: &Instance, lsn: u64) {
     }
 }
 
-/// The end of the log that the instance knows.
+/// The end of the log that has its place in the order of changes.
 pub(crate) fn end() -> u64 {
     END.load(Ordering::Acquire)
 }
@@ -81,7 +81,7 @@ pub(crate) unsafe fn write(instance: &Instance, offset: u64, buffer: *mut u8, co
     while !rest.is_empty() {
         let log;
         (log, rest) = rest.split_at(piece_bytes(rest));
-        order.tell(Change::Log { start, log });
+        order.postpone(Change::Log { start, log });
         start += log.len() as u64;
     }
     END.store(start, Ordering::Release);
