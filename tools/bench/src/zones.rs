@@ -125,7 +125,11 @@ fn measure_all(system: &System, sizes: &Sizes, round: usize, report: &mut Report
             match kind {
                 Phase::Cold => {}
                 Phase::Tpc => tpc::prewarm(system)?,
-                _ => data.prewarm(system)?,
+                _ => data.prewarm(system.engine, &mut system.session(&data.database)?)?,
+            }
+            if kind == Phase::FixedRates {
+                let mut replicas = system.replica_sessions(&data.database)?;
+                (replicas.iter_mut()).try_for_each(|replica| data.prewarm(system.engine, replica))?;
             }
             for workload in phase {
                 let name = match kind {

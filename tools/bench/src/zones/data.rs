@@ -73,8 +73,8 @@ impl DataSet {
     }
 
     /// Reads what uniformly random access would keep in the caches: the indexes, and the table if it fits.
-    pub fn prewarm(&self, system: &System) -> Result<()> {
-        let [table, indexes] = match system.engine {
+    pub fn prewarm(&self, engine: Engine, session: &mut Connection) -> Result<()> {
+        let [table, indexes] = match engine {
             Engine::Postgresql => [
                 "SELECT pg_prewarm('sbtest1')",
                 "SELECT pg_prewarm('k_1'), pg_prewarm('sbtest1_pkey')",
@@ -84,7 +84,6 @@ impl DataSet {
                 "SELECT count(*) FROM sbtest1 FORCE INDEX (k_1) WHERE 0 < k",
             ],
         };
-        let mut session = system.session(&self.database)?;
         if self.percent < 100 {
             session.sql(table)?;
         }

@@ -40,7 +40,7 @@ fn beat(writer: &mut Connection) -> Result<Instant> {
 impl Probe {
     /// Returns when the replica has caught up with the earlier workloads.
     pub fn open(system: &System) -> Result<Probe> {
-        let (mut writer, mut replica) = (system.session(DATABASE)?, system.replica_session(DATABASE)?);
+        let (mut writer, [mut replica, _]) = (system.session(DATABASE)?, system.replica_sessions(DATABASE)?);
         let (began, latest) = (beat(&mut writer)?, read(&mut writer)?);
         while read(&mut replica)? < latest {
             ensure!(began.elapsed() < CATCH_UP_TIMEOUT, "the replica does not catch up");

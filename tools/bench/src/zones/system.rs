@@ -119,14 +119,10 @@ impl<'a> System<'a> {
         connect(self.engine, (&self.zones[0], PORT), &self.login, database)
     }
 
-    /// The same with a replica.
-    pub fn replica_session(&self, database: &str) -> Result<Connection> {
-        connect(
-            self.engine,
-            (&self.zones[1], self.servers.replica_port()),
-            &self.login,
-            database,
-        )
+    /// The same with each replica.
+    pub fn replica_sessions(&self, database: &str) -> Result<[Connection; 2]> {
+        let session = |zone| connect(self.engine, (zone, self.servers.replica_port()), &self.login, database);
+        Ok([session(&self.zones[1])?, session(&self.zones[2])?])
     }
 
     /// A program that connects to the writer through libpq, with TLS.
