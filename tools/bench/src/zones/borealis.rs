@@ -116,6 +116,8 @@ impl Servers for Borealis {
     }
 
     fn check(&self, zones: &[Zone; 3]) -> Result<()> {
+        // An overloaded host may have missed its latest status requests.
+        (self.network).wait_for("all instances", || self.observe(zones).map(|_| true))?;
         ensure!(self.writer == Some(self.observe(zones)?), "the writer was replaced");
         Ok(())
     }

@@ -16,6 +16,8 @@ const DATABASE: &str = "heartbeat";
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(50);
 /// The pause between two reads is this fraction of the lag so far, so that a late replica is not read all the time.
 const POLL_DIVISOR: u32 = 10;
+/// Shorter pauses would take the CPU from the replica.
+const POLL_PAUSE_MIN: Duration = Duration::from_micros(200);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub fn create_table(system: &System) -> Result<()> {
@@ -91,7 +93,7 @@ fn follow(replica: &mut Connection, first: u64, beats: &Receiver<Instant>) -> Re
                     acknowledged.elapsed() < CATCH_UP_TIMEOUT,
                     "the replica does not catch up"
                 );
-                sleep(acknowledged.elapsed() / POLL_DIVISOR);
+                sleep((acknowledged.elapsed() / POLL_DIVISOR).max(POLL_PAUSE_MIN));
             }
         }
         lags.push(shown_at.saturating_duration_since(acknowledged));
