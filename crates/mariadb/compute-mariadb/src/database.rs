@@ -20,6 +20,7 @@ use compute::topology::Topology;
 use compute::{Ended, broken, lease};
 use innodb_log::LogFile;
 use local_requests::listen;
+use mariadb_messages::early_release::INJECTED_BUGS_VARIABLE;
 use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
 use mariadb_messages::{DATA, Role as ServerRole, Setup, Statement, socket};
 use server_user::impersonate;
@@ -212,7 +213,9 @@ impl MariaDb {
                 lease::VARIABLE,
                 lease::path(&config.directory.join("run"), &config.name),
             )
-            .env("TMPDIR", &temporary);
+            .env("TMPDIR", &temporary)
+            // An isolated server inherits none of Borealis's variables.
+            .envs(std::env::vars_os().filter(|(name, _)| name == INJECTED_BUGS_VARIABLE));
         for (name, _) in supervision::ALLOCATOR {
             command.env_remove(name);
         }

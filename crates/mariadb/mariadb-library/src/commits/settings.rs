@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use early_release::config::NO_WAIT_BUG;
-use mariadb_messages::early_release::{PERMISSION, PLUGIN, PROVISIONAL};
+use mariadb_messages::early_release::{INJECTED_BUGS_VARIABLE, PERMISSION, PLUGIN, PROVISIONAL};
 
 use crate::plugins::{self, BasicVariable, DAEMON, Plugin, Variable};
 use crate::thd::Session;
@@ -82,6 +82,6 @@ pub(super) unsafe fn has_opted_in(session: Session) -> bool {
 /// Whether a test has removed the waits for other sessions' commits, to show that its checker notices.
 pub(super) fn has_injected_bug() -> bool {
     static HAS_BUG: LazyLock<bool> =
-        LazyLock::new(|| std::env::var_os("BOREALIS_TEST_INJECTED_BUGS").is_some_and(|bug| bug == NO_WAIT_BUG));
+        LazyLock::new(|| std::env::var_os(INJECTED_BUGS_VARIABLE).is_some_and(|bug| bug == NO_WAIT_BUG));
     *HAS_BUG
 }
