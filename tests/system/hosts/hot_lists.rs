@@ -10,8 +10,10 @@ use test_support::scaled;
 const DELAY: Duration = Duration::from_millis(10);
 /// Every so many crashes, the writer's whole host loses power.
 const POWER_CUT_PERIOD: usize = 5;
+/// Not every crash loses a commit that a client has read.
+const INJECTED_CRASHES_MAX: usize = 20;
 
-/// Crashes the writer under load, and returns the anomalies. Its host is cut off until another one commits, so that the WAL in
+/// Crashes the writer under load until a value is lost, and returns the anomalies. Its host is cut off until another one commits, so that the WAL in
 /// flight is lost. MariaDB commits in another way once it has a reader, so it gets one halfway.
 fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Result<Vec<String>> {
     for host in network.three_hosts(&["--engine", engine])? {
@@ -40,6 +42,9 @@ fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Resul
             writer.delay(DELAY)?;
         }
         network.heal()?;
+        if lists.has_lost_value(network)? {
+            break;
+        }
     }
     lists.anomalies(network)
 }
@@ -64,7 +69,7 @@ fn every_value_of_a_hot_mariadb_row_lasts() -> Result<()> {
 
 fn check_fails_without_the_wait(network: &Network, engine: &str) -> Result<()> {
     network.set_variable("BOREALIS_TEST_INJECTED_BUGS", "no-wait-before-reply");
-    let anomalies = crash_writers(network, engine, 2)?;
+    let anomalies = crash_writers(network, engine, INJECTED_CRASHES_MAX)?;
     ensure!(
         !anomalies.is_empty() && anomalies.iter().all(|anomaly| anomaly.contains("did not last")),
         "{anomalies:#?}"

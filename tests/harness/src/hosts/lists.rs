@@ -11,8 +11,9 @@ use super::lan::locked;
 use super::network::Network;
 use super::roaming::{self, Work};
 
-const APPENDERS_COUNT: usize = 8;
-const READERS_COUNT: usize = 2;
+/// The clients are spread over three hosts, and only those of the writer's host get its last answers when that is cut off.
+const APPENDERS_COUNT: usize = 15;
+const READERS_COUNT: usize = 3;
 /// So many lists are appended to at a time.
 const HOT_LISTS_COUNT: u64 = 2;
 /// After so many appends the next lists follow, so that none gets long.
@@ -46,6 +47,26 @@ fn rows(answer: &str) -> Result<Vec<(u64, &str)>> {
     rows.collect()
 }
 
+fn read_all(network: &Network) -> Result<String> {
+    let mut answer = String::new();
+    network.wait_for("the lists", || {
+        answer = network.sql("SELECT id, elements FROM lists.list")?;
+        Ok(true)
+    })?;
+    Ok(answer)
+}
+
+/// Describes the values that were seen, and are no prefix of their lists.
+fn lost_values(seen: &BTreeMap<u64, Vec<String>>, lists: &BTreeMap<u64, &str>) -> Vec<String> {
+    let mut anomalies = Vec::new();
+    for (list, values) in seen {
+        let last = lists.get(list).unwrap_or(&"");
+        let lost = values.iter().filter(|value| !last.starts_with(*value));
+        anomalies.extend(lost.map(|value| format!("a value of list {list} did not last: {value} became {last}")));
+    }
+    anomalies
+}
+
 impl Lists {
     /// Creates the table `lists.list`, and starts the clients.
     pub fn start(network: &Network) -> Result<Lists> {
@@ -70,17 +91,20 @@ impl Lists {
         })
     }
 
+    /// Whether a value that was read so far is lost. The clients continue.
+    pub fn has_lost_value(&self, network: &Network) -> Result<bool> {
+        let seen = locked(&self.record).seen.clone();
+        let answer = read_all(network)?;
+        Ok(!lost_values(&seen, &BTreeMap::from_iter(rows(&answer)?)).is_empty())
+    }
+
     /// Stops the clients, and describes each difference between what they were told and what the database has.
     pub fn anomalies(mut self, network: &Network) -> Result<Vec<String>> {
         locked(&self.record).is_stopped = true;
         for client in std::mem::take(&mut self.clients) {
             client.join().map_err(|_| anyhow!("a client has panicked"))?;
         }
-        let mut answer = String::new();
-        network.wait_for("the lists", || {
-            answer = network.sql("SELECT id, elements FROM lists.list")?;
-            Ok(true)
-        })?;
+        let answer = read_all(network)?;
         let (lists, record) = (BTreeMap::from_iter(rows(&answer)?), locked(&self.record));
         ensure!(!record.seen.is_empty(), "no list was read");
         eprintln!("lists: {} appends were acknowledged", record.acknowledged.len());
@@ -94,11 +118,7 @@ impl Lists {
         anomalies.extend(lost.map(|element| format!("{element} was acknowledged, and is lost")));
         let failed = record.failed.intersection(&present);
         anomalies.extend(failed.map(|element| format!("{element} was reported as failed, and exists")));
-        for (list, values) in &record.seen {
-            let last = lists.get(list).unwrap_or(&"");
-            let lost = values.iter().filter(|value| !last.starts_with(*value));
-            anomalies.extend(lost.map(|value| format!("a value of list {list} did not last: {value} became {last}")));
-        }
+        anomalies.extend(lost_values(&record.seen, &lists));
         Ok(anomalies)
     }
 }
