@@ -57,6 +57,16 @@ impl Borealis {
         }
     }
 
+    /// An overloaded host may have missed its latest status requests, and a late reader of MariaDB restarts.
+    fn await_instances(&self, zones: &[Zone; 3]) -> Result<(Value, String)> {
+        let mut writer = None;
+        self.network.wait_for("all instances", || {
+            writer = Some(self.observe(zones)?);
+            Ok(true)
+        })?;
+        writer.context("the writer")
+    }
+
     /// The epoch and the address, if all three instances are available and the writer is in the first zone.
     fn observe(&self, zones: &[Zone; 3]) -> Result<(Value, String)> {
         let (status, host) = (zones[0].host.status()?, zones[0].host.name()?);
@@ -105,9 +115,7 @@ impl Servers for Borealis {
         let start = || zones[0].host.borealis(&["cluster", "start", "main"]).map(|_| true);
         self.network.wait_for("the cluster to start", start)?;
         self.network.wait_until_redundant()?;
-        self.network
-            .wait_for("all instances", || self.observe(zones).map(|_| true))?;
-        self.writer = Some(self.observe(zones)?);
+        self.writer = Some(self.await_instances(zones)?);
         self.storage_metrics.clear();
         for zone in zones {
             self.storage_metrics.extend(storage_metrics(&zone.host)?);
@@ -116,9 +124,10 @@ impl Servers for Borealis {
     }
 
     fn check(&self, zones: &[Zone; 3]) -> Result<()> {
-        // An overloaded host may have missed its latest status requests.
-        (self.network).wait_for("all instances", || self.observe(zones).map(|_| true))?;
-        ensure!(self.writer == Some(self.observe(zones)?), "the writer was replaced");
+        ensure!(
+            self.writer == Some(self.await_instances(zones)?),
+            "the writer was replaced"
+        );
         Ok(())
     }
 
