@@ -245,6 +245,12 @@ fn a_commit_is_invisible_until_it_is_durable_and_any_next_server_finishes_it() -
     order_nodes(&cluster, "start")?;
     assert_eq!(finish(commit)?, Ok(vec![]));
 
+    let alterations =
+        "CREATE INDEX i ON d.other (n); OPTIMIZE TABLE d.other; DROP INDEX i ON d.other; ALTER TABLE d.other FORCE";
+    sql(&cluster, &format!("{alterations}; SET autocommit = 0; {alterations}"))?;
+    let log = cluster.log("instance-1")?;
+    ensure!(!log.contains("[ERROR]"), "{log}");
+
     // The last start recovers from a binlog that has not got the commit.
     for (value, settings) in [(9, ""), (10, "log_bin = bin\n"), (11, "log_bin = bin\n")] {
         std::fs::write(cluster.directory().join("mariadb.cnf"), settings)?;

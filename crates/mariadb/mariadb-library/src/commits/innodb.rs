@@ -17,7 +17,7 @@ use crate::instance::instance;
 use crate::patches::Stock;
 use crate::plugins::{self, Init};
 use crate::symbols::{try_find, try_function};
-use crate::thd::{self, Session, defers_commit};
+use crate::thd::{self, Commands, Session, defers_commit};
 use crate::{calls, log};
 
 /// `DB_TYPE_INNODB`.
@@ -75,6 +75,8 @@ enum Stage {
     InBinlog,
 }
 
+/// InnoDB may have committed these by itself, and then cannot prepare them. Their metadata locks hide them until they are durable.
+static ALTERING: Commands = Commands::named(&[c"alter_table", c"create_index", c"drop_index", c"optimize", c"repair"]);
 static IS_ONLY_WRITER: AtomicBool = AtomicBool::new(false);
 static START: OnceLock<Init> = OnceLock::new();
 static INNODB: OnceLock<Handlerton> = OnceLock::new();
@@ -217,7 +219,8 @@ unsafe extern "C" fn write_to_binlog(binlog: *mut c_void, entry: *mut c_void) ->
 unsafe extern "C" fn commit(engine: *mut Handlerton, session: Session, is_whole: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's, and the session is this thread's.
     unsafe {
-        let is_writing_commit = (is_whole || !defers_commit(session)) && has_written(engine, session, is_whole);
+        let is_own_transaction = || !defers_commit(session) && !ALTERING.has_statement_of(session);
+        let is_writing_commit = (is_whole || is_own_transaction()) && has_written(engine, session, is_whole);
         let stage = if is_writing_commit { STAGE.get() } else { Stage::Outside };
         let needed = is_writing_commit.then(dependencies::dependency).flatten();
         let own = match stage {
