@@ -13,9 +13,9 @@ const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
 /// `CF_IMPLICIT_COMMIT_BEGIN`, which all DDL has.
 const IMPLICIT_COMMIT: c_uint = 1 << 6;
 /// More words than a `THD` has.
-const PROBE_WORDS: usize = 16 << 10;
+pub(crate) const PROBE_WORDS: usize = 16 << 10;
 /// Each word of a probe is this plus its index.
-const PROBE_MARK: u64 = 0x5a5a << 48;
+pub(crate) const PROBE_MARK: u64 = 0x5a5a << 48;
 
 /// A `THD`.
 pub(crate) type Session = *mut c_void;
