@@ -30,6 +30,20 @@ pub struct Latency {
     pub p99: f64,
 }
 
+impl Latency {
+    /// Summarizes at least one sample.
+    pub fn of_samples(mut milliseconds: Vec<f64>) -> Latency {
+        milliseconds.sort_by(f64::total_cmp);
+        let count = milliseconds.len();
+        let at = |percent: usize| milliseconds[(count * percent).div_ceil(100).max(1) - 1];
+        Latency {
+            mean: milliseconds.iter().sum::<f64>() / count as f64,
+            p50: at(50),
+            p99: at(99),
+        }
+    }
+}
+
 /// Makes the tables.
 pub fn prepare(system: &System, database: &str) -> Result<()> {
     system.sql(database, TABLES)?;
@@ -110,14 +124,7 @@ pub fn of(log: &str, script: usize) -> Result<Latency> {
         }
     }
     ensure!(!milliseconds.is_empty(), "no transaction of script {script} was logged");
-    milliseconds.sort_by(f64::total_cmp);
-    let count = milliseconds.len();
-    let at = |percent: usize| milliseconds[(count * percent).div_ceil(100).max(1) - 1];
-    Ok(Latency {
-        mean: milliseconds.iter().sum::<f64>() / count as f64,
-        p50: at(50),
-        p99: at(99),
-    })
+    Ok(Latency::of_samples(milliseconds))
 }
 
 #[cfg(test)]

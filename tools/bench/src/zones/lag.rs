@@ -5,12 +5,13 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::hosts::Connection;
 
 use super::data::create_database;
 use super::figures::{Figure, Figures};
 use super::system::System;
+use crate::latency::Latency;
 
 const DATABASE: &str = "heartbeat";
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(50);
@@ -71,13 +72,12 @@ impl Probe {
             has_ended.store(true, Ordering::Relaxed);
             (figures, beating.join(), following.join())
         });
-        let (mut figures, mut lags) = (figures?, lags.expect("reading does not panic")?);
+        let (mut figures, lags) = (figures?, lags.expect("reading does not panic")?);
         beating.expect("committing does not panic")?;
-        lags.sort_unstable();
-        for (figure, percent) in [(Figure::LagP50, 50), (Figure::LagP99, 99)] {
-            let lag = lags.get((lags.len() * percent).div_ceil(100).max(1) - 1);
-            figures.add(figure, 1e3 * lag.context("no heartbeat was committed")?.as_secs_f64());
-        }
+        ensure!(!lags.is_empty(), "no heartbeat was committed");
+        let lag = Latency::of_samples(lags.iter().map(|lag| 1e3 * lag.as_secs_f64()).collect());
+        figures.add(Figure::LagP50, lag.p50);
+        figures.add(Figure::LagP99, lag.p99);
         Ok(figures)
     }
 }
