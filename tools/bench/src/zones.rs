@@ -118,6 +118,7 @@ fn measure_all(system: &System, sizes: &Sizes, round: usize, report: &mut Report
         let kind = phase[0].phase();
         let data_sets = match kind {
             Phase::Tpc | Phase::FixedRates => &sizes.data_sets[..1],
+            Phase::Sustained if round + 1 < usize::from(sizes.rounds) => &[],
             Phase::Sustained => &sizes.data_sets[sizes.data_sets.len() - 1..],
             Phase::Cold | Phase::Reads | Phase::Writes => &sizes.data_sets,
         };
@@ -136,6 +137,9 @@ fn measure_all(system: &System, sizes: &Sizes, round: usize, report: &mut Report
                     Phase::Tpc | Phase::FixedRates => workload.name().to_owned(),
                     _ => format!("{}, {}", workload.name(), data.name()),
                 };
+                if kind == Phase::FixedRates {
+                    report.note_fixed_rate(&name);
+                }
                 report.record(
                     &name,
                     system.topology,

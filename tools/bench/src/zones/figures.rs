@@ -52,8 +52,6 @@ pub enum Figure {
     CpuOf(&'static str),
 }
 
-/// The end of the name of a workload with a fixed rate.
-const FIXED_RATE: &str = " a second";
 const SPEED: &str = "Throughput and latency";
 const LAG: &str = "Replica lag";
 const MACHINE: &str = "Use of the machine";
@@ -108,6 +106,7 @@ pub struct Report {
     machine: Machine,
     started: Instant,
     workloads: Vec<(String, Rounds)>,
+    fixed_rates: BTreeSet<String>,
     /// The paragraphs below the tables.
     pub method: Vec<String>,
     failures: Vec<String>,
@@ -120,9 +119,15 @@ impl Report {
             machine: Machine::observe()?,
             started: Instant::now(),
             workloads: Vec::new(),
+            fixed_rates: BTreeSet::new(),
             method: Vec::new(),
             failures: Vec::new(),
         })
+    }
+
+    /// Such a workload gets no relative throughput.
+    pub fn note_fixed_rate(&mut self, workload: &str) {
+        self.fixed_rates.insert(workload.to_owned());
     }
 
     /// Adds a round or its failure, and saves the report.
@@ -163,7 +168,7 @@ impl Report {
         let workloads = self.workloads.iter();
         workloads
             .map(|(name, rounds)| (name.as_str(), relative_rates(rounds)))
-            .filter(|(name, _)| !name.ends_with(FIXED_RATE))
+            .filter(|(name, _)| !self.fixed_rates.contains(*name))
             .collect()
     }
 

@@ -20,8 +20,8 @@ use super::{Engine, many_clients, tpc};
 pub const WARM_UP_SECONDS: u32 = 2;
 pub const LOADED_ROWS_COUNT: u32 = 250_000;
 pub const SCANNED_ROWS_COUNT: u32 = 500_000;
-/// Sustained writes are measured for so many times as long as other workloads.
-pub const SUSTAINED_FACTOR: u32 = 20;
+/// Sustained writes are measured for so many times as long as other workloads, so that stock completes several checkpoints.
+pub const SUSTAINED_FACTOR: u32 = 60;
 const SYSBENCH_CLIENTS_COUNT: u32 = 16;
 const WRITING_CLIENTS_COUNT: u32 = 64;
 
@@ -69,7 +69,7 @@ pub enum Phase {
     Writes,
     /// On tables of their own.
     Tpc,
-    /// On the largest data set.
+    /// On the largest data set, and only in the last round.
     Sustained,
 }
 
