@@ -22,6 +22,8 @@ use crate::system::now_us;
 
 /// How often the shipper gets a tick.
 pub(crate) const TICK: Duration = Duration::from_millis(10);
+/// The latest flush has one of so many parts in the moving average of their times.
+const AVERAGED_FLUSHES: u32 = 16;
 
 /// A shipper with its connections.
 pub(crate) struct Shipping {
@@ -32,7 +34,7 @@ pub(crate) struct Shipping {
     durable: watch::Sender<Lsn>,
     began: Instant,
     effects: Vec<ShipperEffect>,
-    /// Flushes that are not durable yet, for the metrics.
+    /// Flushes that are not durable yet, and how long they take.
     in_flight: InFlight,
     /// What readers know of the other groups.
     pub(crate) groups: Arc<Groups>,
@@ -186,7 +188,7 @@ impl Shipping {
         }
     }
 
-    /// Adapts the number of small flushes in flight to the network. Pings on the read connections do not queue behind log.
+    /// Adapts the number of small flushes in flight to the network and the storage nodes. Pings on the read connections do not queue behind log.
     pub(crate) fn follow_round_trip(&mut self) {
         let lead = self
             .copies
@@ -194,8 +196,8 @@ impl Shipping {
             .iter()
             .filter(|copy| copy.group == GroupId::LEAD && copy.link.is_connected());
         let round_trips = lead.map(|copy| copy.link.remote_round_trip().unwrap_or_default());
-        self.shipper
-            .limit_small_flushes(latency::small_flushes(round_trips.collect()));
+        let count = latency::small_flushes(round_trips.collect(), self.in_flight.mean_time);
+        self.shipper.limit_small_flushes(count);
     }
 
     /// Waits for the next answer of a copy, or the next tick, and takes it.
@@ -269,6 +271,8 @@ struct InFlight {
     /// Each with the times at which it was submitted and written, oldest first. As many as the shipper's window admits.
     flushes: VecDeque<(Lsn, u64, u64)>,
     durable_written_at_us: Option<u64>,
+    /// The moving average of the time that a flush takes.
+    mean_time: Duration,
     now: Duration,
     /// The wall clock at our clock's zero, in microseconds.
     zero_at_us: u64,
@@ -279,6 +283,7 @@ impl InFlight {
         let mut in_flight = InFlight {
             flushes: VecDeque::new(),
             durable_written_at_us: None,
+            mean_time: Duration::ZERO,
             now,
             zero_at_us: 0,
         };
@@ -299,6 +304,7 @@ impl InFlight {
         {
             let took = Duration::from_micros(now_us.saturating_sub(*submitted_at_us));
             self.durable_written_at_us = Some(*written_at_us);
+            self.mean_time = (self.mean_time * (AVERAGED_FLUSHES - 1) + took) / AVERAGED_FLUSHES;
             COMMIT_SECONDS.observe_duration(took);
             self.flushes.pop_front();
         }
