@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 use units::Lsn;
-use volume::commit_delay::CommitDelay;
+use volume::commit_delay::{CommitDelay, Pressure};
 
 use crate::cpu_idle::CpuIdle;
 use crate::database::{Received, Server};
 use crate::ended::Ended;
 use crate::metrics::COMMIT_DELAY_SECONDS;
+use crate::pages::ReadState;
 
 /// The group commit of one server.
 pub(crate) struct GroupCommit {
@@ -36,14 +37,23 @@ impl GroupCommit {
 
     /// Decides on the delay when a flush has made room for the next. Its commits must not be released yet, or their clients' next
     /// commits would count as concurrent.
-    pub(crate) fn after_flush(&mut self, server: &mut impl Server, durable: Lsn) -> Result<(), Ended> {
+    pub(crate) fn after_flush(
+        &mut self,
+        server: &mut impl Server,
+        durable: Lsn,
+        reads: &ReadState,
+    ) -> Result<(), Ended> {
         if self.early.is_none() {
             self.early = receive_ready(server)?;
         }
         let (now, has_overlapped) = (Instant::now(), self.early == Some(Received::Log));
+        let measure = || Pressure {
+            idle_percent: self.cpu_idle.percent(),
+            reads_count: reads.under_way_count(),
+        };
         let delay = self
             .delay
-            .after_flush(now - self.began, durable, has_overlapped, || self.cpu_idle.percent());
+            .after_flush(now - self.began, durable, has_overlapped, measure);
         if !delay.is_zero() {
             COMMIT_DELAY_SECONDS.observe_duration(delay);
             self.delayed_until = Some(now + delay);

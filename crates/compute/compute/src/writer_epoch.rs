@@ -167,7 +167,7 @@ impl<D: Database> WriterEpoch<'_, D> {
                 Some(event) = self.held.shipping.copies.events.recv() => {
                     self.held.shipping.events_from(event)?;
                     if D::PIPELINES_COMMITS && !has_room && self.held.shipping.shipper.can_submit() {
-                        group_commit.after_flush(server, self.held.shipping.shipper.durable())?;
+                        group_commit.after_flush(server, self.held.shipping.shipper.durable(), self.held.source.state())?;
                     }
                 }
                 received = group_commit.receive(server), if has_room => {

@@ -1,7 +1,7 @@
 //! Adaptive group commit: how long the writer waits between the end of one flush and the start of the next.
 //!
-//! A small flush costs the same messages and syncs for one commit as for ten. While the CPUs have other transactions to run, a
-//! delay therefore raises the throughput. It grows for as long as the CPUs stay busy and flushes *overlap* with commits, which means
+//! A small flush costs the same messages and syncs for one commit as for ten. While other transactions wait for the CPUs or for the
+//! storage nodes, a delay therefore raises the throughput. It grows for as long as they do and flushes *overlap* with commits, which means
 //! that more log arrives while a flush is in flight. No flush overlaps if there is one client, if the committers hold the locks that
 //! all others need, or if the delay is so long that every client waits.
 //!
@@ -17,6 +17,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 const STEP: Duration = Duration::from_millis(1);
 /// The delay grows while the CPUs are idle for at most this share of their time,
 const BUSY_IDLE_PERCENT_MAX: u64 = 2;
+/// or so many page reads are under way,
+const BUSY_READS_MIN: usize = 8;
 /// and at least this share of the flushes overlap.
 const OVERLAP_PERCENT_MIN: u64 = 40;
 /// After so many flushes in a row without an overlap, none is delayed until the next overlap.
@@ -32,6 +34,15 @@ pub struct CommitDelay {
     /// The flushes since the last one that overlapped.
     serial_count: u32,
     period: Period,
+}
+
+/// What competes with the flushes.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Pressure {
+    /// The idle time of the instance's CPUs since the previous measurement.
+    pub idle_percent: u64,
+    /// The requests for pages that the storage nodes have not answered yet.
+    pub reads_count: usize,
 }
 
 /// What has happened since the last adjustment.
@@ -56,13 +67,13 @@ impl CommitDelay {
 
     /// Records that a flush has become durable and has made room for the next, and returns how long that one waits.
     ///
-    /// `idle_percent` gives the CPUs' idle time since its previous call. It is called at most once in a period.
+    /// `measure` is called at most once in a period.
     pub fn after_flush(
         &mut self,
         now: Duration,
         durable: Lsn,
         has_overlapped: bool,
-        idle_percent: impl FnOnce() -> u64,
+        measure: impl FnOnce() -> Pressure,
     ) -> Duration {
         self.serial_count = if has_overlapped {
             0
@@ -72,7 +83,7 @@ impl CommitDelay {
         self.period.flushes_count += 1;
         self.period.overlaps_count += u64::from(has_overlapped);
         if self.period.began_at + PERIOD <= now {
-            self.delay = self.adjusted(now, durable, idle_percent).min(self.delay_max);
+            self.delay = self.adjusted(now, durable, measure).min(self.delay_max);
             self.period = Period {
                 began_at: now,
                 durable_before: durable,
@@ -87,14 +98,15 @@ impl CommitDelay {
         }
     }
 
-    fn adjusted(&self, now: Duration, durable: Lsn, idle_percent: impl FnOnce() -> u64) -> Duration {
+    fn adjusted(&self, now: Duration, durable: Lsn, measure: impl FnOnce() -> Pressure) -> Duration {
         let period = &self.period;
         let has_paused = period.began_at + 3 * PERIOD <= now;
         if has_paused || period.overlaps_count == 0 {
             return Duration::ZERO;
         }
         let bytes = durable.raw().saturating_sub(period.durable_before.raw());
-        let is_worthwhile = idle_percent() <= BUSY_IDLE_PERCENT_MAX
+        let pressure = measure();
+        let is_worthwhile = (pressure.idle_percent <= BUSY_IDLE_PERCENT_MAX || BUSY_READS_MIN <= pressure.reads_count)
             && OVERLAP_PERCENT_MIN * period.flushes_count <= 100 * period.overlaps_count
             && bytes < GROUP_BYTES_MAX * period.flushes_count;
         if is_worthwhile {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use units::Lsn;
-use volume::commit_delay::CommitDelay;
+use volume::commit_delay::{CommitDelay, Pressure};
 
 const DELAY_MAX: Duration = Duration::from_millis(8);
 
@@ -32,6 +32,6 @@ impl GroupCommit {
     /// A flush has made room for the next.
     pub(crate) fn after_flush(&mut self, now: Duration, durable: Lsn) {
         let has_overlapped = std::mem::take(&mut self.has_overlapped);
-        self.delayed_until = now + self.delay.after_flush(now, durable, has_overlapped, || 0);
+        self.delayed_until = now + self.delay.after_flush(now, durable, has_overlapped, Pressure::default);
     }
 }

@@ -104,7 +104,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.commit_delay_ms_max",
-        "Delay by which a CPU-bound PostgreSQL writer groups concurrent commits. 0 disables it.",
+        "Delay by which a busy PostgreSQL writer groups concurrent commits. 0 disables it.",
         "The flush is sent.",
     ),
     (

@@ -133,6 +133,11 @@ impl ReadState {
         locked(&self.points).under_way.is_empty()
     }
 
+    /// The reads of all threads that wait for a storage node.
+    pub(crate) fn under_way_count(&self) -> usize {
+        locked(&self.points).under_way.values().sum()
+    }
+
     /// Up to where the volume is durable, or a reader's read point.
     pub fn durable(&self) -> Lsn {
         self.current(&locked(&self.points))

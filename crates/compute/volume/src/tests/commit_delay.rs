@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use units::Lsn;
 
-use crate::commit_delay::CommitDelay;
+use crate::commit_delay::{CommitDelay, Pressure};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const DELAY_MAX: Duration = Duration::from_millis(8);
@@ -15,13 +15,16 @@ struct Load {
     /// Clients that wait for a lock do not count.
     clients_count: u64,
     commit_bytes: u64,
-    idle_percent: u64,
+    pressure: Pressure,
 }
 
 const CPU_BOUND: Load = Load {
     clients_count: 32,
     commit_bytes: 500,
-    idle_percent: 0,
+    pressure: Pressure {
+        idle_percent: 0,
+        reads_count: 0,
+    },
 };
 
 struct Writer {
@@ -49,7 +52,7 @@ impl Writer {
             let has_overlapped = commits_count < load.clients_count;
             delay = self
                 .delay
-                .after_flush(self.now, self.durable, has_overlapped, || load.idle_percent);
+                .after_flush(self.now, self.durable, has_overlapped, || load.pressure);
             delay.as_millis() as u64
         };
         (0..1000).map(flush).collect()
@@ -67,10 +70,25 @@ fn many_clients_on_busy_cpus_reach_the_limit() {
 }
 
 #[test]
+fn commits_are_grouped_while_many_page_reads_wait() {
+    let mut load = CPU_BOUND;
+    load.pressure = Pressure {
+        idle_percent: 50,
+        reads_count: 8,
+    };
+    assert_eq!(longest_delay(load), Some(8));
+    load.clients_count = 1;
+    assert_eq!(longest_delay(load), Some(0));
+}
+
+#[test]
 fn nothing_waits_with_one_committer_idle_cpus_or_large_flushes() {
     let mut loads = [CPU_BOUND; 3];
     loads[0].clients_count = 1;
-    loads[1].idle_percent = 30;
+    loads[1].pressure = Pressure {
+        idle_percent: 30,
+        reads_count: 7,
+    };
     loads[2].commit_bytes = 1 << 20;
     assert_eq!(loads.map(longest_delay), [Some(0); 3]);
 }
