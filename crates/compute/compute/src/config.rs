@@ -241,7 +241,7 @@ pub struct Limits {
     pub window_bytes_max: u64,
     /// Flushes of less than 32 KiB sent but not durable yet. What is committed meanwhile goes with the next one.
     pub small_flushes_max: usize,
-    /// The longest delay between two flushes by which a CPU-bound writer groups commits, in milliseconds. 0 disables it.
+    /// The longest delay between two flushes by which a busy writer groups commits, in milliseconds. 0 disables it.
     /// The default is not stored, because earlier versions refuse the field after a rollback.
     #[serde(skip_serializing_if = "is_default_commit_delay")]
     pub commit_delay_ms_max: u64,
