@@ -298,6 +298,7 @@ impl Endpoint {
             startup,
             pool_key: Some(&pool_key).filter(|_| startup.begins_session() && !startup.is_replication()),
             may_be_superuser: true,
+            since: began.into(),
             instance,
             declined,
             relayed: startup.relayed().map(Arc::as_ref),

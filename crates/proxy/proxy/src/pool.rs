@@ -17,7 +17,7 @@ use crate::lock::locked;
 use crate::polling::Polling;
 use crate::pooled_session::PooledSession;
 use crate::sessions::Sessions;
-use crate::slots::{Grant, Limits, PoolKey, Slots};
+use crate::slots::{Grant, GroupOutcome, Limits, Place, PoolKey, Slots};
 
 /// How often free backends are retired, and the reserve is thought of.
 const TICK: Duration = Duration::from_millis(250);
@@ -137,19 +137,21 @@ pub(crate) enum Whereabouts {
 }
 
 impl Pool {
-    /// Stands in line; a new client with its `startup` message.
+    /// Queues a client that has wanted a backend `since` then, a new one with its `startup` message.
     pub(crate) fn wait(
         self: &Arc<Pool>,
+        since: Instant,
         pool_key: &PoolKey,
         may_be_superuser: bool,
         startup: Option<Arc<[u8]>>,
     ) -> Ticket {
         let (granting, granted) = oneshot::channel();
-        let number = self.change(|slots, now| slots.wait(now, pool_key.clone(), may_be_superuser, startup, granting));
+        let place =
+            self.change(|slots, now| slots.wait(now, since, pool_key.clone(), may_be_superuser, startup, granting));
         Ticket {
             pool: self.clone(),
             pool_key: pool_key.clone(),
-            number,
+            place,
             granted,
         }
     }
@@ -191,7 +193,7 @@ impl Pool {
 pub(crate) struct Ticket {
     pool: Arc<Pool>,
     pool_key: PoolKey,
-    number: u64,
+    place: Place,
     granted: oneshot::Receiver<Granted>,
 }
 
@@ -216,7 +218,7 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.pool.change(|slots, _| slots.leave(&self.pool_key, self.number));
+        self.pool.change(|slots, _| slots.leave(&self.pool_key, self.place));
     }
 }
 
@@ -280,11 +282,11 @@ impl PoolSlot {
         self.pool.change(|slots, _| slots.close(group));
     }
 
-    /// That multiplexed group has ended, with so many members that had no time slice.
-    pub(crate) fn note_parting(&self, unserved_count: u32, had_long_time_slice: bool) {
+    /// That multiplexed group has ended.
+    pub(crate) fn note_parting(&self, outcome: GroupOutcome) {
         if let Some(pool_key) = &self.pool_key {
             self.pool
-                .change(|slots, now| slots.note_parting(now, pool_key, unserved_count, had_long_time_slice));
+                .change(|slots, now| slots.note_parting(now, pool_key, outcome));
         }
     }
 

@@ -9,6 +9,7 @@
 //! Invariants:
 //! - A backend serves one pool key.
 //! - No limit is passed, but by the reserve, and by backends that were there before the limit.
+//! - A queue is served in the order in which its clients began to wait, also if a multiplexed group has returned them unserved.
 //! - No client waits while a slot or a free backend could be its own.
 
 mod groups;
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use wire_format::handover::TimeSlice;
 
+pub(crate) use groups::GroupOutcome;
 use groups::MultiplexedGroups;
 
 /// A queue that has not moved for so long takes a slot from another pool key. A new backend costs some milliseconds.
@@ -61,8 +63,15 @@ pub(crate) enum Grant<B> {
 /// Whether the slots of a pool key count against a limit.
 type Counts<'a> = &'a dyn Fn(&PoolKey) -> bool;
 
+/// A waiter's place in the order of all waiters.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Place {
+    since: Instant,
+    number: u64,
+}
+
 struct Waiter<W> {
-    ticket: u64,
+    place: Place,
     may_be_superuser: bool,
     startup: Option<Arc<[u8]>>,
     client: W,
@@ -92,7 +101,7 @@ pub(crate) struct Slots<W, B, D> {
     free: VecDeque<Free<B>>,
     queues: BTreeMap<PoolKey, Queue<W>>,
     groups: MultiplexedGroups<D>,
-    tickets_count: u64,
+    places_count: u64,
     granted_at: Instant,
 }
 
@@ -105,39 +114,48 @@ impl<W, B, D> Slots<W, B, D> {
             free: VecDeque::new(),
             queues: BTreeMap::new(),
             groups: MultiplexedGroups::new(now),
-            tickets_count: 0,
+            places_count: 0,
             granted_at: now,
         }
     }
 
-    /// A client wants a backend; a new one tells its `startup` message. Gives its ticket. After this and every other change, the caller
-    /// asks for [`Slots::next_grant`], and then for [`Slots::next_member`].
+    /// A client has wanted a backend `since` then, and a new one tells its `startup` message. After this and every other change, the
+    /// caller asks for [`Slots::next_grant`], and then for [`Slots::next_member`].
     pub(crate) fn wait(
         &mut self,
         now: Instant,
+        since: Instant,
         pool_key: PoolKey,
         may_be_superuser: bool,
         startup: Option<Arc<[u8]>>,
         client: W,
-    ) -> u64 {
-        self.tickets_count += 1;
+    ) -> Place {
+        self.places_count += 1;
+        let place = Place {
+            since,
+            number: self.places_count,
+        };
         let queue = self.queues.entry(pool_key).or_insert_with(|| Queue {
             waiters: VecDeque::new(),
             moved_at: now,
         });
-        queue.waiters.push_back(Waiter {
-            ticket: self.tickets_count,
-            may_be_superuser,
-            startup,
-            client,
-        });
-        self.tickets_count
+        let at = queue.waiters.partition_point(|waiter| waiter.place < place);
+        queue.waiters.insert(
+            at,
+            Waiter {
+                place,
+                may_be_superuser,
+                startup,
+                client,
+            },
+        );
+        place
     }
 
     /// It waits no longer, if it still does.
-    pub(crate) fn leave(&mut self, pool_key: &PoolKey, ticket: u64) {
+    pub(crate) fn leave(&mut self, pool_key: &PoolKey, place: Place) {
         if let Some(queue) = self.queues.get_mut(pool_key)
-            && let Ok(at) = queue.waiters.binary_search_by_key(&ticket, |waiter| waiter.ticket)
+            && let Ok(at) = queue.waiters.binary_search_by_key(&place, |waiter| waiter.place)
         {
             queue.waiters.remove(at);
             self.queues.retain(|_, queue| !queue.waiters.is_empty());
@@ -253,7 +271,7 @@ impl<W, B, D> Slots<W, B, D> {
     /// The pool key whose first waiter is next, and the free backend that it gets or replaces.
     fn choose(&self, now: Instant) -> Option<(PoolKey, Option<usize>)> {
         let mut queues: Vec<_> = self.queues.iter().collect();
-        queues.sort_by_key(|(_, queue)| queue.waiters[0].ticket);
+        queues.sort_by_key(|(_, queue)| queue.waiters[0].place);
         let own = |pool_key: &PoolKey| self.free_for(pool_key);
         let with_room =
             |&(pool_key, _): &(&PoolKey, _)| self.fits(pool_key, None).then(|| (pool_key.clone(), own(pool_key)));

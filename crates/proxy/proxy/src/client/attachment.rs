@@ -7,7 +7,7 @@ use std::borrow::Borrow;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsFd;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use metadata_store::message::Instance;
 use pg_session::{DetachedSession, Outlook, fields};
@@ -145,21 +145,21 @@ pub(super) enum Next {
     Detached(Detached),
     Forwarded(Detached, Box<Remote>),
     Attached(Attached),
-    MultiplexedClient(GroupSender, std::net::TcpStream, DetachedSession),
+    MultiplexedClient(GroupSender, Detached),
 }
 
 impl Next {
     fn detached(client: std::net::TcpStream, session: DetachedSession) -> io::Result<Next> {
         Ok(Next::Detached(Detached::new(TcpStream::from_std(client)?, session)))
     }
+}
 
-    fn member(sender: GroupSender, kept: &mut Detached) -> io::Result<Next> {
-        Ok(Next::MultiplexedClient(
-            sender,
-            kept.take_client()?,
-            std::mem::take(&mut kept.detached_session),
-        ))
-    }
+/// It stays the same while no backend reads from the client.
+fn received_total(session: &DetachedSession) -> Option<u64> {
+    session
+        .heads()
+        .conversation()
+        .map(|conversation| conversation.received_total)
 }
 
 impl Endpoint {
@@ -214,7 +214,10 @@ impl Endpoint {
                     }
                     next
                 }
-                Next::MultiplexedClient(sender, client, session) => {
+                Next::MultiplexedClient(sender, mut kept) => {
+                    let (client, session) = (kept.take_client()?, std::mem::take(&mut kept.detached_session));
+                    let (waiting_since, received_before) = (kept.waiting_since, received_total(&session));
+                    drop(kept);
                     let Some((client, same, whereabouts)) = multiplexing::attend(sender, client, pooled, session).await
                     else {
                         return Ok(());
@@ -225,7 +228,12 @@ impl Endpoint {
                             is_recalled,
                             ..Attached::new(client, slot, backend)
                         }),
-                        Whereabouts::Kept(session) => Next::detached(client, session)?,
+                        Whereabouts::Kept(session) => {
+                            let mut kept = Detached::new(TcpStream::from_std(client)?, session);
+                            kept.waiting_since =
+                                waiting_since.filter(|_| received_total(&kept.detached_session) == received_before);
+                            Next::Detached(kept)
+                        }
                     }
                 }
                 Next::Forwarded(kept, remote) => {
@@ -399,6 +407,7 @@ impl Endpoint {
             startup: &pooled.notes.startup,
             pool_key: Some(&pooled.pool_key),
             may_be_superuser: pooled.notes.is_superuser,
+            since: *kept.waiting_since.get_or_insert_with(Instant::now),
             instance: Some(pooled.notes.instance.clone()),
             declined: None,
             relayed: pooled.notes.relayed.as_deref(),
@@ -420,7 +429,7 @@ impl Endpoint {
                 Some(new_group) => {
                     pooled.note_instance(instance.clone());
                     let sender = new_group.begin(slot, free, self.overdue(instance));
-                    return Ok(Some(Next::member(sender, &mut kept)?));
+                    return Ok(Some(Next::MultiplexedClient(sender, kept)));
                 }
             },
             Found::New(routed) => match routed.first {
@@ -432,7 +441,7 @@ impl Endpoint {
             },
             Found::Invited(instance, sender) => {
                 pooled.note_instance(instance);
-                return Ok(Some(Next::member(sender, &mut kept)?));
+                return Ok(Some(Next::MultiplexedClient(sender, kept)));
             }
             Found::Remote(remote) => return Ok(Some(Next::Forwarded(kept, remote))),
             Found::Elsewhere => {

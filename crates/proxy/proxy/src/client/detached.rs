@@ -1,7 +1,7 @@
 //! A client without a backend, and what the proxy does for it in a backend's place: idle timeouts, cancellation and termination.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use pg_session::{Cancellation, DetachedSession, GOODBYE_BYTES_MAX, Progress};
 use rustix::net::{RecvFlags, SendFlags};
@@ -20,6 +20,8 @@ pub(super) struct Detached {
     pub(super) detached_session: DetachedSession,
     /// Input that another host has returned unread, and that does not fit in the session. Only a tunnel can deliver it.
     pub(super) backlog: Vec<u8>,
+    /// When its current request began to wait for a backend.
+    pub(super) waiting_since: Option<Instant>,
 }
 
 impl Detached {
@@ -28,6 +30,7 @@ impl Detached {
             client: Some(client),
             detached_session,
             backlog: Vec::new(),
+            waiting_since: None,
         }
     }
 
@@ -124,6 +127,7 @@ impl Detached {
             progress = cancellation.advance(SystemTime::now())?;
         }
         self.detached_session = cancellation.finish();
+        self.waiting_since = None;
         pooled.tell_relay(|| Some(Source::Detached(self.detached_session.clone())));
         Ok(())
     }

@@ -18,6 +18,7 @@ use crate::metrics::MULTIPLEXED;
 use crate::pool::{GroupSender, MultiplexedClient, PoolSlot, Whereabouts};
 use crate::pooled_session::PooledSession;
 use crate::sessions::Stay;
+use crate::slots::GroupOutcome;
 
 /// A backend that ends its group by itself so soon has met a long time slice: half of the term that it has otherwise.
 const EARLY: Duration = Duration::from_millis(500);
@@ -191,9 +192,11 @@ impl MultiplexedGroup {
                 tracing::warn!(%error, "proxy.multiplex: cannot release the memory of the shared session states");
             }
             self.backend.shared_state = shared_state;
-            let had_long_time_slice = !self.is_recalled && self.began.elapsed() < EARLY;
-            self.slot
-                .note_parting(members_count.saturating_sub(parting.served_count), had_long_time_slice);
+            self.slot.note_parting(GroupOutcome {
+                members_count,
+                served_count: parting.served_count,
+                had_long_time_slice: !self.is_recalled && self.began.elapsed() < EARLY,
+            });
             send_back(member, Whereabouts::Attached(self.slot, self.backend, self.is_recalled));
         }
     }

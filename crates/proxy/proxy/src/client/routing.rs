@@ -40,6 +40,8 @@ pub(super) struct RouteRequest<'a> {
     /// Whose pool slot it takes; `None` for a message that begins no session.
     pub(super) pool_key: Option<&'a PoolKey>,
     pub(super) may_be_superuser: bool,
+    /// When its request began to wait for a backend.
+    pub(super) since: std::time::Instant,
     /// Where it was, and stays if it can.
     pub(super) instance: Option<Instance>,
     /// A connection to that instance, on which it was told that there is no encryption.
@@ -196,7 +198,9 @@ impl Endpoint {
         client: Introduced,
     ) -> io::Result<Option<(Startup, PoolSlot)>> {
         let Some(pools) = &self.pools else { return Ok(None) };
-        let mut ticket = pools.of(instance).wait(&client.startup.pool_key(), true, None);
+        let mut ticket = pools
+            .of(instance)
+            .wait(std::time::Instant::now(), &client.startup.pool_key(), true, None);
         let counted = WAITING.hold();
         let Ok(granted) = client
             .startup
@@ -320,9 +324,10 @@ impl Endpoint {
                 .startup
                 .can_reuse_backend()
                 .then(|| route_request.startup.message().clone());
-            let mut ticket = pools
-                .of(instance)
-                .wait(pool_key, route_request.may_be_superuser, startup);
+            let mut ticket =
+                pools
+                    .of(instance)
+                    .wait(route_request.since, pool_key, route_request.may_be_superuser, startup);
             granted = ticket.at_once();
             if granted.is_none() {
                 return Ok(Step::Queued(instance.clone(), ticket));

@@ -14,11 +14,22 @@ use super::{PoolKey, Slots};
 const SHARE_TERM: Duration = Duration::from_millis(20);
 /// For each member that had no time slice, its pool key goes without new groups for so long: some twenty times what that member has cost.
 const PAUSE_FOR_UNSERVED: Duration = Duration::from_millis(1);
+/// The same if the group has served only its first member, as it does whenever transactions are long.
+const PAUSE_FOR_UNSERVED_OF_USELESS_GROUP: Duration = Duration::from_millis(10);
 /// The same for each group that a long time slice has ended. Where that is the rule, a client that keeps its backend for a while does
 /// better.
 const PAUSE_FOR_LONG_TIME_SLICE: Duration = Duration::from_millis(100);
 /// A group that makes way has so long to free its backend, before the next one does.
 const WAY_TERM: Duration = Duration::from_millis(5);
+
+/// What a group has achieved.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupOutcome {
+    pub(crate) members_count: u32,
+    /// The members that had a time slice.
+    pub(crate) served_count: u32,
+    pub(crate) had_long_time_slice: bool,
+}
 
 struct MultiplexedGroup<D> {
     pool_key: PoolKey,
@@ -103,18 +114,16 @@ impl<W, B, D> Slots<W, B, D> {
         self.groups.open.remove(&number);
     }
 
-    /// A group has ended, with so many members that had no time slice.
-    pub(crate) fn note_parting(
-        &mut self,
-        now: Instant,
-        pool_key: &PoolKey,
-        unserved_count: u32,
-        had_long_time_slice: bool,
-    ) {
+    /// A group has ended.
+    pub(crate) fn note_parting(&mut self, now: Instant, pool_key: &PoolKey, outcome: GroupOutcome) {
+        let pause_for_unserved = match outcome.had_long_time_slice && outcome.served_count <= 1 {
+            true => PAUSE_FOR_UNSERVED_OF_USELESS_GROUP,
+            false => PAUSE_FOR_UNSERVED,
+        };
         let until = self.groups.paused_until.entry(pool_key.clone()).or_insert(now);
         *until = now.max(*until)
-            + unserved_count * PAUSE_FOR_UNSERVED
-            + u32::from(had_long_time_slice) * PAUSE_FOR_LONG_TIME_SLICE;
+            + outcome.members_count.saturating_sub(outcome.served_count) * pause_for_unserved
+            + u32::from(outcome.had_long_time_slice) * PAUSE_FOR_LONG_TIME_SLICE;
     }
 
     /// How many of the pool key's clients come to each of its backends. `None`: it has a claim to more backends, for which its queue stays.

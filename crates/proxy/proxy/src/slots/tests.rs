@@ -30,7 +30,7 @@ fn crowd(slots_count: usize, clients: &[(PoolKey, usize)], stuck: &[PoolKey]) ->
     stuck.iter().for_each(|pool_key| slots.take(pool_key.clone()));
     for (pool_key, count) in clients {
         for _ in 0..*count {
-            slots.wait(now, pool_key.clone(), false, None, ());
+            slots.wait(now, now, pool_key.clone(), false, None, ());
         }
     }
     let (mut busy, mut time_slices, mut started) = (VecDeque::new(), vec![0; clients.len()], 0);
@@ -46,7 +46,7 @@ fn crowd(slots_count: usize, clients: &[(PoolKey, usize)], stuck: &[PoolKey]) ->
         now += MILLISECOND;
         let pool_key: PoolKey = busy.pop_front().expect("somebody has a backend");
         slots.give_back(now, &pool_key, 1, None, ());
-        slots.wait(now, pool_key, false, None, ());
+        slots.wait(now, now, pool_key, false, None, ());
     }
     (time_slices, started)
 }
@@ -91,10 +91,10 @@ fn the_reserve_is_for_superusers_when_nothing_moves() {
     let (ordinary, other) = (pool_key(0, 0, None), pool_key(1, 0, None));
     slots.take(ordinary.clone());
     slots.note_ordinary(&ordinary.role);
-    slots.wait(now, ordinary.clone(), true, None, "known to be none");
-    slots.wait(now, pool_key(2, 0, None), false, None, "knows that it is none");
-    slots.wait(now, other.clone(), true, None, "admin");
-    slots.wait(now, other.clone(), true, None, "one too many");
+    slots.wait(now, now, ordinary.clone(), true, None, "known to be none");
+    slots.wait(now, now, pool_key(2, 0, None), false, None, "knows that it is none");
+    slots.wait(now, now, other.clone(), true, None, "admin");
+    slots.wait(now, now, other.clone(), true, None, "one too many");
     assert_eq!(slots.next_grant(now + STUCK_AFTER - MILLISECOND), None);
     assert_eq!(
         slots.next_grant(now + STUCK_AFTER),
@@ -125,7 +125,7 @@ fn a_new_client_takes_the_place_of_the_warmest_backend_that_began_as_it_does() {
         (startup("psql"), 3),
         (None, 1),
     ] {
-        slots.wait(now, new.clone(), true, begins, ());
+        slots.wait(now, now, new.clone(), true, begins, ());
         assert_eq!(
             slots.next_grant(now),
             Some((new.clone(), (), Grant::InPlaceOf(backend)))
@@ -139,7 +139,7 @@ fn short_of(slots_count: usize, pool_key: &PoolKey, waiting_count: usize) -> (Sl
     let mut slots = Slots::new(now, limits(slots_count));
     (0..slots_count).for_each(|_| slots.take(pool_key.clone()));
     for _ in 0..waiting_count {
-        slots.wait(now, pool_key.clone(), false, None, ());
+        slots.wait(now, now, pool_key.clone(), false, None, ());
     }
     (slots, now)
 }
@@ -160,9 +160,43 @@ fn a_multiplexed_group_takes_its_share_of_the_waiters_and_more_only_when_the_oth
     assert_eq!(members(&mut slots, now + 20 * MILLISECOND), [1, 2, 1, 2, 1, 2]);
 
     slots.close(first);
-    slots.note_parting(now, &own, 30, true);
-    assert_eq!(slots.gather(now + 129 * MILLISECOND, &own, || 3), None);
-    assert!(slots.gather(now + 130 * MILLISECOND, &own, || 3).is_some());
+    slots.wait(now, now, own.clone(), false, None, ());
+    assert_eq!(members(&mut slots, now + 20 * MILLISECOND), [2]);
+}
+
+#[test]
+fn multiplexed_groups_pause_longer_after_one_that_has_served_only_its_first_member() {
+    let own = pool_key(0, 0, Some(1));
+    for (served_count, pause_ms) in [(2, 130), (1, 410)] {
+        let (mut slots, now) = short_of(4, &own, 12);
+        let outcome = GroupOutcome {
+            members_count: 32,
+            served_count,
+            had_long_time_slice: true,
+        };
+        slots.note_parting(now, &own, outcome);
+        assert_eq!(slots.gather(now + (pause_ms - 1) * MILLISECOND, &own, || 3), None);
+        assert!(slots.gather(now + pause_ms * MILLISECOND, &own, || 3).is_some());
+    }
+}
+
+#[test]
+fn a_client_that_returns_unserved_keeps_its_place() {
+    let (now, own) = (Instant::now(), pool_key(0, 0, Some(1)));
+    let mut slots = Slots::<u32, (), u8>::new(now, limits(4));
+    let places = [2, 4, 1, 3].map(|since_ms| {
+        slots.wait(
+            now + 4 * MILLISECOND,
+            now + since_ms * MILLISECOND,
+            own.clone(),
+            false,
+            None,
+            since_ms,
+        )
+    });
+    slots.leave(&own, places[3]);
+    let served = std::iter::from_fn(|| Some(slots.next_grant(now + 5 * MILLISECOND)?.1));
+    assert_eq!(Vec::from_iter(served), [1, 2, 4]);
 }
 
 #[test]
@@ -187,7 +221,7 @@ fn the_smallest_multiplexed_group_makes_way_for_another_pool_key_and_one_at_a_ti
     let [large, small] = [1, 2].map(|sender| slots.gather(now, &own, || sender).expect("backends are short"));
     assert!(!slots.makes_way(now, small), "its own waiters become members");
     assert_eq!(members(&mut slots, now), [1, 2, 1]);
-    slots.wait(now, pool_key(0, 0, None), true, None, ());
+    slots.wait(now, now, pool_key(0, 0, None), true, None, ());
     assert!(!slots.makes_way(now, large) && slots.makes_way(now, small));
     slots.close(small);
     assert!(!slots.makes_way(now, large) && slots.makes_way(now + 5 * MILLISECOND, large));
@@ -203,7 +237,7 @@ proptest! {
             now += MILLISECOND * any as u32;
             let pool_key = pool_key(role, database, [None, Some(0), Some(1)][any % 3]);
             match step {
-                0 | 1 => tickets.push((slots.wait(now, pool_key.clone(), true, None, pool_key.clone()), pool_key)),
+                0 | 1 => tickets.push((slots.wait(now, now, pool_key.clone(), true, None, pool_key.clone()), pool_key)),
                 2 if !busy.is_empty() => {
                     let slot = busy.swap_remove(any % busy.len());
                     let fingerprint = u64::from(role % 2);
