@@ -10,6 +10,7 @@ mod counters;
 mod data;
 pub mod disk_server;
 mod figures;
+mod huge_pages;
 mod lag;
 mod limited_disk;
 mod many_clients;
@@ -31,6 +32,7 @@ use crate::machine;
 use crate::memory::{self, Host as Cgroup};
 use crate::spread::alternating;
 use figures::{Report, Topology};
+use huge_pages::HugePages;
 use sizes::Sizes;
 pub use sizes::{Options, Suite};
 use system::{Servers, System};
@@ -64,6 +66,9 @@ pub fn run(engine: Engine, suite: Suite, options: &Options) -> Result<()> {
         let parent = options.cgroup.clone().map_or_else(memory::own, Ok)?;
         let cgroup = |zone| Cgroup::make(&parent, zone, sizes.memory << 20);
         let cgroups = [cgroup("a")?, cgroup("b")?, cgroup("c")?];
+        let needs_huge_pages = engine == Engine::Postgresql && sizes.has_many_clients();
+        // Each of stock's three servers has a quarter of its zone's memory as shared buffers.
+        let _huge_pages = needs_huge_pages.then(|| HugePages::allow(sizes.memory)).transpose()?;
         let mut systems = Vec::new();
         let outcome = compare(network, &cgroups, (engine, sizes), &mut systems);
         // Each host has the earlier hosts' disks mounted, and a cgroup can be removed only when it is empty.

@@ -38,15 +38,17 @@ impl Borealis {
             Engine::Postgresql => vec![
                 ("shared_buffers", format!("{}MB", memory_mib / 16)),
                 ("borealis.cache_size", format!("{}MB", memory_mib * 5 / 16)),
-                ("huge_pages", "off".to_owned()),
             ],
             Engine::Mariadb => vec![
                 ("innodb_buffer_pool_size", format!("{}M", memory_mib * 3 / 8)),
                 ("innodb_buffer_pool_load_at_startup", "0".to_owned()),
             ],
         };
-        if engine == Engine::Mariadb && sizes.has_many_clients() {
-            settings.push(("max_connections", CLIENTS_MAX.to_string()));
+        match (engine, sizes.has_many_clients()) {
+            // Stock has none either, because reserved huge pages would not count against its zone's memory.
+            (Engine::Postgresql, false) => settings.push(("huge_pages", "off".to_owned())),
+            (Engine::Mariadb, true) => settings.push(("max_connections", CLIENTS_MAX.to_string())),
+            _ => {}
         }
         Borealis {
             engine,

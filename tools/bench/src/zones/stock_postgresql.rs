@@ -40,7 +40,11 @@ impl Stock {
             "wal_compression=lz4",
             "effective_io_concurrency=64",
             "maintenance_io_concurrency=64",
-            "huge_pages=off",
+            if sizes.has_many_clients() {
+                "huge_pages=on"
+            } else {
+                "huge_pages=off"
+            },
         ];
         tuning.extend(fixed.map(str::to_owned));
         tuning.extend((Major::V18 <= postgresql_major()).then(|| "io_workers=16".to_owned()));
