@@ -10,8 +10,9 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ("pg-wal", &["units", "engine", "pg-version"]),
     ("pg-redo", &["units", "engine", "pg-wal"]),
     ("sql-dump", &[]),
-    ("innodb-log", &[]),
-    ("innodb-redo", &["units", "engine", "innodb-log"]),
+    ("innodb-page", &[]),
+    ("innodb-log", &["innodb-page"]),
+    ("innodb-redo", &["units", "engine", "innodb-log", "innodb-page"]),
     ("mariadb-messages", &[]),
     ("pg-scan", &["units", "engine", "wire-format"]),
     ("pg-datadir", &["units", "pg-wal"]),
@@ -394,11 +395,12 @@ pub const SHELLS: &[(&str, &[&str])] = &[
 ];
 
 /// The folders of `crates/`. A crate depends only on its own group and on earlier ones.
-pub const GROUPS: [&str; 11] = [
+pub const GROUPS: [&str; 12] = [
     "common",
     "storage",
     "compute",
     "postgres",
+    "innodb",
     "mariadb",
     "proxy",
     "backup",

@@ -17,5 +17,6 @@ mod record;
 mod tail;
 
 pub use file::{BLOCK_BYTES, LogFile, RECORDS_OFFSET};
-pub use record::{Body, FileChange, Malformed, MiniTransaction, Operation, PageId, Record, Records};
+pub use innodb_page::{Malformed, PageId};
+pub use record::{Body, FileChange, MiniTransaction, Operation, Record, Records};
 pub use tail::{Tail, TailError, Taken};

@@ -1,34 +1,12 @@
 //! What InnoDB puts on a page when it writes it, and does not log.
 
-use std::ops::Range;
+use innodb_page::bytes::LSN;
+pub use innodb_page::bytes::{lsn, set_lsn, space};
+pub use innodb_page::{PAGE_BYTES, Page};
 
-/// `innodb_page_size`.
-pub const PAGE_BYTES: usize = 16 << 10;
-/// The end of the last mini-transaction that changed the page.
-const LSN: Range<usize> = 16..24;
-const SPACE: usize = 34;
 /// In the flags on a tablespace's first page.
 const FLAGS_END: usize = 58;
 const HAS_FULL_CRC32: u8 = 0x10;
-
-/// One page.
-pub type Page = [u8; PAGE_BYTES];
-
-/// The LSN in a page's header; `None` if the bytes are too few.
-pub fn lsn(page: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(page.get(LSN)?.try_into().ok()?))
-}
-
-/// Notes that a mini-transaction which ends at `lsn` has changed the page.
-#[inline]
-pub fn set_lsn(page: &mut Page, lsn: u64) {
-    page[LSN].copy_from_slice(&lsn.to_be_bytes());
-}
-
-/// The number of its tablespace.
-pub fn space(page: &[u8]) -> Option<u32> {
-    Some(u32::from_be_bytes(*page.get(SPACE..)?.first_chunk()?))
-}
 
 /// Whether the tablespace with this first page has pages of full length with the trailer of `full_crc32`.
 pub fn is_usual_tablespace(first: &Page) -> bool {

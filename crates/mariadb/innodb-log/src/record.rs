@@ -1,5 +1,7 @@
 //! A mini-transaction: records that count all or not at all, then a byte that tells the lap of the file, and a checksum.
 
+use innodb_page::{Malformed, PageId};
+
 use crate::number;
 
 /// The lap's byte, and CRC-32C of the records.
@@ -8,20 +10,6 @@ pub(crate) const TRAILER_BYTES: usize = 5;
 const SAME_PAGE: u8 = 0x80;
 /// A length in the first byte goes up to here, and a longer one counts from here.
 const SHORT_BYTES_MAX: usize = 15;
-
-/// Bytes that are no record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Malformed(pub &'static str);
-
-/// A page of a tablespace.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct PageId {
-    /// The tablespace's number: 0 is `ibdata1`.
-    pub space: u32,
-    /// The page's number in it.
-    pub block: u32,
-}
 
 /// What a record does to a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

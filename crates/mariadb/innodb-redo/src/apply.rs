@@ -1,20 +1,15 @@
 //! What InnoDB's records do to one page.
 
-use innodb_log::page::{self, Page};
-use innodb_log::{Body, Malformed, PageId, Records};
+use innodb_log::{Body, Records};
+use innodb_page::bytes::{HEADER_END, NEIGHBOURS, OUTSIDE, PAGE_TYPE, TRAILER, copy, initialise, put, range, set_lsn};
+use innodb_page::index::{INDEX_PAGE_TYPE, IndexPage};
+use innodb_page::undo::{self, UNDO_HEADER_END};
+use innodb_page::{Malformed, Page, PageId};
 
-use crate::bytes::{HEADER_END, NEIGHBOURS, OUTSIDE, PAGE_TYPE, TRAILER, copy, get, put, range, set};
 use crate::change::{Change, KINDS, kind};
-use crate::index_page::IndexPage;
+use crate::index_page;
 
-/// In the header of all pages.
-const BLOCK: usize = 4;
-const SPACE: usize = 34;
-
-const UNDO_PAGE_TYPE: usize = 2;
-/// Of an undo page: where its next record goes, where its header ends, and what a segment's first page has behind that.
-const UNDO_FREE: usize = HEADER_END + 4;
-const UNDO_HEADER_END: usize = HEADER_END + 18;
+/// The first page of an undo segment has the address of the segment here.
 const UNDO_SEGMENT: std::ops::Range<usize> = UNDO_HEADER_END + 4..UNDO_HEADER_END + 14;
 /// The address of no page in a list of pages.
 const NOWHERE: [u8; 6] = [0xff, 0xff, 0xff, 0xff, 0, 0];
@@ -36,7 +31,7 @@ pub(crate) fn apply(records: &[u8], lsn: u64, page: &mut Page) -> Result<(), (&'
         let changed = Change::decode(operation, payload).and_then(|next| change(next, id, from, page));
         cursor = changed.map_err(|error| (KINDS[kind(operation, payload)], error))?;
     }
-    page::set_lsn(page, lsn);
+    set_lsn(page, lsn);
     Ok(())
 }
 
@@ -59,45 +54,27 @@ fn change(change: Change<'_>, id: PageId, cursor: usize, page: &mut Page) -> Res
             return copy(page, to.checked_add_signed(from).ok_or(OUTSIDE)?, to, length).map(|()| to + length);
         }
         Change::Initialise => {
-            page.fill(0);
-            put(page, BLOCK, &id.block.to_be_bytes())?;
+            initialise(page, id)?;
             put(page, NEIGHBOURS, &[0xff; 8])?;
-            put(page, SPACE, &id.space.to_be_bytes())?;
         }
-        Change::BeginIndexPage(format) => IndexPage::begin(page, format)?,
+        Change::BeginIndexPage(format) => IndexPage::begin(page, format, INDEX_PAGE_TYPE)?,
         Change::BeginUndoPage => begin_undo(page)?,
-        Change::AppendUndo(bytes) => append_undo(page, bytes)?,
+        Change::AppendUndo(bytes) => undo::append(page, bytes)?,
         Change::Insert {
             format,
             after,
             place,
             row,
-        } => IndexPage::of(page, format)?.insert(after, place, &row)?,
-        Change::Delete { after, compact_size } => IndexPage::delete(page, after, compact_size)?,
+        } => index_page::insert(IndexPage::of(page, format)?, after, place, &row)?,
+        Change::Delete { after, compact_size } => index_page::delete(page, after, compact_size)?,
         Change::Trim => return Err(Malformed("it is for no page")),
     }
     Ok(PAGE_TYPE)
 }
 
 fn begin_undo(page: &mut Page) -> Result<(), Malformed> {
-    set(page, PAGE_TYPE, UNDO_PAGE_TYPE)?;
     page[HEADER_END..UNDO_SEGMENT.start].fill(0);
     page[UNDO_SEGMENT.end..TRAILER].fill(0);
-    // Where the records of its last transaction begin, and end.
-    set(page, UNDO_FREE - 2, UNDO_HEADER_END)?;
-    set(page, UNDO_FREE, UNDO_HEADER_END)?;
-    put(page, UNDO_FREE + 2, [NOWHERE; 2].as_flattened())
-}
-
-/// An undo record stands between the place of its end and that of its start, so that it is found from both sides.
-fn append_undo(page: &mut Page, bytes: &[u8]) -> Result<(), Malformed> {
-    let start = get(page, UNDO_FREE)?;
-    let end = start + bytes.len() + 4;
-    if start < UNDO_HEADER_END || TRAILER < end {
-        return Err(Malformed("the undo page has no room there"));
-    }
-    set(page, start, end)?;
-    put(page, start + 2, bytes)?;
-    set(page, end - 2, start)?;
-    set(page, UNDO_FREE, end)
+    undo::begin(page)?;
+    put(page, undo::FREE + 2, [NOWHERE; 2].as_flattened())
 }

@@ -1,8 +1,9 @@
 //! What InnoDB's records for pages say, by name.
 
 use innodb_log::{Body, Malformed, Operation, Records, number};
+use innodb_page::rows::Format;
 
-use crate::rows::{Format, NewRow, Place};
+use crate::rows::{NewRow, Place};
 
 /// What people call the kinds of records.
 pub const KINDS: [&str; 17] = [

@@ -1,11 +1,11 @@
 //! The rows of InnoDB's table of indexes, `SYS_INDEXES`, as its pages in tablespace 0 have them.
 
-use innodb_log::Malformed;
-use innodb_log::page::Page;
+use innodb_page::bytes::{HEADER_END, NEIGHBOURS, OUTSIDE, get, range};
+use innodb_page::index::LEVEL;
+use innodb_page::rows::{DELETE_MARK, Format};
+use innodb_page::{Malformed, Page};
 
-use crate::bytes::{HEADER_END, NEIGHBOURS, OUTSIDE, get, range};
-use crate::index_page::LEVEL;
-use crate::rows::{Format, is_delete_marked, redundant_field};
+use crate::rows::redundant_field;
 
 /// The page that names the root of the table,
 pub const HEADER_BLOCK: u32 = 7;
@@ -53,7 +53,7 @@ pub fn read(page: &Page, indexes: &mut Vec<Index>) -> Result<Option<u32>, Malfor
         indexes.push(Index {
             space: number(redundant_field(page, row, SPACE_FIELD)?) as u32,
             transaction: number(redundant_field(page, row, TRANSACTION_FIELD)?),
-            is_dropped: is_delete_marked(page, row)?,
+            is_dropped: format.flags(page, row)? & DELETE_MARK != 0,
         });
         row = format.next(page, row)?;
     }

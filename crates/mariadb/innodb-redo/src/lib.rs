@@ -9,14 +9,13 @@
 //! | `cut` | from a mini-transaction to such records |
 //! | `merge` | one record for each page of a flush |
 //! | `change` | what InnoDB's records say, by name |
-//! | `apply`, `bytes` | what they do to any page |
-//! | `rows`, `index_page`, `slots` | what they do to a page of an index |
+//! | `apply` | what they do to any page |
+//! | `rows`, `index_page` | what they do to a page of an index |
 //! | [`dictionary`] | which indexes InnoDB knows |
 //!
 //! Invariant: a record that does not fit its page is an error, never a panic. Nothing is allocated for one that fits.
 
 mod apply;
-mod bytes;
 mod change;
 mod cut;
 pub mod dictionary;
@@ -24,7 +23,6 @@ mod index_page;
 mod merge;
 mod record;
 mod rows;
-mod slots;
 
 use engine::{Engine, EngineError, Touch};
 use innodb_log::page::{PAGE_BYTES, Page, is_usual_tablespace};
@@ -76,7 +74,7 @@ impl Engine for MariaDb {
                 apply::apply(records, lsn, page).map_err(|(kind, error)| mismatch(kind, error.0))
             }
             VolumeRecord::Write { page: of, at, bytes } if of == key => {
-                bytes::put(page, at, bytes).map_err(|error| mismatch("FILE_WRITE", error.0))
+                innodb_page::bytes::put(page, at, bytes).map_err(|error| mismatch("FILE_WRITE", error.0))
             }
             _ => Err(mismatch("any", "it is for another page")),
         }

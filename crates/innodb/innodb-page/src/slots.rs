@@ -1,11 +1,9 @@
 //! The directory of an index page, which grows down from its end. A slot names the last row of a group; that row owns the group,
 //! and knows its size. Groups have four to eight rows, but for the first and the last.
 
-use innodb_log::Malformed;
-use innodb_log::page::Page;
-
 use crate::bytes::{HEADER_END, TRAILER, add, before, copy, get, set};
 use crate::rows::Format;
+use crate::{Malformed, Page};
 
 /// In the page's header.
 pub(crate) const SLOTS_COUNT: usize = HEADER_END;
@@ -57,6 +55,29 @@ impl Group {
             }),
             _ => Err(Malformed("no slot stands for the row")),
         }
+    }
+
+    /// The predecessor of one of its rows.
+    pub(crate) fn row_before(&self, page: &Page, row: usize) -> Result<usize, Malformed> {
+        let mut previous = get(page, place(self.slot - 1)?)?;
+        for _ in 0..self.rows_count {
+            match self.format.next(page, previous)? {
+                next if next == row => return Ok(previous),
+                next => previous = next,
+            }
+        }
+        Err(Malformed("the row is not in its slot's group"))
+    }
+
+    /// The rows from `first` to the end of the page were linked out of the list. The supremum now owns those of this group that precede them.
+    pub(crate) fn end_before(self, page: &mut Page, first: usize) -> Result<(), Malformed> {
+        let (mut row, mut rows_count) = (first, self.rows_count);
+        while row != self.owner && 1 < rows_count {
+            (row, rows_count) = (self.format.next(page, row)?, rows_count - 1);
+        }
+        set(page, place(self.slot)?, self.format.supremum())?;
+        set(page, SLOTS_COUNT, self.slot + 1)?;
+        self.format.own(page, self.format.supremum(), rows_count)
     }
 
     /// A row was linked into it. The first rows of a group that is too large become one of their own.
