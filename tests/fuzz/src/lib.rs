@@ -20,6 +20,7 @@ mod input;
 mod log;
 mod mariadb_session;
 pub mod mutation;
+mod mysql;
 mod objects;
 mod pages;
 mod protocol;
@@ -88,6 +89,8 @@ pub const TARGETS: &[Target] = &[
     target_of("mariadb-binlog", innodb::binlog),
     target_of("mariadb-messages", innodb::messages),
     target_of("mariadb-session", mariadb_session::converse),
+    target_of("mysql-log", |data| _ = mysql::log(data)),
+    target_of("mysql-redo", |data| _ = mysql::redo(data)),
     target_of("audit-log", audit::log),
     target_of("replication-slots", slots::follow),
     target_of("replication", protocol::replication),

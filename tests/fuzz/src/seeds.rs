@@ -58,6 +58,8 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "archive-encrypted" => crate::objects::encrypted_seeds(),
         "innodb-redo" => crate::innodb::redo_seeds(),
         "innodb-tail" => vec![crate::innodb::tail_seed()],
+        "mysql-log" => crate::mysql::log_seeds(),
+        "mysql-redo" => crate::mysql::redo_seeds(),
         "mariadb-binlog" => vec![crate::innodb::binlog_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "audit-log" => crate::audit::seeds(),

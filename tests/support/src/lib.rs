@@ -20,6 +20,8 @@ pub const LOGS_VARIABLE: &str = "BOREALIS_TEST_LOGS";
 pub const TEMPLATES_VARIABLE: &str = "BOREALIS_TEST_TEMPLATES";
 /// Names the folder of the release of PostgreSQL 15 from which the tests upgrade.
 pub const UPGRADE_SOURCE_VARIABLE: &str = "BOREALIS_TEST_UPGRADE_SOURCE";
+/// Names the folder of MySQL's programs. Without it, the tests of MySQL are skipped.
+pub const MYSQL_VARIABLE: &str = "BOREALIS_TEST_MYSQL_BIN";
 /// The virtual environment with the AWS clients and the linters for Python, relative to the top of the checkout.
 pub const PYTHON_ENVIRONMENT: &str = "target/python";
 /// Precedes the reason in the output of a test that could not run.

@@ -13,6 +13,8 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ("innodb-page", &[]),
     ("innodb-log", &["innodb-page"]),
     ("innodb-redo", &["units", "engine", "innodb-log", "innodb-page"]),
+    ("mysql-log", &["innodb-page"]),
+    ("mysql-redo", &["innodb-page", "mysql-log"]),
     ("mariadb-messages", &[]),
     ("pg-scan", &["units", "engine", "wire-format"]),
     ("pg-datadir", &["units", "pg-wal"]),
@@ -395,13 +397,14 @@ pub const SHELLS: &[(&str, &[&str])] = &[
 ];
 
 /// The folders of `crates/`. A crate depends only on its own group and on earlier ones.
-pub const GROUPS: [&str; 12] = [
+pub const GROUPS: [&str; 13] = [
     "common",
     "storage",
     "compute",
     "postgres",
     "innodb",
     "mariadb",
+    "mysql",
     "proxy",
     "backup",
     "integrations",

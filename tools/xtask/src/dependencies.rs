@@ -2,7 +2,7 @@
 
 mod packages;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
@@ -191,6 +191,26 @@ fn install_from_conda(program: &str, packages: &[&str]) -> Result<()> {
     create_conda_environment(&Path::new(TOOLS_FOLDER).join(program), packages)?;
     std::fs::create_dir_all(format!("{TOOLS_FOLDER}/bin"))?;
     std::os::unix::fs::symlink(format!("../{program}/bin/{program}"), &link).with_context(|| format!("create {link}"))
+}
+
+/// Where the database servers of the tests are installed. Root's servers run as other users, who may be unable to enter the checkout.
+pub fn servers_folder() -> Result<PathBuf> {
+    Ok(match is_root()? {
+        true => "/var/cache/borealis-tests".into(),
+        false => std::fs::canonicalize(steps::target_folder())?,
+    })
+}
+
+/// The folder of MySQL's programs: the one that the environment names, or else conda-forge's build.
+pub fn provide_mysql() -> Result<PathBuf> {
+    if let Some(folder) = std::env::var_os(test_support::MYSQL_VARIABLE) {
+        return Ok(folder.into());
+    }
+    let prefix = servers_folder()?.join("mysql/8.4");
+    if !prefix.join("bin/mysqld").exists() {
+        create_conda_environment(&prefix, &["mysql-server=8.4"])?;
+    }
+    Ok(prefix.join("bin"))
 }
 
 /// Installs packages of conda-forge into a new folder.

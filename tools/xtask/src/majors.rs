@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use pg_programs::{Folders, Major, VARIABLE};
 use test_support::UPGRADE_SOURCE_VARIABLE;
 
-use crate::{dependencies, steps};
+use crate::dependencies;
 
 /// Selects the version under test.
 pub const TEST_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
@@ -14,8 +14,6 @@ pub const TEST_VARIABLE: &str = "BOREALIS_TEST_POSTGRESQL";
 pub const NEWEST: Major = Major::ALL[Major::ALL.len() - 1];
 /// `pg_upgrade` needs a target that was released no earlier than its source, and Debian's 15 can be ahead of conda-forge's 18.
 const UPGRADE_SOURCE: &str = "15.18";
-/// Root's servers run as other users, who may be unable to enter the checkout.
-const ROOTS_FOLDER: &str = "/var/cache/borealis-tests";
 
 /// The versions of one run.
 pub struct Versions {
@@ -104,11 +102,7 @@ fn selected() -> Result<Option<Major>> {
 }
 
 fn fetch(version: &str, extensions: &[&str]) -> Result<PathBuf> {
-    let parent = match dependencies::is_root()? {
-        true => ROOTS_FOLDER.into(),
-        false => std::fs::canonicalize(steps::target_folder())?,
-    };
-    let prefix = parent.join(format!("postgresql/{version}"));
+    let prefix = dependencies::servers_folder()?.join(format!("postgresql/{version}"));
     if !pg_programs::has_server(&prefix.join("bin")) {
         dependencies::create_conda_environment(
             &prefix,

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use test_support::{LONG_VARIABLE, SCALE_VARIABLE, SEED_VARIABLE, TEMPLATES_VARIABLE};
+use test_support::{LONG_VARIABLE, MYSQL_VARIABLE, SCALE_VARIABLE, SEED_VARIABLE, TEMPLATES_VARIABLE};
 
 use crate::majors::Versions;
 use crate::{dependencies, steps};
@@ -103,6 +103,10 @@ fn settings(tier: Tier, seed: u64, templates: &Path, logs: PathBuf) -> Settings 
         ("PROPTEST_RNG_SEED", seed.to_string()),
         (TEMPLATES_VARIABLE, templates.display().to_string()),
     ];
+    match dependencies::provide_mysql() {
+        Ok(folder) => environment.push((MYSQL_VARIABLE, folder.display().to_string())),
+        Err(error) => println!("the tests of MySQL are skipped: {error:#}"),
+    }
     if let Tier::Long(scale) = tier {
         environment.extend([
             (LONG_VARIABLE, "1".to_owned()),

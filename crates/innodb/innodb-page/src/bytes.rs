@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{Malformed, PAGE_BYTES, Page, PageId};
+use crate::page::{Malformed, PAGE_BYTES, Page, PageId};
 
 /// The error of such an access.
 pub const OUTSIDE: Malformed = Malformed("it reaches beyond the page");

@@ -3,9 +3,9 @@
 //! The two servers keep the order and the slots alike. They differ in how they reuse freed rows, which is left to them.
 
 use crate::bytes::{HEADER_END, PAGE_TYPE, TRAILER, add, get, put, set};
+use crate::page::{Malformed, Page};
 use crate::rows::Format;
 use crate::slots::{self, Group, SLOTS_COUNT};
-use crate::{Malformed, Page};
 
 /// In the header: the end of the heap.
 pub const HEAP_TOP: usize = HEADER_END + 2;

@@ -6,7 +6,7 @@
 //! | redundant | flags 4, rows owned 4, heap number 13, fields 10, short ends 1, place of the next row 16 | where each field ends |
 
 use crate::bytes::{OUTSIDE, before, get, set};
-use crate::{Malformed, PAGE_BYTES, Page};
+use crate::page::{Malformed, PAGE_BYTES, Page};
 
 /// Among the flags: the row is deleted, and waits to be purged.
 pub const DELETE_MARK: u8 = 0x20;

@@ -2,8 +2,8 @@
 //! and knows its size. Groups have four to eight rows, but for the first and the last.
 
 use crate::bytes::{HEADER_END, TRAILER, add, before, copy, get, set};
+use crate::page::{Malformed, Page};
 use crate::rows::Format;
-use crate::{Malformed, Page};
 
 /// In the page's header.
 pub(crate) const SLOTS_COUNT: usize = HEADER_END;

@@ -1,7 +1,7 @@
 //! A page of the undo log.
 
 use crate::bytes::{HEADER_END, PAGE_TYPE, TRAILER, get, put, set};
-use crate::{Malformed, Page};
+use crate::page::{Malformed, Page};
 
 /// In its header: where the records of its last transaction begin.
 const START: usize = HEADER_END + 2;

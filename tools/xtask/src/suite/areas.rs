@@ -31,6 +31,7 @@ const AREAS: &[Area] = &[
         "compute-mariadb innodb-log innodb-page innodb-redo mariadb mariadb-library mariadb-messages sql-dump",
     ),
     Area::new("migration", "pg-datadir"),
+    Area::new("mysql", "innodb-page mysql mysql-log mysql-redo"),
     Area::new("network", "pg-session proxy"),
     Area::new("operations", "borealis command-line packaging pg-settings telemetry"),
     Area::new("pooling", "proxy"),

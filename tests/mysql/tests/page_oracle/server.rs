@@ -1,0 +1,91 @@
+//! A stock server in a temporary directory, without a network port.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use mysql::{Conn, OptsBuilder};
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// The first three are those that Borealis needs. The small buffer pool makes the server write many versions of its pages.
+const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innodb-change-buffering=none --innodb-buffer-pool-size=8M \
+    --innodb-flush-method=nosync --innodb-redo-log-capacity=128M --innodb-fast-shutdown=0 --innodb-purge-rseg-truncate-frequency=1 \
+    --character-set-server=utf8mb4 --performance-schema=OFF --skip-log-bin --skip-networking --loose-mysqlx=OFF --user=root";
+
+/// It is killed and removed when this is dropped.
+pub struct Server {
+    program: PathBuf,
+    directory: PathBuf,
+    process: Option<Child>,
+}
+
+impl Server {
+    /// Makes the data directory, and leaves the server stopped.
+    pub fn initialize(programs: &Path) -> Result<Server> {
+        let directory = std::env::temp_dir().join(format!("borealis-test-mysql-{}", std::process::id()));
+        std::fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
+        let server = Server {
+            program: programs.join("mysqld"),
+            directory,
+            process: None,
+        };
+        let status = server.command()?.arg("--initialize-insecure").status()?;
+        ensure!(status.success(), "the initialization has failed: {}", server.log()?);
+        Ok(server)
+    }
+
+    pub fn data_directory(&self) -> PathBuf {
+        self.directory.join("data")
+    }
+
+    pub fn start(&mut self) -> Result<Conn> {
+        let socket = self.directory.join("socket");
+        let mut command = self.command()?;
+        let process = self
+            .process
+            .insert(command.arg(format!("--socket={}", socket.display())).spawn()?);
+        let began = Instant::now();
+        while process.try_wait()?.is_none() && began.elapsed() < START_TIMEOUT {
+            match Conn::new(OptsBuilder::new().socket(socket.to_str()).user(Some("root"))) {
+                Ok(connection) => return Ok(connection),
+                Err(_) => std::thread::sleep(Duration::from_millis(50)),
+            }
+        }
+        anyhow::bail!("the server does not start: {}", self.log()?)
+    }
+
+    pub fn await_shutdown(&mut self) -> Result<()> {
+        let status = self.process.take().context("the server has not started")?.wait()?;
+        ensure!(status.success(), "the server has failed: {}", self.log()?);
+        Ok(())
+    }
+
+    pub fn log(&self) -> Result<String> {
+        Ok(std::fs::read_to_string(self.directory.join("log"))?)
+    }
+
+    fn command(&self) -> Result<Command> {
+        let mut command = Command::new(&self.program);
+        command
+            .arg("--no-defaults")
+            .arg(format!("--datadir={}", self.data_directory().display()));
+        command
+            .args(SETTINGS.split(' '))
+            .stderr(File::create(self.directory.join("log"))?);
+        Ok(command)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let stopped = self
+            .process
+            .take()
+            .map_or(Ok(()), |mut process| process.kill().and(process.wait().map(drop)));
+        if let Err(error) = stopped.and(std::fs::remove_dir_all(&self.directory)) {
+            eprintln!("{} is left behind: {error}", self.directory.display());
+        }
+    }
+}
