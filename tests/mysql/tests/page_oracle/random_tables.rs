@@ -50,12 +50,14 @@ struct Column {
     name: String,
     kind: usize,
     is_nullable: bool,
+    has_default: bool,
     is_indexed: bool,
 }
 
 struct Table<'a> {
     oracle: &'a mut Oracle,
     random: &'a mut Random,
+    is_redundant: bool,
     key_value: &'static str,
     columns: Vec<Column>,
     created_count: u32,
@@ -67,6 +69,7 @@ pub fn exercise(oracle: &mut Oracle, random: &mut Random, round: usize) -> Resul
     let mut table = Table {
         oracle,
         random,
+        is_redundant: format == FORMATS[0],
         key_value,
         columns: Vec::new(),
         created_count: 0,
@@ -85,10 +88,10 @@ pub fn exercise(oracle: &mut Oracle, random: &mut Random, round: usize) -> Resul
 impl Column {
     fn definition(&self) -> String {
         let (sql_type, default, _) = TYPES[self.kind];
-        let default = if default.is_empty() {
-            String::new()
-        } else {
+        let default = if self.has_default {
             format!(" DEFAULT {default}")
+        } else {
+            String::new()
         };
         format!(
             "{} {sql_type}{}{default}",
@@ -152,7 +155,7 @@ impl Table<'_> {
 
     /// Drops a column, adds one anywhere, or does both in one row version.
     fn change_columns(&mut self) -> Result<()> {
-        let (mut clauses, choice) = (Vec::new(), self.random.below(4));
+        let (mut clauses, choice, mut may_be_instant) = (Vec::new(), self.random.below(4), true);
         let dropped = self.random.below(self.columns.len() as u64) as usize;
         if choice < 2 && 2 < self.columns.len() && !self.columns[dropped].is_indexed {
             clauses.push(format!("DROP COLUMN {}", self.columns.remove(dropped).name));
@@ -163,6 +166,8 @@ impl Table<'_> {
                 None => ["FIRST", ""][self.random.below(2) as usize].to_owned(),
             };
             let column = self.new_column();
+            // The server itself loses updates of such a column, and damages its page (`docs/internals/formats/mysql-log.md`).
+            may_be_instant = !self.is_redundant || column.has_default || !column.is_nullable;
             clauses.push(format!("ADD COLUMN {} {position}", column.definition()));
             self.columns.push(column);
         }
@@ -170,9 +175,10 @@ impl Table<'_> {
             "ALTER TABLE t {}",
             String::from_iter(clauses.iter().map(|clause| format!("{clause}, ")))
         );
-        if !self
-            .oracle
-            .attempt(&format!("{statement}ALGORITHM = INSTANT"), &NOT_INSTANT)?
+        if !may_be_instant
+            || !self
+                .oracle
+                .attempt(&format!("{statement}ALGORITHM = INSTANT"), &NOT_INSTANT)?
         {
             self.oracle.execute(&format!("{statement}{BUILDS_INDEXES}"))?;
         }
@@ -202,9 +208,11 @@ impl Table<'_> {
         self.created_count += 1;
         // More long values would not fit a row of the older formats.
         let has_text = self.columns.iter().any(|column| column.kind == TYPES.len() - 1);
+        let kind = self.random.below((TYPES.len() - usize::from(has_text)) as u64) as usize;
         Column {
             name: format!("c{}", self.created_count),
-            kind: self.random.below((TYPES.len() - usize::from(has_text)) as u64) as usize,
+            kind,
+            has_default: !TYPES[kind].1.is_empty() && self.random.below(3) != 0,
             is_nullable: self.random.below(4) != 0,
             is_indexed: false,
         }
