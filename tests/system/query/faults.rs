@@ -61,8 +61,8 @@ fn a_scan_survives_failing_nodes_and_can_be_cancelled() -> Result<()> {
 fn scans_cross_stripes_and_wake_groups() -> Result<()> {
     let mut cluster = Cluster::prepare("query-groups", &[])?;
     cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB"])?;
+    cluster.grow_to_groups(2)?;
     create_table(&connect(cluster.url())?)?;
-    ensure!(1 < cluster.groups_count()?);
     check(&connect(cluster.url())?)?;
     cluster.kill_everything()?;
     cluster.start()?;
