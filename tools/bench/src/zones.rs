@@ -134,7 +134,8 @@ fn measure_all(system: &System, sizes: &Sizes, round: usize, report: &mut Report
                 _ => data.prewarm(system.engine, &mut system.session(&data.database)?)?,
             }
             if kind == Phase::FixedRates {
-                let mut replicas = system.replica_sessions(&data.database)?;
+                let [first, second] = system.replicas(&data.database);
+                let mut replicas = [first.connect()?, second.connect()?];
                 (replicas.iter_mut()).try_for_each(|replica| data.prewarm(system.engine, replica))?;
             }
             for workload in phase {

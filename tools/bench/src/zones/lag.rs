@@ -10,7 +10,7 @@ use harness::hosts::Connection;
 
 use super::data::create_database;
 use super::figures::{Figure, Figures};
-use super::system::System;
+use super::system::{System, Target};
 use crate::latency::Latency;
 
 const DATABASE: &str = "heartbeat";
@@ -19,6 +19,7 @@ pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(50);
 const POLL_DIVISOR: u32 = 10;
 /// Shorter pauses would take the CPU from the replica.
 const POLL_PAUSE_MIN: Duration = Duration::from_micros(200);
+const SESSION_CLOSED: &str = "ERROR 1927 ";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub fn create_table(system: &System) -> Result<()> {
@@ -29,7 +30,24 @@ pub fn create_table(system: &System) -> Result<()> {
 /// Sessions with the writer and with a replica.
 pub struct Probe {
     writer: Connection,
-    replica: Connection,
+    replica: Replica,
+}
+
+struct Replica {
+    target: Target,
+    session: Connection,
+}
+
+impl Replica {
+    /// Borealis closes a session that cannot move to another MariaDB reader in time. That wait counts as lag.
+    fn read(&mut self) -> Result<u64> {
+        read(&mut self.session).or_else(|error| {
+            ensure!(error.to_string().starts_with(SESSION_CLOSED), error);
+            eprintln!("The session with the replica connects again after {error}");
+            self.session = self.target.connect()?;
+            read(&mut self.session)
+        })
+    }
 }
 
 fn read(session: &mut Connection) -> Result<u64> {
@@ -43,9 +61,13 @@ fn beat(writer: &mut Connection) -> Result<Instant> {
 impl Probe {
     /// Returns when the replica has caught up with the earlier workloads.
     pub fn open(system: &System) -> Result<Probe> {
-        let (mut writer, [mut replica, _]) = (system.session(DATABASE)?, system.replica_sessions(DATABASE)?);
+        let (mut writer, [target, _]) = (system.session(DATABASE)?, system.replicas(DATABASE));
+        let mut replica = Replica {
+            session: target.connect()?,
+            target,
+        };
         let (began, latest) = (beat(&mut writer)?, read(&mut writer)?);
-        while read(&mut replica)? < latest {
+        while replica.read()? < latest {
             ensure!(began.elapsed() < CATCH_UP_TIMEOUT, "the replica does not catch up");
             sleep(HEARTBEAT_PERIOD);
         }
@@ -83,11 +105,11 @@ impl Probe {
 }
 
 /// The lag of each heartbeat. They are numbered from `first`, and come with the times of their acknowledgments.
-fn follow(replica: &mut Connection, first: u64, beats: &Receiver<Instant>) -> Result<Vec<Duration>> {
+fn follow(replica: &mut Replica, first: u64, beats: &Receiver<Instant>) -> Result<Vec<Duration>> {
     let (mut shown, mut shown_at, mut lags) = (0, Instant::now(), Vec::new());
     for (acknowledged, number) in beats.iter().zip(first..) {
         while shown < number {
-            (shown, shown_at) = (read(replica)?, Instant::now());
+            (shown, shown_at) = (replica.read()?, Instant::now());
             if shown < number {
                 ensure!(
                     acknowledged.elapsed() < CATCH_UP_TIMEOUT,

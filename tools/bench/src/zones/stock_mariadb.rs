@@ -8,7 +8,7 @@ use harness::hosts::{DISK, Network, PORT};
 use super::Engine;
 use super::many_clients::CLIENTS_MAX;
 use super::sizes::Sizes;
-use super::system::{Servers, StorageReads, connect};
+use super::system::{Servers, StorageReads, Target};
 use super::zone::Zone;
 use crate::output::output_of;
 
@@ -31,7 +31,9 @@ fn login() -> [String; 2] {
 }
 
 fn sql(zone: &Zone, statements: &str) -> Result<String> {
-    connect(Engine::Mariadb, (zone, PORT), &login(), "mysql")?.sql(statements)
+    Target::new(Engine::Mariadb, (zone, PORT), login(), "mysql")
+        .connect()?
+        .sql(statements)
 }
 
 fn shut_down(zone: &Zone) -> Result<()> {

@@ -1,5 +1,6 @@
 //! One of the compared systems in its three zones, and its turns.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -116,13 +117,16 @@ impl<'a> System<'a> {
 
     /// A session with the writer, without TLS.
     pub fn session(&self, database: &str) -> Result<Connection> {
-        connect(self.engine, (&self.zones[0], PORT), &self.login, database)
+        self.target(&self.zones[0], PORT, database).connect()
     }
 
-    /// The same with each replica.
-    pub fn replica_sessions(&self, database: &str) -> Result<[Connection; 2]> {
-        let session = |zone| connect(self.engine, (zone, self.servers.replica_port()), &self.login, database);
-        Ok([session(&self.zones[1])?, session(&self.zones[2])?])
+    /// The database on each replica.
+    pub fn replicas(&self, database: &str) -> [Target; 2] {
+        [1, 2].map(|zone| self.target(&self.zones[zone], self.servers.replica_port(), database))
+    }
+
+    fn target(&self, zone: &Zone, port: u16, database: &str) -> Target {
+        Target::new(self.engine, (zone, port), self.login.clone(), database)
     }
 
     /// A program that connects to the writer through libpq, with TLS.
@@ -179,19 +183,32 @@ impl<'a> System<'a> {
     }
 }
 
-/// A session with a zone's server.
-pub fn connect(
+/// A database on a zone's server.
+pub struct Target {
     engine: Engine,
-    (zone, port): (&Zone, u16),
-    [user, password]: &[String; 2],
-    database: &str,
-) -> Result<Connection> {
-    let address = zone.host.address();
-    if engine == Engine::Postgresql {
-        let session = Session::open(&format!("postgres://{user}:{password}@{address}:{port}/{database}"))?;
-        return Ok(Connection::Postgresql(Box::new(session)));
+    address: SocketAddr,
+    login: [String; 2],
+    database: String,
+}
+
+impl Target {
+    pub fn new(engine: Engine, (zone, port): (&Zone, u16), login: [String; 2], database: &str) -> Target {
+        Target {
+            engine,
+            address: (zone.host.address(), port).into(),
+            login,
+            database: database.to_owned(),
+        }
     }
-    let account = Account::from_url(&format!("mysql://{user}:{password}@")).context("an account")?;
-    let mut connection = account.connect((address, port).into(), STATEMENT_TIMEOUT)?;
-    connection.sql(&format!("USE {database}")).map(|_| connection)
+
+    pub fn connect(&self) -> Result<Connection> {
+        let ([user, password], address, database) = (&self.login, self.address, &self.database);
+        if self.engine == Engine::Postgresql {
+            let session = Session::open(&format!("postgres://{user}:{password}@{address}/{database}"))?;
+            return Ok(Connection::Postgresql(Box::new(session)));
+        }
+        let account = Account::from_url(&format!("mysql://{user}:{password}@")).context("an account")?;
+        let mut connection = account.connect(address, STATEMENT_TIMEOUT)?;
+        connection.sql(&format!("USE {database}")).map(|_| connection)
+    }
 }

@@ -175,7 +175,7 @@ impl Endpoint {
             () = self.shutdown.begun() => return self.pass_to_proxy(moving).await,
             is_overdue = is_overdue => {
                 is_overdue?;
-                return moving.close(&self.without_server().text).await;
+                return moving.close(&self.why_overdue()).await;
             }
             ready = self.ready_server(relayed, preferred, true) => ready,
         };
@@ -207,6 +207,15 @@ impl Endpoint {
             }
         };
         Ok(next.map(|moving| Moving { deadline, ..moving }))
+    }
+
+    fn why_overdue(&self) -> String {
+        match self.spread.is_some() && !self.instances().is_empty() {
+            true => {
+                "no instance of this endpoint has caught up with the writer in time to continue the session".to_owned()
+            }
+            false => self.without_server().text,
+        }
     }
 
     async fn restore_on(
