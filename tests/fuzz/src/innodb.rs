@@ -18,7 +18,7 @@ pub(crate) fn redo(data: &[u8]) -> usize {
         (Input::new(data), Cutter::default(), [0; PAGE_BYTES], 0);
     while !input.is_empty() {
         let records = input.part();
-        drop(MariaDb.touches(records, Lsn::ZERO, &mut Vec::new()));
+        drop(MariaDb(units::EngineId::MARIADB_10_11).touches(records, Lsn::ZERO, &mut Vec::new()));
         if cutter.read(records, |_, _| ()).is_err() {
             continue;
         }
@@ -26,7 +26,7 @@ pub(crate) fn redo(data: &[u8]) -> usize {
             let mut bytes = Vec::new();
             record.encode(&mut bytes);
             assert_eq!(VolumeRecord::decode(&bytes), Ok(record));
-            MariaDb.apply(&bytes, Lsn::ZERO, FileId::page_of(id), &mut page)
+            MariaDb(units::EngineId::MARIADB_10_11).apply(&bytes, Lsn::ZERO, FileId::page_of(id), &mut page)
         });
         applied_count += usize::from(applied.is_ok());
     }

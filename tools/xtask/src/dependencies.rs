@@ -103,7 +103,7 @@ pub fn install() -> Result<()> {
 
 fn install_packages() -> Result<()> {
     install_with_program(&[MARIADB, BENCH, TESTS, HOSTS, PYTHON, CONSOLE])?;
-    crate::audit_plugin::install()?;
+    crate::mariadb_packages::install()?;
     install_python_packages("tests/system/api/requirements.txt")?;
     install_console_linters()
 }

@@ -1,7 +1,6 @@
 //! Automation of the project: `cargo xtask COMMAND`. The Makefile's targets are one call each.
 
 mod arrows;
-mod audit_plugin;
 mod bench_redo;
 mod bindings;
 mod build;
@@ -12,6 +11,7 @@ mod fuzz;
 mod instructions;
 mod majors;
 mod manual;
+mod mariadb_packages;
 mod package;
 mod steps;
 mod suite;

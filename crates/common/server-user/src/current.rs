@@ -107,7 +107,7 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// The same with `LD_PRELOAD`, which must not apply to the program that changes the user.
-pub fn command_with_preload(program: &str, library: &str) -> Command {
+pub fn command_with_preload(program: impl AsRef<OsStr>, library: &str) -> Command {
     let mut command = command("/usr/bin/env");
     command.arg(format!("LD_PRELOAD={library}")).arg(program);
     command

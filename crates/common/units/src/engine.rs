@@ -36,6 +36,13 @@ impl EngineId {
         page_bytes: 16 << 10,
     };
 
+    /// It has the log and the pages of 10.11, but other system tables.
+    pub const MARIADB_11_8: EngineId = EngineId {
+        name: Cow::Borrowed("mariadb"),
+        major_version: 1108,
+        page_bytes: 16 << 10,
+    };
+
     /// `None` unless the name is 1 to 32 lowercase letters, and the size [is one of pages](is_page_size).
     pub fn new(name: &str, major_version: u32, page_bytes: u32) -> Option<EngineId> {
         let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_lowercase());

@@ -16,6 +16,7 @@ use wire_format::feed::{Drain, StartingPoint};
 use crate::activity::Inspector;
 use crate::catalog::{Catalog, SharedCatalog};
 use crate::ended::Ended;
+pub use crate::gc_horizon::LOG_START;
 pub use crate::loading::FirstContents;
 use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
@@ -131,14 +132,7 @@ pub trait Database {
     fn restore(&self, end: VolumeEnd<'_>) -> impl Future<Output = Result<(Self::Restored, FlushParts), Ended>>;
 
     /// Converts the system catalogs to another major version, while no server runs. The error is the reason for the operator.
-    fn convert(&self, _: Conversion<'_>) -> impl Future<Output = std::io::Result<Converted>> {
-        async {
-            Err(std::io::Error::other(format!(
-                "{} has no other major version",
-                Self::NAME
-            )))
-        }
-    }
+    fn convert(&self, conversion: Conversion<'_>) -> impl Future<Output = std::io::Result<Converted>>;
 
     /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
     fn log_needed_from(durable: Lsn) -> Lsn;

@@ -24,7 +24,7 @@ use crate::system::now_us;
 const DISKS_PAUSE: Duration = Duration::from_secs(2);
 
 /// The value of an upgraded volume's catalog that [`log_start`] reads: eight bytes, little-endian.
-pub(crate) const LOG_START: &str = "upgraded-log-start";
+pub const LOG_START: &str = "upgraded-log-start";
 
 /// Where the log of the volume's major version begins. Nothing holds the GC horizon below it.
 pub(crate) fn log_start(catalog: &Catalog) -> Lsn {

@@ -18,14 +18,15 @@ pub(super) async fn follow(agent: &Shared) -> Result<()> {
         Unsupported,
         "the volume has the log of {id}, which this cluster cannot run"
     ))?;
-    let previous = agent.change(|cluster| Ok(std::mem::replace(&mut cluster.major, series.major())))?;
-    if previous != series.major() {
-        let kind = if previous < series.major() {
+    let previous = agent.change(|cluster| Ok(std::mem::replace(&mut cluster.major, series.stored())))?;
+    let previous = Series::new(series.engine(), previous);
+    if previous != series {
+        let kind = if previous < series {
             "engine-upgraded"
         } else {
             "engine-upgrade-rolled-back"
         };
-        let message = format!("the cluster runs {series} in place of version {previous}");
+        let message = format!("the cluster runs {series} in place of version {}", previous.version());
         agent
             .unrecorded
             .push_back(Event::now(agent.layout.name(), kind, message));

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use cluster_records::crash_points::{MIGRATION, crash_point};
-use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::identity::Identity;
 use cluster_records::layout::{
     Additional, Cluster, EndpointEntry, Exposure, InstanceEntry, Layout, Stage, StorageEntry, WriterMode,
@@ -46,10 +46,9 @@ pub struct Head {
     pub identity: Identity,
     /// What it runs.
     pub engine: EngineName,
-    /// The major version, if that is PostgreSQL.
-    #[serde(with = "stored_major", default = "stored_major::implied")]
-    #[serde(skip_serializing_if = "stored_major::is_implied")]
-    pub major: Major,
+    /// See [`Series::stored`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub major: Option<Series>,
     /// It cannot be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_deletion_protection: bool,

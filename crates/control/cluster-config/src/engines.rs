@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{EngineName, Series};
+use cluster_records::engine_name::{EngineName, MariadbMajor, Series};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
 use compute::InstanceError;
@@ -54,6 +54,9 @@ pub trait Engine: Sync {
     /// A new `environment` counts in the place of that which was kept.
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()>;
 
+    /// Whether the cluster's settings files have this setting.
+    fn is_configured(&self, layout: &Layout, name: &str) -> bool;
+
     /// The file with a cluster's managed parameters, relative to its directory.
     fn parameters_file(&self) -> &'static str;
 
@@ -90,7 +93,7 @@ pub trait Engine: Sync {
     ) -> Running;
 
     /// What carries out the maintenance requests to that instance.
-    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance>;
+    fn maintenance(&self, cluster: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance>;
 
     /// Whether the server takes connections at this port. A refusal is an answer: who may connect is its owner's business.
     fn answers(&self, port: u16) -> Result<bool>;
@@ -143,19 +146,13 @@ pub trait Maintenance: Send {
     fn restore_account(&mut self, password: &str) -> Result<()>;
 
     /// Fails unless this host can run another major version with the cluster's settings.
-    fn check_version(&mut self, _: cluster_records::engine_name::Major) -> Result<()> {
-        fail!(Unsupported, "{ONE_VERSION}")
-    }
+    fn check_version(&mut self, series: Series) -> Result<()>;
 
     /// Fails if the writer has state that an upgrade to another major version would lose.
-    fn check_upgrade(&mut self) -> Result<()> {
-        fail!(Unsupported, "{ONE_VERSION}")
-    }
+    fn check_upgrade(&mut self) -> Result<()>;
 
-    /// Collects the planner's statistics in the background, after such an upgrade. Returns its warnings once it has ended.
-    fn analyze(&mut self) -> Result<Option<Vec<String>>> {
-        fail!(Unsupported, "{ONE_VERSION}")
-    }
+    /// Collects the planner's statistics in the background, if such an upgrade drops them. Returns its warnings once it has ended.
+    fn analyze(&mut self) -> Result<Option<Vec<String>>>;
 }
 
 /// The managed parameters of one engine. Its server runs briefly in the empty folder `scratch`, and may keep files in `cache`.
@@ -188,7 +185,7 @@ pub fn of(name: EngineName) -> &'static dyn Engine {
 pub fn parameter_rules(layout: &Layout, series: Series) -> Box<dyn ParameterRules> {
     match series {
         Series::Postgresql(major) => Box::new(postgresql::parameters::Rules::new(layout, major)),
-        Series::Mariadb => Box::new(mariadb::parameters::Rules),
+        Series::Mariadb(major) => Box::new(mariadb::parameters::Rules(major.programs())),
     }
 }
 
@@ -211,10 +208,11 @@ pub fn postgresql_ids() -> impl Iterator<Item = units::EngineId> {
 /// What a storage node makes pages with. It serves volumes of all engines.
 pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
     let postgresql = pg_redo::Major::ALL.map(|major| Arc::new(pg_redo::PostgreSql(major)) as Arc<dyn engine::Engine>);
-    [&postgresql[..], &[Arc::new(innodb_redo::MariaDb)]].concat()
+    let mariadb =
+        MariadbMajor::ALL.map(|major| Arc::new(innodb_redo::MariaDb(major.engine_id())) as Arc<dyn engine::Engine>);
+    [&postgresql[..], &mariadb].concat()
 }
 
-const ONE_VERSION: &str = "Borealis supports only one major version of this engine";
 /// How long a server may take for its first word.
 const GREETING_LIMIT: Duration = Duration::from_secs(3);
 /// What to do without a connection to a server that does not answer.

@@ -4,7 +4,7 @@ mod builds;
 mod folders;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{Major, Series, stored_major};
+use cluster_records::engine_name::{Major, MariadbMajor, Series};
 use cluster_records::layout::Layout;
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::regions::ListedDatabase;
@@ -17,14 +17,17 @@ pub use folders::{postgresql_bin, postgresql_folders, remember, remember_at_star
 pub struct Libraries {
     /// The shared libraries for PostgreSQL, in the order of [`Major::ALL`]. One that was not built is empty.
     pub postgresql: [&'static [u8]; Major::ALL.len()],
-    /// The shared library for MariaDB.
+    /// The shared library for all series of MariaDB.
     pub mariadb: &'static [u8],
 }
 
 impl Libraries {
     /// The libraries that were built.
     pub fn built(self) -> impl Iterator<Item = (Series, &'static [u8])> {
-        let libraries = self.postgresql.into_iter().chain([self.mariadb]);
+        let libraries = self
+            .postgresql
+            .into_iter()
+            .chain(MariadbMajor::ALL.map(|_| self.mariadb));
         Series::all().zip(libraries).filter(|(_, bytes)| !bytes.is_empty())
     }
 }
@@ -33,7 +36,7 @@ impl Libraries {
 pub fn library_path(series: Series) -> String {
     match series {
         Series::Postgresql(major) => compute_postgresql::settings::library_path(major),
-        Series::Mariadb => compute_mariadb::config::LIBRARY.to_owned(),
+        Series::Mariadb(_) => compute_mariadb::config::LIBRARY.to_owned(),
     }
 }
 
@@ -77,7 +80,7 @@ pub fn series_of(engine: EngineName, version: EngineVersion) -> Result<Series> {
 pub fn series_of_database(database: &ListedDatabase) -> Result<Series> {
     match database.engine_version {
         Some(version) => series_of(database.engine, version),
-        None => Ok(Series::new(database.engine, stored_major::implied())),
+        None => Ok(Series::new(database.engine, None)),
     }
 }
 
@@ -105,16 +108,16 @@ impl Installed {
         })
     }
 
-    /// The series of the `wanted` version, or else the newest usable one. Fails with the reason if it cannot run.
+    /// The series of the `wanted` version, or else the default one. Fails with the reason if it cannot run.
     pub fn choose(&self, engine: EngineName, wanted: Option<EngineVersion>) -> Result<Series> {
         let series = match (wanted, engine) {
             (Some(version), _) => series_of(engine, version)?,
-            (None, EngineName::Mariadb) => Series::Mariadb,
+            (None, EngineName::Mariadb) => Series::Mariadb(MariadbMajor::preferred()),
             (None, EngineName::Postgresql) => return self.newest_postgresql(),
         };
         match series {
             Series::Postgresql(major) => self.require_postgresql(major, wanted.and_then(|version| version.minor))?,
-            Series::Mariadb => compute_mariadb::programs::check()
+            Series::Mariadb(major) => (major.programs().check().map(drop))
                 .map_err(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text))?,
         }
         Ok(series)

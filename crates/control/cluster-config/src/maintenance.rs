@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::global;
 use cluster_records::layout::Layout;
 use compute_postgresql::settings_files::AUTO_SETTINGS;
@@ -65,7 +65,7 @@ pub enum Request {
     /// [`Maintenance::has_replayed`].
     HasReplayed(String),
     /// [`Maintenance::check_version`].
-    CheckVersion(#[serde(with = "stored_major")] Major),
+    CheckVersion(Series),
     /// [`Maintenance::check_upgrade`].
     CheckUpgrade,
     /// [`Maintenance::analyze`].
@@ -174,7 +174,7 @@ fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) ->
         Request::RotatePassword { request, grace_seconds } => engine
             .rotate_password(&request, Duration::from_secs(grace_seconds))
             .map(to_value),
-        Request::CheckVersion(major) => engine.check_version(major).map(to_value),
+        Request::CheckVersion(series) => engine.check_version(series).map(to_value),
         Request::CheckUpgrade => engine.check_upgrade().map(to_value),
         Request::Analyze => engine.analyze().map(to_value),
         Request::HasReplayed(lsn) => engine.has_replayed(&lsn).map(to_value),

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use cluster_records::engine_name::Series;
+use cluster_records::engine_name::{MariadbMajor, Series};
 use cluster_records::files::remove_folder;
 use cluster_records::layout::Layout;
-use compute_mariadb::programs::{TESTED, UNTESTED};
+use compute_mariadb::programs::UNTESTED;
 use control_api::error;
 
 use crate::this_host;
@@ -25,10 +25,11 @@ const WORKLOAD: &str = "CREATE DATABASE d; USE d; CREATE TABLE t (id INT PRIMARY
 const VERIFICATION: &str = "CHECKSUM TABLE d.t; CHECK TABLE d.t";
 
 /// Runs the test unless the installed release is known to work. `announce` gets its version first.
-pub fn require(home: &Layout, announce: impl FnOnce(&str)) -> Result<()> {
+pub fn require(home: &Layout, major: MariadbMajor, announce: impl FnOnce(&str)) -> Result<()> {
+    let tested = major.tested_release();
     let is_waived = std::env::var_os(UNTESTED).is_some_and(|value| value == "1");
     let Some(version) =
-        this_host::engine_version(home, Series::Mariadb)?.filter(|version| version != TESTED && !is_waived)
+        this_host::engine_version(home, Series::Mariadb(major))?.filter(|version| version != tested && !is_waived)
     else {
         return Ok(());
     };
@@ -43,9 +44,9 @@ pub fn require(home: &Layout, announce: impl FnOnce(&str)) -> Result<()> {
     announce(&version);
     let scratch = Scratch(home.directory().join("self-test"));
     scratch.remove()?;
-    let outcome = scratch.test();
+    let outcome = scratch.test(major);
     outcome.and(scratch.remove()).with_context(|| {
-        error!(InvalidConfiguration, "MariaDB {version} has failed its self-test"; "install MariaDB {TESTED}, or upgrade Borealis; {UNTESTED}=1 skips the test")
+        error!(InvalidConfiguration, "MariaDB {version} has failed its self-test"; "install MariaDB {tested}, or upgrade Borealis; {UNTESTED}=1 skips the test")
     })?;
     Ok(writeln!(record, "{version}")?)
 }
@@ -54,12 +55,13 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     /// After the kill, every page comes from the redo of the storage nodes.
-    fn test(&self) -> Result<()> {
+    fn test(&self, major: MariadbMajor) -> Result<()> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port()
             .to_string();
-        self.run(&["up", "--engine", "mariadb", "--readers", "1", "--port", &port])?;
+        let version = format!("--engine-version={major}");
+        self.run(&["up", "--engine", "mariadb", &version, "--readers", "1", "--port", &port])?;
         let sql = |statements| self.run(&["sql", "--", "-Ne", statements]);
         sql(WORKLOAD)?;
         let before = sql(VERIFICATION)?;

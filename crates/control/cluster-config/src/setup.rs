@@ -17,7 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{EngineName, Series, stored_major};
+use cluster_records::engine_name::{EngineName, Series};
 use cluster_records::files::{make_folder, remove_file, remove_folder};
 use cluster_records::hosts::Hosts;
 use cluster_records::identity::Identity;
@@ -100,7 +100,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         writers: Default::default(),
         scaling: Default::default(),
         engine: EngineName::default(),
-        major: stored_major::implied(),
+        major: None,
         port,
         storage: Vec::new(),
         instances: Vec::new(),
@@ -160,7 +160,7 @@ fn prepare(
     let mut cluster = Cluster {
         identity: Identity::new()?,
         engine: volume.series.engine(),
-        major: volume.series.major(),
+        major: volume.series.stored(),
         place: Some(Place::of(directory)?),
         ..without_daemons(random_hex(16)?, port, ports)
     };

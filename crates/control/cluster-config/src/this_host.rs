@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{Major, Series};
+use cluster_records::engine_name::{Major, MariadbMajor, Series};
 use cluster_records::hosts::{DEFAULT_PORT, DEFAULT_ZONE, Host};
 use cluster_records::layout::Layout;
 use cluster_records::network::Network;
@@ -49,10 +49,18 @@ fn software(home: &Layout) -> Result<Software> {
         };
         majors.insert(major.to_string(), server);
     }
+    for major in MariadbMajor::ALL {
+        let version = engine_version(home, Series::Mariadb(major))?;
+        majors.extend(
+            version
+                .is_some()
+                .then(|| (major.to_string(), Server { version, icu: None })),
+        );
+    }
     let oldest = majors.remove(&Major::V15.to_string()).unwrap_or_default();
     Ok(Software {
         postgresql: oldest.version,
-        mariadb: engine_version(home, Series::Mariadb)?,
+        mariadb: (majors.remove(&MariadbMajor::V10_11.to_string())).and_then(|server| server.version),
         glibc: version_after("glibc ", Command::new("/usr/bin/getconf").arg("GNU_LIBC_VERSION"))?,
         icu: oldest.icu,
         majors,
@@ -61,10 +69,9 @@ fn software(home: &Layout) -> Result<Software> {
 
 /// The installed release of a series, if there is one.
 pub fn engine_version(home: &Layout, series: Series) -> Result<Option<String>> {
-    let mariadbd = compute_mariadb::programs::SERVER;
     match series {
         Series::Postgresql(major) => postgresql_version(&installed::postgresql_bin(home, major)),
-        Series::Mariadb => version_after("Ver ", Command::new(mariadbd).args(["--no-defaults", "--version"])),
+        Series::Mariadb(major) => Ok(major.programs().check().ok()),
     }
 }
 

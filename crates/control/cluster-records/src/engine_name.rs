@@ -8,7 +8,7 @@ use control_api::fail;
 use rustix::process::Signal;
 
 use crate::network::{Network, bracketed};
-pub use series::{Major, Series, stored_major};
+pub use series::{Major, MariadbMajor, Series};
 
 /// A feature that not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

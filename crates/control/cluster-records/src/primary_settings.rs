@@ -7,7 +7,7 @@ use control_api::scaling::CapacityRange;
 use serde::{Deserialize, Serialize};
 use volume::SegmentKinds;
 
-use crate::engine_name::{Major, stored_major};
+use crate::engine_name::Series;
 
 /// The files in the `secrets` folder that describe the administrator, by their names.
 pub type Credentials = BTreeMap<String, String>;
@@ -17,10 +17,9 @@ pub type Credentials = BTreeMap<String, String>;
 pub struct PrimarySettings {
     /// What the global database runs.
     pub engine: EngineName,
-    /// The major version, if that is PostgreSQL.
-    #[serde(with = "stored_major", default = "stored_major::implied")]
-    #[serde(skip_serializing_if = "stored_major::is_implied")]
-    pub major: Major,
+    /// See [`Series::stored`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub major: Option<Series>,
     /// The engine's settings files, in the form that backups have.
     pub files: Vec<(String, Vec<u8>)>,
     /// The administrator's name, password and rotation schedule.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine_name::{Major, Series};
+use crate::engine_name::{Major, MariadbMajor, Series};
 
 /// What is installed on a host. A version is absent if the software is.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -15,13 +15,13 @@ use crate::engine_name::{Major, Series};
 pub struct Software {
     /// The release of PostgreSQL 15, such as `15.20`.
     pub postgresql: Option<String>,
-    /// Such as `10.11.19`.
+    /// The release of MariaDB 10.11, such as `10.11.19`.
     pub mariadb: Option<String>,
     /// Such as `2.36`.
     pub glibc: Option<String>,
     /// The major version of the ICU library that PostgreSQL 15 links.
     pub icu: Option<String>,
-    /// The later major versions of PostgreSQL, by their numbers.
+    /// The later series of both engines, by their versions.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub majors: BTreeMap<String, Server>,
 }
@@ -45,7 +45,7 @@ impl Software {
             Series::Postgresql(_) => difference("the collation library glibc", &self.glibc, &other.glibc)
                 .or_else(|| difference("the collation library ICU", &own.icu, &theirs.icu)),
             // MariaDB has its own collations.
-            Series::Mariadb => None,
+            Series::Mariadb(_) => None,
         })
     }
 
@@ -62,8 +62,14 @@ impl Software {
     fn server(&self, series: Series) -> Server {
         let (version, icu) = match series {
             Series::Postgresql(Major::V15) => (self.postgresql.clone(), self.icu.clone()),
-            Series::Postgresql(major) => return self.majors.get(&major.to_string()).cloned().unwrap_or_default(),
-            Series::Mariadb => (self.mariadb.clone(), None),
+            Series::Mariadb(MariadbMajor::V10_11) => (self.mariadb.clone(), None),
+            later => {
+                return self
+                    .majors
+                    .get(&later.version().to_string())
+                    .cloned()
+                    .unwrap_or_default();
+            }
         };
         Server { version, icu }
     }
@@ -110,7 +116,7 @@ mod tests {
             (Software::default(), "not installed"),
         ] {
             assert!(other.incompatibility(&member, engine).unwrap().contains(reason));
-            assert_eq!(other.mismatch(&member, Series::Mariadb), None);
+            assert_eq!(other.mismatch(&member, Series::Mariadb(MariadbMajor::V10_11)), None);
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use cluster_records::backup::{BackupSettings, RestoreSource};
-use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::hosts::{Hosts, remote_socket};
 use cluster_records::layout::{Cluster, Layout, Selection};
 use cluster_records::network::AllowList;
@@ -160,10 +160,9 @@ pub struct NewCluster {
     pub id: String,
     /// What it runs.
     pub engine: EngineName,
-    /// The major version, if that is PostgreSQL.
-    #[serde(with = "stored_major", default = "stored_major::implied")]
-    #[serde(skip_serializing_if = "stored_major::is_implied")]
-    pub major: Major,
+    /// See [`Series::stored`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub major: Option<Series>,
     /// Where its settings and its data come from.
     pub template: Template,
     /// What it is made of, in words.

@@ -196,7 +196,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
                 config.site = Some(site::of(layout));
                 server_audit::serve(&config.instance_directory())?;
                 config.transfer_rate = cluster_config::agent_settings::transfer_rate(layout.home());
-                maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
+                maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&cluster, &config))?;
                 models::serve(layout, &config.instance_directory(), name)?;
                 logins::serve(layout, &cluster, &config.instance_directory(), name)?;
                 match apart(writers::run(layout, &cluster, config, metrics, stop.clone())?).await {

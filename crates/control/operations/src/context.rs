@@ -3,8 +3,8 @@
 use anyhow::Result;
 use cluster_config::engines::Libraries;
 use cluster_config::{installed, mariadb_self_test};
+use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
-use control_api::engine::EngineName;
 use control_api::{Notice, Observer, Operation, Plan, require};
 use daemon_clients::audit;
 use serde_json::Value;
@@ -56,11 +56,11 @@ impl<'a> Context<'a> {
     }
 
     /// Fails unless the installed release of an engine is known to work, or passes its self-test.
-    pub(crate) fn test_engine(&self, engine: EngineName) -> Result<()> {
-        match engine {
+    pub(crate) fn test_engine(&self, series: Series) -> Result<()> {
+        match series {
             // Each WAL record is checked before it is shipped.
-            EngineName::Postgresql => Ok(()),
-            EngineName::Mariadb => mariadb_self_test::require(self.home, |version| {
+            Series::Postgresql(_) => Ok(()),
+            Series::Mariadb(major) => mariadb_self_test::require(self.home, major, |version| {
                 self.step(format!("testing MariaDB {version} on a scratch cluster"))
             }),
         }

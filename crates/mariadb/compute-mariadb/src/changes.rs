@@ -79,8 +79,18 @@ impl Changes {
         self.stream.is_some()
     }
 
+    /// Whether the library's connection has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
     pub(crate) fn flushes(&self) -> &FlushBuilder {
         &self.flushes
+    }
+
+    /// Removes a file that the server does not know. That goes into the same flush as the server's next change.
+    pub(crate) fn remove(&mut self, path: &[u8]) -> Result<(), FlushError> {
+        self.flushes.push(Change::Removed { path })
     }
 
     /// The end of the flushes so far.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use compute::capacity::{CapacityFile, RangeMax};
 use compute::config::Readers;
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
+use mariadb_programs::Major;
 
 use crate::galera::NextStart;
 use crate::settings::InstanceSource;
@@ -41,6 +42,8 @@ pub struct Config {
     pub name: String,
     /// The cluster's directory.
     pub directory: PathBuf,
+    /// The series of its volume.
+    pub major: Major,
     /// What its buffer pool is sized from.
     pub memory: MemorySource,
     /// Its instance class and its managed parameters.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use compute::activity::Inspector;
 use compute::catalog::{Catalog, SharedCatalog};
 use compute::config::{Instance, Limits, Readers, Site};
-use compute::database::{Database, FirstContents, ReaderOrigin, ReaderStart, VolumeEnd};
+use compute::database::{Conversion, Converted, Database, FirstContents, ReaderOrigin, ReaderStart, VolumeEnd};
 use compute::pages::PageSource;
 use compute::status::Role;
 use compute::system::now_us;
@@ -36,7 +36,7 @@ use crate::changes::Changes;
 use crate::comparison::Comparison;
 use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
-use crate::first_start::{ReplicationReset, last_binlog_number};
+use crate::first_start::{ReplicationReset, init_statements, last_binlog_number};
 use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, TEMPORARY, make_file};
 use crate::maintenance::activity::ServerInspector;
@@ -50,7 +50,8 @@ use crate::reserve::Reserve;
 use crate::resizer::Resizer;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
-use crate::{galera, import, programs};
+use crate::upgrade::{self, UpgradeRun};
+use crate::{galera, import};
 
 /// How often the settings files are looked at while MariaDB does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -124,6 +125,18 @@ impl MariaDb {
         }))
     }
 
+    /// An update within the series does not keep a running cluster from starting again. Another series would change its data for good.
+    fn check_programs(&self) -> Result<(), Ended> {
+        let programs = self.config.major.programs();
+        let changed = programs.server().metadata().and_then(|file| file.modified()).ok();
+        if changed.is_none() || changed != self.program.get() {
+            let checked = programs.check();
+            checked.map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
+        }
+        self.program.set(changed);
+        Ok(())
+    }
+
     /// Replaces the local data directory.
     fn lay_out(&self, directory: &Rc<RefCell<Directory>>, log: LogFile) -> Result<Local, Ended> {
         let folder = self.config.folder();
@@ -173,7 +186,8 @@ impl MariaDb {
     ) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
-        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.memory.default_bytes()))?;
+        make_file(&temporary.join("settings.cnf"))?
+            .write_all(&settings.file(config.major, config.memory.default_bytes()))?;
         make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
         match std::fs::read_to_string(&config.password_file) {
             // A reader gets the writer's accounts and routines.
@@ -195,7 +209,8 @@ impl MariaDb {
             folder: folder.clone(),
         };
         server_user::share_settings()?;
-        let mut command = server_user::command_with_preload(programs::SERVER, LIBRARY);
+        let programs = config.major.programs();
+        let mut command = server_user::command_with_preload(programs.server(), LIBRARY);
         command
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
@@ -225,38 +240,17 @@ impl MariaDb {
         }
         galera
             .iter()
-            .try_for_each(|start| start.apply(&mut command, &temporary, settings))?;
+            .try_for_each(|start| start.apply(&mut command, config.major, &temporary, settings))?;
         if let Some(repair) = self.repairs.borrow().due() {
-            repair.apply(&mut command, &temporary)?;
+            repair.apply(&mut command, &programs, &temporary)?;
         } else if role != ServerRole::Reader
-            && let Some(statements) = self.init_statements(settings, reset)?
+            && let Some(statements) = init_statements(config, settings, reset, !self.has_ever_started.get())?
         {
             let file = folder.join(INIT_FILE);
             make_file(&file)?.write_all(&statements)?;
             command.arg(path_argument("init-file", &file));
         }
         Ok(command)
-    }
-
-    /// The statements that Borealis runs before the first client, if it has any, followed by the user's `init_file`.
-    fn init_statements(&self, settings: &Settings, reset: &ReplicationReset) -> io::Result<Option<Vec<u8>>> {
-        let mut own = reset.statements().unwrap_or_default();
-        if self.config.renews_password && !self.has_ever_started.get() {
-            own += &self.config.password_renewal()?;
-        }
-        if own.is_empty() {
-            return Ok(None);
-        }
-        let mut statements = Vec::from(format!(
-            "SET @logs = @@sql_log_bin, sql_log_bin = 0, sql_log_off = 1, tx_read_only = 0, sql_mode = '', max_statement_time = 0;\n\
-             {own}\
-             SET sql_log_bin = @logs, sql_log_off = DEFAULT, tx_read_only = DEFAULT, sql_mode = DEFAULT, max_statement_time = DEFAULT;\n"
-        ));
-        if let Some(path) = &settings.init_file {
-            let path = self.config.folder().join(DATA).join(path);
-            statements.extend(impersonate(|| std::fs::read(&path)).map_err(compute::files::at(&path))?);
-        }
-        Ok(Some(statements))
     }
 }
 
@@ -284,14 +278,14 @@ impl Database for MariaDb {
     type Standby = Reader;
 
     fn engine(&self) -> EngineId {
-        EngineId::MARIADB_10_11
+        self.config.major.engine_id()
     }
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;
         let text = settings::instance_text(directory, &self.config.settings);
         self.checked.replace(Some(text.clone()));
-        programs::check_series(&self.program).map_err(Ended::Refused)?;
+        self.check_programs()?;
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
         if self.config.galera.is_some() {
@@ -314,6 +308,11 @@ impl Database for MariaDb {
 
     fn first_contents(&self) -> Result<FirstContents, Ended> {
         import::first_contents(&self.config).map_err(|error| broken("make the first database", &error))
+    }
+
+    async fn convert(&self, conversion: Conversion<'_>) -> io::Result<Converted> {
+        let directory = directory_of(&conversion.reader.catalog).map_err(|why| io::Error::other(why.to_string()))?;
+        Ok(upgrade::convert(conversion, directory))
     }
 
     fn log_needed_from(durable: Lsn) -> Lsn {
@@ -370,8 +369,10 @@ impl Database for MariaDb {
             run: restored.end.raw(),
             ..BinlogState::default()
         };
-        if self.repairs.borrow().due().is_some() {
-            // No repair is in the binlog. Readers are renewed after a run that ends with an open statement.
+        let is_repair = self.repairs.borrow().due().is_some();
+        let is_upgrade = !is_repair && upgrade::is_pending(&restored.directory.borrow());
+        if is_repair || is_upgrade {
+            // Neither is in the binlog. Readers are renewed after a run that ends with an open statement.
             state.note(Statement::Began);
         }
         flushes.begin_run(restored.binlog.as_ref().map(|binlog| Publisher {
@@ -381,15 +382,18 @@ impl Database for MariaDb {
         let (changes, reserve, questions) = self
             .serve_library(flushes, restored.local, source, comparison.clone(), None)
             .map_err(failed)?;
-        let role = restored
-            .binlog
-            .as_ref()
-            .map_or(ServerRole::Writer, |_| ServerRole::WriterWithReaders);
+        let role = match restored.binlog {
+            _ if is_upgrade => ServerRole::Upgrader,
+            Some(_) => ServerRole::WriterWithReaders,
+            None => ServerRole::Writer,
+        };
         let mut command = self
             .command(restored.log, &restored.settings, &restored.reset, role, restored.volume)
             .map_err(failed)?;
         command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
+        let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.major, &folder));
         Ok(Running {
+            upgrade: upgrade.transpose().map_err(failed)?,
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
             session: Session::of(&folder),
             changes,
@@ -423,6 +427,11 @@ impl Database for MariaDb {
             log_at(marks, &settings)?,
             Rc::new(RefCell::new(directory_of(start.catalog)?)),
         );
+        if upgrade::is_pending(&directory.borrow()) {
+            return Err(Ended::Broken(
+                "the writer has not upgraded the system tables yet".to_owned(),
+            ));
+        }
         let local = self.lay_out(&directory, log)?;
         let follower = reader::follower_at(&start, &local).await.map_err(failed)?;
         let pages =

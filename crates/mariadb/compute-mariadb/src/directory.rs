@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use compute::database::LOG_START;
 use innodb_log::FileChange;
 use innodb_log::page::PAGE_BYTES;
 use innodb_redo::FileId;
@@ -109,7 +110,7 @@ impl Directory {
     /// From the catalog's values. The error names one that is none of a directory.
     pub(crate) fn of(values: &BTreeMap<String, Bytes>) -> Result<Directory, &str> {
         let mut directory = Directory::default();
-        for (name, value) in values {
+        for (name, value) in values.iter().filter(|(name, _)| *name != LOG_START) {
             let (file, entry) = file_of(name).zip(Entry::decode(value)).ok_or(name.as_str())?;
             if directory.paths.insert(entry.path.clone(), file).is_some() {
                 return Err(name);

@@ -12,6 +12,8 @@ use std::io;
 use std::path::Path;
 
 use compute::Ended;
+use mariadb_messages::DATA;
+use server_user::impersonate;
 use volume::{FirstStart, ForkKind};
 
 use crate::config::Config;
@@ -166,6 +168,32 @@ impl ReplicationReset {
         }
         Ok(notices)
     }
+}
+
+/// The statements that Borealis runs before the first client, if it has any, followed by the user's `init_file`.
+pub(crate) fn init_statements(
+    config: &Config,
+    settings: &Settings,
+    reset: &ReplicationReset,
+    is_first_server: bool,
+) -> io::Result<Option<Vec<u8>>> {
+    let mut own = reset.statements().unwrap_or_default();
+    if config.renews_password && is_first_server {
+        own += &config.password_renewal()?;
+    }
+    if own.is_empty() {
+        return Ok(None);
+    }
+    let mut statements = Vec::from(format!(
+        "SET @logs = @@sql_log_bin, sql_log_bin = 0, sql_log_off = 1, tx_read_only = 0, sql_mode = '', max_statement_time = 0;\n\
+             {own}\
+             SET sql_log_bin = @logs, sql_log_off = DEFAULT, tx_read_only = DEFAULT, sql_mode = DEFAULT, max_statement_time = DEFAULT;\n"
+    ));
+    if let Some(path) = &settings.init_file {
+        let path = config.folder().join(DATA).join(path);
+        statements.extend(impersonate(|| std::fs::read(&path)).map_err(compute::files::at(&path))?);
+    }
+    Ok(Some(statements))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use innodb_log::page::{self, PAGE_BYTES};
 use innodb_redo::FileId;
 use mariadb_messages::accounts::ADMINISTRATOR;
 use mariadb_messages::{DATA, LOG_FILE};
+use mariadb_programs::Script;
 use server_user::impersonate;
 use units::Lsn;
 use wire_format::SentPage;
@@ -23,22 +24,11 @@ use crate::directory::{Entry, value_name};
 use crate::flush::{blocks_of, encode_marks};
 use crate::local::make_file;
 use crate::process::{kill_left_in, path_argument};
-use crate::programs::{SERVER, STATEMENTS};
 use crate::settings::UNDO_TABLESPACES;
 
 /// Where the volume's own log begins: above the LSNs that the first pages take.
 const FIRST_LSN: u64 = 1 << 20;
 
-/// MariaDB's own statements for a new directory, in their order. The tables stay Aria's: see
-/// `docs/internals/decisions/0009-mariadb-behind-its-system-calls.md`.
-const SYSTEM_TABLES: [&str; 6] = [
-    "mysql_system_tables.sql",
-    "mysql_performance_tables.sql",
-    "mysql_system_tables_data.sql",
-    "fill_help_tables.sql",
-    "maria_add_gis_sp_bootstrap.sql",
-    "mysql_sys_schema.sql",
-];
 /// `root` gets in through the socket only, as the system's user of that name.
 const BEFORE: &str = "CREATE DATABASE mysql;\nUSE mysql;\nSET @auth_root_socket = 'root';\n";
 /// Nothing of that run has to outlive a power cut.
@@ -70,8 +60,10 @@ pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
 fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     let mut statements = make_file(&scratch.join("first.sql"))?;
     statements.write_all(BEFORE.as_bytes())?;
-    for name in SYSTEM_TABLES {
-        let text = fs::read_to_string(Path::new(STATEMENTS).join(name))?;
+    let programs = config.major.programs();
+    // The system tables stay Aria's: see `docs/internals/decisions/0009-mariadb-behind-its-system-calls.md`.
+    for script in Script::ALL {
+        let text = fs::read_to_string(programs.script(script))?;
         // No account follows the name of this host.
         let lines = text
             .split_inclusive('\n')
@@ -83,8 +75,9 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
         "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ADMINISTRATOR}@'%' WITH GRANT OPTION;",
         config.account_with_password()?
     )?;
-    let output = server_user::command(SERVER)
+    let output = server_user::command(programs.server())
         .args(ARGUMENTS)
+        .arg(path_argument("basedir", &programs.base()))
         .arg(path_argument("datadir", &scratch.join(DATA)))
         .env("TMPDIR", scratch)
         .stdin(File::open(scratch.join("first.sql"))?)

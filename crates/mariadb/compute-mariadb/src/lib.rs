@@ -3,9 +3,10 @@
 //! | module | job |
 //! |---|---|
 //! | `database`, `server` | MariaDB on this host, and one run of it |
-//! | [`config`], [`programs`], [`settings`] | where things are, which MariaDB it is, and what it is told |
+//! | [`config`], [`settings`] | where things are, and what MariaDB is told |
 //! | `import` | what a new volume begins with |
 //! | `first_start`, `repair` | what the first start on a fork changes, and runs that make a start possible |
+//! | `upgrade` | the run that converts the system tables to a later series |
 //! | `directory` | the names and lengths of the data directory's files, as the volume keeps them |
 //! | `flush` | from changes of that directory to flushes |
 //! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
@@ -37,7 +38,6 @@ mod local;
 pub mod maintenance;
 mod pages;
 mod process;
-pub mod programs;
 mod questions;
 mod reader;
 mod reader_starts;
@@ -48,6 +48,7 @@ mod server;
 mod server_log;
 pub mod settings;
 mod unsettled;
+mod upgrade;
 
 use std::net::SocketAddr;
 
@@ -59,6 +60,7 @@ use tokio::sync::watch;
 use config::Config;
 use database::MariaDb;
 pub use mariadb_messages::time_zones;
+pub use mariadb_programs as programs;
 
 /// Runs an instance of MariaDB until `stop` says so. Must be called on the process's main thread: the parent-death signal of
 /// MariaDB follows it.

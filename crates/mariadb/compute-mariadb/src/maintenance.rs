@@ -51,6 +51,11 @@ pub fn catch_up(folder: &Path) -> io::Result<bool> {
     }
 }
 
+/// Whether the server in this folder is one of several writers.
+pub fn has_other_writers(folder: &Path) -> io::Result<bool> {
+    folder.join(mariadb_messages::galera::SOCKET).try_exists()
+}
+
 /// Makes the Galera server in this folder the majority. All other writers must be fenced.
 pub async fn continue_alone(folder: &Path) -> io::Result<()> {
     let (session, statement) = (

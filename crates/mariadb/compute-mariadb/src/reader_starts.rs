@@ -69,7 +69,13 @@ impl ReaderStarts {
 /// A running server is not stopped for settings with which the next one would fail.
 fn check_and_drain(config: Config) -> io::Result<()> {
     let folder = config.folder();
-    let settings = LiveSettings::new(config.directory, folder.clone(), config.memory, config.settings);
+    let settings = LiveSettings::new(
+        config.major,
+        config.directory,
+        folder.clone(),
+        config.memory,
+        config.settings,
+    );
     BinlogSettings::of(&settings.read()?).map_err(io::Error::other)?;
     settings.check()?;
     tracing::info!("binlog.enable: MariaDB restarts for its first reader");

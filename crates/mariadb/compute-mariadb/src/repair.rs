@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
 
+use mariadb_programs::{Programs, Script};
+
 use crate::local::make_file;
-use crate::programs::STATEMENTS;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Repair {
@@ -29,13 +30,13 @@ impl Repair {
     }
 
     /// Turns a start into a run that repairs, admits no client, and exits.
-    pub(crate) fn apply(self, command: &mut Command, temporary: &Path) -> io::Result<()> {
+    pub(crate) fn apply(self, command: &mut Command, programs: &Programs, temporary: &Path) -> io::Result<()> {
         command.arg("--bootstrap");
         match self {
             Repair::CommitPrepared => command.arg("--tc-heuristic-recover=COMMIT"),
             Repair::CreateSystemTables => {
                 let path = temporary.join("repair.sql");
-                let tables = fs::read_to_string(Path::new(STATEMENTS).join("mysql_system_tables.sql"))?;
+                let tables = fs::read_to_string(programs.script(Script::SystemTables))?;
                 let session = "SET tx_read_only = 0, enforce_storage_engine = NULL;";
                 write!(
                     make_file(&path)?,

@@ -24,6 +24,7 @@ use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
 use crate::reserve::Reserve;
 use crate::resizer::Resizer;
+use crate::upgrade::{PENDING_FILE, UpgradeRun};
 
 /// A writer's MariaDB.
 pub(crate) struct Running {
@@ -39,6 +40,8 @@ pub(crate) struct Running {
     pub(crate) has_ever_started: Rc<Cell<bool>>,
     pub(crate) repairs: Rc<RefCell<Repairs>>,
     pub(crate) reset: ReplicationReset,
+    /// Present if this run takes no clients, and only upgrades the system tables.
+    pub(crate) upgrade: Option<UpgradeRun>,
     pub(crate) directory: Rc<RefCell<Directory>>,
     /// What it has told last, and when.
     pub(crate) state: Option<(State, Instant)>,
@@ -50,6 +53,19 @@ impl Running {
     fn exit_code(&mut self) -> Option<i32> {
         self.mariadbd.ended().ok()??.code()
     }
+
+    fn finish_upgrade(&mut self, outcome: std::io::Result<()>) -> Result<Received, Ended> {
+        match outcome {
+            Ok(()) => {
+                let removed = self.changes.remove(PENDING_FILE);
+                removed.map_err(|error| broken("finish the upgrade", &error))?;
+                Ok(Received::Log)
+            }
+            // The next server begins again.
+            Err(error) if self.changes.has_ended() => Err(broken("upgrade MariaDB", &error)),
+            Err(error) => Err(Ended::Refused(format!("the system tables were not upgraded: {error}"))),
+        }
+    }
 }
 
 impl Server for Running {
@@ -59,7 +75,14 @@ impl Server for Running {
 
     async fn receive(&mut self) -> Result<Received, Ended> {
         let states = self.mariadbd.states();
+        let upgraded = async {
+            match &mut self.upgrade {
+                Some(run) => run.outcome().await,
+                None => std::future::pending().await,
+            }
+        };
         let state = tokio::select! {
+            outcome = upgraded => return self.finish_upgrade(outcome),
             goes_on = self.changes.hear() => return Ok(if goes_on { Received::Log } else { Received::StreamEnded }),
             state = states.next() => state.map_err(|error| broken("MariaDB's state", &error))?,
         };
@@ -68,7 +91,10 @@ impl Server for Running {
             State::Ready if !self.changes.has_begun() => {
                 Err(Ended::Refused("MariaDB runs without the library".to_owned()))
             }
-            State::Ready => Ok(Received::StreamStarted),
+            State::Ready => Ok(self.upgrade.as_mut().map_or(Received::StreamStarted, |run| {
+                run.begin();
+                Received::Log
+            })),
             State::Stopping => Ok(Received::Log),
         }
     }
@@ -93,11 +119,13 @@ impl Server for Running {
     }
 
     fn starting_point(&self) -> Option<StartingPoint> {
-        self.reader_starts.choose(self.changes.flushes())
+        self.upgrade
+            .is_none()
+            .then(|| self.reader_starts.choose(self.changes.flushes()))?
     }
 
     fn needs_restart(&self) -> bool {
-        self.reader_starts.is_binlog_due.get()
+        (self.upgrade.as_ref()).map_or(self.reader_starts.is_binlog_due.get(), UpgradeRun::is_done)
     }
 
     async fn report(&mut self, durable: Lsn, _: ReplayProgress) {
@@ -122,6 +150,8 @@ impl Server for Running {
         self.resizer.report(status);
         if let Some(complaint) = self.reserve.complaint() {
             status.activity = complaint;
+        } else if self.upgrade.is_some() {
+            "upgrading the system tables".clone_into(&mut status.activity);
         } else if matches!(self.state, Some((State::Ready, _))) {
             status.activity.clear();
             self.reserve.fill();

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use mariadb_messages::AUDIT_FILE;
 pub use mariadb_messages::early_release;
 use mariadb_messages::galera::FREE_SETTINGS;
-
-use crate::programs::SETTINGS_READER;
+use mariadb_programs::Major;
 
 /// A person's settings, in the cluster's directory.
 pub const FILE: &str = "mariadb.cnf";
@@ -31,6 +30,13 @@ const LOG_FILE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=512 << 30;
 /// MariaDB's own default.
 const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
 
+const DEFAULTS_OF_11_8: &str = "\
+# Without a certificate, each start would generate a key. With one, TLS is on.
+ssl = OFF
+# Readers are no replicas, so no binlog would ever be purged.
+slave_connections_needed_for_purge = 0
+";
+
 const DURABILITY: &str = "a commit returns when the volume has it";
 const SYNCHRONOUS: &str = "a commit returns when the volume has it; only PostgreSQL has asynchronous commit";
 const CALLS: &str = "the library has to see every read and write of InnoDB";
@@ -49,6 +55,9 @@ const OWNED: &[(&str, &str, &str)] = &[
     ),
     ("innodb_trx_commit_allow_data_loss", SYNCHRONOUS, ""),
     ("innodb_flush_method", DURABILITY, "--innodb-flush-method=fsync"),
+    ("innodb_log_file_write_through", DURABILITY, ""),
+    ("innodb_data_file_write_through", DURABILITY, ""),
+    ("innodb_data_file_buffering", CALLS, ""),
     ("debug_no_sync", DURABILITY, ""),
     ("innodb_doublewrite", "no page is written", "--innodb-doublewrite=0"),
     ("innodb_force_recovery", "there is no recovery", ""),
@@ -87,6 +96,11 @@ const OWNED: &[(&str, &str, &str)] = &[
         "innodb_temp_data_file_path",
         PLACES,
         "--innodb-temp-data-file-path=../temporary/ibtmp1:12M:autoextend",
+    ),
+    (
+        "binlog_large_commit_threshold",
+        "the events of open transactions are not in the volume",
+        "",
     ),
     ("aria_log_dir_path", PLACES, ""),
     ("log_ddl_recovery", PLACES, ""),
@@ -294,19 +308,32 @@ impl Settings {
         self.encrypts.unwrap_or(is_on_by_default) && !self.has_certificate
     }
 
+    /// Whether they have this setting, which is given by its plain name.
+    pub fn has(&self, name: &str) -> bool {
+        plain_options(&self.options).any(|(own, _)| own == name)
+    }
+
     /// Whether `ssl` is set to off.
     pub fn disables_tls(&self) -> bool {
         self.encrypts == Some(false)
     }
 
     /// The file that MariaDB reads, with defaults for this much memory. Its paths are seen from the data directory.
-    pub(crate) fn file(&self, memory_bytes: u64) -> Vec<u8> {
+    pub(crate) fn file(&self, major: Major, memory_bytes: u64) -> Vec<u8> {
+        let base = major.programs().base();
+        let base = base.display();
+        let of_series = match major {
+            Major::V10_11 => "",
+            Major::V11_8 => DEFAULTS_OF_11_8,
+        };
         let buffer_pool_mib = buffer_pool_mib(memory_bytes);
         let [general_log, slow_log] = QUERY_LOGS;
         let defaults = format!(
             "[mariadbd]\n\
              # No abbreviation stands for what Borealis owns.\n\
              getopt_prefix_matching = OFF\n\
+             basedir = {base}\n\
+             {of_series}\
              innodb_buffer_pool_size = {buffer_pool_mib}M\n\
              # A start reads Aria's log and the last binlog from the volume.\n\
              aria_log_file_size = 8M\n\
@@ -337,7 +364,7 @@ fn options(directory: &Path, text: &[u8]) -> std::io::Result<String> {
     let mut file = std::fs::File::from(rustix::fs::memfd_create("settings", rustix::fs::MemfdFlags::CLOEXEC)?);
     rustix::fs::fchmod(&file, rustix::fs::Mode::RUSR)?;
     file.write_all(text)?;
-    let output = Command::new(SETTINGS_READER)
+    let output = Command::new(Major::preferred().programs().settings_reader())
         .args(["--defaults-file=/dev/stdin", "--mariadbd"])
         .current_dir(directory)
         .stdin(Stdio::from(file))

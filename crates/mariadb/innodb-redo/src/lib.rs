@@ -33,8 +33,8 @@ pub use cut::Cutter;
 pub use merge::Merger;
 pub use record::{FileId, VolumeRecord};
 
-/// The engine of MariaDB's volumes.
-pub struct MariaDb;
+/// The engine of the volumes of one series of MariaDB. All series have the same redo.
+pub struct MariaDb(pub EngineId);
 
 /// Whether redo can make the pages of the tablespace whose first page these records of InnoDB make.
 pub fn can_make_tablespace(records: &[u8]) -> bool {
@@ -51,7 +51,7 @@ fn decode(record: &[u8], end: Lsn) -> Result<VolumeRecord<'_>, EngineError> {
 
 impl Engine for MariaDb {
     fn id(&self) -> EngineId {
-        EngineId::MARIADB_10_11
+        self.0.clone()
     }
 
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {

@@ -11,6 +11,7 @@
 
 mod dependencies;
 mod foreign_keys;
+mod handlerton;
 mod innodb;
 mod obstacles;
 mod settings;

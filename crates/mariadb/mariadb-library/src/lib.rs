@@ -8,6 +8,7 @@
 //! | `names`, `paths` | calls that take a path, and whether that lies in the data directory |
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
+//! | `binlog_cache` | the binlog events of open transactions stay out of the volume |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
 //! | `sessions` | what lets those clients continue on the next server |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
@@ -23,7 +24,7 @@
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
 //! | `galera` | a server that is one of several writers |
 //! | `audit` | logins and statements for the audit log |
-//! | `calls`, `patches`, `symbols` | the functions that were replaced, and what the server exports |
+//! | `calls`, `patches`, `symbols`, `series` | the functions that were replaced, what the server exports, and its series |
 //!
 //! Invariants:
 //! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once. Only
@@ -34,6 +35,7 @@
 mod accounting;
 mod audit;
 mod aurora;
+mod binlog_cache;
 mod calls;
 mod clients;
 mod commits;
@@ -62,6 +64,7 @@ mod read_lease;
 mod replication;
 mod restrictions;
 mod rotated_passwords;
+mod series;
 mod sessions;
 mod symbols;
 mod system_variables;
@@ -104,6 +107,11 @@ extern "C" fn begin() {
     commits::install(setup.role);
     aurora::install(&setup);
     time_zones::install();
+    if let Err(error) = binlog_cache::install() {
+        calls::end(format_args!(
+            "the binlog cache cannot be kept out of the volume: {error}"
+        ));
+    }
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));
     }

@@ -4,8 +4,8 @@
 
 use std::ffi::{CStr, c_int};
 
-use crate::calls;
 use crate::plugins::{Variable, built_in, entries, is_named};
+use crate::{calls, series};
 
 /// Without their prefix `innodb_`.
 const PROTECTED: [&CStr; 4] = [
@@ -14,12 +14,19 @@ const PROTECTED: [&CStr; 4] = [
     c"checksum_algorithm",
     c"encrypt_tables",
 ];
+/// These are read-only or unknown in MariaDB 10.11. With write-through, InnoDB omits the syncs that wait for the quorum.
+const PROTECTED_IN_11_8: &[&CStr] = &[
+    c"doublewrite",
+    c"log_file_write_through",
+    c"data_file_write_through",
+    c"data_file_buffering",
+];
 /// `PLUGIN_VAR_READONLY`.
 const READ_ONLY: c_int = 0x200;
 
 /// Must run before MariaDB's `main`, which copies the flags.
 pub(crate) fn install() {
-    for name in PROTECTED {
+    for name in PROTECTED.iter().chain(series::choose(&[][..], PROTECTED_IN_11_8)) {
         // SAFETY: the variable is static, writable data, and the process has one thread.
         unsafe { (*innodb_variable(name)).flags |= READ_ONLY };
     }

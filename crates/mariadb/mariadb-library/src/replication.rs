@@ -29,7 +29,7 @@ use crate::{calls, threads};
 /// Must run before MariaDB's `main`.
 pub(crate) fn install(role: Role) {
     let installed = match role {
-        Role::Writer => server::wrap(read_only::execute, read_only::lock),
+        Role::Writer | Role::Upgrader => server::wrap(read_only::execute, read_only::lock),
         Role::WriterWithReaders => writer::install(),
         Role::OneOfSeveralWriters => several_writers::install().and_then(|()| generated_columns::install()),
         Role::Reader => reader::install().and_then(|()| generated_columns::install()),
@@ -37,7 +37,7 @@ pub(crate) fn install(role: Role) {
     if let Err(error) = installed {
         let problem = format!("this MariaDB cannot have readers or several writers: {error}");
         match role {
-            Role::Writer => calls::complain(problem),
+            Role::Writer | Role::Upgrader => calls::complain(problem),
             _ => calls::end(problem),
         }
     }
@@ -46,7 +46,7 @@ pub(crate) fn install(role: Role) {
 /// Starts the comparison on a server that may lead it.
 pub(crate) fn begin(role: Role) -> io::Result<()> {
     let send = match role {
-        Role::Writer | Role::Reader => return Ok(()),
+        Role::Writer | Role::Upgrader | Role::Reader => return Ok(()),
         Role::WriterWithReaders => writer::send,
         Role::OneOfSeveralWriters => several_writers::send,
     };

@@ -8,9 +8,8 @@ use std::sync::LazyLock;
 
 use crate::plugins::bytes;
 use crate::symbols::function;
-use crate::{calls, symbols};
+use crate::{calls, series, symbols};
 
-const FIND: &CStr = c"_Z12find_sys_varP3THDPKcmb";
 const VALUE: &CStr = c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string";
 const TEXT: &CStr = c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mysql_const_lex_string";
 
@@ -52,7 +51,8 @@ impl Text {
 }
 
 struct Symbols {
-    find: unsafe extern "C" fn(Thd, *const u8, usize, bool) -> Variable,
+    /// MariaDB 10.11 lacks the last argument, which is passed in a register.
+    find: unsafe extern "C" fn(Thd, *const u8, usize, bool, bool) -> Variable,
     value: unsafe extern "C" fn(Variable, Thd, Scope, &Text) -> *mut c_void,
     text: unsafe extern "C" fn(Variable, *mut Buffer, Thd, Scope, &Text) -> *const Buffer,
     free: unsafe extern "C" fn(*mut u8),
@@ -61,23 +61,28 @@ struct Symbols {
 // SAFETY: the symbols have these types.
 static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| unsafe {
     Symbols {
-        find: function(FIND),
+        find: function(find_symbol()),
         value: function(VALUE),
         text: function(TEXT),
         free: function(c"my_free"),
     }
 });
 
+fn find_symbol() -> &'static CStr {
+    series::choose(c"_Z12find_sys_varP3THDPKcmb", c"_Z12find_sys_varP3THDPKcmbb")
+}
+
 /// Fails if the server lacks a symbol that this module needs.
 pub(crate) fn require() -> io::Result<()> {
-    symbols::require(&[FIND, VALUE, TEXT])
+    symbols::require(&[find_symbol(), VALUE, TEXT])
 }
 
 /// # Safety
 /// The session must be this thread's. It may be null unless the variable belongs to a plugin.
 unsafe fn find(name: &str, session: Thd) -> Option<Variable> {
-    // SAFETY: the length is not zero, which would mean a C string. The last argument suppresses the error for an unknown name.
-    let find = || unsafe { (SYMBOLS.find)(session, name.as_ptr(), name.len(), true) };
+    // SAFETY: the length is not zero, which would mean a C string. The flags suppress the error for an unknown name, and say that
+    // the caller holds no lock.
+    let find = || unsafe { (SYMBOLS.find)(session, name.as_ptr(), name.len(), true, false) };
     (!name.is_empty()).then(find).filter(|variable| *variable != 0)
 }
 

@@ -5,13 +5,11 @@
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::sync::OnceLock;
 
-use crate::calls;
 use crate::symbols::function;
+use crate::{calls, series};
 
+/// `TABLE_CATEGORY_TEMPORARY`.
 const TEMPORARY: c_int = 1;
-const USER: c_int = 2;
-const SYSTEM: c_int = 3;
-const LOG: c_int = 4;
 /// A `TABLE_SHARE` has fewer words than this.
 const SHARE_WORDS_MAX: usize = 2048;
 const INNODB: &CStr = c"11ha_innobase";
@@ -57,11 +55,15 @@ pub(crate) unsafe fn kind(handler: *const Handler, session: *mut c_void) -> Kind
     // SAFETY: see above.
     unsafe {
         let class = class(handler);
-        match (*(*handler).share).category {
-            USER | SYSTEM if class == INNODB || WITHOUT_OWN_ROWS.contains(&class) => Kind::Transactional,
-            USER | SYSTEM if [c"mysql", c"sys"].contains(&names(handler, session)[0]) => Kind::System,
-            USER | SYSTEM => Kind::WriterOnly,
-            LOG if class == INNODB => Kind::Registry,
+        let category = (*(*handler).share).category;
+        // Of the tables of users and of the system, MariaDB 11.8 sets those of statistics and the rest of `mysql` apart.
+        let is_ordinary = series::choose(&[2, 3][..], &[2, 3, 4, 6]).contains(&category);
+        match is_ordinary {
+            true if class == INNODB || WITHOUT_OWN_ROWS.contains(&class) => Kind::Transactional,
+            true if [c"mysql", c"sys"].contains(&names(handler, session)[0]) => Kind::System,
+            true => Kind::WriterOnly,
+            // This is `TABLE_CATEGORY_LOG`.
+            false if class == INNODB && category == series::choose(4, 5) => Kind::Registry,
             _ => Kind::Local,
         }
     }
@@ -104,16 +106,15 @@ unsafe fn find_key(session: *mut c_void) -> usize {
     let (mut share, key, empty) = (vec![0_usize; SHARE_WORDS_MAX], c"key".as_ptr(), c"".as_ptr());
     // SAFETY: the names of the symbols encode these types. The server treats the shares on its own stack in the same way.
     unsafe {
-        let initialize: unsafe extern "C" fn(
-            *mut c_void,
-            *mut usize,
-            *const c_char,
-            c_uint,
-            *const c_char,
-            *const c_char,
-        ) = function(c"_Z20init_tmp_table_shareP3THDP11TABLE_SHAREPKcjS4_S4_");
+        // MariaDB 10.11 lacks the last argument, which the caller pushes and pops.
+        type Initialize =
+            unsafe extern "C" fn(*mut c_void, *mut usize, *const c_char, c_uint, *const c_char, *const c_char, bool);
+        let initialize: Initialize = function(series::choose(
+            c"_Z20init_tmp_table_shareP3THDP11TABLE_SHAREPKcjS4_S4_",
+            c"_Z20init_tmp_table_shareP3THDP11TABLE_SHAREPKcjS4_S4_b",
+        ));
         let free: unsafe extern "C" fn(*mut usize) = function(c"_Z16free_table_shareP11TABLE_SHARE");
-        initialize(session, share.as_mut_ptr(), key, 0, empty, empty);
+        initialize(session, share.as_mut_ptr(), key, 0, empty, empty, false);
         let found = share
             .iter()
             .position(|word| *word == key.addr())

@@ -16,8 +16,10 @@ pub const SUPER: u64 = 1 << 15;
 /// What a restricted master user lacks: `SHUTDOWN`, `FILE`, `SUPER`, `CREATE TABLESPACE`, `SET USER`, `FEDERATED ADMIN`, and the five
 /// privileges from `READ_ONLY ADMIN` to `BINLOG REPLAY`.
 pub const WITHHELD_PRIVILEGES: u64 = 1 << 7 | 1 << 9 | SUPER | 1 << 28 | 1 << 30 | 1 << 31 | 0b11111 << 33;
-/// The other privileges of MariaDB 10.11, which has 39.
-pub const MASTER_PRIVILEGES: u64 = ((1 << 39) - 1) & !WITHHELD_PRIVILEGES;
+/// All privileges of MariaDB 10.11.
+pub const PRIVILEGES_OF_10_11: u64 = (1 << 39) - 1;
+/// The privilege that MariaDB 11.8 adds.
+pub const SHOW_CREATE_ROUTINE: u64 = 1 << 39;
 
 /// The previous passwords of one account that can be in their grace period.
 pub const PREVIOUS_PASSWORDS_MAX: usize = 8;

@@ -20,7 +20,8 @@ const SAFE_SETTINGS: &str = "auto_increment_* autocommit character_set_* check_c
     event_scheduler expire_logs_days general_log* group_concat_max_len gtid_* histogram_* identity in_predicate_* init_* insert_id \
     join_* last_insert_id local_infile log_* long_query_time low_priority_updates max_* net_* note_verbosity optimizer_* profiling \
     progress_report_time pseudo_* query_cache_* rand_seed* read_only replicate_* require_secure_transport rpl_* server_audit_* \
-    server_id session_track_* skip_replication slave_* slow_* sync_* table_* tcp_* thread_* tx_* use_stat_tables userstat wsrep_* \
+    server_id session_track_* skip_replication slave_* slow_* sync_* table_* tcp_* thread_* transaction_* tx_* \
+    use_stat_tables userstat wsrep_* mhnsw_ef_search redirect_url \
     innodb_adaptive_* innodb_buffer_pool_* innodb_deadlock_* innodb_fast_shutdown innodb_flush* innodb_ft_aux_table innodb_io_* \
     innodb_max_* innodb_monitor_* innodb_old_* innodb_print_* innodb_purge_* innodb_snapshot_isolation innodb_stat* innodb_tmpdir";
 

@@ -13,6 +13,8 @@ pub enum Role {
     Reader = 2,
     /// It writes a volume of its own, and Galera keeps it equal to the other writers.
     OneOfSeveralWriters = 3,
+    /// It writes the volume, and serves only the program that upgrades its system tables.
+    Upgrader = 4,
 }
 
 /// It stands in one variable of MariaDB's environment.
@@ -59,6 +61,7 @@ impl Setup {
                 Role::WriterWithReaders,
                 Role::Reader,
                 Role::OneOfSeveralWriters,
+                Role::Upgrader,
             ]
             .get(fields.next()?.parse::<usize>().ok()?)?,
             history: fields.next()?.to_owned(),

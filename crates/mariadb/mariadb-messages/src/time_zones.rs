@@ -3,15 +3,24 @@
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// A `TIMESTAMP` lies between the Unix epoch and this time.
-const LAST_SECOND: i64 = i32::MAX as i64;
-
 /// The offsets of one zone within the range of `TIMESTAMP`. All times and offsets are in seconds.
 pub struct Zone {
     /// The name as tzdata spells it.
     pub name: String,
-    /// The Unix time at which each offset begins, and that offset. The first one begins at the epoch.
-    pub periods: Vec<(i64, i64)>,
+    /// The first one begins at the Unix epoch.
+    pub periods: Vec<Period>,
+    /// Where the last one ends.
+    last_second: i64,
+}
+
+/// A range of Unix times with one offset, which ends where the next one starts.
+pub struct Period {
+    /// Its first time.
+    pub start: i64,
+    /// Its offset.
+    pub offset: i64,
+    /// Such as `CEST`.
+    pub abbreviation: String,
 }
 
 /// A range of local times, which ends where the next one starts.
@@ -27,25 +36,35 @@ pub struct LocalRange {
 
 impl Zone {
     /// Looks a name up in tzdata, ignoring case. The zones that count leap seconds are left out.
-    pub fn find(name: &str) -> Option<Zone> {
+    pub fn find(name: &str, last_second: i64) -> Option<Zone> {
         let zone = TimeZone::get(name).ok()?;
         let name = zone.iana_name().filter(|name| !name.starts_with("right/"))?;
-        let first = (Timestamp::UNIX_EPOCH, zone.to_offset(Timestamp::UNIX_EPOCH));
-        let later = zone.following(first.0).map(|next| (next.timestamp(), next.offset()));
-        let periods = std::iter::once(first)
-            .chain(later)
-            .map(|(start, offset)| (start.as_second(), offset.seconds().into()));
+        let later = zone.following(Timestamp::UNIX_EPOCH).map(|next| next.timestamp());
+        let periods = std::iter::once(Timestamp::UNIX_EPOCH).chain(later).map(|start| {
+            let info = zone.to_offset_info(start);
+            Period {
+                start: start.as_second(),
+                offset: info.offset().seconds().into(),
+                abbreviation: info.abbreviation().to_owned(),
+            }
+        });
         Some(Zone {
             name: name.to_owned(),
-            periods: periods.take_while(|(start, _)| *start <= LAST_SECOND).collect(),
+            periods: periods.take_while(|period| period.start <= last_second).collect(),
+            last_second,
         })
+    }
+
+    /// Whether tzdata has this name.
+    pub fn exists(name: &str) -> bool {
+        Zone::find(name, 0).is_some()
     }
 
     /// The ranges of local times, and the last local time. A time that occurs twice has its earlier meaning.
     pub fn local_ranges(&self) -> (Vec<LocalRange>, i64) {
-        let ends = self.periods.iter().skip(1).map(|(start, _)| *start);
+        let ends = self.periods.iter().skip(1).map(|period| period.start);
         let (mut ranges, mut covered) = (Vec::<LocalRange>::new(), i64::MIN);
-        for (&(start, offset), end) in self.periods.iter().zip(ends.chain([LAST_SECOND + 1])) {
+        for (&Period { start, offset, .. }, end) in self.periods.iter().zip(ends.chain([self.last_second + 1])) {
             if let Some(&before) = ranges.last().filter(|_| covered < start + offset) {
                 ranges.push(LocalRange {
                     start: covered,
@@ -72,9 +91,15 @@ mod tests {
 
     #[test]
     fn skipped_times_are_a_gap_and_repeated_times_have_their_earlier_offset() {
+        let period = |(start, offset)| Period {
+            start,
+            offset,
+            abbreviation: String::new(),
+        };
         let zone = Zone {
             name: String::new(),
-            periods: vec![(0, 10), (100, 20), (200, 10)],
+            periods: [(0, 10), (100, 20), (200, 10)].map(period).into(),
+            last_second: 1000,
         };
         let (ranges, last) = zone.local_ranges();
         let ranges = Vec::from_iter(ranges.iter().map(|range| (range.start, range.offset, range.is_gap)));
@@ -82,12 +107,12 @@ mod tests {
             ranges,
             [(10, 10, false), (110, 10, true), (120, 20, false), (220, 10, false)]
         );
-        assert_eq!(last, LAST_SECOND + 10);
+        assert_eq!(last, 1010);
     }
 
     #[test]
     fn a_name_is_no_path() {
-        assert_eq!(Zone::find("europe/berlin").unwrap().name, "Europe/Berlin");
+        assert_eq!(Zone::find("europe/berlin", 0).unwrap().name, "Europe/Berlin");
         for name in [
             "",
             "Europe",
@@ -97,7 +122,7 @@ mod tests {
             "right/UTC",
             "Etc/Unknown",
         ] {
-            assert!(Zone::find(name).is_none(), "{name}");
+            assert!(!Zone::exists(name), "{name}");
         }
     }
 }

@@ -123,7 +123,7 @@ pub(crate) fn server(programs: Programs<'_>, directory: &Path) -> Command {
         Ok(others) => format!("{others}:{library}"),
         Err(_) => library,
     };
-    let mut command = server_user::command_with_preload(&program.to_string_lossy(), &libraries);
+    let mut command = server_user::command_with_preload(&program, &libraries);
     // The library's path is relative, because the loader would split an absolute one at a space.
     command.current_dir(directory);
     command

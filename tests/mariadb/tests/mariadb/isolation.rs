@@ -41,7 +41,7 @@ fn the_file_privilege_reaches_no_file_of_the_daemons() -> Result<()> {
     // The key, the query log and root's login through the socket still work.
     assert_eq!(sql(&cluster, "FLUSH SSL; SELECT @@have_ssl")?, "YES");
     ensure!(fs::read_to_string(directory.join("log/mariadb-general.log"))?.contains("FLUSH SSL"));
-    let client = ["--no-defaults", "--user=root", "--execute=DO 1"];
+    let client = ["--no-defaults", "--skip-ssl", "--user=root", "--execute=DO 1"];
     run_tool(
         Command::new("mariadb")
             .args(client)

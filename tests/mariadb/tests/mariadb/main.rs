@@ -19,6 +19,7 @@ mod same_rows;
 mod sessions;
 mod starts;
 mod time;
+mod upgrades;
 mod writers;
 
 use anyhow::Result;

@@ -86,21 +86,29 @@ fn a_point_release_is_tested_once_and_a_broken_one_is_refused() -> Result<()> {
     harness::hosts::isolated(|network| {
         // The mount is visible only on this host.
         let host = network.add_host("a")?;
-        let install = |release: &str, edit: &str| {
-            host.shell(&format!(
-                "cd /run/disk; LC_ALL=C sed 's/10\\.11\\.[0-9][0-9]-MariaDB/{release}-MariaDB/g; {edit}' /usr/sbin/mariadbd >{release}
-                 chmod 755 {release}; mount --bind {release} /usr/sbin/mariadbd"
-            ))
-        };
         host.up(&["--engine", "mariadb"])?;
+        let installed = host.sql("SELECT SUBSTRING_INDEX(VERSION(), '-', 1)")?;
+        // These names have the same length.
+        let [working, broken] = ["0", "1"].map(|digit| format!("{}{digit}", &installed[..installed.len() - 1]));
+        for (release, edit) in [(&working, ""), (&broken, "s/REVERSE/REVERSX/g")] {
+            host.shell(&format!(
+                "cd /run/disk; LC_ALL=C sed 's/{installed}-MariaDB/{release}-MariaDB/g; {edit}' /usr/sbin/mariadbd >{release}
+                 chmod 755 {release}"
+            ))?;
+        }
+        let install = |release: &str| host.shell(&format!("mount --bind /run/disk/{release} /usr/sbin/mariadbd"));
         host.sql("CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")?;
-        install("10.11.98", "")?;
+        install(&working)?;
         for is_tested in [true, false] {
             let output = host.shell("borealis down; env -u BOREALIS_UNTESTED_MARIADB borealis up 2>&1")?;
-            assert_eq!(output.contains("testing MariaDB 10.11.98"), is_tested, "{output}");
+            assert_eq!(
+                output.contains(&format!("testing MariaDB {working}")),
+                is_tested,
+                "{output}"
+            );
         }
         assert_eq!(host.sql("SELECT * FROM d.t")?, "7");
-        install("10.11.99", "s/REVERSE/REVERSX/g")?;
+        install(&broken)?;
         let refusal = host.shell("borealis down; ! env -u BOREALIS_UNTESTED_MARIADB borealis up 2>&1")?;
         assert!(refusal.contains("has failed its self-test"), "{refusal}");
         Ok(())

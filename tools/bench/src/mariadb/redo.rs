@@ -37,7 +37,7 @@ pub fn changes_a_second() -> Result<f64> {
     }
     let (mut pages, began) = (vec![[1; PAGE_BYTES]; places.len()], Instant::now());
     for (key, place, record) in &changes {
-        MariaDb.apply(record, Lsn::ZERO, *key, &mut pages[*place])?;
+        MariaDb(units::EngineId::MARIADB_10_11).apply(record, Lsn::ZERO, *key, &mut pages[*place])?;
     }
     Ok(changes.len() as f64 / began.elapsed().as_secs_f64())
 }

@@ -82,6 +82,11 @@ pub const TESTS: &[Need] = &[
         package: "python3-pymysql",
     },
     Need {
+        what: "patchelf, with which MariaDB of another release of Debian finds its libraries",
+        files: &["/usr/bin/patchelf"],
+        package: "patchelf",
+    },
+    Need {
         what: "a C++ compiler, for libFuzzer",
         files: &["/usr/bin/c++"],
         package: "g++",

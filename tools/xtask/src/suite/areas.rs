@@ -28,7 +28,8 @@ const AREAS: &[Area] = &[
     Area::new("integrations", "local-models model-gateway service-messages"),
     Area::new(
         "mariadb",
-        "compute-mariadb innodb-log innodb-page innodb-redo mariadb mariadb-library mariadb-messages sql-dump",
+        "compute-mariadb innodb-log innodb-page innodb-redo mariadb mariadb-library mariadb-messages mariadb-programs \
+         sql-dump",
     ),
     Area::new("migration", "pg-datadir"),
     Area::new("mysql", "innodb-page mysql mysql-log mysql-redo"),

@@ -79,7 +79,7 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
         .iter()
         .any(|name| !admits(call.input, name, ""));
     let is_default_only = call.input.flag("DefaultOnly") == Some(true) && !selects_series;
-    for series in Series::all() {
+    for series in names::offered_series() {
         let engine = series.engine();
         let (name, family) = (engine_name(engine), family(series));
         if !admits(call.input, "Engine", name) || !admits(call.input, "DBParameterGroupFamily", &family) {
@@ -127,7 +127,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
         EngineName::Mariadb => "general-public-license",
     };
     let mut versions = Vec::new();
-    for series in Series::all().filter(|series| series.engine() == engine) {
+    for series in names::offered_series().filter(|series| series.engine() == engine) {
         versions.extend(offer(call, series)?.map(|(_, version)| version));
     }
     let is_offered = admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);

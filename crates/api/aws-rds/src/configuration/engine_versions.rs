@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
 use cluster_config::installed;
-use cluster_records::engine_name::{Major, Series};
+use cluster_records::engine_name::Series;
 use control_api::Error;
 use control_api::engine::EngineName;
 use control_api::parameters::GetEngineVersion;
 
 use crate::model::db_cluster::DbCluster;
-use crate::model::names::{engine_name, series_of};
+use crate::model::names::{engine_name, implied_series, offered_series, series_of};
 
 const MYSQL_PREFIX: &str = "8.0.mysql_aurora.3.";
 const MYSQL_DEFAULT: &str = "8.0.mysql_aurora.3.08.2";
@@ -28,7 +28,7 @@ struct Cache(Mutex<Vec<(Series, Instant, Option<String>)>>);
 pub(crate) fn major(series: Series) -> String {
     match series {
         Series::Postgresql(major) => major.to_string(),
-        Series::Mariadb => "8.0".to_owned(),
+        Series::Mariadb(_) => "8.0".to_owned(),
     }
 }
 
@@ -37,8 +37,8 @@ pub(crate) fn family(series: Series) -> String {
 }
 
 pub(crate) fn series_of_family(name: &str) -> Result<Series> {
-    let Some(series) = Series::all().find(|series| family(*series).eq_ignore_ascii_case(name)) else {
-        let known = Vec::from_iter(Series::all().map(family)).join(", ");
+    let Some(series) = offered_series().find(|series| family(*series).eq_ignore_ascii_case(name)) else {
+        let known = Vec::from_iter(offered_series().map(family)).join(", ");
         refuse!(
             "InvalidParameterValue",
             "ParameterGroupFamily {name} is not a valid parameter group family. The families are {known}."
@@ -66,7 +66,7 @@ pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Optio
         };
         return Ok(series);
     }
-    let oldest = Series::new(engine, Major::V15);
+    let oldest = implied_series(engine);
     if engine == EngineName::Mariadb || installed_release(host, oldest)?.is_some() {
         return Ok(oldest);
     }
@@ -83,14 +83,19 @@ pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Optio
 /// The series of the parameter `EngineVersion`, if it is later than the cluster's.
 pub(crate) fn upgrade_target(input: Input<'_>, cluster: &DbCluster) -> Option<Series> {
     let requested = series_of(cluster.record.engine, input.text("EngineVersion")?)?;
-    cluster.series().later().find(|later| *later == requested)
+    later(cluster.series()).find(|later| *later == requested)
+}
+
+/// The series that have a later major version of Aurora.
+pub(crate) fn later(series: Series) -> impl Iterator<Item = Series> {
+    series.later().filter(move |later| major(*later) != major(series))
 }
 
 /// The version to record for the parameter `EngineVersion` of a cluster of this series.
 pub(crate) fn choose(host: &Host, series: Series, requested: Option<&str>) -> Result<String> {
     let (name, title, major) = (engine_name(series.engine()), series.engine().title(), major(series));
     let wanted = requested.unwrap_or(&major);
-    if series_of(series.engine(), wanted).is_some_and(|other| other != series) {
+    if series_of(series.engine(), wanted).is_some_and(|other| self::major(other) != major) {
         refuse!(
             "InvalidParameterCombination",
             "Cannot use version {wanted}, because the cluster's data has the major version {major}."
@@ -118,7 +123,7 @@ pub(crate) fn choose(host: &Host, series: Series, requested: Option<&str>) -> Re
 /// A cluster's `EngineVersion`. Its record has none if the command line has created it, and a wrong one if that has upgraded it.
 pub(crate) fn of(host: &Host, cluster: &DbCluster) -> Result<Option<String>> {
     let (series, cache) = (cluster.series(), host.state::<Cache>());
-    if cluster.recorded_series() == Some(series) {
+    if cluster.recorded_series().map(major) == Some(major(series)) {
         return Ok(cluster.record.engine_version.clone());
     }
     let mut entries = cache.0.lock().expect("no holder of the cache has panicked");
@@ -160,6 +165,8 @@ pub(crate) fn resolve(series: Series, installed: &str, requested: Option<&str>) 
 
 #[cfg(test)]
 mod tests {
+    use cluster_records::engine_name::{Major, MariadbMajor};
+
     use super::*;
 
     #[test]
@@ -173,7 +180,7 @@ mod tests {
                 .iter()
                 .all(Option::is_none)
         );
-        let served = |version| resolve(Series::Mariadb, "10.11.19", Some(version)).is_some();
+        let served = |version| resolve(Series::Mariadb(MariadbMajor::V10_11), "10.11.19", Some(version)).is_some();
         assert!(served("8.0.mysql_aurora.3.05.2") && !served("5.7.mysql_aurora.2.11.1"));
     }
 }

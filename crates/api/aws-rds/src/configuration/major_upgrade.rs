@@ -95,7 +95,7 @@ pub(crate) fn apply(step: &Step<'_>, upgrade: &MajorUpgrade) -> Result<()> {
 /// The member `ValidUpgradeTarget` of a series.
 pub(crate) fn targets(host: &Host, series: Series) -> Result<Vec<Value>> {
     let mut targets = Vec::new();
-    for later in series.later() {
+    for later in engine_versions::later(series) {
         targets.extend(engine_versions::installed_release(host, later)?.map(|version| {
             json!({
                 "Engine": names::engine_name(later.engine()),

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_service::listing::Filters;
 use api_service::{ApiError, Call, refuse};
-use cluster_records::engine_name::{Series, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::identity::new_id;
 use cluster_records::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
 use control_api::clusters::{ClusterOptions, Resource};
@@ -41,7 +41,7 @@ impl DbCluster {
             .as_ref()
             .map(Cluster::series)
             .or_else(|| self.recorded_series());
-        known.unwrap_or(Series::new(self.record.engine, stored_major::implied()))
+        known.unwrap_or_else(|| names::implied_series(self.record.engine))
     }
 
     pub(crate) fn recorded_series(&self) -> Option<Series> {

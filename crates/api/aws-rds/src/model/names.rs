@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
-use cluster_records::engine_name::Series;
+use cluster_records::engine_name::{MariadbMajor, Series};
 use control_api::engine::EngineName;
 
 const IDENTIFIER_BYTES_MAX: usize = 63;
@@ -133,8 +133,21 @@ pub(crate) const fn engine_name(engine: EngineName) -> &'static str {
 pub(crate) fn series_of(engine: EngineName, version: &str) -> Option<Series> {
     match engine {
         EngineName::Postgresql => Series::of_version(engine, version.parse().ok()?),
-        EngineName::Mariadb => Some(Series::Mariadb),
+        EngineName::Mariadb => Some(implied_series(engine)),
     }
+}
+
+/// The series of a record without a version. Aurora's versions do not tell the series of MariaDB apart, so the host's own serves them.
+pub(crate) fn implied_series(engine: EngineName) -> Series {
+    match engine {
+        EngineName::Postgresql => Series::new(engine, None),
+        EngineName::Mariadb => Series::Mariadb(MariadbMajor::preferred()),
+    }
+}
+
+/// One series for each of Aurora's major versions.
+pub(crate) fn offered_series() -> impl Iterator<Item = Series> {
+    Series::all().filter(|series| series_of(series.engine(), &series.version().to_string()) == Some(*series))
 }
 
 /// The engine that serves this value of the parameter `Engine`.

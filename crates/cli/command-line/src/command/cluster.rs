@@ -46,7 +46,7 @@ pub enum ClusterCommand {
         /// The database engine: postgresql or mariadb.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
-        /// The major version, such as 17, or a minimum release, such as 17.10 [default: newest installed]
+        /// The major version, such as 17 or 11.8, or a minimum release of PostgreSQL, such as 17.10 [default: newest PostgreSQL, or the system's MariaDB]
         #[arg(long, value_name = "VERSION")]
         engine_version: Option<EngineVersion>,
         #[command(flatten)]

@@ -22,7 +22,7 @@ with the new program. It restarts outdated daemons one at a time: the control pl
 
 The first failure stops the upgrade and restores the previous version of Borealis. If the command is interrupted, run it again.
 
-With --engine-version, it upgrades one cluster to a later major version of PostgreSQL instead. It rehearses that on a clone, and
+With --engine-version, it upgrades one cluster to a later major version of its engine instead. It rehearses that on a clone, and
 then holds the clients while the system catalogs are converted. No table is copied. The previous volume stays until you discard
 it. If that command is interrupted, the agent continues the upgrade.
 
@@ -35,7 +35,7 @@ Examples:
 /// Arguments of `borealis upgrade`.
 #[derive(Args)]
 pub struct UpgradeArguments {
-    /// Upgrade the cluster to this major version of PostgreSQL.
+    /// Upgrade the cluster to this major version, such as 18, or 11.8 for MariaDB.
     #[arg(long, value_name = "VERSION", group = "major")]
     engine_version: Option<EngineVersion>,
     /// Only rehearse that upgrade, on a temporary clone.
@@ -96,10 +96,10 @@ pub fn run(session: &Session, arguments: UpgradeArguments) -> Result<ExitCode> {
 fn print_upgraded(done: &EngineUpgraded) {
     let (name, from, to) = (&done.cluster, done.previous_version, done.engine_version);
     if done.rehearsal_ms.is_some() {
-        println!("{name} can be upgraded from PostgreSQL {from} to {to}; it is unchanged");
+        println!("{name} can be upgraded from version {from} to {to}; it is unchanged");
         return;
     }
-    println!("{name} is upgraded from PostgreSQL {from} to {to}");
+    println!("{name} is upgraded from version {from} to {to}");
     println!(
         "its previous volume is kept for `borealis upgrade --rollback` until you run `borealis upgrade --discard-previous`"
     );

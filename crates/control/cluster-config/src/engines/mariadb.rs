@@ -15,7 +15,6 @@ use cluster_records::layout::{Cluster, Layout, Stage};
 use cluster_records::network::Network;
 use compute::InstanceError;
 use compute_mariadb::config::Config;
-use compute_mariadb::programs;
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
 use control_api::hosts::{ClientCommand, CredentialsPath};
@@ -55,6 +54,12 @@ impl Engine for MariaDb {
         let directory = layout.directory();
         let read = settings::text(directory, environment).and_then(|text| Settings::read(directory, text));
         read.map(drop).map_err(invalid)
+    }
+
+    fn is_configured(&self, layout: &Layout, name: &str) -> bool {
+        let directory = layout.directory();
+        let read = settings::text(directory, None).and_then(|text| Settings::read(directory, text));
+        read.is_ok_and(|settings| settings.has(name))
     }
 
     fn parameters_file(&self) -> &'static str {
@@ -126,8 +131,8 @@ impl Engine for MariaDb {
         )
     }
 
-    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance> {
-        Box::new(maintenance::Instance::new(config))
+    fn maintenance(&self, cluster: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
+        Box::new(maintenance::Instance::new(cluster.series().mariadb_major(), config))
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
@@ -155,10 +160,11 @@ impl Engine for MariaDb {
                 remote.address,
                 quoted(&remote.authority)
             ),
-            None => "host = 127.0.0.1".to_owned(),
+            // Since 11.4 the client would reject the certificate, because it does not know the cluster's authority.
+            None => "host = 127.0.0.1\nssl-verify-server-cert = OFF".to_owned(),
         };
         ClientCommand {
-            program: programs::CLIENT.into(),
+            program: cluster.series().mariadb_major().programs().client(),
             environment: BTreeMap::new(),
             default_environment: BTreeMap::new(),
             credentials: format!("[client]\n{server}\nport = {port}\nuser = {user}\npassword = {password}"),
@@ -194,6 +200,7 @@ pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
     };
     Config {
         report_difference: std::sync::Arc::new(report_difference),
+        major: cluster.series().mariadb_major(),
         galera: None,
         autoscales: std::sync::Arc::new(autoscales),
         settings: parameters::source(&config),

@@ -70,6 +70,12 @@ impl Engine for PostgreSql {
         settings::check_files(layout.directory())
     }
 
+    fn is_configured(&self, layout: &Layout, name: &str) -> bool {
+        compute_postgresql::settings_files::SettingsFiles::read(layout.directory())
+            .find(name)
+            .is_some()
+    }
+
     fn parameters_file(&self) -> &'static str {
         compute_postgresql::settings_files::MANAGED_SETTINGS
     }
@@ -110,7 +116,7 @@ impl Engine for PostgreSql {
         compute_postgresql::run(config, metrics, stop)
     }
 
-    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance> {
+    fn maintenance(&self, _: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
         Box::new(maintenance::Instance {
             config: config.clone(),
             pending: Default::default(),
@@ -145,7 +151,7 @@ impl Engine for PostgreSql {
             ("PGOPTIONS", None),
         ];
         ClientCommand {
-            program: psql(layout, cluster.major),
+            program: psql(layout, cluster.series().postgresql_major()),
             environment: environment.map(|(name, value)| (name.to_owned(), value)).into(),
             default_environment: defaults
                 .into_iter()

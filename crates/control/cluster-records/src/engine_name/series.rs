@@ -3,35 +3,41 @@
 use std::fmt;
 
 use control_api::engine::{EngineName, EngineVersion};
+pub use mariadb_programs::Major as MariadbMajor;
 pub use pg_programs::Major;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use units::EngineId;
 
 /// The releases of an engine that share their formats, so that each can continue the work of another.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Series {
     /// One major version of PostgreSQL.
     Postgresql(Major),
-    /// MariaDB 10.11.
-    Mariadb,
+    /// One series of MariaDB.
+    Mariadb(MariadbMajor),
 }
 
 impl Series {
-    /// From the two fields of a record. The major version means nothing for MariaDB.
-    pub fn new(engine: EngineName, major: Major) -> Series {
-        match engine {
-            EngineName::Postgresql => Series::Postgresql(major),
-            EngineName::Mariadb => Series::Mariadb,
-        }
+    /// From the two fields of a record. See [`Series::stored`].
+    pub fn new(engine: EngineName, major: Option<Series>) -> Series {
+        major
+            .filter(|series| series.engine() == engine)
+            .unwrap_or(match engine {
+                EngineName::Postgresql => Series::Postgresql(Major::V15),
+                EngineName::Mariadb => Series::Mariadb(MariadbMajor::V10_11),
+            })
     }
 
     /// Every series. Those of one engine are in ascending order.
     pub fn all() -> impl DoubleEndedIterator<Item = Series> {
-        Major::ALL.map(Series::Postgresql).into_iter().chain([Series::Mariadb])
+        let postgresql = Major::ALL.map(Series::Postgresql);
+        postgresql.into_iter().chain(MariadbMajor::ALL.map(Series::Mariadb))
     }
 
     /// The series to which it can be upgraded, oldest first.
     pub fn later(self) -> impl Iterator<Item = Series> {
-        Series::all().filter(move |other| other.engine() == self.engine() && self.major() < other.major())
+        Series::all().filter(move |other| other.engine() == self.engine() && self < *other)
     }
 
     /// The series of a volume or a backup, or `None` if this release does not know it.
@@ -43,7 +49,10 @@ impl Series {
     pub fn of_version(engine: EngineName, version: EngineVersion) -> Option<Series> {
         match engine {
             EngineName::Postgresql => Major::from_number(version.major).map(Series::Postgresql),
-            EngineName::Mariadb => Some(Series::Mariadb).filter(|series| series.version() == version),
+            EngineName::Mariadb => MariadbMajor::ALL
+                .map(Series::Mariadb)
+                .into_iter()
+                .find(|series| series.version() == version),
         }
     }
 
@@ -51,15 +60,28 @@ impl Series {
     pub fn engine(self) -> EngineName {
         match self {
             Series::Postgresql(_) => EngineName::Postgresql,
-            Series::Mariadb => EngineName::Mariadb,
+            Series::Mariadb(_) => EngineName::Mariadb,
         }
     }
 
-    /// The value of a record's field `major`. For MariaDB it is the one that is not stored.
-    pub fn major(self) -> Major {
+    /// The value of a record's field `major`. Records omit the first series of each engine, so that earlier releases still read them.
+    pub fn stored(self) -> Option<Series> {
+        Some(self).filter(|series| *series != Series::new(self.engine(), None))
+    }
+
+    /// The version of PostgreSQL in the configuration of an instance, which the instances of other engines ignore.
+    pub fn postgresql_major(self) -> Major {
         match self {
             Series::Postgresql(major) => major,
-            Series::Mariadb => stored_major::implied(),
+            Series::Mariadb(_) => Major::V15,
+        }
+    }
+
+    /// The series of MariaDB, or else the one that this host prefers.
+    pub fn mariadb_major(self) -> MariadbMajor {
+        match self {
+            Series::Mariadb(major) => major,
+            Series::Postgresql(_) => MariadbMajor::preferred(),
         }
     }
 
@@ -67,7 +89,7 @@ impl Series {
     pub fn version(self) -> EngineVersion {
         let (major, minor) = match self {
             Series::Postgresql(major) => (major.number(), None),
-            Series::Mariadb => (10, Some(11)),
+            Series::Mariadb(major) => (major.numbers().0, Some(major.numbers().1)),
         };
         EngineVersion { major, minor }
     }
@@ -76,7 +98,7 @@ impl Series {
     pub fn id(self) -> EngineId {
         match self {
             Series::Postgresql(major) => major.engine_id(),
-            Series::Mariadb => EngineId::MARIADB_10_11,
+            Series::Mariadb(major) => major.engine_id(),
         }
     }
 }
@@ -84,7 +106,7 @@ impl Series {
 /// The series of a record that names neither an engine nor a version.
 impl Default for Series {
     fn default() -> Series {
-        Series::Postgresql(stored_major::implied())
+        Series::new(EngineName::Postgresql, None)
     }
 }
 
@@ -94,32 +116,39 @@ impl fmt::Display for Series {
     }
 }
 
-/// Stores a major version as its number. Records omit 15, so that earlier releases still read them.
-pub mod stored_major {
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::Major;
-
-    /// The version of a record without one.
-    pub fn implied() -> Major {
-        Major::V15
+/// A series is stored as the major version of its [`EngineId`], which no two have in common.
+impl Serialize for Series {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u32(self.id().major_version())
     }
+}
 
-    /// Whether a record omits it.
-    pub fn is_implied(major: &Major) -> bool {
-        *major == implied()
-    }
-
-    /// Writes the number.
-    pub fn serialize<S: Serializer>(major: &Major, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u32(major.number())
-    }
-
-    /// Refuses a version that only a later release knows.
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Major, D::Error> {
+/// Refuses a version that only a later release knows.
+impl<'de> Deserialize<'de> for Series {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Series, D::Error> {
         let number = u32::deserialize(deserializer)?;
-        let unknown = || Error::custom(format!("this release of Borealis does not support PostgreSQL {number}"));
-        Major::from_number(number).ok_or_else(unknown)
+        let unknown = || {
+            D::Error::custom(format!(
+                "this release of Borealis does not support the major version {number}"
+            ))
+        };
+        (Series::all().find(|series| series.id().major_version() == number)).ok_or_else(unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_keep_their_series_and_omit_the_first_of_each_engine() {
+        let stored = Vec::from_iter(Series::all().map(|series| serde_json::to_string(&series.stored()).unwrap()));
+        assert_eq!(stored, ["null", "16", "17", "18", "null", "1108"]);
+        for (series, text) in Series::all().zip(stored) {
+            assert_eq!(
+                Series::new(series.engine(), serde_json::from_str(&text).unwrap()),
+                series
+            );
+        }
     }
 }

@@ -12,7 +12,7 @@ use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
 use super::{Additional, ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
-use crate::engine_name::{Major, Series, stored_major};
+use crate::engine_name::Series;
 use crate::identity::Identity;
 use crate::network::{Alias, AllowList};
 use crate::place::Place;
@@ -40,10 +40,9 @@ pub struct Cluster {
     /// What it runs.
     #[serde(default, skip_serializing_if = "EngineName::is_usual")]
     pub engine: EngineName,
-    /// The major version, if that is PostgreSQL.
-    #[serde(with = "stored_major", default = "stored_major::implied")]
-    #[serde(skip_serializing_if = "stored_major::is_implied")]
-    pub major: Major,
+    /// See [`Series::stored`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub major: Option<Series>,
     /// Whether several of its instances write.
     #[serde(default, skip_serializing_if = "WriterMode::is_single")]
     pub writers: WriterMode,

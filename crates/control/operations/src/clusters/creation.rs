@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use cluster_config::description::ApiRecords;
 use cluster_config::installed;
 use cluster_config::setup::additional;
-use cluster_records::engine_name::{EngineFacts, Major, Series, stored_major};
+use cluster_records::engine_name::{EngineFacts, Series};
 use cluster_records::identity::new_id;
 use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
 use compute::fork::Forking;
@@ -48,9 +48,8 @@ pub(super) struct Creation {
     pub(super) name: String,
     pub(super) id: String,
     engine: EngineName,
-    #[serde(with = "stored_major", default = "stored_major::implied")]
-    #[serde(skip_serializing_if = "stored_major::is_implied")]
-    major: Major,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    major: Option<Series>,
     port: Option<u16>,
     with_jobs: bool,
     /// Completes "NAME is created as …".
@@ -228,7 +227,7 @@ impl Creation {
             name: options.name.clone(),
             id: new_id()?,
             engine: series.engine(),
-            major: series.major(),
+            major: series.stored(),
             port: options.port,
             with_jobs,
             origin,
@@ -254,7 +253,7 @@ impl Creation {
 
     pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
         context.remember_programs()?;
-        context.test_engine(self.engine)?;
+        context.test_engine(Series::new(self.engine, self.major))?;
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 
@@ -317,7 +316,7 @@ impl Creation {
         let warnings: Vec<String> = ask(context.home, AgentRequest::ClusterAdd { name, new })?;
         warnings.into_iter().for_each(|warning| context.warn(warning));
         require!(Cluster::load(&self.layout(context)?)?.major == self.major, Unsupported,
-            "the daemons are of a release without PostgreSQL {}", self.major; "`borealis upgrade` replaces them");
+            "the daemons are of a release without {}", Series::new(self.engine, self.major); "`borealis upgrade` replaces them");
         // From the next step on, another host can complete the job.
         propagation::distribute(context, &self.layout(context)?).map(drop)
     }

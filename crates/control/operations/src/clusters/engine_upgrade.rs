@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use cluster_config::maintenance;
 use cluster_records::crash_points::crash_point;
-use cluster_records::engine_name::{Major, Series, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::validation;
 use control_api::clusters::{CloneCluster, ClusterOptions, EngineUpgraded, JobKind, JobStep, UpgradeEngine};
@@ -35,8 +35,7 @@ pub(super) struct UpgradeTask {
     pub(super) cluster: String,
     /// The cluster's lasting ID.
     id: String,
-    #[serde(with = "stored_major")]
-    from: Major,
+    from: Series,
     request: Request,
     /// The name of the rehearsal's clone.
     clone: String,
@@ -61,13 +60,14 @@ impl Change for UpgradeEngine {
         let layout = context.layout()?;
         let (target, cluster) = (checks::target(&layout, self.engine_version)?, Cluster::load(&layout)?);
         context.remember_programs()?;
+        context.test_engine(target)?;
         block_on(async {
             checks::require_ready(context, &layout, target).await?;
             let task = UpgradeTask {
                 cluster: layout.name().to_owned(),
-                id: cluster.identity.id,
-                from: cluster.major,
-                request: Request::new(&layout, target.major()).await?,
+                id: cluster.identity.id.clone(),
+                from: cluster.series(),
+                request: Request::new(&layout, target).await?,
                 clone: format!("upgrade-{:08x}", backup_service::random()? as u32),
                 is_check: self.is_check,
             };
@@ -87,7 +87,7 @@ impl UpgradeTask {
 
     /// Carries out the job's present step.
     pub(super) async fn attempt(&self, context: &Context<'_>, job: &OwnedJob) -> Result<Progress> {
-        let (name, target) = (&self.cluster, Series::Postgresql(self.request.major));
+        let (name, target) = (&self.cluster, self.request.series);
         let layout =
             || lifecycle::with_id(context.home, &self.id)?.context(error!(NotFound, "{name} was removed meanwhile"));
         match job.job().step {
@@ -99,7 +99,7 @@ impl UpgradeTask {
                     .with_context(|| format!("the rehearsal has failed, and {name} is unchanged"))?;
                 context.step(format!("the clone was upgraded in {:.1} s", took.as_secs_f64()));
                 checks::warn_of_long_wait(context, &layout()?, took)?;
-                checks::warn_of_changed_defaults(context, &layout()?, [Series::Postgresql(self.from), target]);
+                checks::warn_of_changed_defaults(context, &layout()?, [self.from, target]);
                 if self.is_check {
                     return self.done(Some(took), Vec::new());
                 }
@@ -120,7 +120,7 @@ impl UpgradeTask {
                     .request
                     .settle(&layout)
                     .await
-                    .with_context(|| format!("{name} keeps PostgreSQL {}", self.from))?;
+                    .with_context(|| format!("{name} keeps {}", self.from))?;
                 let hint = "correct the cause, or run `borealis upgrade --rollback`";
                 let started = request::wait_for_start(&layout, epoch).await;
                 started.context(error!(InvalidState, "{name} is upgraded, but {target} has not started"; "{hint}"))?;
@@ -131,7 +131,9 @@ impl UpgradeTask {
                 Ok(Progress::Next(JobStep::Analyzing))
             }
             _ => {
-                context.step("collecting the planner's statistics");
+                if matches!(target, Series::Postgresql(_)) {
+                    context.step("collecting the planner's statistics");
+                }
                 self.done(None, analyze(&layout()?).await?)
             }
         }
@@ -140,8 +142,8 @@ impl UpgradeTask {
     fn done(&self, rehearsal: Option<Duration>, notices: Vec<String>) -> Result<Progress> {
         Ok(Progress::Done(serde_json::to_value(EngineUpgraded {
             cluster: self.cluster.clone(),
-            previous_version: Series::Postgresql(self.from).version(),
-            engine_version: Series::Postgresql(self.request.major).version(),
+            previous_version: self.from.version(),
+            engine_version: self.request.series.version(),
             rehearsal_ms: rehearsal.map(|took| took.as_millis() as u64),
             notices,
         })?))
@@ -183,7 +185,7 @@ impl UpgradeTask {
         let (creation, source) = prepare_clone(context, &cloning).await?;
         Box::pin(creation.submit(context, Some(source))).await?;
         let (clone, began) = (context.named(&self.clone)?, Instant::now());
-        let request = Request::new(&clone, self.request.major).await?;
+        let request = Request::new(&clone, self.request.series).await?;
         request.record(&clone).await?;
         request::wait_for_start(&clone, request.settle(&clone).await?).await?;
         Ok(began.elapsed())

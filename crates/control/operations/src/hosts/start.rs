@@ -19,6 +19,8 @@ mod signals;
 mod systemd;
 mod writers;
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::isolation::OBSTACLE_VARIABLE;
@@ -29,7 +31,6 @@ use cluster_records::hosts::Hosts;
 use cluster_records::layout::Cluster;
 use cluster_records::network::{Network, PENDING_FILE};
 use control_api::Plan;
-use control_api::engine::EngineName;
 use control_api::hosts::{
     AdditionalCluster, HostStart, PrepareAccount, RunningHost, Scope, ServiceAccount, Setting, StartHost,
 };
@@ -287,12 +288,10 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
 /// Stores the request's settings before any daemon starts.
 fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, network: &Network) -> Result<()> {
     let home = context.home;
-    if home
-        .clusters()?
-        .iter()
-        .any(|(_, cluster)| cluster.exists() && cluster.engine == EngineName::Mariadb)
-    {
-        context.test_engine(EngineName::Mariadb)?;
+    let clusters = home.clusters()?;
+    let existing = clusters.iter().filter(|(_, cluster)| cluster.exists());
+    for series in BTreeSet::from_iter(existing.map(|(_, cluster)| cluster.series())) {
+        context.test_engine(series)?;
     }
     let includes_pending = processes::running_on_host(home)?.is_empty();
     network::apply(context, network)?;
@@ -315,7 +314,9 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
         // It has outlived its agent, and still has the old settings.
         processes::kill(control)?;
     }
-    if pg_programs::named().contains_key(&cluster.major) && desired::settings::is_complete(home, cluster)? {
+    if pg_programs::named().contains_key(&cluster.series().postgresql_major())
+        && desired::settings::is_complete(home, cluster)?
+    {
         // Earlier releases recorded the variable there, where it would override the new value.
         setup::configure_instances(home, cluster, |instance| instance.postgresql_bin.clear())?;
     }

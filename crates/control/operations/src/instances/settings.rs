@@ -88,7 +88,8 @@ fn failure(context: &Context<'_>, layout: &Layout, cluster: &Cluster, files: &Se
     } else {
         Depth::Libraries
     };
-    let (major, bin) = (cluster.major, &installed::postgresql_bin(layout, cluster.major));
+    let major = cluster.series().postgresql_major();
+    let bin = &installed::postgresql_bin(layout, major);
     match settings_check::check(Programs { major, bin }, layout.directory(), files, &scratch, depth) {
         Err(SettingsError::Refused(why)) => return Ok(Some(why)),
         checked => drop(checked?),

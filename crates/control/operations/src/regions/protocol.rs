@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_records::engine_name::{EngineName, Major, Series, stored_major};
+use cluster_records::engine_name::{EngineName, Series};
 use cluster_records::layout::Layout;
 use cluster_records::primary_settings::Credentials;
 use cluster_records::regions::Peer;
@@ -63,26 +63,23 @@ pub(crate) struct Abilities {
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum PrimaryEngine {
-    /// PostgreSQL 15 or MariaDB, in the form that earlier releases know.
+    /// PostgreSQL 15 or MariaDB 10.11, in the form that earlier releases know.
     Name(EngineName),
-    /// A later version of PostgreSQL.
-    Postgresql(#[serde(with = "stored_major")] Major),
+    /// A later series.
+    Later(Series),
 }
 
 impl From<Series> for PrimaryEngine {
     fn from(series: Series) -> PrimaryEngine {
-        match stored_major::is_implied(&series.major()) {
-            true => PrimaryEngine::Name(series.engine()),
-            false => PrimaryEngine::Postgresql(series.major()),
-        }
+        (series.stored()).map_or(PrimaryEngine::Name(series.engine()), PrimaryEngine::Later)
     }
 }
 
 impl From<PrimaryEngine> for Series {
     fn from(answer: PrimaryEngine) -> Series {
         match answer {
-            PrimaryEngine::Name(engine) => Series::new(engine, stored_major::implied()),
-            PrimaryEngine::Postgresql(major) => Series::Postgresql(major),
+            PrimaryEngine::Name(engine) => Series::new(engine, None),
+            PrimaryEngine::Later(series) => series,
         }
     }
 }

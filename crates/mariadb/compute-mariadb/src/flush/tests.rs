@@ -28,11 +28,15 @@ impl Volume {
                 panic!("{item:?}")
             };
             let mut touches = Vec::new();
-            MariaDb.touches(&bytes, end, &mut touches).unwrap();
+            MariaDb(units::EngineId::MARIADB_10_11)
+                .touches(&bytes, end, &mut touches)
+                .unwrap();
             match touches[..] {
                 [Touch::Page { key, .. }] => {
                     let page = self.pages.entry(key).or_insert_with(|| vec![0; PAGE_BYTES]);
-                    MariaDb.apply(&bytes, end, key, page).unwrap();
+                    MariaDb(units::EngineId::MARIADB_10_11)
+                        .apply(&bytes, end, key, page)
+                        .unwrap();
                 }
                 [Touch::Truncate { fork, from_block }] => {
                     self.pages.retain(|key, _| key.fork != fork || key.block < from_block);

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use mariadb_programs::Major;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
@@ -16,10 +17,12 @@ use crate::settings::{Settings, plain_options};
 
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 
-const ARGUMENTS: [&str; 11] = [
+const ARGUMENTS: [&str; 12] = [
     "--wsrep-on",
     "--wsrep-cluster-name=borealis",
     "--wsrep-sst-method=borealis",
+    // No such account exists, and the transfer needs none. Without this, the donor would create one.
+    "--wsrep-sst-auth=unused:unused",
     // A writer that cannot apply a change leaves the group, and returns with a new fork.
     "--wsrep-ignore-apply-errors=0",
     // The system tables use Aria. The library refuses writes to all other tables outside InnoDB.
@@ -33,6 +36,8 @@ const ARGUMENTS: [&str; 11] = [
     "--skip-slave-start",
     "--skip-log-bin",
 ];
+/// This plugin has a variable for each option of Galera, and forbids changing them together.
+const WITHOUT_PROVIDER_PLUGIN: &str = "--plugin-wsrep-provider=OFF";
 /// No statement misses a commit of another writer, and none runs twice.
 const DEFAULTS: [(&str, u8); 3] = [
     ("wsrep_sync_wait", 15),
@@ -52,6 +57,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 if [ "$role" = donor ]; then
+    cat > /dev/null
     [ "$is_cached" ] && echo "done $position"
 else
     read -r position < "$0.position" && : > "$0.position" && echo "ready fork" && echo "$position"
@@ -117,7 +123,13 @@ pub fn check_installed() -> Result<(), String> {
 impl Start {
     /// Writes Galera's files into `temporary`, and adds its arguments. Their paths are relative to the data directory, because
     /// Galera's options and `PATH` cannot contain every character.
-    pub(crate) fn apply(&self, command: &mut Command, temporary: &Path, settings: &Settings) -> io::Result<()> {
+    pub(crate) fn apply(
+        &self,
+        command: &mut Command,
+        major: Major,
+        temporary: &Path,
+        settings: &Settings,
+    ) -> io::Result<()> {
         let write = |name: &str, text: &str| {
             let mut file = make_file(&temporary.join(name))?;
             file.write_all(text.as_bytes()).map(|()| file)
@@ -134,6 +146,7 @@ impl Start {
         let is_unset = |(name, _): &&(&str, u8)| plain_options(&settings.options).all(|(set, _)| set != *name);
         command
             .args(ARGUMENTS)
+            .args((major != Major::V10_11).then_some(WITHOUT_PROVIDER_PLUGIN))
             .args(DEFAULTS.iter().filter(is_unset).map(|(name, value)| format!("--{name}={value}")))
             .arg(format!("--wsrep-provider={PROVIDER}"))
             .arg(format!("--wsrep-data-home-dir={home}"))

@@ -67,7 +67,7 @@ pub(super) fn replacement(user: &str, privileges: &str, password: &str) -> Strin
 }
 
 /// An expression for the hash of a password.
-pub(super) fn hash(password: &str) -> String {
+pub(crate) fn hash(password: &str) -> String {
     format!("CONCAT('*', UPPER(SHA1(UNHEX(SHA1({})))))", literal(password))
 }
 

@@ -9,9 +9,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use compute::files;
 use mariadb_messages::{DATA, Setup};
+use mariadb_programs::Major;
 use server_user::impersonate;
 
 use super::built_ins;
@@ -19,9 +21,10 @@ use super::session::{Session, literal};
 use crate::config::{LIBRARY, MemorySource};
 use crate::local::make_file;
 use crate::process::path_argument;
-use crate::programs::SERVER;
 use crate::settings::{self, FILE, InstanceSource, Settings, plain_name};
 
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLACEMENT_POLL: Duration = Duration::from_millis(100);
 /// In an instance's folder: the options that the server started with, and those that reloads have applied since.
 pub(crate) const APPLIED_OPTIONS: &str = "temporary/applied-options";
 pub(super) const BUFFER_POOL: &str = "innodb_buffer_pool_size";
@@ -45,6 +48,7 @@ type Values = BTreeMap<String, String>;
 
 /// The settings of one instance.
 pub struct LiveSettings {
+    major: Major,
     directory: PathBuf,
     folder: PathBuf,
     memory: MemorySource,
@@ -56,10 +60,17 @@ pub struct LiveSettings {
 
 impl LiveSettings {
     /// For the instance in `folder` of the cluster in `directory`.
-    pub fn new(directory: PathBuf, folder: PathBuf, memory: MemorySource, source: InstanceSource) -> LiveSettings {
+    pub fn new(
+        major: Major,
+        directory: PathBuf,
+        folder: PathBuf,
+        memory: MemorySource,
+        source: InstanceSource,
+    ) -> LiveSettings {
         LiveSettings {
             session: Session::of(&folder),
             refused: BTreeSet::new(),
+            major,
             directory,
             folder,
             memory,
@@ -69,11 +80,16 @@ impl LiveSettings {
 
     /// Fails if MariaDB would not start with the files. A server that is down has nothing to lose, and reports errors by itself.
     pub fn check(&self) -> io::Result<()> {
+        self.check_with(self.major)
+    }
+
+    /// The same for any installed series.
+    pub fn check_with(&self, major: Major) -> io::Result<()> {
         let checked = self.read().and_then(|settings| {
-            if self.folder.join(mariadb_messages::galera::SOCKET).try_exists()? {
+            if super::has_other_writers(&self.folder)? {
                 crate::galera_settings::check_settings(&settings).map_err(io::Error::other)?;
             }
-            self.values(&settings)
+            self.values(major, &settings)
         });
         match checked.and_then(|values| self.check_references(&values)) {
             Err(error) if error.kind() != io::ErrorKind::NotConnected => Err(io::Error::other(format!(
@@ -85,10 +101,28 @@ impl LiveSettings {
     }
 
     /// Applies the changes that MariaDB takes while it runs. A setting that was removed gets its default.
+    ///
+    /// It waits briefly for a server that is being replaced, as a reader's can be at any time.
     pub fn reload(&mut self) -> io::Result<()> {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, NotFound};
+        let began = Instant::now();
+        loop {
+            match self.reload_once() {
+                Err(error)
+                    if matches!(error.kind(), BrokenPipe | ConnectionReset | NotConnected | NotFound)
+                        && began.elapsed() < REPLACEMENT_TIMEOUT =>
+                {
+                    std::thread::sleep(REPLACEMENT_POLL)
+                }
+                reloaded => return reloaded,
+            }
+        }
+    }
+
+    fn reload_once(&mut self) -> io::Result<()> {
         let (_changing, settings) = (lock_changes(), self.read()?);
         let (mut applied, wanted) = (self.applied()?, by_name(&settings.options));
-        let (values, types) = (self.values(&settings)?, self.dynamic_types()?);
+        let (values, types) = (self.values(self.major, &settings)?, self.dynamic_types()?);
         self.refused.clear();
         for name in changed(&applied, &wanted) {
             let statement = types
@@ -154,15 +188,15 @@ impl LiveSettings {
             .collect())
     }
 
-    fn values(&self, settings: &Settings) -> io::Result<Values> {
+    fn values(&self, major: Major, settings: &Settings) -> io::Result<Values> {
         // The settings of a plugin are unknown unless it is loaded.
         let plugins = self
             .session
             .run(&["SELECT CONCAT('--plugin-load-add=', name, '=', dl) FROM mysql.plugin"])?;
         let scratch = self.folder.join("trial");
         impersonate(|| files::make(&scratch))?;
-        make_file(&scratch.join(FILE))?.write_all(&settings.file(self.memory.default_bytes()))?;
-        let output = server_user::command_with_preload(SERVER, LIBRARY)
+        make_file(&scratch.join(FILE))?.write_all(&settings.file(major, self.memory.default_bytes()))?;
+        let output = server_user::command_with_preload(major.programs().server(), LIBRARY)
             .env(Setup::VARIABLE, Setup::TRIAL)
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))

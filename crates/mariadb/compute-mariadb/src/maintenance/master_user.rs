@@ -4,7 +4,11 @@
 
 use std::io;
 
-use mariadb_messages::accounts::{ADMINISTRATOR, MASTER_PRIVILEGES, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
+use mariadb_messages::accounts::{
+    ADMINISTRATOR, PRIVILEGES_OF_10_11, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SHOW_CREATE_ROUTINE, SUPER,
+    WITHHELD_PRIVILEGES,
+};
+use mariadb_programs::Major;
 
 use super::account::{ALL_PRIVILEGES, FLUSH, administrator, replacement};
 use super::built_ins::VERSION_ID;
@@ -30,7 +34,7 @@ pub fn set_superuser(session: &Session, user: &str, password: &str) -> io::Resul
 }
 
 /// Creates or updates an account with Aurora's privileges. If the administrator has its name, the administrator is renamed.
-pub fn set_restricted(session: &Session, user: &str, password: &str) -> io::Result<()> {
+pub fn set_restricted(session: &Session, major: Major, user: &str, password: &str) -> io::Result<()> {
     let mut administrator = administrator(session)?;
     if user == administrator {
         copy_administrator(session)?;
@@ -40,10 +44,29 @@ pub fn set_restricted(session: &Session, user: &str, password: &str) -> io::Resu
         "CREATE TABLE IF NOT EXISTS mysql.{RESERVATION_PREFIX}{administrator} (unused int PRIMARY KEY) ENGINE = Aria
          COMMENT 'While this table exists, Borealis restricts accounts without SUPER'"
     );
-    let privileges = format!("'access', {MASTER_PRIVILEGES}, 'version_id', {VERSION_ID}");
+    let (access, version) = restricted_privileges(major);
+    let privileges = format!("'access', {access}, 'version_id', {version}");
     session
         .run(&[&reservation, &replacement(&literal(user), &privileges, password), FLUSH])
         .map(drop)
+}
+
+/// The statement that gives the restricted master users of MariaDB 10.11 the privileges that they have in this series.
+pub(crate) fn upgrade_statement(major: Major) -> String {
+    let ((old, _), (access, version)) = (restricted_privileges(Major::V10_11), restricted_privileges(major));
+    format!(
+        "UPDATE mysql.global_priv SET priv = JSON_SET(priv, '$.access', {access}, '$.version_id', {version}) \
+         WHERE JSON_VALUE(priv, '$.access') = '{old}'"
+    )
+}
+
+/// The bits of Aurora's privileges, and the version of MariaDB that defines them.
+fn restricted_privileges(major: Major) -> (u64, u32) {
+    let common = PRIVILEGES_OF_10_11 & !WITHHELD_PRIVILEGES;
+    match major {
+        Major::V10_11 => (common, VERSION_ID),
+        Major::V11_8 => (common | SHOW_CREATE_ROUTINE, 110_800),
+    }
 }
 
 /// Creates a database unless it exists.

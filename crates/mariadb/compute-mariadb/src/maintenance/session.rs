@@ -64,7 +64,10 @@ impl Session {
         match reply.pop() {
             Some(SUCCESS) => Ok(reply.lines().map(str::to_owned).collect()),
             Some(FAILURE) => Err(io::Error::new(io::ErrorKind::InvalidInput, reply)),
-            _ => Err(io::Error::other("MariaDB ended before it answered")),
+            _ => Err(io::Error::new(
+                io::ErrorKind::ConnectionReset,
+                "MariaDB ended before it answered",
+            )),
         }
     }
 }

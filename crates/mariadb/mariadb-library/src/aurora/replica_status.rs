@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::instance::instance;
 use crate::plugins::Plugin;
+use crate::series;
 use crate::symbols::{find, function, require};
 
 /// The offsets of `TABLE_LIST::table`, of `TABLE::field`, and of the virtual method `Field::store` that takes text.
@@ -58,10 +59,9 @@ struct Column {
     nullability_old_name_and_open_method: [usize; 4],
 }
 
-/// The beginning of `ST_SCHEMA_TABLE`.
+/// What follows the name in an `ST_SCHEMA_TABLE`.
 #[repr(C)]
 struct SchemaTable {
-    name: *const c_char,
     columns: *const Column,
     reset: usize,
     fill: Option<unsafe extern "C" fn(*mut c_void, *const u8, *const c_void) -> c_int>,
@@ -99,8 +99,8 @@ unsafe extern "C" fn declare(table: *mut c_void) -> c_int {
         nullability_old_name_and_open_method: [0; 4],
     };
     let named = COLUMNS.iter().map(|(name, kind)| column(Some(name), *kind));
-    // SAFETY: see above.
-    let table = unsafe { &mut *table.cast::<SchemaTable>() };
+    // SAFETY: see above. In MariaDB 11.8 the name has a length, too.
+    let table = unsafe { &mut *table.cast::<usize>().add(series::choose(1, 2)).cast::<SchemaTable>() };
     table.columns = Vec::from_iter(named.chain([column(None, TEXT)])).leak().as_ptr();
     table.fill = Some(fill);
     0

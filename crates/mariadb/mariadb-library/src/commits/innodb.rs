@@ -11,6 +11,7 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use super::handlerton::{Handlerton, Hook};
 use super::xid::{Xid, XidField};
 use super::{dependencies, syncs, tracking};
 use crate::instance::instance;
@@ -20,28 +21,8 @@ use crate::symbols::{try_find, try_function};
 use crate::thd::{self, Commands, Session, defers_commit};
 use crate::{calls, log};
 
-/// `DB_TYPE_INNODB`.
-const INNODB_TYPE: c_int = 12;
 /// `Ha_trx_info::TRX_READ_WRITE`.
 const READ_WRITE: u8 = 1;
-
-type Step = unsafe extern "C" fn(*mut Handlerton, Session, bool) -> c_int;
-
-/// The beginning of a `handlerton`.
-#[repr(C)]
-#[derive(Clone, Copy)]
-struct Handlerton {
-    kind: c_int,
-    slot_and_savepoint_offset: [c_uint; 2],
-    connections_and_savepoints: [usize; 6],
-    commit: Step,
-    commit_ordered: unsafe extern "C" fn(*mut Handlerton, Session, bool),
-    rollback: usize,
-    prepare: Step,
-    prepare_ordered: usize,
-    recover: unsafe extern "C" fn(*mut Handlerton, *mut Xid, c_uint) -> c_int,
-    commit_by_xid: unsafe extern "C" fn(*mut Handlerton, *mut Xid) -> c_int,
-}
 
 /// The beginning of `Ha_data`, in which a session has an engine's part of its statement and of its transaction.
 #[repr(C)]
@@ -120,7 +101,7 @@ unsafe extern "C" fn start(engine: *mut c_void) -> c_int {
     unsafe {
         let error = START.get().expect("the hook is installed")(engine);
         if error == 0
-            && let Err(error) = wrap_steps(&mut *engine.cast())
+            && let Err(error) = Handlerton::of_innodb(engine).and_then(|engine| wrap_steps(engine))
         {
             calls::end(format_args!("the commits of this MariaDB cannot be followed: {error}"));
         }
@@ -128,17 +109,15 @@ unsafe extern "C" fn start(engine: *mut c_void) -> c_int {
     }
 }
 
-unsafe fn wrap_steps(engine: &mut Handlerton) -> io::Result<()> {
-    // A later series has other fields and arguments.
-    if *plugins::server_version() >> 8 >= 110_000 || engine.kind != INNODB_TYPE || engine.prepare_ordered != 0 {
-        return Err(io::Error::other("InnoDB has an unknown interface"));
-    }
-    INNODB.get_or_init(|| *engine);
-    engine.recover = recover;
+unsafe fn wrap_steps(engine: Handlerton) -> io::Result<()> {
+    let engine = INNODB.get_or_init(|| engine);
+    // SAFETY: the server is starting.
+    unsafe { engine.replace_recover::<Recover>() };
     if !IS_ONLY_WRITER.load(Ordering::Relaxed) {
         return Ok(());
     }
-    (engine.prepare, engine.commit) = (prepare, commit);
+    // SAFETY: the server is starting.
+    unsafe { engine.replace_prepare_and_commit::<Prepare, Commit>() };
     // SAFETY: the server has read its options, and the variables have these types in mysqld.h.
     let (has_own_threads, has_binlog, period) = unsafe {
         (
@@ -159,22 +138,26 @@ unsafe fn wrap_steps(engine: &mut Handlerton) -> io::Result<()> {
 }
 
 /// Lists the prepared transactions at a start, and commits the library's own.
-unsafe extern "C" fn recover(engine: *mut Handlerton, list: *mut Xid, room: c_uint) -> c_int {
-    // SAFETY: the arguments are MariaDB's, and InnoDB has filled so many entries.
-    unsafe {
-        let found_count = (stock().recover)(engine, list, room);
-        let mut kept_count = 0;
-        for index in 0..found_count as usize {
-            let xid = list.add(index);
-            if !(*xid).is_own() {
-                list.add(kept_count).write(*xid);
-                kept_count += 1;
-            // After another crash, the next start would commit it again.
-            } else if syncs::skipping_log_syncs(|| (stock().commit_by_xid)(engine, xid)) != 0 {
-                calls::end("InnoDB has refused to finish a commit of the previous server");
+struct Recover;
+
+impl Hook<*mut Xid, c_uint> for Recover {
+    unsafe fn run(list: *mut Xid, room: c_uint) -> c_int {
+        // SAFETY: the arguments are MariaDB's, and InnoDB has filled so many entries.
+        unsafe {
+            let found_count = stock().recover(list, room);
+            let mut kept_count = 0;
+            for index in 0..found_count as usize {
+                let xid = list.add(index);
+                if !(*xid).is_own() {
+                    list.add(kept_count).write(*xid);
+                    kept_count += 1;
+                // After another crash, the next start would commit it again.
+                } else if syncs::skipping_log_syncs(|| stock().commit_by_xid(xid)) != 0 {
+                    calls::end("InnoDB has refused to finish a commit of the previous server");
+                }
             }
+            kept_count as c_int
         }
-        kept_count as c_int
     }
 }
 
@@ -189,17 +172,21 @@ unsafe extern "C" fn commit_transaction(session: Session, is_whole: bool) -> c_i
     error
 }
 
-unsafe extern "C" fn prepare(engine: *mut Handlerton, session: Session, is_whole: bool) -> c_int {
-    // SAFETY: the arguments are MariaDB's, and the session is this thread's.
-    unsafe {
-        let prepare = || (stock().prepare)(engine, session, is_whole);
-        if STAGE.get() == Stage::Outside || (!is_whole && defers_commit(session)) {
-            return prepare();
-        }
-        STAGE.set(Stage::Prepared);
-        match server().binlog_sync_period.map(|period| period.load(Ordering::Relaxed)) {
-            Some(1) => syncs::skipping_log_syncs(prepare),
-            _ => prepare(),
+struct Prepare;
+
+impl Hook<Session, bool> for Prepare {
+    unsafe fn run(session: Session, is_whole: bool) -> c_int {
+        // SAFETY: the arguments are MariaDB's, and the session is this thread's.
+        unsafe {
+            let prepare = || stock().prepare(session, is_whole);
+            if STAGE.get() == Stage::Outside || (!is_whole && defers_commit(session)) {
+                return prepare();
+            }
+            STAGE.set(Stage::Prepared);
+            match server().binlog_sync_period.map(|period| period.load(Ordering::Relaxed)) {
+                Some(1) => syncs::skipping_log_syncs(prepare),
+                _ => prepare(),
+            }
         }
     }
 }
@@ -216,34 +203,38 @@ unsafe extern "C" fn write_to_binlog(binlog: *mut c_void, entry: *mut c_void) ->
     has_failed
 }
 
-unsafe extern "C" fn commit(engine: *mut Handlerton, session: Session, is_whole: bool) -> c_int {
-    // SAFETY: the arguments are MariaDB's, and the session is this thread's.
-    unsafe {
-        let is_own_transaction = || !defers_commit(session) && !ALTERING.has_statement_of(session);
-        let is_writing_commit = (is_whole || is_own_transaction()) && has_written(engine, session, is_whole);
-        let stage = if is_writing_commit { STAGE.get() } else { Stage::Outside };
-        let needed = is_writing_commit.then(dependencies::dependency).flatten();
-        let own = match stage {
-            Stage::Unprepared => prepare_and_commit(engine, session, is_whole),
-            _ => 0,
-        };
-        let error = (stock().commit)(engine, session, is_whole);
-        match stage {
-            Stage::Unprepared => wait(own, needed),
-            // Another coordinator has decided it, or the binlog had nothing to log.
-            Stage::Prepared => instance().into_iter().for_each(log::sync),
-            Stage::Outside | Stage::InBinlog => {}
+struct Commit;
+
+impl Hook<Session, bool> for Commit {
+    unsafe fn run(session: Session, is_whole: bool) -> c_int {
+        // SAFETY: the arguments are MariaDB's, and the session is this thread's.
+        unsafe {
+            let is_own_transaction = || !defers_commit(session) && !ALTERING.has_statement_of(session);
+            let is_writing_commit = (is_whole || is_own_transaction()) && has_written(session, is_whole);
+            let stage = if is_writing_commit { STAGE.get() } else { Stage::Outside };
+            let needed = is_writing_commit.then(dependencies::dependency).flatten();
+            let own = match stage {
+                Stage::Unprepared => prepare_and_commit(session, is_whole),
+                _ => 0,
+            };
+            let error = stock().commit(session, is_whole);
+            match stage {
+                Stage::Unprepared => wait(own, needed),
+                // Another coordinator has decided it, or the binlog had nothing to log.
+                Stage::Prepared => instance().into_iter().for_each(log::sync),
+                Stage::Outside | Stage::InBinlog => {}
+            }
+            dependencies::set_settled(stage != Stage::Outside);
+            error
         }
-        dependencies::set_settled(stage != Stage::Outside);
-        error
     }
 }
 
 /// Returns the number of changes that have to be durable before the commit is acknowledged.
-unsafe fn prepare_and_commit(engine: *mut Handlerton, session: Session, is_whole: bool) -> u64 {
-    // SAFETY: as for `commit`.
+unsafe fn prepare_and_commit(session: Session, is_whole: bool) -> u64 {
+    // SAFETY: the session is this thread's, and is committing.
     unsafe {
-        let prepare = || (server().xid).with_own_xid(session, || (stock().prepare)(engine, session, is_whole));
+        let prepare = || (server().xid).with_own_xid(session, || stock().prepare(session, is_whole));
         let (error, own) = if syncs::do_prepares_decide() {
             syncs::as_member(prepare)
         } else {
@@ -254,7 +245,7 @@ unsafe fn prepare_and_commit(engine: *mut Handlerton, session: Session, is_whole
         };
         // Only a transaction that InnoDB has already rolled back cannot be prepared.
         if error == 0 {
-            (stock().commit_ordered)(engine, session, is_whole);
+            stock().commit_ordered(session, is_whole);
         }
         own
     }
@@ -267,19 +258,19 @@ fn wait(own: u64, needed: Option<u64>) {
 }
 
 /// Whether the server has let the transaction change a table of InnoDB. It decides about two-phase commit by the same flag.
-unsafe fn has_written(engine: *mut Handlerton, session: Session, is_whole: bool) -> bool {
+unsafe fn has_written(session: Session, is_whole: bool) -> bool {
     static WORD: OnceLock<usize> = OnceLock::new();
     // SAFETY: the symbol has this type in plugin.h, and only reads the first field of the engine's data.
     let find = || unsafe {
-        let get: unsafe extern "C" fn(Session, *mut Handlerton) -> u64 = try_function(c"thd_get_ha_data").ok()?;
-        thd::probe(|session| get(session, engine))
+        let get: unsafe extern "C" fn(Session, usize) -> u64 = try_function(c"thd_get_ha_data").ok()?;
+        thd::probe(|session| get(session, stock().address()))
     };
     let word = WORD.get_or_init(|| find().unwrap_or_else(|| calls::end("a session's data of InnoDB was not found")));
     // SAFETY: the session is this thread's.
     let part = unsafe { &(*session.cast::<u64>().add(*word).cast::<EngineData>()).parts[usize::from(is_whole)] };
     assert_eq!(
         part.next_and_engine[1],
-        engine.addr(),
+        stock().address(),
         "the server commits only engines that it has registered"
     );
     part.flags & READ_WRITE != 0

@@ -17,13 +17,12 @@ use service_messages::{Class, Failure, frame};
 use super::bindings::Bindings;
 use super::session::{Session, Thd};
 use super::text::{self, Charset, Text};
-use crate::plugins::Plugin;
+use crate::plugins::{self, Plugin};
+use crate::series;
 use crate::symbols::{try_find, try_function};
 
 /// `MariaDB_FUNCTION_PLUGIN`.
 const FUNCTION_PLUGIN: c_int = 11;
-/// `MariaDB_FUNCTION_INTERFACE_VERSION`.
-const INTERFACE_VERSION: c_int = 101_100 << 8;
 /// `UDFTYPE_FUNCTION`.
 const SCALAR: c_int = 1;
 /// `item_base_t::MAYBE_NULL`.
@@ -112,7 +111,7 @@ struct List {
     count: u32,
 }
 
-/// The beginning of `Item_udf_func`. An argument is another kind of node, of which only `methods` and `is_null` are read.
+/// The beginning of `Item_udf_func`. An argument is another kind of node, of which only `methods` and [`Rest::is_null`] are read.
 #[repr(C)]
 struct Item {
     methods: *const usize,
@@ -120,7 +119,11 @@ struct Item {
     decimals: u16,
     charset: Charset,
     derivation_and_repertoire: [c_int; 2],
-    _value_and_names: [usize; 8],
+}
+
+/// What follows the node's value and names.
+#[repr(C)]
+struct Rest {
     flags: u8,
     _other_flags: [u8; 3],
     is_null: bool,
@@ -130,6 +133,13 @@ struct Item {
     arguments_count: u32,
     _table_maps: [u64; 3],
     definition: *const Definition,
+}
+
+/// # Safety
+/// `item` must be a node.
+unsafe fn rest(item: *mut Item) -> *mut Rest {
+    // SAFETY: see above. In MariaDB 11.8 the original name has a length, too.
+    unsafe { item.add(1).cast::<usize>().add(series::choose(8, 9)).cast() }
 }
 
 type TextValue = unsafe extern "C" fn(*mut Item, *mut Text) -> *mut Text;
@@ -175,7 +185,7 @@ pub(super) fn plugin(function: &'static Function) -> Plugin {
         },
     }));
     let descriptor: &Descriptor = Box::leak(Box::new(Descriptor {
-        interface_version: INTERFACE_VERSION,
+        interface_version: *plugins::server_version(),
         builder,
     }));
     Plugin::new(
@@ -230,12 +240,13 @@ unsafe extern "C" fn create(
             // An unused RAND() keeps a subquery from being cached, and a derived table from being merged, which would repeat calls.
             (SERVER.create_rand)(builder, thd, name, None);
         }
-        let Some(item) = (SERVER.create_udf)(builder, thd, &builder.definition, list).as_mut() else {
+        let item = (SERVER.create_udf)(builder, thd, &builder.definition, list);
+        if item.is_null() {
             return null_mut();
-        };
-        if !std::ptr::eq(item.definition, &builder.definition)
-            || item.arguments_count != count
-            || item.charset != text::SERVER.binary
+        }
+        if !std::ptr::eq((*rest(item)).definition, &builder.definition)
+            || (*rest(item)).arguments_count != count
+            || (*item).charset != text::SERVER.binary
         {
             return refuse(Class::Unsupported, "this release of MariaDB is not supported");
         }
@@ -243,16 +254,18 @@ unsafe extern "C" fn create(
             Returns::Label | Returns::Text => &SERVER.text_table,
             Returns::Double => &SERVER.double_table,
         };
-        item.methods = table.as_ptr().add(TABLE_HEADER_SLOTS);
+        (*item).methods = table.as_ptr().add(TABLE_HEADER_SLOTS);
         item
     }
 }
 
 /// `Item_func::fix_length_and_dec`.
-unsafe extern "C" fn describe(item: &mut Item, _: Thd) -> bool {
-    item.flags |= NULLABLE;
+unsafe extern "C" fn describe(node: *mut Item, _: Thd) -> bool {
     // SAFETY: `create` has built the node.
-    let returns = unsafe { (*item.definition).function.returns };
+    let (item, rest) = unsafe { (&mut *node, &mut *rest(node)) };
+    rest.flags |= NULLABLE;
+    // SAFETY: a definition is never freed.
+    let returns = unsafe { (*rest.definition).function.returns };
     match returns {
         Returns::Label => (item.length_max, item.derivation_and_repertoire) = (LABEL_BYTES, ASCII_CONSTANT),
         Returns::Text => (item.length_max, item.derivation_and_repertoire) = (FRAME_BYTES_MAX as u32, UNICODE_COLUMN),
@@ -262,7 +275,7 @@ unsafe extern "C" fn describe(item: &mut Item, _: Thd) -> bool {
         item.charset = text::SERVER.utf8;
     }
     // SAFETY: it is a method of this node. Without it, a call in WHERE would turn an outer join into an inner one.
-    unsafe { (SERVER.allow_null_arguments)(item, null_mut()) }
+    unsafe { (SERVER.allow_null_arguments)(node, null_mut()) }
 }
 
 /// `Item::shallow_copy`. The optimizer leaves a condition in place if it cannot copy it.
@@ -288,7 +301,7 @@ unsafe extern "C" fn double_value(item: *mut Item) -> f64 {
 /// The node must be one of `create`, in this thread's statement.
 unsafe fn evaluate<T>(item: *mut Item, convert: impl FnOnce(&str) -> Result<T, Failure>) -> Option<T> {
     // SAFETY: see above.
-    let (session, function) = unsafe { (Session::current(), (*(*item).definition).function) };
+    let (session, function) = unsafe { (Session::current(), (*(*rest(item)).definition).function) };
     let result = session.authorize(function.role).and_then(|()| {
         // SAFETY: see above.
         let arguments = unsafe { arguments(item) }?;
@@ -306,22 +319,25 @@ unsafe fn evaluate<T>(item: *mut Item, convert: impl FnOnce(&str) -> Result<T, F
         None
     });
     // SAFETY: see above.
-    unsafe { (*item).is_null = value.is_none() };
+    unsafe { (*rest(item)).is_null = value.is_none() };
     value
 }
 
 /// # Safety
 /// As for `evaluate`.
-unsafe fn arguments(item: *const Item) -> Result<Vec<Option<String>>, Failure> {
+unsafe fn arguments(item: *mut Item) -> Result<Vec<Option<String>>, Failure> {
     // SAFETY: every node has `val_str` in the same slot. It returns null, the buffer, or a string that lasts until its next call.
     unsafe {
         let text = |&argument: &*mut Item| {
             let mut buffer = Text::new();
             let method = *(*argument).methods.add(SERVER.text_value_slot).cast::<TextValue>();
             let value = method(argument, &mut buffer).as_ref();
-            value.filter(|_| !(*argument).is_null).map(Text::to_utf8).transpose()
+            value
+                .filter(|_| !(*rest(argument)).is_null)
+                .map(Text::to_utf8)
+                .transpose()
         };
-        let arguments = std::slice::from_raw_parts((*item).arguments, (*item).arguments_count as usize);
+        let arguments = std::slice::from_raw_parts((*rest(item)).arguments, (*rest(item)).arguments_count as usize);
         arguments.iter().map(text).collect()
     }
 }

@@ -15,14 +15,13 @@ use super::bindings::Bindings;
 use crate::instance::instance;
 use crate::plugins::is_named;
 use crate::symbols::{try_find, try_function};
+use crate::system_variables::{self, built_in, value};
 
 /// How often a waiting call looks for `KILL` and `max_statement_time`.
 const KILL_CHECK_INTERVAL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 50_000_000,
 };
-/// `SHOW_OPT_SESSION`.
-const SESSION_SCOPE: c_int = 1;
 /// `THD_WAIT_SLEEP`, which lets the thread pool run other sessions.
 const SLEEPING: c_int = 1;
 
@@ -48,8 +47,6 @@ pub(super) struct Server {
     is_replica: unsafe extern "C" fn(Thd) -> bool,
     is_galera_applier: unsafe extern "C" fn(Thd) -> c_char,
     has_binlog: &'static AtomicBool,
-    find_variable: unsafe extern "C" fn(Thd, *const c_char, usize, bool) -> *const c_void,
-    variable_value: unsafe extern "C" fn(*const c_void, Thd, c_int, &[usize; 2]) -> *const c_char,
     kill_level: unsafe extern "C" fn(Thd) -> c_int,
     kill_error: unsafe extern "C" fn(Thd) -> c_uint,
     begin_wait: unsafe extern "C" fn(Thd, c_int),
@@ -58,8 +55,9 @@ pub(super) struct Server {
     raise: unsafe extern "C" fn(c_uint, *const c_char, c_ulong, ...),
 }
 
-// SAFETY: the symbols have these types in MariaDB 10.11.
+// SAFETY: the symbols have these types.
 pub(super) static SERVER: Bindings<Server> = Bindings::new(|| unsafe {
+    system_variables::require()?;
     Ok(Server {
         current: try_function(c"_current_thd")?,
         lacks_privilege: try_function(c"_Z19check_global_accessP3THD11privilege_tb")?,
@@ -69,8 +67,6 @@ pub(super) static SERVER: Bindings<Server> = Bindings::new(|| unsafe {
         is_replica: try_function(c"thd_is_slave")?,
         is_galera_applier: try_function(c"wsrep_thd_is_applying")?,
         has_binlog: AtomicBool::from_ptr(try_find(c"opt_bin_log")?),
-        find_variable: try_function(c"_Z12find_sys_varP3THDPKcmb")?,
-        variable_value: try_function(c"_ZNK7sys_var9value_ptrEP3THD13enum_var_typePK25st_mysql_const_lex_string")?,
         kill_level: try_function(c"thd_kill_level")?,
         kill_error: try_function(c"_ZN3THD12killed_errnoEv")?,
         begin_wait: try_function(c"thd_wait_begin")?,
@@ -161,15 +157,8 @@ impl Session {
         if !SERVER.has_binlog.load(Ordering::Relaxed) {
             return false;
         }
-        let name = c"binlog_format";
-        // SAFETY: the session is this thread's own. The variable is built in, and the value of an enumeration is its static name.
-        unsafe {
-            let variable = (SERVER.find_variable)(self.0, name.as_ptr(), name.count_bytes(), false);
-            is_named(
-                (SERVER.variable_value)(variable, self.0, SESSION_SCOPE, &[0; 2]),
-                c"STATEMENT",
-            )
-        }
+        // SAFETY: the session is this thread's own, and the value of an enumeration is its static name.
+        unsafe { is_named(value(built_in("binlog_format"), self.0.cast()), c"STATEMENT") }
     }
 
     fn wait(&self, socket: BorrowedFd<'_>, interest: Interest) -> Waited {

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mariadb_messages::accounts::{MASTER_PRIVILEGES, WITHHELD_PRIVILEGES};
+use mariadb_messages::accounts::{PRIVILEGES_OF_10_11, SHOW_CREATE_ROUTINE};
 
 use super::comparison::{self, Message};
 use super::definitions::{Changing, is_replicated_ddl};
@@ -87,7 +87,7 @@ fn find_privileges() -> Option<usize> {
     };
     let found = context[ACCOUNT_WORD..]
         .iter()
-        .position(|word| *word == MASTER_PRIVILEGES | WITHHELD_PRIVILEGES);
+        .position(|word| *word & !SHOW_CREATE_ROUTINE == PRIVILEGES_OF_10_11);
     found.filter(|_| context[ACCOUNT_WORD] == u64::MAX << 8)
 }
 

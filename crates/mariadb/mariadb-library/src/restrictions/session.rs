@@ -4,8 +4,10 @@ use std::ffi::{CStr, CString, c_int, c_uint, c_ulong, c_void};
 use std::io;
 use std::sync::LazyLock;
 
+use mariadb_messages::Role;
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
 
+use crate::instance::instance;
 use crate::symbols::function;
 use crate::thd::command_number;
 
@@ -45,6 +47,8 @@ pub(super) fn install() {
 impl Restricted {
     /// This thread's session, if it is restricted.
     pub(super) fn current() -> Option<Restricted> {
+        // The upgrade expects other errors from the views that it tries to update with their definer's privileges.
+        instance().filter(|instance| instance.setup.role != Role::Upgrader)?;
         // SAFETY: the session is this thread's own.
         let session = unsafe {
             Some((SERVER.current_session)())

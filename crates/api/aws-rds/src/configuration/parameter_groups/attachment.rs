@@ -256,7 +256,7 @@ pub(crate) fn custom_group(host: &Host, level: &Level, name: String, series: Ser
             "DBClusterParameterGroup not found: {name}"
         ),
     };
-    if group.series() != series {
+    if family(group.series()) != family(series) {
         let [found, needed] = [group.series(), series].map(family);
         refuse!(
             "InvalidParameterCombination",

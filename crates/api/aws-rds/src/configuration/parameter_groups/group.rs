@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use api_service::{ApiError, Host, Input, refuse};
 use cluster_records::api_keys;
-use cluster_records::engine_name::{Series, stored_major};
+use cluster_records::engine_name::Series;
 use control_api::engine::{EngineName, EngineVersion};
 use control_api::global::RPO_SECONDS_MAX;
 use control_api::parameters::Parameters;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::configuration::engine_versions::family;
 use crate::model::names::Kind;
+use crate::model::names::{implied_series, offered_series};
 use crate::model::records::ClusterRecord;
 use crate::model::store::Table;
 use crate::model::tasks::Task;
@@ -121,7 +122,7 @@ impl Group {
     pub(super) fn empty(series: Series) -> Group {
         Group {
             engine: series.engine(),
-            version: Some(series.version()).filter(|_| !stored_major::is_implied(&series.major())),
+            version: Some(series.version()).filter(|_| series != implied_series(series.engine())),
             ..Group::default()
         }
     }
@@ -131,7 +132,7 @@ impl Group {
         let named = self
             .version
             .and_then(|version| Series::of_version(self.engine, version));
-        named.unwrap_or(Series::new(self.engine, stored_major::implied()))
+        named.unwrap_or_else(|| implied_series(self.engine))
     }
 
     /// Its entries as the managed parameters of its engine.
@@ -224,7 +225,7 @@ pub(super) fn default_name(series: Series) -> String {
 }
 
 pub(super) fn defaults() -> BTreeMap<String, Group> {
-    BTreeMap::from_iter(Series::all().map(|series| {
+    BTreeMap::from_iter(offered_series().map(|series| {
         let description = format!("Default parameter group for {}", family(series));
         (
             default_name(series),

@@ -1,24 +1,24 @@
 //! SQL auditing with the server_audit plugin.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use anyhow::Result;
+use compute_mariadb::programs::Programs;
 use compute_mariadb::settings::AUDIT_PREFIX;
 use control_api::audit::SqlClass;
 use control_api::parameters::Parameters;
 use control_api::require;
 
-const LIBRARY: &str = "/usr/lib/mysql/plugin/server_audit.so";
+const PLUGIN: &str = "server_audit";
 /// The parameters that Aurora has, without their prefix.
 const MANAGED: [&str; 4] = ["logging", "events", "incl_users", "excl_users"];
 
-pub(super) fn is_installed() -> bool {
-    Path::new(LIBRARY).exists()
+pub(super) fn is_installed(programs: &Programs) -> bool {
+    programs.plugin(PLUGIN).exists()
 }
 
-pub(super) fn require_installed() -> Result<()> {
-    require!(is_installed(), Unsupported, "MariaDB's audit plugin is not installed ({LIBRARY} is missing)";
+pub(super) fn require_installed(programs: &Programs) -> Result<()> {
+    require!(is_installed(programs), Unsupported, "MariaDB's audit plugin is not installed ({} is missing)", programs.plugin(PLUGIN).display();
         "every host needs that file of the package mariadb-server; the manual's page on the audit log shows how to extract it");
     Ok(())
 }

@@ -4,25 +4,30 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_records::engine_name::{MariadbMajor, Series};
 use compute_mariadb::maintenance::{self, LiveSettings, Session, account, master_user, rotation};
 use compute_postgresql::config::InstanceConfig;
 use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
+use control_api::require;
 
 use crate::engines::Maintenance;
 
 pub(super) struct Instance {
+    major: MariadbMajor,
     folder: PathBuf,
     session: Session,
     settings: LiveSettings,
 }
 
 impl Instance {
-    pub(super) fn new(config: &InstanceConfig) -> Instance {
+    pub(super) fn new(major: MariadbMajor, config: &InstanceConfig) -> Instance {
         let folder = config.instance_directory();
         Instance {
+            major,
             folder: folder.clone(),
             session: Session::replicated(&folder),
             settings: LiveSettings::new(
+                major,
                 config.directory.clone(),
                 folder,
                 super::parameters::memory(config),
@@ -54,14 +59,15 @@ impl Maintenance for Instance {
     }
 
     fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
-        let set = match user.privileges {
-            MasterPrivileges::Restricted => master_user::set_restricted,
-            MasterPrivileges::Unchanged if master_user::is_restricted(&self.session, &user.name)? => {
-                master_user::set_restricted
-            }
-            MasterPrivileges::All | MasterPrivileges::Unchanged => master_user::set_superuser,
+        let is_restricted = match user.privileges {
+            MasterPrivileges::Restricted => true,
+            MasterPrivileges::Unchanged => master_user::is_restricted(&self.session, &user.name)?,
+            MasterPrivileges::All => false,
         };
-        set(&self.session, &user.name, &user.password)?;
+        match is_restricted {
+            true => master_user::set_restricted(&self.session, self.major, &user.name, &user.password)?,
+            false => master_user::set_superuser(&self.session, &user.name, &user.password)?,
+        }
         if let Some(database) = &user.database {
             master_user::create_database(&self.session, database)?;
         }
@@ -83,6 +89,23 @@ impl Maintenance for Instance {
 
     fn has_replayed(&mut self, _: &str) -> Result<bool> {
         Ok(maintenance::catch_up(&self.folder)?)
+    }
+
+    fn check_version(&mut self, series: Series) -> Result<()> {
+        let major = series.mariadb_major();
+        major.programs().check().map_err(super::invalid)?;
+        Ok(self.settings.check_with(major)?)
+    }
+
+    fn check_upgrade(&mut self) -> Result<()> {
+        require!(!maintenance::has_other_writers(&self.folder)?, InvalidState, "the cluster has several writers";
+            "start it with `--writers 1`, upgrade it, and add the others again");
+        Ok(())
+    }
+
+    /// InnoDB keeps its statistics.
+    fn analyze(&mut self) -> Result<Option<Vec<String>>> {
+        Ok(Some(Vec::new()))
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

@@ -12,7 +12,7 @@ use compute::capacity::CapacityFile;
 use compute::memory::Room;
 use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
-use compute_mariadb::programs::SERVER;
+use compute_mariadb::programs::Programs;
 use compute_mariadb::settings::early_release::{PERMISSION, PROVISIONAL, Switch};
 use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, refusal, size};
 use compute_mariadb::time_zones::Zone;
@@ -57,7 +57,7 @@ const ARGUMENTS: [&str; 8] = [
 /// The variables that the library adds. The runs here are without it.
 const SWITCHES: [Switch; 2] = [PERMISSION, PROVISIONAL];
 
-pub(in crate::engines) struct Rules;
+pub(in crate::engines) struct Rules(pub(in crate::engines) Programs);
 
 /// Reads an instance's class and parameters whenever its server needs them.
 pub(super) fn source(config: &InstanceConfig) -> InstanceSource {
@@ -84,7 +84,7 @@ pub(super) fn memory(config: &InstanceConfig) -> MemorySource {
 
 impl ParameterRules for Rules {
     fn has_audit_extension(&self) -> bool {
-        audit::is_installed()
+        audit::is_installed(&self.0)
     }
 
     fn audit_parameters(&self, _: &Layout, classes: &BTreeSet<SqlClass>) -> Result<Parameters> {
@@ -92,7 +92,7 @@ impl ParameterRules for Rules {
     }
 
     fn definitions(&self, scratch: &Path, _: &Path) -> Result<Vec<Definition>> {
-        let (output, log) = bootstrap(scratch, &Parameters::new(), DEFINITIONS)?;
+        let (output, log) = bootstrap(&self.0, scratch, &Parameters::new(), DEFINITIONS)?;
         ensure!(output.is_some(), "mariadbd has failed: {log}");
         let mut definitions: Vec<Definition> = serde_json::from_slice(&fs::read(scratch.join("definitions.json"))?)?;
         for one in &mut definitions {
@@ -102,13 +102,16 @@ impl ParameterRules for Rules {
                 .or(is_of_host(one).then_some(OF_HOST));
             one.refusal = reason.map(str::to_owned).or(one.refusal.take());
         }
+        // MariaDB 11.8 has a variable under the name of the option, too.
+        let mut names = BTreeSet::new();
+        definitions.retain(|one| names.insert(one.name.clone()));
         definitions.extend(SWITCHES.iter().map(definition_of));
         Ok(definitions)
     }
 
     fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()> {
         if name.starts_with(AUDIT_PREFIX) {
-            audit::require_installed()?;
+            audit::require_installed(&self.0)?;
         }
         require!(
             !parallel_query::is_switch(name),
@@ -139,9 +142,9 @@ impl ParameterRules for Rules {
     fn objections(&self, parameters: &Parameters, scratch: &Path, _: &Path) -> Result<Vec<String>> {
         // The trial runs without the library, which provides the named time zones.
         let mut parameters = parameters.clone();
-        parameters.retain(|name, value| name != "default_time_zone" || Zone::find(value).is_none());
+        parameters.retain(|name, value| name != "default_time_zone" || !Zone::exists(value));
         parameters.retain(|name, _| SWITCHES.iter().all(|switch| switch.full_name() != *name));
-        let (output, log) = bootstrap(scratch, &parameters, "")?;
+        let (output, log) = bootstrap(&self.0, scratch, &parameters, "")?;
         // The server only warns of a value that is out of range.
         let marker = if output.is_some() { "option '" } else { "[ERROR]" };
         let lines = log
@@ -156,15 +159,21 @@ impl ParameterRules for Rules {
     }
 }
 
-fn bootstrap(scratch: &Path, parameters: &Parameters, statements: &str) -> Result<(Option<String>, String)> {
+fn bootstrap(
+    programs: &Programs,
+    scratch: &Path,
+    parameters: &Parameters,
+    statements: &str,
+) -> Result<(Option<String>, String)> {
     let file = scratch.join("trial.cnf");
     let text = format!("[mariadbd]\ncharacter_set_server = utf8mb4\n{}", lines(parameters));
     // MariaDB ignores a file that others may write.
     compute::files::replace(&file, text.as_bytes())?;
-    let mut command = Command::new(SERVER);
+    let mut command = Command::new(programs.server());
     command.arg(format!("--defaults-file={}", file.display()));
+    command.arg(format!("--basedir={}", programs.base().display()));
     command.arg(format!("--datadir={}", scratch.display()));
-    if audit::is_installed() {
+    if audit::is_installed(programs) {
         // A plugin that is not forced ignores an invalid value, and stays off.
         command.args(["--plugin-load-add=server_audit", "--server-audit=FORCE"]);
     }

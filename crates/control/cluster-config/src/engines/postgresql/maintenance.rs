@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_records::engine_name::Major;
+use cluster_records::engine_name::Series;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::maintenance::{self, PendingRestart, account, master_user, rotation, trial_start};
 use compute_postgresql::settings_check::SettingsError;
@@ -81,8 +81,8 @@ impl Maintenance for Instance {
         Ok(rotation::has_replayed(&self.config, lsn)?)
     }
 
-    fn check_version(&mut self, major: Major) -> Result<()> {
-        Ok(upgrade::check_settings(&self.config, major).map(drop)?)
+    fn check_version(&mut self, series: Series) -> Result<()> {
+        Ok(upgrade::check_settings(&self.config, series.postgresql_major()).map(drop)?)
     }
 
     fn check_upgrade(&mut self) -> Result<()> {

@@ -5,12 +5,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration;
-use cluster_config::{installed, parameters};
+use cluster_config::{engines, installed, parameters};
 use cluster_records::crash_points::permits_upgrade_to_same_major;
-use cluster_records::engine_name::{EngineName, Series};
+use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::validation;
-use compute_postgresql::settings_files::SettingsFiles;
 use control_api::clusters::{Job, JobState};
 use control_api::engine::EngineVersion;
 use control_api::{fail, require, word};
@@ -24,12 +23,10 @@ use crate::propagation;
 pub(super) fn target(layout: &Layout, version: EngineVersion) -> Result<Series> {
     let (cluster, name) = (Cluster::load(layout)?, layout.name());
     let present = cluster.series();
-    require!(cluster.engine == EngineName::Postgresql, Unsupported, "{name} runs {present}, of which Borealis supports one major version";
-        "`borealis upgrade` applies a minor release");
-    let major = installed::series_of(cluster.engine, version)?.major();
-    require!(cluster.major <= major, InvalidArgument, "{name} runs {present}, and cannot be converted to an earlier version";
+    let wanted = installed::series_of(cluster.engine, version)?;
+    require!(present <= wanted, InvalidArgument, "{name} runs {present}, and cannot be converted to an earlier version";
         "`borealis upgrade --rollback` returns to the state before an upgrade");
-    require!(cluster.major < major || permits_upgrade_to_same_major(), InvalidArgument, "{name} runs {present} already";
+    require!(present < wanted || permits_upgrade_to_same_major(), InvalidArgument, "{name} runs {present} already";
         "`borealis upgrade` applies a minor release");
     require_standalone(layout, "cannot be upgraded to another major version")?;
     require!(!cluster.is_stopped, InvalidState, "{name} is stopped"; "`borealis cluster start {name}` starts it");
@@ -69,7 +66,7 @@ pub(super) async fn require_ready(context: &Context<'_>, layout: &Layout, target
 /// Fails unless an instance's host has the `series`, and that accepts the instance's settings.
 pub(super) async fn require_runnable(layout: &Layout, instance: &str, series: Series) -> Result<()> {
     let own = parameters::read(layout, series.engine(), Some(instance))?.parameters;
-    let checked = maintenance::ask(layout, instance, Request::CheckVersion(series.major())).await;
+    let checked = maintenance::ask(layout, instance, Request::CheckVersion(series)).await;
     checked
         .and_then(|()| parameters::check(&layout.home(), series, &own))
         .with_context(|| format!("{instance} could not run {series}"))
@@ -94,13 +91,13 @@ pub(super) fn warn_of_changed_defaults(context: &Context<'_>, layout: &Layout, v
             return context.warn(format!("the defaults of the two versions were not compared: {error:#}"));
         }
     };
-    let files = SettingsFiles::read(layout.directory());
+    let engine = engines::of(versions[1].engine());
     let changed = Vec::from_iter(after.iter().filter_map(|new| {
         let old = before
             .iter()
             .find(|old| old.name == new.name && old.default != new.default)?;
-        let [from, to] = [old, new].map(|one| one.default.as_deref().unwrap_or_default());
-        (new.refusal.is_none() && files.find(&new.name).is_none())
+        let [from, to] = differing_parts([old, new].map(|one| one.default.as_deref().unwrap_or_default()));
+        (new.refusal.is_none() && !engine.is_configured(layout, &new.name))
             .then(|| format!("{} ('{from}' becomes '{to}')", new.name))
     }));
     if !changed.is_empty() {
@@ -110,4 +107,12 @@ pub(super) fn warn_of_changed_defaults(context: &Context<'_>, layout: &Layout, v
             changed.join(", ")
         ));
     }
+}
+
+/// Of two lists of switches, such as `optimizer_switch`, only those that differ. Other values stay whole.
+fn differing_parts([from, to]: [&str; 2]) -> [String; 2] {
+    [[from, to], [to, from]].map(|[own, other]| {
+        let is_shared = |part: &str| part.contains('=') && other.split(',').any(|theirs| theirs == part);
+        Vec::from_iter(own.split(',').filter(|part| !is_shared(part))).join(",")
+    })
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_records::engine_name::{Major, stored_major};
+use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::validation;
 use compute::config::UPGRADE_TIME_MAX;
@@ -23,16 +23,16 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Request {
-    #[serde(with = "stored_major")]
-    pub(super) major: Major,
+    #[serde(rename = "major")]
+    pub(super) series: Series,
     /// The volume that the cluster has until the upgrade.
     volume: String,
 }
 
 impl Request {
-    pub(super) async fn new(layout: &Layout, major: Major) -> Result<Request> {
+    pub(super) async fn new(layout: &Layout, series: Series) -> Result<Request> {
         let volume = present_volume(&layout.control().histories().await?)?.volume.to_string();
-        Ok(Request { major, volume })
+        Ok(Request { series, volume })
     }
 
     /// Records it, unless an earlier attempt has. A running writer takes no notice of it.
@@ -121,7 +121,7 @@ impl Request {
             volume: self.volume.clone(),
             epoch: 0,
             lsn: 0,
-            upgrade_to: Some(self.major.number()),
+            upgrade_to: Some(self.series.id().major_version()),
         }
     }
 
@@ -141,11 +141,11 @@ impl Request {
                 return Ok(left
                     .leaving
                     .upgrade_epoch
-                    .filter(|_| present.engine == self.major.engine_id()));
+                    .filter(|_| present.engine == self.series.id()));
             }
         }
         // A nearly full disk has the old volume discarded at once.
-        let is_upgraded = present.volume.to_string() != self.volume && present.engine == self.major.engine_id();
+        let is_upgraded = present.volume.to_string() != self.volume && present.engine == self.series.id();
         Ok(present
             .last()
             .filter(|_| is_upgraded)

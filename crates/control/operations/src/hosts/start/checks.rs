@@ -74,7 +74,7 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     }
     let series = match !is_restore && !is_main_removed && runs_instances {
         true => series(context, request, existing)?,
-        false => existing.unwrap_or(Series::new(engine, Series::default().major())),
+        false => existing.unwrap_or(Series::new(engine, None)),
     };
     if existing.is_some() && runs_instances {
         installation::require_libraries(home, context.libraries)?;

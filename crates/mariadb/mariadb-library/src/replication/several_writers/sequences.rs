@@ -3,7 +3,7 @@
 //!
 //! Invariant: at each position of that order, a sequence's row is the same on all writers, and at most one has cached values.
 //!
-//! Source: sql_sequence.h and sql_sequence.cc of MariaDB 10.11.
+//! Source: sql_sequence.h and sql_sequence.cc of MariaDB 10.11 and 11.8.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -18,20 +18,37 @@ use crate::replication::server::{identifier, raise};
 use crate::symbols::function;
 use crate::tables::{self, Share};
 use crate::thd::{Session, THD, is_galera_applier};
-use crate::{audit, calls};
+use crate::{audit, calls, series};
 
-/// `sequence_definition`, with which a `SEQUENCE` begins.
-#[repr(C)]
-#[derive(Default)]
-struct Sequence {
-    reserved_until: i64,
-    limits_and_start: [i64; 3],
-    increment: i64,
-    cache: i64,
-    round_restart_and_flags: [i64; 3],
-    real_increment: i64,
-    next_free_value: i64,
+/// The words of a `sequence_definition`, with which a `SEQUENCE` begins.
+type Sequence = i64;
+
+/// The indexes of those words. The first one is the end of the reserved values.
+struct Layout {
+    increment: usize,
+    cache: usize,
+    /// The word whose fifth byte says that the values are unsigned.
+    value_type: Option<usize>,
+    real_increment: usize,
+    next_free_value: usize,
 }
+
+const V10_11: Layout = Layout {
+    increment: 4,
+    cache: 5,
+    value_type: None,
+    real_increment: 9,
+    next_free_value: 10,
+};
+const V11_8: Layout = Layout {
+    increment: 10,
+    cache: 11,
+    value_type: Some(17),
+    real_increment: 18,
+    next_free_value: 19,
+};
+/// A definition has fewer words than this.
+const WORDS_MAX: usize = 64;
 
 /// A `TABLE`, whose first word is its share.
 type Table = *const *const Share;
@@ -52,18 +69,12 @@ thread_local! {
 }
 
 pub(super) fn install() -> io::Result<()> {
-    let mut probe = [
-        Sequence {
-            reserved_until: 7,
-            increment: 3,
-            ..Sequence::default()
-        },
-        Sequence::default(),
-    ];
-    // SAFETY: this runs before `main`, and the names of the symbols encode these types. The probe has room for a larger layout.
+    let (mut probe, layout) = ([0; WORDS_MAX], layout());
+    (probe[0], probe[layout.increment]) = (7, 3);
+    // SAFETY: this runs before `main`, and the names of the symbols encode these types.
     unsafe {
         discard_cache(probe.as_mut_ptr());
-        if (probe[0].real_increment, probe[0].next_free_value) != (3, 7) {
+        if (probe[layout.real_increment], probe[layout.next_free_value]) != (3, 7) {
             return Err(io::Error::other("it keeps sequences in an unknown way"));
         }
         NEXT_VALUE.wrap(c"_ZN8SEQUENCE10next_valueEP5TABLEbPi", next_value)?;
@@ -72,6 +83,28 @@ pub(super) fn install() -> io::Result<()> {
             c"_Z20wsrep_check_sequenceP3THDPK19sequence_definitionb",
             check_definition,
         )
+    }
+}
+
+fn layout() -> &'static Layout {
+    series::choose(&V10_11, &V11_8)
+}
+
+/// A value as the sequence's type has it.
+unsafe fn typed(sequence: *const Sequence, value: i64) -> i128 {
+    // SAFETY: the sequence is open.
+    let is_unsigned = |word| unsafe { *sequence.add(word) }.to_le_bytes()[4] != 0;
+    match layout().value_type.is_some_and(is_unsigned) {
+        true => value.cast_unsigned().into(),
+        false => value.into(),
+    }
+}
+
+unsafe fn has_cached_value(sequence: *const Sequence) -> bool {
+    // SAFETY: the sequence is open.
+    unsafe {
+        let [end, next] = [0, layout().next_free_value].map(|word| typed(sequence, *sequence.add(word)));
+        end.cmp(&next) == (*sequence.add(layout().real_increment)).cmp(&0)
     }
 }
 
@@ -100,10 +133,10 @@ unsafe extern "C" fn next_value(sequence: *mut Sequence, table: Table, has_cycle
         }
         loop {
             let (seen_count, caches) = (RESERVATIONS_COUNT.load(SeqCst), locked(&CACHES));
-            if (*sequence).reserved_until.cmp(&(*sequence).next_free_value) == (*sequence).real_increment.cmp(&0) {
+            if has_cached_value(sequence) {
                 return stock();
             }
-            let seen_count = (1 < (*sequence).cache).then_some(seen_count);
+            let seen_count = (1 < *sequence.add(layout().cache)).then_some(seen_count);
             drop(caches);
             match on_all_writers(format!("SET @value = NEXTVAL({})", name(table, session)), seen_count) {
                 Ok(None) => {}
@@ -128,8 +161,9 @@ unsafe extern "C" fn set_value(sequence: *mut Sequence, table: Table, value: i64
             return in_order(sequence, session, || stock().into()) as c_int;
         }
         let statement = format!(
-            "SET @value = SETVAL({}, {value}, {is_used}, {round})",
-            name(table, session)
+            "SET @value = SETVAL({}, {}, {is_used}, {round})",
+            name(table, session),
+            typed(sequence, value)
         );
         on_all_writers(statement, None)
             .ok()
@@ -170,7 +204,7 @@ unsafe fn in_order(sequence: *mut Sequence, session: Session, advance: impl FnOn
 unsafe fn discard_cache(sequence: *mut Sequence) {
     type Adjust = unsafe extern "C" fn(*mut Sequence, i64);
     // SAFETY: the name of the symbol encodes this type.
-    unsafe { function::<Adjust>(c"_ZN19sequence_definition13adjust_valuesEx")(sequence, (*sequence).reserved_until) }
+    unsafe { function::<Adjust>(c"_ZN19sequence_definition13adjust_valuesEx")(sequence, *sequence) }
 }
 
 unsafe fn name(table: Table, session: Session) -> String {
