@@ -4,8 +4,9 @@ use compute_mariadb::binlog::Splitter;
 use engine::Engine;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{BLOCK_BYTES, LogFile, MiniTransaction, RECORDS_OFFSET, Tail, number};
-use innodb_redo::{Cutter, FileId, MariaDb, VolumeRecord, dictionary};
-use mariadb_messages::{Answer, Change, Need, Question, split_frame};
+use innodb_messages::{Answer, Change, Need, Question, split_frame};
+use innodb_redo::{Cutter, MariaDb, dictionary};
+use innodb_volume::{FileId, VolumeRecord};
 use units::Lsn;
 
 use crate::input::Input;
@@ -22,10 +23,10 @@ pub(crate) fn redo(data: &[u8]) -> usize {
         if cutter.read(records, |_, _| ()).is_err() {
             continue;
         }
-        let applied = cutter.cut(records, FIRST_LSN, |id, record| {
-            let mut bytes = Vec::new();
+        let applied = cutter.cut(records, FIRST_LSN, |redo| {
+            let (id, record, mut bytes) = (redo.id, VolumeRecord::Redo(redo), Vec::new());
             record.encode(&mut bytes);
-            assert_eq!(VolumeRecord::decode(&bytes), Ok(record));
+            assert_eq!(VolumeRecord::decode::<MariaDb>(&bytes), Ok(record));
             MariaDb(units::EngineId::MARIADB_10_11).apply(&bytes, Lsn::ZERO, FileId::page_of(id), &mut page)
         });
         applied_count += usize::from(applied.is_ok());

@@ -1,7 +1,11 @@
 //! MySQL: its redo log, and what the records do to a page.
 
-use innodb_page::PAGE_BYTES;
+use engine::Engine;
+use innodb_page::{PAGE_BYTES, PageId};
+use innodb_volume::FileId;
 use mysql_log::{BLOCK_BYTES, Block, Body, RecordType, Records, Tail};
+use mysql_redo::MySql;
+use units::Lsn;
 
 use crate::input::{Input, part};
 
@@ -33,7 +37,11 @@ pub(crate) fn log(data: &[u8]) -> usize {
 pub(crate) fn redo(data: &[u8]) -> usize {
     let (mut input, mut page, mut applied_count) = (Input::new(data), [0; PAGE_BYTES], 0);
     while !input.is_empty() {
-        for record in Records::of(input.part()).flatten() {
+        let bytes = input.part();
+        let key = FileId::page_of(PageId { space: 5, block: 3 });
+        drop(MySql.apply(&[&[8, 0, 0, 0, 1], bytes].concat(), Lsn::ZERO, key, &mut page.clone()));
+        drop(MySql.touches(bytes, Lsn::ZERO, &mut Vec::new()));
+        for record in Records::of(bytes).flatten() {
             if let Body::Page(id, change) = record.body {
                 applied_count += usize::from(mysql_redo::apply(id, change, &mut page).is_ok());
             }

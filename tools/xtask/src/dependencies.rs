@@ -207,8 +207,8 @@ pub fn provide_mysql() -> Result<PathBuf> {
         return Ok(folder.into());
     }
     let prefix = servers_folder()?.join("mysql/8.4");
-    if !prefix.join("bin/mysqld").exists() {
-        create_conda_environment(&prefix, &["mysql-server=8.4"])?;
+    if !prefix.join("bin/mysql").exists() {
+        create_conda_environment(&prefix, &["mysql-server=8.4", "mysql-client=8.4"])?;
     }
     Ok(prefix.join("bin"))
 }

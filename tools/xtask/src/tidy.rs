@@ -11,7 +11,7 @@ use crate::{circles, manual};
 
 const MAP: &str = "tools/xtask/src/arrows.rs";
 /// The only crates that may hold `unsafe`.
-const UNSAFE_CRATES: [&str; 2] = ["pg-extension", "mariadb-library"];
+const UNSAFE_CRATES: [&str; 4] = ["pg-extension", "innodb-library", "mariadb-library", "mysql-library"];
 /// Lines beyond which a source file needs a second noun.
 const FILE_LINES_MAX: usize = 500;
 

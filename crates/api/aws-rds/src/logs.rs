@@ -121,7 +121,7 @@ fn files(call: &Call<'_>) -> Result<(FoundInstance, Vec<(String, LogFileStatus)>
     let instance = lookup::instance(call.host, call.input.required("DBInstanceIdentifier")?)?;
     let current = match lookup::cluster(call.host, &instance.cluster)?.engine {
         EngineName::Postgresql => "error/postgresql.log",
-        EngineName::Mariadb => "error/mysql-error.log",
+        _ => "error/mysql-error.log",
     };
     let name = instance.name.clone();
     let files = call.host.run(Some(&instance.cluster), ListLogFiles { name })?;

@@ -78,7 +78,7 @@ impl Script {
             (false, _) => "",
             // With an option, a statement cannot begin with ANALYZE.
             (true, EngineName::Postgresql) => "EXPLAIN (COSTS) ",
-            (true, EngineName::Mariadb) => "EXPLAIN ",
+            (true, _) => "EXPLAIN ",
         };
         let statements = Vec::from_iter(
             split_statements(master.engine, &self.sql)

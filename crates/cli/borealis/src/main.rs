@@ -14,6 +14,7 @@ const LIBRARIES: Libraries = Libraries {
         shipped_library::bytes!(borealis_postgresql_18, Pg_magic_func),
     ],
     mariadb: shipped_library::bytes!(borealis_mariadb),
+    mysql: shipped_library::bytes!(borealis_mysql),
 };
 
 fn main() -> ExitCode {
@@ -25,8 +26,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_carries_both_libraries() {
+    fn the_program_carries_all_libraries() {
         assert!(LIBRARIES.postgresql.iter().any(|one| one.starts_with(b"\x7fELF")));
         assert!(LIBRARIES.mariadb.starts_with(b"\x7fELF"));
+        assert!(LIBRARIES.mysql.starts_with(b"\x7fELF"));
     }
 }

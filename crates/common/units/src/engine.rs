@@ -43,6 +43,13 @@ impl EngineId {
         page_bytes: 16 << 10,
     };
 
+    /// With InnoDB's usual pages.
+    pub const MYSQL_8_4: EngineId = EngineId {
+        name: Cow::Borrowed("mysql"),
+        major_version: 804,
+        page_bytes: 16 << 10,
+    };
+
     /// `None` unless the name is 1 to 32 lowercase letters, and the size [is one of pages](is_page_size).
     pub fn new(name: &str, major_version: u32, page_bytes: u32) -> Option<EngineId> {
         let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_lowercase());

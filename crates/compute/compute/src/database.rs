@@ -2,6 +2,8 @@
 //!
 //! A reign calls [`Database`] in the order of its functions, and then the [`Server`] that it got. A reader gets a [`Standby`].
 
+use std::convert::Infallible;
+use std::marker::PhantomData;
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -287,4 +289,56 @@ pub trait Standby {
 
     /// Ends it, to the last process.
     fn end(self) -> impl Future<Output = Result<(), Ended>>;
+}
+
+/// The [`Standby`] of an engine without readers. It has no values.
+pub struct NoStandby<S>(Infallible, PhantomData<S>);
+
+impl<S> Standby for NoStandby<S> {
+    type Server = S;
+    type Promotion = Infallible;
+
+    fn changes(&self, _: &Records, _: &mut Catalog) -> Result<Vec<CatalogEntry>, Ended> {
+        match self.0 {}
+    }
+
+    async fn replay(&self, _: Stretch) -> Result<(), Ended> {
+        match self.0 {}
+    }
+
+    fn tick(&self, _: &mut InstanceStatus) -> Result<Lsn, Ended> {
+        match self.0 {}
+    }
+
+    async fn progress(&self) -> ReplayProgress {
+        match self.0 {}
+    }
+
+    fn awaited(&self) -> Lsn {
+        match self.0 {}
+    }
+
+    fn has_sessions(&self) -> bool {
+        match self.0 {}
+    }
+
+    fn reload(&self) -> Result<(), Ended> {
+        match self.0 {}
+    }
+
+    fn first_flush(&self, _: &RecoveredVolume) -> Result<(Infallible, FlushParts), Ended> {
+        match self.0 {}
+    }
+
+    async fn promote(&self, _: &Infallible, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
+        match self.0 {}
+    }
+
+    fn into_server(self, _: Infallible, _: SharedCatalog) -> S {
+        match self.0 {}
+    }
+
+    async fn end(self) -> Result<(), Ended> {
+        match self.0 {}
+    }
 }

@@ -1,6 +1,8 @@
 //! What the engines do differently, behind one trait. [`of`] is the one place that chooses.
 
 mod mariadb;
+mod mysql;
+mod option_files;
 pub mod postgresql;
 
 use std::collections::BTreeSet;
@@ -46,6 +48,17 @@ pub struct RemoteEndpoint {
 pub trait Engine: Sync {
     /// The settings files of a new cluster.
     fn first_files(&self) -> &'static [(&'static str, &'static str)];
+
+    /// The settings files that a cluster may get later, apart from its managed parameters.
+    fn later_files(&self) -> &'static [&'static str];
+
+    /// The files of the cluster's directory that the server appends to.
+    fn query_logs(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// See [`parameter_rules`].
+    fn parameter_rules(&self, layout: &Layout, series: Series) -> Result<Box<dyn ParameterRules>>;
 
     /// Where settings from the environment of `up` are kept, and those of this process's; `None`: it has none.
     fn environment(&self) -> Result<Option<(&'static str, String)>>;
@@ -178,26 +191,21 @@ pub fn of(name: EngineName) -> &'static dyn Engine {
     match name {
         EngineName::Postgresql => &postgresql::PostgreSql,
         EngineName::Mariadb => &mariadb::MariaDb,
+        EngineName::Mysql => &mysql::MySql,
     }
 }
 
 /// How the managed parameters of a series are described and validated on this host.
-pub fn parameter_rules(layout: &Layout, series: Series) -> Box<dyn ParameterRules> {
-    match series {
-        Series::Postgresql(major) => Box::new(postgresql::parameters::Rules::new(layout, major)),
-        Series::Mariadb(major) => Box::new(mariadb::parameters::Rules(major.programs())),
-    }
+pub fn parameter_rules(layout: &Layout, series: Series) -> Result<Box<dyn ParameterRules>> {
+    of(series.engine()).parameter_rules(layout, series)
 }
 
 /// The settings files that a cluster of this engine may have, relative to its directory.
 pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
-    use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA};
-    let later: &[&str] = match name {
-        EngineName::Postgresql => &[AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA],
-        EngineName::Mariadb => &[compute_mariadb::settings::ENVIRONMENT_FILE],
-    };
     let first = of(name).first_files().iter().map(|(file, _)| *file);
-    first.chain(later.iter().copied()).chain([of(name).parameters_file()])
+    first
+        .chain(of(name).later_files().iter().copied())
+        .chain([of(name).parameters_file()])
 }
 
 /// The engines of the volumes of all major versions of PostgreSQL.
@@ -210,7 +218,7 @@ pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
     let postgresql = pg_redo::Major::ALL.map(|major| Arc::new(pg_redo::PostgreSql(major)) as Arc<dyn engine::Engine>);
     let mariadb =
         MariadbMajor::ALL.map(|major| Arc::new(innodb_redo::MariaDb(major.engine_id())) as Arc<dyn engine::Engine>);
-    [&postgresql[..], &mariadb].concat()
+    [&postgresql[..], &mariadb, &[Arc::new(mysql_redo::MySql)]].concat()
 }
 
 /// How long a server may take for its first word.
@@ -221,7 +229,7 @@ const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` 
 /// Why a parameter that names a file or a program cannot be managed.
 const OF_HOST: &str = "it depends on the host, so it belongs in the settings file";
 
-/// Fails unless both engines understand the value as on or off.
+/// Fails unless all engines understand the value as on or off.
 fn require_boolean(name: &str, value: &str) -> Result<()> {
     let is_boolean = ["0", "1", "on", "off", "true", "false"].contains(&value.to_ascii_lowercase().as_str());
     control_api::require!(is_boolean, InvalidArgument, "{name} is either 0 or 1");

@@ -19,6 +19,8 @@ pub struct Libraries {
     pub postgresql: [&'static [u8]; Major::ALL.len()],
     /// The shared library for all series of MariaDB.
     pub mariadb: &'static [u8],
+    /// The shared library for MySQL.
+    pub mysql: &'static [u8],
 }
 
 impl Libraries {
@@ -27,7 +29,8 @@ impl Libraries {
         let libraries = self
             .postgresql
             .into_iter()
-            .chain(MariadbMajor::ALL.map(|_| self.mariadb));
+            .chain(MariadbMajor::ALL.map(|_| self.mariadb))
+            .chain([self.mysql]);
         Series::all().zip(libraries).filter(|(_, bytes)| !bytes.is_empty())
     }
 }
@@ -37,6 +40,7 @@ pub fn library_path(series: Series) -> String {
     match series {
         Series::Postgresql(major) => compute_postgresql::settings::library_path(major),
         Series::Mariadb(_) => compute_mariadb::config::LIBRARY.to_owned(),
+        Series::Mysql => compute_mysql::config::LIBRARY.to_owned(),
     }
 }
 
@@ -113,13 +117,19 @@ impl Installed {
         let series = match (wanted, engine) {
             (Some(version), _) => series_of(engine, version)?,
             (None, EngineName::Mariadb) => Series::Mariadb(MariadbMajor::preferred()),
+            (None, EngineName::Mysql) => Series::Mysql,
             (None, EngineName::Postgresql) => return self.newest_postgresql(),
         };
-        match series {
-            Series::Postgresql(major) => self.require_postgresql(major, wanted.and_then(|version| version.minor))?,
-            Series::Mariadb(major) => (major.programs().check().map(drop))
-                .map_err(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text))?,
-        }
+        let checked = match series {
+            Series::Postgresql(major) => {
+                return self
+                    .require_postgresql(major, wanted.and_then(|version| version.minor))
+                    .map(|()| series);
+            }
+            Series::Mariadb(major) => major.programs().check(),
+            Series::Mysql => compute_mysql::programs::check(),
+        };
+        checked.map_err(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text))?;
         Ok(series)
     }
 

@@ -165,7 +165,7 @@ impl Trials {
         let lock = File::open(&folder)?;
         lock.lock().with_context(|| format!("lock {}", folder.display()))?;
         Ok(Trials {
-            rules: engines::parameter_rules(home, series),
+            rules: engines::parameter_rules(home, series)?,
             folder,
             cache,
             _lock: lock,

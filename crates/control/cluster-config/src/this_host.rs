@@ -49,12 +49,12 @@ fn software(home: &Layout) -> Result<Software> {
         };
         majors.insert(major.to_string(), server);
     }
-    for major in MariadbMajor::ALL {
-        let version = engine_version(home, Series::Mariadb(major))?;
+    for series in Series::all().filter(|series| !matches!(series, Series::Postgresql(_))) {
+        let version = engine_version(home, series)?;
         majors.extend(
             version
                 .is_some()
-                .then(|| (major.to_string(), Server { version, icu: None })),
+                .then(|| (series.version().to_string(), Server { version, icu: None })),
         );
     }
     let oldest = majors.remove(&Major::V15.to_string()).unwrap_or_default();
@@ -72,6 +72,7 @@ pub fn engine_version(home: &Layout, series: Series) -> Result<Option<String>> {
     match series {
         Series::Postgresql(major) => postgresql_version(&installed::postgresql_bin(home, major)),
         Series::Mariadb(major) => Ok(major.programs().check().ok()),
+        Series::Mysql => Ok(compute_mysql::programs::check().ok()),
     }
 }
 

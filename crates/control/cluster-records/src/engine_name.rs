@@ -3,7 +3,7 @@
 mod series;
 
 use anyhow::Result;
-pub use control_api::engine::EngineName;
+pub use control_api::engine::{Dialect, EngineName};
 use control_api::fail;
 use rustix::process::Signal;
 
@@ -31,6 +31,18 @@ pub enum Feature {
     SettingsHistory,
     /// The import of a dump of MySQL or MariaDB.
     DumpImport,
+    /// Reader instances.
+    Readers,
+    /// A capacity that follows the load.
+    Serverless,
+    /// Secondary regions.
+    GlobalDatabase,
+    /// Parameters that Borealis stores, among them those of the audit log.
+    ManagedParameters,
+    /// New passwords on a schedule, with a grace period for the previous ones.
+    PasswordRotation,
+    /// The load of Performance Insights.
+    Insights,
 }
 
 /// The constant properties of an engine.
@@ -59,9 +71,11 @@ pub struct Facts {
     pub promotes_readers: bool,
     /// The readers of a new cluster, unless a number is given.
     pub default_readers_count: usize,
-    /// The missing features, each with the end of an error message and a hint.
-    lacks: &'static [(Feature, &'static str, &'static str)],
+    lacks: &'static [Lack],
 }
+
+/// A missing feature, with the end of an error message and a hint.
+type Lack = (Feature, &'static str, &'static str);
 
 static POSTGRESQL: Facts = Facts {
     title: EngineName::Postgresql.title(),
@@ -88,7 +102,10 @@ static POSTGRESQL: Facts = Facts {
     )],
 };
 
-static MARIADB: Facts = Facts {
+const NO_PSQL: Lack = (Feature::Psql, "not PostgreSQL", "`borealis sql` runs its client");
+const NO_INITDB: Lack = (Feature::Initdb, "which has no initdb", "leave out --initdb-arg");
+
+const MARIADB: Facts = Facts {
     title: EngineName::Mariadb.title(),
     process: "mariadbd",
     usual_port: 3307,
@@ -104,13 +121,13 @@ static MARIADB: Facts = Facts {
     // Readers need the binlog, which slows commits down.
     default_readers_count: 0,
     lacks: &[
-        (Feature::Psql, "not PostgreSQL", "`borealis sql` runs its client"),
+        NO_PSQL,
         (
             Feature::DataExport,
             "whose data directory cannot be exported",
             "use mariadb-dump",
         ),
-        (Feature::Initdb, "which has no initdb", "leave out --initdb-arg"),
+        NO_INITDB,
         (
             Feature::CacheDisk,
             "which has no page cache",
@@ -139,6 +156,82 @@ static MARIADB: Facts = Facts {
     ],
 };
 
+static MYSQL: Facts = Facts {
+    title: EngineName::Mysql.title(),
+    process: "mysqld",
+    jobs: "the event scheduler",
+    lacks: &[
+        NO_PSQL,
+        NO_INITDB,
+        (
+            Feature::DataExport,
+            "whose data directory cannot be exported",
+            "use mysqldump",
+        ),
+        (
+            Feature::CacheDisk,
+            "which has no page cache",
+            "innodb_buffer_pool_size in mysql.cnf sets its memory",
+        ),
+        (
+            Feature::ConnectionPooling,
+            "whose connections are not pooled",
+            "max_connections in mysql.cnf limits them",
+        ),
+        (
+            Feature::LogExport,
+            "whose redo log cannot be exported",
+            "a backup keeps every point in time",
+        ),
+        (
+            Feature::SnapshotExport,
+            "whose snapshots cannot be exported",
+            "restore the snapshot, and use mysqldump",
+        ),
+        (
+            Feature::SettingsHistory,
+            "whose earlier settings are not recorded",
+            "they are in mysql.cnf; `borealis status` reports errors in them",
+        ),
+        (
+            Feature::DumpImport,
+            "whose dumps need no translation",
+            "load one with `borealis sql < FILE`",
+        ),
+        (
+            Feature::Readers,
+            "which has no readers",
+            "`borealis clone` makes a copy for queries",
+        ),
+        (
+            Feature::Serverless,
+            "which cannot be serverless",
+            "innodb_buffer_pool_size in mysql.cnf sets its memory",
+        ),
+        (
+            Feature::GlobalDatabase,
+            "which has no secondary regions",
+            "a backup can be restored in another region",
+        ),
+        (
+            Feature::ManagedParameters,
+            "which has no managed parameters and no SQL auditing",
+            "put its settings into mysql.cnf, and run `borealis reload`",
+        ),
+        (
+            Feature::PasswordRotation,
+            "whose passwords are not rotated",
+            "`borealis password reset` sets a new one at once",
+        ),
+        (
+            Feature::Insights,
+            "whose load is not sampled",
+            "query its performance_schema",
+        ),
+    ],
+    ..MARIADB
+};
+
 /// What follows from an engine's name.
 pub trait EngineFacts {
     /// Its constant properties.
@@ -156,6 +249,7 @@ impl EngineFacts for EngineName {
         match self {
             EngineName::Postgresql => &POSTGRESQL,
             EngineName::Mariadb => &MARIADB,
+            EngineName::Mysql => &MYSQL,
         }
     }
 

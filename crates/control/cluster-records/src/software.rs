@@ -21,7 +21,7 @@ pub struct Software {
     pub glibc: Option<String>,
     /// The major version of the ICU library that PostgreSQL 15 links.
     pub icu: Option<String>,
-    /// The later series of both engines, by their versions.
+    /// All other series, by their versions.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub majors: BTreeMap<String, Server>,
 }
@@ -44,8 +44,8 @@ impl Software {
         difference(series.engine().title(), &major(&own), &major(&theirs)).or_else(|| match series {
             Series::Postgresql(_) => difference("the collation library glibc", &self.glibc, &other.glibc)
                 .or_else(|| difference("the collation library ICU", &own.icu, &theirs.icu)),
-            // MariaDB has its own collations.
-            Series::Mariadb(_) => None,
+            // The others have their own collations.
+            _ => None,
         })
     }
 

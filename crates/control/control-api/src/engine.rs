@@ -5,6 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// The versions of MySQL are lower.
+const FIRST_MARIADB_MAJOR: u32 = 10;
+
 /// A database engine. A cluster keeps the one that it was created with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -14,25 +17,55 @@ pub enum EngineName {
     Postgresql,
     /// MariaDB.
     Mariadb,
+    /// MySQL.
+    Mysql,
+}
+
+/// The protocol and the SQL that the clients of an engine speak.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Dialect {
+    /// That of PostgreSQL.
+    Postgresql,
+    /// That of MySQL and MariaDB.
+    Mysql,
 }
 
 impl EngineName {
     /// Every engine.
-    pub const ALL: [EngineName; 2] = [EngineName::Postgresql, EngineName::Mariadb];
+    pub const ALL: [EngineName; 3] = [EngineName::Postgresql, EngineName::Mariadb, EngineName::Mysql];
+
+    /// What its clients speak.
+    pub const fn dialect(self) -> Dialect {
+        match self {
+            EngineName::Postgresql => Dialect::Postgresql,
+            EngineName::Mariadb | EngineName::Mysql => Dialect::Mysql,
+        }
+    }
+
+    /// The engine that a person means by this name and version. `mysql` means MariaDB, unless the version is one of MySQL's.
+    pub fn meant_with(self, version: Option<EngineVersion>) -> EngineName {
+        match self {
+            EngineName::Mysql if version.is_none_or(|version| FIRST_MARIADB_MAJOR <= version.major) => {
+                EngineName::Mariadb
+            }
+            named => named,
+        }
+    }
 
     /// The name that its makers use.
     pub const fn title(self) -> &'static str {
         match self {
             EngineName::Postgresql => "PostgreSQL",
             EngineName::Mariadb => "MariaDB",
+            EngineName::Mysql => "MySQL",
         }
     }
 
     /// The account that every cluster has, and whose password Borealis stores.
     pub const fn administrator(self) -> &'static str {
-        match self {
-            EngineName::Postgresql => "postgres",
-            EngineName::Mariadb => "admin",
+        match self.dialect() {
+            Dialect::Postgresql => "postgres",
+            Dialect::Mysql => "admin",
         }
     }
 
@@ -48,8 +81,9 @@ impl FromStr for EngineName {
     fn from_str(name: &str) -> Result<EngineName, &'static str> {
         match name.to_ascii_lowercase().as_str() {
             "postgresql" | "postgres" => Ok(EngineName::Postgresql),
-            "mariadb" | "mysql" => Ok(EngineName::Mariadb),
-            _ => Err("the engines are postgresql and mariadb"),
+            "mariadb" => Ok(EngineName::Mariadb),
+            "mysql" => Ok(EngineName::Mysql),
+            _ => Err("the engines are postgresql, mariadb and mysql"),
         }
     }
 }

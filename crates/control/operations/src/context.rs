@@ -58,8 +58,8 @@ impl<'a> Context<'a> {
     /// Fails unless the installed release of an engine is known to work, or passes its self-test.
     pub(crate) fn test_engine(&self, series: Series) -> Result<()> {
         match series {
-            // Each WAL record is checked before it is shipped.
-            Series::Postgresql(_) => Ok(()),
+            // Each record of their logs is checked before it is shipped.
+            Series::Postgresql(_) | Series::Mysql => Ok(()),
             Series::Mariadb(major) => mariadb_self_test::require(self.home, major, |version| {
                 self.step(format!("testing MariaDB {version} on a scratch cluster"))
             }),

@@ -1,6 +1,7 @@
 //! Operations on database load and its cost.
 
 use anyhow::Result;
+use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::layout::Cluster;
 use control_api::insights::{CostReport, GetCost, GetLoad, GetQueryText, InsightRequest, Load};
 use serde_json::Value;
@@ -17,7 +18,9 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InsightRequest) -> Result
 
 impl Query for GetLoad {
     fn run(self, context: &Context<'_>) -> Result<Load> {
-        let load = insights::load(&context.layout()?, self)?;
+        let layout = context.layout()?;
+        Cluster::load(&layout)?.engine.require(Feature::Insights)?;
+        let load = insights::load(&layout, self)?;
         warn_of_missing(context, &load.missing_hosts);
         Ok(load)
     }

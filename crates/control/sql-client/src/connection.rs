@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Cluster, Layout};
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use control_api::require;
 use daemon_clients::daemon;
 
@@ -44,9 +44,9 @@ impl Connection {
             "the name of a user or a database cannot contain a null character"
         );
         let (engine, address) = endpoint(layout)?;
-        let driver: Box<dyn Driver> = match engine {
-            EngineName::Postgresql => Box::new(postgresql::Session::open(address, login)?),
-            EngineName::Mariadb => Box::new(mariadb::Session::open(address, login)?),
+        let driver: Box<dyn Driver> = match engine.dialect() {
+            Dialect::Postgresql => Box::new(postgresql::Session::open(address, login)?),
+            Dialect::Mysql => Box::new(mariadb::Session::open(address, login)?),
         };
         cancellation.state().canceller = Some(driver.canceller());
         Ok(Connection {

@@ -1,6 +1,6 @@
 //! Splits a script into its statements.
 
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 
 use crate::placeholders::token_length;
 
@@ -18,8 +18,8 @@ pub fn split_statements(engine: EngineName, script: &str) -> Vec<&str> {
         offset += token.len();
         // MariaDB executes some comments.
         let is_comment = token.starts_with("--")
-            || (token.starts_with("/*") && !(engine == EngineName::Mariadb && token[2..].starts_with(['!', 'M'])))
-            || (engine == EngineName::Mariadb && token.starts_with('#'));
+            || (token.starts_with("/*") && !(engine.dialect() == Dialect::Mysql && token[2..].starts_with(['!', 'M'])))
+            || (engine.dialect() == Dialect::Mysql && token.starts_with('#'));
         if token == ";" && !has_body {
             statements.extend(range.take().map(|(from, to)| &script[from..to]));
         } else if !is_comment && !token.trim_ascii().is_empty() {

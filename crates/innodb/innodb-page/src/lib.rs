@@ -6,11 +6,13 @@
 //! | [`rows`] | the header of a row |
 //! | [`index`], `slots` | a page of an index, and its directory |
 //! | [`undo`] | a page of the undo log |
+//! | [`number`] | the numbers of MariaDB's log, which the volume's records have too |
 //!
 //! Invariant: a page with any content gives a result or an error, never a panic.
 
 pub mod bytes;
 pub mod index;
+pub mod number;
 mod page;
 pub mod rows;
 mod slots;

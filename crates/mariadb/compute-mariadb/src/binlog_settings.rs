@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use compute_innodb::options::plain_options;
+
 use crate::config::{BINLOG_FILE_BYTES, BINLOG_RETENTION};
-use crate::settings::{Settings, plain_options};
+use crate::settings::Settings;
 
 /// The name that follows from the default `log_basename`.
 const DEFAULT_NAME: &str = "mariadb-bin";

@@ -6,8 +6,8 @@
 //! A statement is *non-atomic* if it changes the data and the binlog in separate steps: DDL, a change of a system table, or a step
 //! of an XA transaction. A position at which none is open is *consistent*, because the binlog says exactly what the data contains.
 
-use innodb_redo::FileId;
-use mariadb_messages::Statement;
+use innodb_messages::Statement;
+use innodb_volume::FileId;
 
 /// The numbers of named files begin at 1.
 pub(crate) const FILE: FileId = FileId::Plain(0);

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use innodb_log::PageId;
 use innodb_log::page::{self, Page};
-use innodb_redo::{KINDS, VolumeRecord, kinds};
+use innodb_redo::{KINDS, kinds};
+use innodb_volume::Redo;
 
 /// Of one writer epoch. Counts are of records, by their places in [`KINDS`].
 #[derive(Default)]
@@ -21,12 +22,17 @@ pub(crate) struct Comparison {
 
 impl Comparison {
     /// A record is on its way to the volume.
-    pub(crate) fn note(&mut self, record: &VolumeRecord<'_>) {
-        let VolumeRecord::Redo { id, records, .. } = record else {
-            return;
-        };
-        let waiting = self.waiting.entry(*id).or_default();
-        if matches!(record.touch(), Some(engine::Touch::Page { from_nothing: true, .. })) {
+    pub(crate) fn note(
+        &mut self,
+        Redo {
+            id,
+            initialises,
+            records,
+            ..
+        }: Redo<'_>,
+    ) {
+        let waiting = self.waiting.entry(id).or_default();
+        if initialises {
             *waiting = Default::default();
         }
         for kind in kinds(records) {
@@ -77,7 +83,12 @@ mod tests {
         let (mut comparison, id) = (Comparison::default(), PageId { space: 5, block: 3 });
         let (lsn, records) = (20_000, &[0x34, 5, 3, 40, 1][..]);
         for is_deleted in [false, true] {
-            comparison.note(&VolumeRecord::Redo { lsn, id, records });
+            comparison.note(Redo {
+                lsn,
+                id,
+                initialises: false,
+                records,
+            });
             if is_deleted {
                 comparison.note_deleted(id.space);
             }

@@ -1,8 +1,7 @@
 //! MariaDB on this host: its settings, and the data directory that each writer epoch begins with.
 
 use std::cell::{Cell, RefCell};
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,14 +14,19 @@ use compute::database::{Conversion, Converted, Database, FirstContents, ReaderOr
 use compute::pages::PageSource;
 use compute::status::Role;
 use compute::system::now_us;
-use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken, lease};
+use compute_innodb::changed_pages::ChangedPages;
+use compute_innodb::directory::Directory;
+use compute_innodb::flush::{decode_marks, first_flush};
+use compute_innodb::local::{Local, TEMPORARY, make_file};
+use compute_innodb::process::{ServerProcess, kill_left_in, path_argument};
+use compute_innodb::writer::{Library, Sources, Writer};
 use innodb_log::LogFile;
-use local_requests::listen;
+use innodb_messages::{DATA, Statement};
 use mariadb_messages::early_release::INJECTED_BUGS_VARIABLE;
 use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
-use mariadb_messages::{DATA, Role as ServerRole, Setup, Statement, socket};
+use mariadb_messages::{Role as ServerRole, Setup};
 use server_user::impersonate;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn, VolumeId};
@@ -31,27 +35,22 @@ use wire_format::feed::StartingPoint;
 
 use crate::binlog_settings::BinlogSettings;
 use crate::binlog_state::{self, BinlogState, Publisher};
-use crate::changed_pages::ChangedPages;
-use crate::changes::Changes;
 use crate::comparison::Comparison;
 use crate::config::{Config, LIBRARY};
-use crate::directory::Directory;
 use crate::first_start::{ReplicationReset, init_statements, last_binlog_number};
-use crate::flush::{FlushBuilder, decode_marks};
-use crate::local::{Local, TEMPORARY, make_file};
+use crate::flush::MariadbFlushes;
+use crate::fresh_log::FreshLog;
 use crate::maintenance::activity::ServerInspector;
 use crate::maintenance::{APPLIED_OPTIONS, Session, account};
-use crate::process::{Mariadbd, kill_left_in, path_argument};
-use crate::questions::{self, Answerer};
+use crate::questions::MariadbQuestions;
 use crate::reader::{self, Prepared, Reader, Renewals};
 use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
-use crate::reserve::Reserve;
 use crate::resizer::Resizer;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
 use crate::upgrade::{self, UpgradeRun};
-use crate::{galera, import};
+use crate::{galera, import, server_log};
 
 /// How often the settings files are looked at while MariaDB does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -79,7 +78,7 @@ pub(crate) struct MariaDb {
 /// A data directory that MariaDB can start on.
 pub(crate) struct Restored {
     directory: Rc<RefCell<Directory>>,
-    local: Local,
+    local: (Local, FreshLog),
     log: LogFile,
     /// Of the writer epoch's first flush.
     end: Lsn,
@@ -138,41 +137,35 @@ impl MariaDb {
     }
 
     /// Replaces the local data directory.
-    fn lay_out(&self, directory: &Rc<RefCell<Directory>>, log: LogFile) -> Result<Local, Ended> {
+    fn lay_out(&self, directory: &Rc<RefCell<Directory>>, log: LogFile) -> Result<(Local, FreshLog), Ended> {
         let folder = self.config.folder();
         if !self.has_ever_started.get() {
             // It dies with the instance process before this one, and holds its port until then.
             kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
-        let local = impersonate(|| Local::begin(&folder, directory.clone(), log));
+        let local = impersonate(|| Local::begin(&folder, directory.clone()));
+        let local = local.and_then(|local| Ok((local, FreshLog::create(&folder, directory.clone(), log)?)));
         local.map_err(|error| broken("write the data directory", &error))
     }
 
     /// Listens for the library of the next server.
     fn serve_library(
         &self,
-        flushes: FlushBuilder,
-        local: Local,
+        flushes: MariadbFlushes,
+        (local, log): (Local, FreshLog),
         source: Rc<PageSource>,
         comparison: Option<Rc<RefCell<Comparison>>>,
         changed: Option<Arc<ChangedPages>>,
-    ) -> io::Result<(Changes, Rc<Reserve>, Task)> {
-        let folder = self.config.folder();
-        let listener = impersonate(|| listen(&folder.join(socket::CHANGES)))?;
-        let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
-        let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY))?);
-        let answerer = Answerer {
+    ) -> io::Result<Library<MariadbFlushes>> {
+        let sources = Sources {
             topology: self.topology.clone(),
             source,
             local,
             changed,
-            reserve: reserve.clone(),
-            changes_count: changes.count(),
-            comparison,
+            extension: MariadbQuestions { log, comparison },
         };
-        let questions = questions::serve(impersonate(|| listen(&folder.join(socket::QUESTIONS)))?, answerer);
-        Ok((changes, reserve, questions?))
+        Library::listen(&self.config.folder(), flushes, self.limits.flush_bytes_max, sources)
     }
 
     /// Writes the files that the command names.
@@ -215,7 +208,7 @@ impl MariaDb {
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
             .arg(path_argument("pid-file", &temporary.join("mariadbd.pid")))
-            .arg(path_argument("socket", &folder.join(mariadb_messages::socket::SERVER)))
+            .arg(path_argument("socket", &folder.join(mariadb_messages::SERVER_SOCKET)))
             .arg(format!("--bind-address={}", config.listen_address))
             .arg(format!("--port={}", config.port))
             .arg(format!("--innodb-log-file-size={}", log.file_bytes()))
@@ -259,13 +252,8 @@ fn has_binlog_for_readers(catalog: &Catalog) -> bool {
 }
 
 fn log_at(marks: &[u8], settings: &Settings) -> Result<LogFile, Ended> {
-    let log = decode_marks(marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
-    log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))
-}
-
-fn directory_of(catalog: &Catalog) -> Result<Directory, Ended> {
-    Directory::of(catalog.blobs())
-        .map_err(|name| Ended::Unusable(format!("{name} in the volume's catalog is no file of a data directory")))
+    let log = LogFile::new(decode_marks(marks)?, settings.log_file_bytes);
+    log.ok_or_else(|| Ended::Unusable("InnoDB's log cannot continue where the volume says".to_owned()))
 }
 
 impl Database for MariaDb {
@@ -295,15 +283,7 @@ impl Database for MariaDb {
         }
         self.settings.replace(Some(settings));
         server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
-        // The loader would only warn, and InnoDB would call its files damaged.
-        let mut magic = [0; 4];
-        match File::open(directory.join(LIBRARY)).and_then(|mut library| library.read_exact(&mut magic)) {
-            Ok(()) if magic == *b"\x7fELF" => Ok(()),
-            _ => Err(Ended::Refused(format!(
-                "{} is missing or no library: `borealis down` and `borealis up` put it there",
-                directory.join(LIBRARY).display()
-            ))),
-        }
+        compute_innodb::process::check_library(&directory.join(LIBRARY))
     }
 
     fn first_contents(&self) -> Result<FirstContents, Ended> {
@@ -311,7 +291,8 @@ impl Database for MariaDb {
     }
 
     async fn convert(&self, conversion: Conversion<'_>) -> io::Result<Converted> {
-        let directory = directory_of(&conversion.reader.catalog).map_err(|why| io::Error::other(why.to_string()))?;
+        let directory =
+            Directory::of_catalog(&conversion.reader.catalog).map_err(|why| io::Error::other(why.to_string()))?;
         Ok(upgrade::convert(conversion, directory))
     }
 
@@ -321,7 +302,7 @@ impl Database for MariaDb {
 
     fn identifier_counter(opened: &RecoveredVolume, catalog: &Catalog) -> Result<u32, Ended> {
         Ok(last_binlog_number(
-            &directory_of(catalog)?,
+            &Directory::of_catalog(catalog)?,
             opened.descriptor.first_start,
         ))
     }
@@ -337,15 +318,14 @@ impl Database for MariaDb {
             .as_ref()
             .map(|binlog| binlog.name.clone())
             .or(settings.binlog_name);
-        let directory = directory_of(end.catalog)?;
+        let directory = Directory::of_catalog(end.catalog)?;
         let plan = |first_start| ReplicationReset::plan(first_start, &directory, &settings, now_us().unsigned_abs());
         let reset = opened.descriptor.first_start.map(plan).unwrap_or_default();
         let directory = Rc::new(RefCell::new(directory));
         let local = self.lay_out(&directory, log)?;
         let settings = reset.prepare(&self.config, &folder.join(DATA), settings);
         let settings = settings.map_err(|error| broken("reset replication", &error))?;
-        let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
-        let flush = first.take_even_if_empty(now_us().unsigned_abs());
+        let flush = first_flush((opened.branch, log.first_lsn()), now_us().unsigned_abs());
         let restored = Restored {
             directory,
             local,
@@ -363,7 +343,7 @@ impl Database for MariaDb {
         let (folder, failed) = (self.config.folder(), |error| broken("start MariaDB", &error));
         let comparison = restored.settings.compares.then(Rc::default);
         let ends = (restored.end, restored.log.first_lsn());
-        let mut flushes = FlushBuilder::new((restored.directory.clone(), catalog), ends, comparison.clone());
+        let mut flushes = MariadbFlushes::new((restored.directory.clone(), catalog), ends, comparison.clone());
         flushes.remove_unborn();
         let mut state = BinlogState {
             run: restored.end.raw(),
@@ -379,7 +359,7 @@ impl Database for MariaDb {
             state,
             binlog_name: binlog.name.clone(),
         }));
-        let (changes, reserve, questions) = self
+        let library = self
             .serve_library(flushes, restored.local, source, comparison.clone(), None)
             .map_err(failed)?;
         let role = match restored.binlog {
@@ -392,22 +372,24 @@ impl Database for MariaDb {
             .map_err(failed)?;
         command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
         let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.major, &folder));
+        let upgrade = upgrade.transpose().map_err(failed)?;
+        let process = ServerProcess::start(command, &folder, server_log::forward).map_err(failed)?;
         Ok(Running {
-            upgrade: upgrade.transpose().map_err(failed)?,
-            mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
+            upgrade,
+            writer: Writer::new(
+                MariaDb::NAME,
+                process,
+                library,
+                Duration::from_millis(self.limits.stop_ms_max),
+            ),
             session: Session::of(&folder),
-            changes,
-            _questions: questions,
             reader_starts: ReaderStarts::new(&self.config, self.is_binlog_due.clone()),
             resizer: Resizer::start(&self.config),
-            reserve,
             comparison,
             has_ever_started: self.has_ever_started.clone(),
             repairs: self.repairs.clone(),
             reset: restored.reset,
             directory: restored.directory,
-            state: None,
-            stop_limit: Duration::from_millis(self.limits.stop_ms_max),
         })
     }
 
@@ -425,7 +407,7 @@ impl Database for MariaDb {
             start.point;
         let (log, directory) = (
             log_at(marks, &settings)?,
-            Rc::new(RefCell::new(directory_of(start.catalog)?)),
+            Rc::new(RefCell::new(Directory::of_catalog(start.catalog)?)),
         );
         if upgrade::is_pending(&directory.borrow()) {
             return Err(Ended::Broken(
@@ -433,11 +415,11 @@ impl Database for MariaDb {
             ));
         }
         let local = self.lay_out(&directory, log)?;
-        let follower = reader::follower_at(&start, &local).await.map_err(failed)?;
+        let follower = reader::follower_at(&start, &local.0).await.map_err(failed)?;
         let pages =
             Arc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
-        let flushes = FlushBuilder::without_contents(directory, log.first_lsn());
-        let (changes, _, questions) = self
+        let flushes = MariadbFlushes::without_contents(directory, log.first_lsn());
+        let Library { changes, questions, .. } = self
             .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))
             .map_err(failed)?;
         let mut command = self

@@ -12,13 +12,13 @@ use std::io;
 use std::path::Path;
 
 use compute::Ended;
-use mariadb_messages::DATA;
+use compute_innodb::directory::Directory;
+use compute_innodb::local::make_file;
+use innodb_messages::DATA;
 use server_user::impersonate;
 use volume::{FirstStart, ForkKind};
 
 use crate::config::Config;
-use crate::directory::Directory;
-use crate::local::make_file;
 use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
 
 /// A clone or a restore cannot know which file numbers its source will use. It counts the seconds since this time, 2025-01-01.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use compute_innodb::options::plain_options;
 use mariadb_messages::galera::is_fixed_setting;
 
-use crate::settings::{FILE, Settings, plain_options};
+use crate::settings::{FILE, Settings};
 
 /// For how many milliseconds a writer may be silent before the others exclude it.
 const TIMEOUT: &str = "borealis_writer_timeout_ms";

@@ -1,4 +1,4 @@
-//! MariaDB's half of the instance process: all that [`compute`] asks of an engine.
+//! MariaDB's half of the instance process: all that [`compute`] asks of an engine, on top of [`compute_innodb`].
 //!
 //! | module | job |
 //! |---|---|
@@ -7,42 +7,34 @@
 //! | `import` | what a new volume begins with |
 //! | `first_start`, `repair` | what the first start on a fork changes, and runs that make a start possible |
 //! | `upgrade` | the run that converts the system tables to a later series |
-//! | `directory` | the names and lengths of the data directory's files, as the volume keeps them |
-//! | `flush` | from changes of that directory to flushes |
-//! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
-//! | `reserve` | what the instance does when that disk is full |
-//! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
+//! | `flush` | from InnoDB's log to flushes |
+//! | `fresh_log`, `unsettled` | the log that a server starts on, and the tablespaces that it names |
+//! | `questions` | what only this server's library asks |
 //! | `binlog_settings`, `binlog_state`, `reader_starts` | what the writer does for readers |
-//! | `reader`, [`binlog`], `changed_pages` | one run of a reader, the events that it applies, and its own pages |
+//! | `reader`, [`binlog`] | one run of a reader, and the events that it applies |
 //! | [`galera`], `galera_settings` | a server that is one of several writers |
 //! | `resizer` | the buffer pool follows the capacity |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
-//! | `process`, `server_log` | `mariadbd`, and what it says |
+//! | `server_log` | what `mariadbd` says |
 
 pub mod binlog;
 mod binlog_settings;
 mod binlog_state;
-mod changed_pages;
-mod changes;
 mod comparison;
 pub mod config;
 mod database;
-mod directory;
 mod first_start;
 mod flush;
+mod fresh_log;
 pub mod galera;
 mod galera_settings;
 mod import;
-mod local;
 pub mod maintenance;
-mod pages;
-mod process;
 mod questions;
 mod reader;
 mod reader_starts;
 mod repair;
-mod reserve;
 mod resizer;
 mod server;
 mod server_log;
@@ -77,7 +69,7 @@ pub fn run(
             never = maintenance::upkeep::run(&folder) => match never {},
         };
         // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
-        if let Err(error) = server_user::impersonate(|| local::remove_all(&folder)) {
+        if let Err(error) = server_user::impersonate(|| compute_innodb::local::remove_all(&folder)) {
             tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
         }
         ended

@@ -43,7 +43,7 @@ pub fn drain(session: &Session) -> io::Result<()> {
 
 /// Waits briefly until the reader in this folder shows every commit so far, and returns whether it does.
 pub fn catch_up(folder: &Path) -> io::Result<bool> {
-    let mut stream = UnixStream::connect(folder.join(mariadb_messages::socket::CATCH_UP))?;
+    let mut stream = UnixStream::connect(folder.join(innodb_messages::socket::CATCH_UP))?;
     stream.set_read_timeout(Some(Drain::Finish.limit()))?;
     match stream.read(&mut [0]) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),

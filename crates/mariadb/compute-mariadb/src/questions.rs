@@ -1,173 +1,35 @@
-//! The connections on which threads of MariaDB wait for pages and files. Read threads serve them, and ask the main thread for all but pages.
+//! The questions that only MariaDB's library asks.
 
 use std::cell::RefCell;
 use std::io;
-use std::os::unix::net::UnixStream;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use bytes::BytesMut;
-use compute::pages::{PageSource, ReadState};
-use compute::read_threads::{ReadThread, ReadThreads};
-use compute::remote::Remote;
-use compute::socket::QuietStream;
-use compute::task::Task;
-use compute::topology::Topology;
+use compute::pages::PageSource;
+use compute_innodb::questions::Extension;
 use innodb_log::PageId;
-use innodb_redo::FileId;
-use local_requests::accept;
-use mariadb_messages::{ANSWER_ROOM_BYTES, Answer, Question, split_frame};
-use rustix::io::Errno;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixListener;
-use tokio::sync::watch;
-use wire_format::SentPage;
+use innodb_log::page::Page;
+use innodb_messages::{Answer, Need};
+use mariadb_messages::LOG_FILE;
 
-use crate::changed_pages::ChangedPages;
 use crate::comparison::Comparison;
-use crate::local::Local;
-use crate::pages;
-use crate::reserve::Reserve;
+use crate::fresh_log::FreshLog;
 
-/// What the main thread answers from.
-pub(crate) struct Answerer {
-    pub(crate) topology: Rc<Topology>,
-    pub(crate) source: Rc<PageSource>,
-    pub(crate) local: Local,
-    /// Set on a reader.
-    pub(crate) changed: Option<Arc<ChangedPages>>,
-    pub(crate) reserve: Rc<Reserve>,
-    /// How many changes the directory knows of.
-    pub(crate) changes_count: watch::Receiver<u64>,
+pub(crate) struct MariadbQuestions {
+    pub(crate) log: FreshLog,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
 }
 
-/// A connection on a read thread.
-#[derive(Clone)]
-struct Connection {
-    state: Arc<ReadState>,
-    changed: Option<Arc<ChangedPages>>,
-    main: Remote<Answerer>,
-}
-
-/// Answers until the task is dropped.
-pub(crate) fn serve(listener: UnixListener, answerer: Answerer) -> io::Result<Task> {
-    let (mut threads, (main, jobs)) = (ReadThreads::start(&answerer.source)?, Remote::channel());
-    let connection = Connection {
-        state: answerer.source.state().clone(),
-        changed: answerer.changed.clone(),
-        main,
-    };
-    let accepting = async move {
-        loop {
-            let (stream, connection) = (accept(|| listener.accept()).await.0, connection.clone());
-            let served = stream.into_std().and_then(|stream| {
-                threads.serve(async move |thread| {
-                    if let Err(error) = connection.converse(&thread, stream).await
-                        && error.kind() == io::ErrorKind::InvalidData
-                    {
-                        tracing::warn!(%error, "library.ask: the connection is closed");
-                    }
-                })
-            });
-            if let Err(error) = served {
-                tracing::error!(%error, "library.accept");
-            }
+impl Extension for MariadbQuestions {
+    async fn prepare(&self, path: &[u8], need: Need, source: &PageSource) -> io::Result<Option<Answer<'static>>> {
+        match need == Need::Bytes && path == LOG_FILE.as_bytes() {
+            true => Ok(Some(Answer::Log(self.log.end(source).await?))),
+            false => Ok(None),
         }
-    };
-    Ok(Task::spawn(async move {
-        tokio::join!(accepting, jobs.run(Rc::new(answerer)));
-    }))
-}
-
-fn decode(frame: &[u8]) -> io::Result<Question<'_>> {
-    Question::decode(frame).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-}
-
-async fn read(source: &PageSource, first: PageId, count: u32) -> io::Result<Vec<SentPage>> {
-    let pages = pages::read(source, FileId::page_of(first), count).await;
-    pages.map_err(io::Error::other)
-}
-
-impl Connection {
-    async fn converse(&self, thread: &ReadThread, stream: UnixStream) -> io::Result<()> {
-        let (mut stream, source) = (QuietStream::from_std(stream)?, thread.source(&self.state));
-        let unreadable = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        let (mut heard, mut answer) = (BytesMut::with_capacity(256), Vec::new());
-        while stream.read_buf(&mut heard).await? != 0 {
-            let Some((frame, _)) = split_frame(&heard).map_err(unreadable)? else {
-                continue;
-            };
-            if let Err(error) = self.answer(&source, (decode(frame)?, frame), &mut answer).await {
-                tracing::warn!(%error, "library.answer: MariaDB gets an error");
-                Answer::Failed(Errno::from_io_error(&error).unwrap_or(Errno::IO).raw_os_error()).encode(&mut answer);
-            }
-            stream.write_all(&answer).await?;
-            heard.clear();
-            answer.clear();
-            answer.shrink_to(ANSWER_ROOM_BYTES);
-        }
-        Ok(())
     }
 
-    async fn answer(
-        &self,
-        source: &PageSource,
-        (question, frame): (Question<'_>, &[u8]),
-        out: &mut Vec<u8>,
-    ) -> io::Result<()> {
-        match (&self.changed, question) {
-            (Some(changed), Question::Read { space, block, count }) => {
-                Answer::Pages(&changed.read(source, PageId { space, block }, count).await?).encode(out);
-            }
-            (Some(changed), Question::Write { space, block, page }) => {
-                changed.write(PageId { space, block }, page)?;
-                Answer::Pages(&[]).encode(out);
-            }
-            (None, Question::Read { space, block, count }) => match &read(source, PageId { space, block }, count)
-                .await?[..]
-            {
-                [page] => Answer::Pages(page).encode(out),
-                pages => Answer::Pages(&pages.iter().map(|page| page.bytes()).collect::<Vec<_>>().concat()).encode(out),
-            },
-            _ => {
-                let frame = frame.to_vec();
-                let answered = self
-                    .main
-                    .call(async move |answerer| answerer.answer(decode(&frame)?).await);
-                out.extend(answered.await??);
-            }
+    fn compare(&self, id: PageId, made: Page, written: &[u8]) {
+        if let Some(comparison) = &self.comparison {
+            comparison.borrow_mut().compare(id, made, written);
         }
-        Ok(())
-    }
-}
-
-impl Answerer {
-    async fn answer(&self, question: Question<'_>) -> io::Result<Vec<u8>> {
-        let mut out = Vec::new();
-        match question {
-            Question::Prepare { after, need, path } => {
-                let mut changes_count = self.changes_count.clone();
-                drop(
-                    changes_count
-                        .wait_for(|count| after <= *count)
-                        .await
-                        .map_err(io::Error::other)?,
-                );
-                let lay_out = async || self.local.prepare(path, need, &self.source).await;
-                self.reserve.insist(path, lay_out).await?.encode(&mut out);
-            }
-            Question::Topology => Answer::Topology(self.topology.to_json().as_bytes()).encode(&mut out),
-            Question::Write { space, block, page } => {
-                let made = read(&self.source, PageId { space, block }, 1).await?;
-                let made = made[0].bytes().try_into().map_err(io::Error::other)?;
-                if let Some(comparison) = &self.comparison {
-                    comparison.borrow_mut().compare(PageId { space, block }, made, page);
-                }
-                Answer::Pages(&[]).encode(&mut out);
-            }
-            Question::Read { .. } => unreachable!("a read thread answers reads"),
-        }
-        Ok(out)
     }
 }

@@ -30,10 +30,13 @@ use compute::pages::PageSource;
 use compute::status::{InstanceState, InstanceStatus};
 use compute::task::Task;
 use compute::{Ended, broken};
-use innodb_redo::VolumeRecord;
+use compute_innodb::changed_pages::ChangedPages;
+use compute_innodb::changes::Changes;
+use compute_innodb::process::{ServerProcess, State};
+use innodb_messages::socket;
+use innodb_volume::VolumeRecord;
 use local_requests::listen;
 use mariadb_messages::comparison;
-use mariadb_messages::socket;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{sleep, timeout};
@@ -42,11 +45,9 @@ use volume::{FlushParts, RecoveredVolume};
 use wire_format::CatalogEntry;
 use wire_format::feed::Drain;
 
-use crate::changed_pages::ChangedPages;
-use crate::changes::Changes;
 use crate::config::{Config, ReportDifference};
+use crate::flush::MariadbFlushes;
 use crate::maintenance::{self, Session};
-use crate::process::{Mariadbd, State};
 use crate::resizer::Resizer;
 use crate::server::Running;
 use follower::Follower;
@@ -71,7 +72,7 @@ const FIRST_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Prepared {
     pub(crate) began: Instant,
     pub(crate) command: Command,
-    pub(crate) changes: Changes,
+    pub(crate) changes: Changes<MariadbFlushes>,
     pub(crate) questions: Task,
     pub(crate) pages: Arc<ChangedPages>,
     pub(crate) follower: Follower,
@@ -101,7 +102,7 @@ pub(crate) struct Reader {
 /// What the reader shares with its background task.
 struct Shared {
     folder: PathBuf,
-    mariadbd: RefCell<Mariadbd>,
+    mariadbd: RefCell<ServerProcess>,
     progress: Progress,
     source: OnceCell<Mutex<Source>>,
     replicates_since: OnceCell<Instant>,
@@ -119,7 +120,9 @@ impl Reader {
         prepared.command.args(replica::arguments(config));
         let (held, writer) = (start.source.durable(), start.writer);
         let shared = Rc::new(Shared {
-            mariadbd: RefCell::new(Mariadbd::start(prepared.command, &folder).map_err(failed)?),
+            mariadbd: RefCell::new(
+                ServerProcess::start(prepared.command, &folder, crate::server_log::forward).map_err(failed)?,
+            ),
             folder,
             progress: Progress::starting_at(held),
             source: OnceCell::new(),
@@ -209,7 +212,8 @@ impl Reader {
         };
         let mut events = Vec::new();
         for record in stretch.records.values() {
-            let record = VolumeRecord::decode(record).map_err(|error| format!("the log cannot be read: {error}"))?;
+            let record = VolumeRecord::decode::<innodb_redo::MariaDb>(record)
+                .map_err(|error| format!("the log cannot be read: {error}"))?;
             let message = Follower::comparison_message(&record);
             self.follower.borrow_mut().take(record, &mut events)?;
             if let Some(message) = message {
@@ -287,7 +291,7 @@ impl Shared {
 }
 
 /// Keeps the names of the data directory up to date, and answers every sync at once.
-async fn discard(mut changes: Changes) -> io::Result<Infallible> {
+async fn discard(mut changes: Changes<MariadbFlushes>) -> io::Result<Infallible> {
     loop {
         // The library reads answers only while it waits for one, so an answer may find no room at first.
         let _ = timeout(STALL_TIME, changes.hear()).await;

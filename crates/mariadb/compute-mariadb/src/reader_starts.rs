@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use compute::task::Task;
+use compute_innodb::flush::Flushes;
 use units::Lsn;
 use wire_format::feed::StartingPoint;
 
 use crate::binlog_settings::BinlogSettings;
 use crate::config::Config;
-use crate::flush::FlushBuilder;
+use crate::flush::MariadbFlushes;
 use crate::maintenance::{self, LiveSettings, Session};
 
 /// How long a reader waits for a consistent position. One that starts elsewhere is renewed when the open statements end.
@@ -38,11 +39,11 @@ impl ReaderStarts {
     }
 
     /// Called at every tick while a reader waits. A reader that finds no binlog at its position tries again.
-    pub(crate) fn choose(&self, flushes: &FlushBuilder) -> Option<StartingPoint> {
+    pub(crate) fn choose(&self, flushes: &MariadbFlushes) -> Option<StartingPoint> {
         if !flushes.is_publishing() {
             self.prepare_restart();
         }
-        let (since, earliest) = self.waiting.take().unwrap_or((Instant::now(), flushes.end()));
+        let (since, earliest) = self.waiting.take().unwrap_or((Instant::now(), flushes.builder().end()));
         if CONSISTENCY_TIMEOUT < since.elapsed() {
             return Some(flushes.last_point());
         }

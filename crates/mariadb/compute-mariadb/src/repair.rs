@@ -5,9 +5,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
 
+use compute_innodb::local::make_file;
 use mariadb_programs::{Programs, Script};
-
-use crate::local::make_file;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Repair {

@@ -1,40 +1,33 @@
 //! One run of MariaDB.
 
 use std::cell::{Cell, RefCell};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
 
 use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::status::InstanceStatus;
-use compute::task::Task;
 use compute::{Ended, broken};
+use compute_innodb::directory::Directory;
+use compute_innodb::writer::Writer;
 use units::{Lsn, Position};
 use volume::FlushParts;
 use wire_format::feed::{Drain, StartingPoint};
 
-use crate::changes::Changes;
 use crate::comparison::Comparison;
-use crate::directory::Directory;
 use crate::first_start::ReplicationReset;
+use crate::flush::MariadbFlushes;
 use crate::maintenance::{self, Session};
-use crate::process::{Mariadbd, State};
 use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
-use crate::reserve::Reserve;
 use crate::resizer::Resizer;
 use crate::upgrade::{PENDING_FILE, UpgradeRun};
 
 /// A writer's MariaDB.
 pub(crate) struct Running {
-    pub(crate) mariadbd: Mariadbd,
+    pub(crate) writer: Writer<MariadbFlushes>,
     pub(crate) session: Session,
-    pub(crate) changes: Changes,
-    pub(crate) _questions: Task,
     pub(crate) resizer: Resizer,
     pub(crate) reader_starts: ReaderStarts,
-    pub(crate) reserve: Rc<Reserve>,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
     /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
     pub(crate) has_ever_started: Rc<Cell<bool>>,
@@ -43,26 +36,18 @@ pub(crate) struct Running {
     /// Present if this run takes no clients, and only upgrades the system tables.
     pub(crate) upgrade: Option<UpgradeRun>,
     pub(crate) directory: Rc<RefCell<Directory>>,
-    /// What it has told last, and when.
-    pub(crate) state: Option<(State, Instant)>,
-    /// How long it may take to end after `SHUTDOWN`.
-    pub(crate) stop_limit: Duration,
 }
 
 impl Running {
-    fn exit_code(&mut self) -> Option<i32> {
-        self.mariadbd.ended().ok()??.code()
-    }
-
     fn finish_upgrade(&mut self, outcome: std::io::Result<()>) -> Result<Received, Ended> {
         match outcome {
             Ok(()) => {
-                let removed = self.changes.remove(PENDING_FILE);
+                let removed = self.writer.library.changes.remove(PENDING_FILE);
                 removed.map_err(|error| broken("finish the upgrade", &error))?;
                 Ok(Received::Log)
             }
             // The next server begins again.
-            Err(error) if self.changes.has_ended() => Err(broken("upgrade MariaDB", &error)),
+            Err(error) if self.writer.library.changes.has_ended() => Err(broken("upgrade MariaDB", &error)),
             Err(error) => Err(Ended::Refused(format!("the system tables were not upgraded: {error}"))),
         }
     }
@@ -70,32 +55,26 @@ impl Running {
 
 impl Server for Running {
     fn pid(&self) -> u32 {
-        self.mariadbd.pid()
+        self.writer.process.pid()
     }
 
     async fn receive(&mut self) -> Result<Received, Ended> {
-        let states = self.mariadbd.states();
         let upgraded = async {
             match &mut self.upgrade {
                 Some(run) => run.outcome().await,
                 None => std::future::pending().await,
             }
         };
-        let state = tokio::select! {
+        let received = tokio::select! {
             outcome = upgraded => return self.finish_upgrade(outcome),
-            goes_on = self.changes.hear() => return Ok(if goes_on { Received::Log } else { Received::StreamEnded }),
-            state = states.next() => state.map_err(|error| broken("MariaDB's state", &error))?,
+            received = self.writer.receive() => received?,
         };
-        self.state = Some((state, Instant::now()));
-        match state {
-            State::Ready if !self.changes.has_begun() => {
-                Err(Ended::Refused("MariaDB runs without the library".to_owned()))
-            }
-            State::Ready => Ok(self.upgrade.as_mut().map_or(Received::StreamStarted, |run| {
+        match &mut self.upgrade {
+            Some(run) if received == Received::StreamStarted => {
                 run.begin();
-                Received::Log
-            })),
-            State::Stopping => Ok(Received::Log),
+                Ok(Received::Log)
+            }
+            _ => Ok(received),
         }
     }
 
@@ -110,18 +89,17 @@ impl Server for Running {
     }
 
     fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended> {
-        let flush = self.changes.next_flush(written_at_us);
-        flush.map_err(|error| broken("nothing more of this MariaDB is kept", &error))
+        self.writer.next_flush(written_at_us)
     }
 
     fn log_end(&self) -> Lsn {
-        self.changes.end()
+        self.writer.library.changes.end()
     }
 
     fn starting_point(&self) -> Option<StartingPoint> {
         self.upgrade
             .is_none()
-            .then(|| self.reader_starts.choose(self.changes.flushes()))?
+            .then(|| self.reader_starts.choose(self.writer.library.changes.flushes()))?
     }
 
     fn needs_restart(&self) -> bool {
@@ -129,7 +107,7 @@ impl Server for Running {
     }
 
     async fn report(&mut self, durable: Lsn, _: ReplayProgress) {
-        self.changes.report(durable);
+        self.writer.library.changes.report(durable);
     }
 
     /// New transactions cannot be held, so the shutdown that follows rolls them back.
@@ -146,57 +124,29 @@ impl Server for Running {
     }
 
     fn tick(&mut self, status: &mut InstanceStatus) {
-        status.log_bytes_received = self.changes.bytes_received;
         self.resizer.report(status);
-        if let Some(complaint) = self.reserve.complaint() {
-            status.activity = complaint;
-        } else if self.upgrade.is_some() {
-            "upgrading the system tables".clone_into(&mut status.activity);
-        } else if matches!(self.state, Some((State::Ready, _))) {
-            status.activity.clear();
-            self.reserve.fill();
-        }
+        let activity = self.upgrade.as_ref().map(|_| "upgrading the system tables");
+        self.writer.tick(status, activity);
     }
 
     fn stop(&mut self) -> Result<(), Ended> {
-        self.mariadbd.stop().map_err(|error| broken("stop MariaDB", &error))
+        self.writer.stop()
     }
 
     fn ended(&mut self) -> Result<Option<String>, Ended> {
-        let states = self.mariadbd.states();
-        // Nothing is received from the server while a flush waits for the quorum.
-        if matches!(self.state, Some((State::Ready, _)))
-            && let Poll::Ready(state) = pin!(states.next()).poll(&mut Context::from_waker(Waker::noop()))
-        {
-            self.state = Some((
-                state.map_err(|error| broken("MariaDB's state", &error))?,
-                Instant::now(),
-            ));
-        }
-        if matches!(self.state, Some((State::Stopping, since)) if self.stop_limit < since.elapsed()) {
-            return Ok(Some(format!(
-                "it was shut down, and killed after {:?}",
-                self.stop_limit
-            )));
-        }
-        let ended = self
-            .mariadbd
-            .ended()
-            .map_err(|error| broken("look at MariaDB", &error))?;
-        Ok(ended.map(|how| how.to_string()))
+        self.writer.ended()
     }
 
     fn kill(&mut self) -> Result<(), Ended> {
-        self.mariadbd.kill().map_err(|error| broken("kill MariaDB", &error))?;
+        self.writer.kill()?;
         self.comparison
             .iter()
             .for_each(|comparison| comparison.borrow().report());
         Ok(())
     }
 
-    /// Also after a kill: MyISAM tells clients of rows that it has written and not synced, and a disk would have them.
     fn complete_log(&mut self) -> Result<bool, Ended> {
-        Ok(self.changes.hear_rest() || self.exit_code() == Some(0))
+        Ok(self.writer.complete_log())
     }
 
     /// The volume has everything.
@@ -205,9 +155,7 @@ impl Server for Running {
     }
 
     fn complaints(&mut self) -> Option<String> {
-        let code = self.exit_code().filter(|_| self.state.is_none())?;
-        let errors = self.mariadbd.errors();
-        let gave_up = !self.repairs.borrow_mut().note_exit(&errors) && code != 0 && !errors.is_empty();
-        gave_up.then(|| format!("MariaDB does not start: {}", errors.join("\n")))
+        self.writer
+            .complaints(|errors| self.repairs.borrow_mut().note_exit(errors))
     }
 }

@@ -1,10 +1,9 @@
 //! What MariaDB is told: Borealis's defaults, then `DIR/mariadb.cnf`, the managed parameters, the environment of `up`, and last what Borealis owns.
 
-use std::io::{ErrorKind, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_name, plain_options, size};
 use mariadb_messages::AUDIT_FILE;
 pub use mariadb_messages::early_release;
 use mariadb_messages::galera::FREE_SETTINGS;
@@ -27,8 +26,6 @@ pub(crate) const UNDO_TABLESPACES: &str = "--innodb-undo-tablespaces=3";
 /// The log file is never written and never replayed, and a long one spares checkpoints.
 const LOG_FILE_BYTES_USUAL: u64 = 4 << 30;
 const LOG_FILE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=512 << 30;
-/// MariaDB's own default.
-const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
 
 const DEFAULTS_OF_11_8: &str = "\
 # Without a certificate, each start would generate a key. With one, TLS is on.
@@ -45,9 +42,7 @@ const PLACES: &str = "all data is in the volume, and the instance's folder is di
 const ENDPOINT: &str = "clients come through the cluster endpoint (`up --port`)";
 const ENCRYPTION: &str = "the volume has the log, not the files: nothing would be encrypted";
 
-/// Settings that nobody else sets, each with its reason, and its argument where all instances have the same. A name that ends with
-/// `_` stands for all that begin so.
-const OWNED: &[(&str, &str, &str)] = &[
+const OWNED: &Owned = &[
     (
         "innodb_flush_log_at_trx_commit",
         SYNCHRONOUS,
@@ -121,39 +116,12 @@ const KEPT_FILES: [&str; 4] = ["log_bin", "log_bin_index", "relay_log", "relay_l
 
 /// The arguments that [`OWNED`] has.
 pub(crate) fn owned_arguments() -> impl Iterator<Item = &'static str> {
-    OWNED
-        .iter()
-        .map(|(_, _, argument)| *argument)
-        .filter(|argument| !argument.is_empty())
-}
-
-/// One name for all ways to spell a setting, and whether that spelling switches it off.
-pub(crate) fn plain_name(spelled: &str) -> (String, bool) {
-    let name = spelled.to_ascii_lowercase().replace('-', "_");
-    let name = name.strip_prefix("loose_").unwrap_or(&name);
-    match ["skip_", "disable_"].iter().find_map(|off| name.strip_prefix(off)) {
-        Some(name) => (name.to_owned(), true),
-        None => (name.strip_prefix("enable_").unwrap_or(name).to_owned(), false),
-    }
-}
-
-/// The plain name and the value of each line `--name[=value]`, in lower case. A switch without a value is `on` or `off`.
-pub(crate) fn plain_options(lines: &str) -> impl Iterator<Item = (String, String)> {
-    lines.lines().filter_map(|line| line.strip_prefix("--")).map(|option| {
-        let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
-        let (name, is_off) = plain_name(spelled);
-        (name, if is_off { "off" } else { value }.to_ascii_lowercase())
-    })
+    options::arguments(OWNED)
 }
 
 /// Why a person cannot set this.
 pub fn refusal(spelled: &str) -> Option<&'static str> {
-    let (name, _) = plain_name(spelled);
-    let is_it = |owned: &str| name == owned || owned.ends_with('_') && name.starts_with(owned);
-    OWNED
-        .iter()
-        .find(|(owned, ..)| is_it(owned) && !FREE_SETTINGS.contains(&name.as_str()))
-        .map(|(_, reason, _)| *reason)
+    options::refusal(OWNED, spelled).filter(|_| !FREE_SETTINGS.contains(&plain_name(spelled).0.as_str()))
 }
 
 /// The settings of one start.
@@ -210,16 +178,10 @@ fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSetti
     let own = (!instance.lines.is_empty()).then_some((MANAGED_FILE, Some(instance.lines.as_str())));
     let parts = [(FILE, None), (MANAGED_FILE, None)].into_iter().chain(own);
     for (name, given) in parts.chain([(ENVIRONMENT_FILE, environment)]) {
-        let path = directory.join(name);
-        let file = match given.map_or_else(|| std::fs::read(&path), |given| Ok(given.into())) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            file => file.map_err(|error| format!("{}: {error}", path.display()))?,
+        let Some(file) = options::read_file(&directory.join(name), given)? else {
+            continue;
         };
-        if file.contains(&0) {
-            return Err(format!("{} is no plain text: save it as UTF-8", path.display()));
-        }
-        let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file);
-        text.extend([b"[mariadbd]\n", file, b"\n"].concat());
+        text.extend([b"[mariadbd]\n", &file[..], b"\n"].concat());
         let mut lines = file.split(|byte| *byte == b'\n');
         has_audit |= name == MANAGED_FILE && lines.any(|line| line.starts_with(AUDIT_PREFIX.as_bytes()));
     }
@@ -240,7 +202,9 @@ fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSetti
 impl Settings {
     /// Reads their [`text`] as MariaDB will, with all that it includes. The error says what a person has to change.
     pub fn read(directory: &Path, own: Vec<u8>) -> Result<Settings, String> {
-        let options = options(directory, &own).map_err(|error| format!("{FILE} cannot be read: {error}"))?;
+        let reader = Major::preferred().programs().settings_reader();
+        let options = options::expand(&reader, &["--mariadbd"], directory, &own)
+            .map_err(|error| format!("{FILE} cannot be read: {error}"))?;
         Settings::of(own, &options).map_err(|error| format!("{}: {error}", directory.join(FILE).display()))
     }
 
@@ -353,34 +317,6 @@ impl Settings {
         );
         [defaults.as_bytes(), &self.own].concat()
     }
-}
-
-pub(crate) fn buffer_pool_mib(memory_bytes: u64) -> u64 {
-    (memory_bytes / 4).max(BUFFER_POOL_BYTES_MIN) >> 20
-}
-
-fn options(directory: &Path, text: &[u8]) -> std::io::Result<String> {
-    // Not a pipe, and not one that others may write: MariaDB passes over such files.
-    let mut file = std::fs::File::from(rustix::fs::memfd_create("settings", rustix::fs::MemfdFlags::CLOEXEC)?);
-    rustix::fs::fchmod(&file, rustix::fs::Mode::RUSR)?;
-    file.write_all(text)?;
-    let output = Command::new(Major::preferred().programs().settings_reader())
-        .args(["--defaults-file=/dev/stdin", "--mariadbd"])
-        .current_dir(directory)
-        .stdin(Stdio::from(file))
-        .output()?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(std::io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
-    }
-}
-
-/// The bytes of a size such as `96M`.
-pub fn size(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
-    let mut units = ["", "k", "m", "g"].iter();
-    let power = units.position(|known| unit.eq_ignore_ascii_case(known))?;
-    number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
 }
 
 #[cfg(test)]

@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 use std::io;
 
 use compute::pages::PageSource;
+use compute_innodb::directory::Directory;
+use compute_innodb::pages;
 use innodb_log::PageId;
 use innodb_log::page::Page;
-use innodb_redo::FileId;
 use innodb_redo::dictionary::{self, HEADER_BLOCK, Index};
-
-use crate::directory::Directory;
-use crate::pages;
+use innodb_volume::FileId;
 
 /// A transaction that makes a table under its own name is short: it is among the last so many that have changed the dictionary.
 const TRANSACTIONS_MAX: usize = 32;
@@ -64,8 +63,6 @@ pub(crate) fn tablespaces<'a>(indexes: &[Index], directory: &'a Directory) -> Ve
 
 #[cfg(test)]
 mod tests {
-    use innodb_log::FileChange;
-
     use super::*;
 
     #[test]
@@ -73,7 +70,7 @@ mod tests {
         let (mut directory, mut indexes) = (Directory::default(), Vec::new());
         for space in 1..=100 {
             let path = format!("./shop/{}{space}.ibd", if space == 5 { "#sql-alter-" } else { "t" });
-            directory.logged(space, FileChange::Create(path.as_bytes())).unwrap();
+            directory.announce(space, &path.as_bytes()[2..]);
             directory.made(&path.as_bytes()[2..], false);
             indexes.push(Index {
                 space,

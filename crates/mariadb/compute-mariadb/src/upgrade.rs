@@ -14,14 +14,13 @@ use std::process::{Command, Stdio};
 use compute::catalog::Catalog;
 use compute::database::{Conversion, Converted, FirstContents};
 use compute::system::random_bytes;
-use mariadb_messages::socket;
+use compute_innodb::directory::{Directory, Entry, value_name};
+use compute_innodb::local::{TEMPORARY, make_file};
+use compute_innodb::process::path_argument;
 use mariadb_programs::Major;
 use tokio::task::JoinHandle;
 
-use crate::directory::{Directory, Entry, value_name};
-use crate::local::{TEMPORARY, make_file};
 use crate::maintenance::{account, master_user};
-use crate::process::path_argument;
 
 /// In the data directory.
 pub(crate) const PENDING_FILE: &[u8] = b"upgrade-pending";
@@ -96,7 +95,7 @@ impl UpgradeRun {
              FLUSH PRIVILEGES;",
             account::hash(&password)
         )?;
-        let socket = folder.join(socket::SERVER).display().to_string();
+        let socket = folder.join(mariadb_messages::SERVER_SOCKET).display().to_string();
         writeln!(
             make_file(&login)?,
             "[client]\nuser = {USER}\npassword = {password}\nsocket = \"{}\"\nssl = OFF",

@@ -5,9 +5,9 @@
 use std::ops::Range;
 
 use innodb_log::{Body, FileChange, Malformed, Operation, PageId, Records};
+use innodb_volume::Redo;
 
 use crate::change::Change;
-use crate::record::VolumeRecord;
 
 /// A record that names its page, with those behind it that do not.
 struct Run {
@@ -61,7 +61,7 @@ impl Cutter {
         &mut self,
         records: &[u8],
         lsn: u64,
-        mut page: impl FnMut(PageId, VolumeRecord<'_>) -> Result<(), E>,
+        mut page: impl FnMut(Redo<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         for runs in self.runs.chunk_by(|one, next| one.id == next.id) {
             let is_new_life = |run: &Run| matches!(run.first, Operation::Free | Operation::Initialise);
@@ -77,7 +77,13 @@ impl Cutter {
                     (runs[0].id, &self.joined[..])
                 }
             };
-            page(id, VolumeRecord::Redo { lsn, id, records })?;
+            let initialises = runs[0].first == Operation::Initialise;
+            page(Redo {
+                lsn,
+                id,
+                initialises,
+                records,
+            })?;
         }
         Ok(())
     }
@@ -90,10 +96,8 @@ mod tests {
     fn cut(runs: &[&[u8]]) -> Result<Vec<(u32, Vec<u8>)>, Malformed> {
         let (log, mut cutter, mut made) = (runs.concat(), Cutter::default(), Vec::new());
         cutter.read(&log, |_, _| ())?;
-        cutter.cut(&log, 20_000, |id, record| {
-            if let VolumeRecord::Redo { records, .. } = record {
-                made.push((id.block, records.to_vec()));
-            }
+        cutter.cut(&log, 20_000, |redo| {
+            made.push((redo.id.block, redo.records.to_vec()));
             Ok(())
         })?;
         Ok(made)

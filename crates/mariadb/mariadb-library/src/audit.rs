@@ -94,7 +94,7 @@ fn send(event: Event) {
             client,
             event,
         }
-        .send(&instance.setup.folder.join(audit_report::SOCKET), &LOST_COUNT);
+        .send(&instance.folder.join(audit_report::SOCKET), &LOST_COUNT);
     }
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 use mariadb_messages::Role;
 use mariadb_messages::galera::{CATCH_UP, DEPARTURE, HOLD, IS_READY, LEAD, Position, SOCKET};
 
-use crate::instance::instance;
 use crate::symbols::{find, function};
 use crate::{calls, maintenance, replication};
 
@@ -31,7 +30,7 @@ struct Gtid(Position);
 
 /// Whether the server runs with Galera.
 pub(crate) fn is_on() -> bool {
-    instance().is_some_and(|instance| instance.setup.role == Role::OneOfSeveralWriters)
+    crate::setup::role() == Some(Role::OneOfSeveralWriters)
 }
 
 /// Must run after InnoDB has started, and before the first client. Returns the work for a thread that is not MariaDB's.

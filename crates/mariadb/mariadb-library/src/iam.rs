@@ -51,7 +51,7 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginI
             password = Some(bytes(packet, count));
         }
         let info = &*info;
-        if !crate::login_rules::admit_on(connection, user_name(info)) {
+        if !crate::logins::admit_on(connection, user_name(info)) {
             return REFUSED;
         }
         TokenLogin::new(user_name(info), bytes(info.client, info.client_bytes), password)

@@ -3,78 +3,61 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `instance`, `durability` | the connections to the instance process, the one order of all changes, and the waits for them |
+//! | `setup` | what the instance has told this server |
 //! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
-//! | `names`, `paths` | calls that take a path, and whether that lies in the data directory |
-//! | `contents`, `handles` | calls that take an open file, and which file that is |
+//! | `names`, `contents` | calls that take a path or an open file |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `binlog_cache` | the binlog events of open transactions stay out of the volume |
-//! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `clients`, `logins` | the endpoint's clients, whom MariaDB accepts as its own |
 //! | `sessions` | what lets those clients continue on the next server |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
 //! | `functions` | the SQL functions that call models and Lambda |
-//! | `isolation` | TLS files and root's logins, for a server that runs as a user of its own |
-//! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `replication` | what keeps readers and further writers equal to the writer |
-//! | `thd`, `system_variables`, `tables`, `threads` | sessions; the values of settings; the kinds of tables; the library's own threads |
+//! | `thd`, `system_variables`, `tables` | sessions; the values of settings; the kinds of tables |
 //! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
 //! | `galera` | a server that is one of several writers |
 //! | `audit` | logins and statements for the audit log |
-//! | `calls`, `patches`, `symbols`, `series` | the functions that were replaced, what the server exports, and its series |
+//! | `series` | the server's series |
 //!
-//! Invariants:
-//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once. Only
-//!   `commits` lets one return earlier.
-//! - The log and the tablespaces are open for reading only, so a write that comes around this library fails.
-//! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
+//! It has the invariants of [`innodb_library`]. Only `commits` lets a sync return before the volume has every earlier change.
 
 mod accounting;
 mod audit;
 mod aurora;
 mod binlog_cache;
-mod calls;
 mod clients;
 mod commits;
 mod contents;
-mod durability;
 mod functions;
 mod galera;
-mod handles;
 mod iam;
-mod instance;
-mod isolation;
 mod load;
 mod log;
-mod login_rules;
 mod logins;
 mod maintenance;
 mod memory;
 mod names;
 mod page_list;
 mod pages;
-mod patches;
-mod paths;
 mod plugins;
 mod protected_settings;
-mod read_lease;
 mod replication;
 mod restrictions;
 mod rotated_passwords;
 mod series;
 mod sessions;
-mod symbols;
+mod setup;
 mod system_variables;
 mod tables;
 mod thd;
-mod threads;
 mod time_zones;
 
+use innodb_library::{calls, handles, instance, patches, paths, read_lease, symbols, threads};
 use mariadb_messages::Setup;
-use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// The loader runs it before MariaDB's `main`.
 #[used]
@@ -112,12 +95,5 @@ extern "C" fn begin() {
             "the binlog cache cannot be kept out of the volume: {error}"
         ));
     }
-    if let Err(error) = read_lease::install() {
-        calls::end(format_args!("the read lease cannot be mapped: {error}"));
-    }
-    // An instance that has died before this takes no connection.
-    let begun = set_parent_process_death_signal(Some(Signal::KILL)).map_err(std::io::Error::from);
-    if let Err(error) = begun.and_then(|()| instance::connect(setup)) {
-        calls::end(format_args!("the instance process cannot be reached: {error}"));
-    }
+    setup::begin(setup);
 }

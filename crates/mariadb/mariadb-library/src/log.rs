@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use innodb_log::{LogFile, MiniTransaction, RECORDS_OFFSET, Tail};
-use mariadb_messages::Change;
+use innodb_messages::Change;
 
 use crate::instance::{Instance, locked};
 use crate::{accounting, calls};
@@ -58,7 +58,7 @@ pub(crate) unsafe fn write(instance: &Instance, offset: u64, buffer: *mut u8, co
     }
     let mut tail = locked(&TAIL);
     let tail = tail.get_or_insert_with(|| {
-        let file = LogFile::new(instance.setup.first_lsn, instance.setup.log_file_bytes);
+        let file = LogFile::new(crate::setup::setup().first_lsn, crate::setup::setup().log_file_bytes);
         Tail::of(
             file.unwrap_or_else(|| calls::end("the instance names no log file that can be")),
             end(),

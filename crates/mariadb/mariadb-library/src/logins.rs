@@ -1,101 +1,54 @@
-//! Follows the login of a remote client: refuses it without TLS, and tells the endpoint when it has succeeded.
+//! What the checks of logins and of output need to know about MariaDB's sessions.
 //!
-//! MariaDB's own `require_secure_transport` would also refuse loopback clients. MariaDB sends plaintext with `send`, and OpenSSL sends
-//! its records with `write`. A session whose `send` has failed runs no statement.
-//!
-//! Invariant: a client that must use TLS gets no plaintext but the greeting and one error.
-//!
-//! Source: viosocket.c (`vio_write`), sql_acl.cc (`acl_authenticate`), sql_connect.cc (`thd_is_connection_alive`) of MariaDB 10.11.
+//! Source: viosocket.c (`vio_write`), sql_acl.cc (`acl_authenticate`), sql_connect.cc (`thd_is_connection_alive`),
+//! include/mysql/plugin_auth_common.h, client.c (`mpvio_info`) of MariaDB 10.11.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::mem::transmute;
 
-use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, RESUMED_CLIENT};
-use rustix::io::{Errno, Result};
+use innodb_library::logins::{self, Sessions};
+use rustix::io::Result;
 
-use crate::audit;
-use crate::calls;
-use crate::commits;
-use crate::handles::{Handle, Login};
-use crate::login_rules;
-use crate::read_lease;
+use crate::plugins::Connection;
 use crate::symbols::find;
+use crate::{audit, commits};
 
-/// `ER_SECURE_TRANSPORT_REQUIRED`.
-const TLS_REQUIRED: u16 = 3159;
-const TLS_REQUIRED_TEXT: &[u8] = b"#08004borealis: remote connections require TLS";
-/// The greeting is packet 0, and the client's response is packet 1.
-const ERROR_SEQUENCE: u8 = 2;
+struct MariaDb;
 
-/// The first stage of a client that came with this byte.
-pub(crate) fn first_stage(kind: u8) -> Login {
-    match kind {
-        LOCAL_CLIENT | RESUMED_CLIENT => Login::Done,
-        REMOTE_CLIENT => Login::Pending,
-        _ => Login::GreetingBeforeTls,
+impl Sessions for MariaDb {
+    fn user() -> Option<Vec<u8>> {
+        session_has_account().then(|| audit::session_text(c"thd_user_name").into_bytes())
+    }
+
+    fn note_refusal(reason: &'static str) {
+        audit::REFUSAL.set(Some(reason));
+    }
+
+    fn before_reply() {
+        commits::before_output();
     }
 }
 
-/// MariaDB is about to send on this socket without TLS.
+/// See [`logins::before_plaintext`].
 pub(crate) fn before_plaintext(socket: c_int) -> Result<()> {
-    match Handle::of(socket) {
-        Some(Handle::Client(line, Login::GreetingBeforeTls)) => Handle::Client(line, Login::PendingInTls).note(socket),
-        Some(Handle::Client(_, Login::PendingInTls)) => Err(refuse(socket)),
-        _ => before_output(socket),
-    }
+    logins::before_plaintext::<MariaDb>(socket)
 }
 
-/// MariaDB is about to write to this descriptor. If that is its answer to a successful remote login, the endpoint is told.
-/// Any other output to a client waits for the commits that it depends on, and over TCP for the read lease.
+/// See [`logins::before_output`].
 pub(crate) fn before_output(handle: c_int) -> Result<()> {
-    match Handle::of(handle) {
-        Some(Handle::Client(line, Login::Pending | Login::PendingInTls)) if session_has_account() => {
-            // The account may have an authentication plugin that is not the library's.
-            if !login_rules::admit(handle, audit::session_text(c"thd_user_name").as_bytes()) {
-                return Err(disconnect(handle));
-            }
-            notify(line, &[0]);
-            Handle::Client(line, Login::Done).note(handle)
-        }
-        Some(Handle::Client(..) | Handle::DirectClient) => {
-            commits::before_output();
-            read_lease::wait(handle, || false)
-        }
-        Some(Handle::LocalClient) => {
-            commits::before_output();
-            Ok(())
-        }
-        _ => Ok(()),
-    }
+    logins::before_output::<MariaDb>(handle)
 }
 
-fn refuse(socket: c_int) -> Errno {
-    audit::REFUSAL.set(Some("remote connections require TLS"));
-    let payload = [&[0xff], &TLS_REQUIRED.to_le_bytes()[..], TLS_REQUIRED_TEXT].concat();
-    notify(
-        socket,
-        &[&[payload.len() as u8, 0, 0, ERROR_SEQUENCE], &payload[..]].concat(),
-    );
-    disconnect(socket)
-}
-
-fn disconnect(socket: c_int) -> Errno {
-    // SAFETY: the call takes no memory, and MariaDB keeps the socket open.
-    unsafe { libc::shutdown(socket, libc::SHUT_RDWR) };
-    Errno::PIPE
-}
-
-/// Sends a short message. A peer that has gone does not need it.
-fn notify(socket: c_int, message: &[u8]) {
-    // SAFETY: pointer and length are those of a slice.
-    unsafe {
-        calls::send(
-            socket,
-            message.as_ptr().cast(),
-            message.len(),
-            libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT,
-        )
-    };
+/// Whether a DB proxy admits this user, for an authentication plugin, which also sees `COM_CHANGE_USER`.
+///
+/// # Safety
+/// `connection` must belong to this thread's login.
+pub(crate) unsafe fn admit_on(connection: *mut Connection, user: &[u8]) -> bool {
+    // `MYSQL_PLUGIN_VIO_INFO` begins with the protocol and the socket.
+    let mut info: [c_int; 8] = [-1; 8];
+    // SAFETY: see above. The array is larger than that structure.
+    unsafe { ((*connection).describe)(connection, info.as_mut_ptr()) };
+    logins::admit::<MariaDb>(info[1], user)
 }
 
 /// Whether this thread's session has passed authentication, which gives it the user and host of an account.

@@ -10,8 +10,8 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::null_mut;
 
+use innodb_messages::Need;
 use libc::FILE;
-use mariadb_messages::Need;
 
 use crate::calls::{self, errno_of, told};
 use crate::paths::within;
@@ -33,11 +33,17 @@ unsafe extern "C" {
     fn fopencookie(cookie: *mut c_void, mode: *const c_char, functions: StreamFunctions) -> *mut FILE;
 }
 
+#[unsafe(no_mangle)]
+unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut FILE {
+    // SAFETY: the arguments are the caller's, and both are strings.
+    unsafe { open(path, mode).unwrap_or_else(|| innodb_library::isolation::open_stream(path, mode)) }
+}
+
 /// Opens the list as `fopen` does. The result is `None` for any other file.
 ///
 /// # Safety
 /// Both arguments must be C strings.
-pub(crate) unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*mut FILE> {
+unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*mut FILE> {
     // SAFETY: see above. The stream owns the boxed file until it calls `close`.
     unsafe {
         let (instance, name) = within(libc::AT_FDCWD, path)?;

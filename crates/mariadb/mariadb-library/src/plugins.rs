@@ -182,7 +182,7 @@ pub(crate) fn built_in(name: &CStr) -> Option<*mut *mut Plugin> {
 /// Where the instance process answers requests about logins.
 pub(crate) fn socket() -> io::Result<PathBuf> {
     let instance = instance().ok_or(io::ErrorKind::NotConnected)?;
-    Ok(instance.setup.folder.join(login_messages::SOCKET))
+    Ok(instance.folder.join(login_messages::SOCKET))
 }
 
 /// # Safety

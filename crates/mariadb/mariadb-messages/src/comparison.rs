@@ -1,7 +1,5 @@
 //! How the messages of the background comparison reach the library of another server: as a statement without an effect.
 
-/// A message fits into one page, together with the state of the binlog.
-pub const MESSAGE_BYTES_MAX: usize = 16_000;
 /// The report of a difference begins with these words.
 pub const DIFFERENCE: &str = "the comparison has found a difference in ";
 /// The number changes whenever the same data would get another checksum.

@@ -4,9 +4,9 @@ use innodb_page::Malformed;
 
 /// The length of a block. LSNs count its header and its checksum too.
 pub const BLOCK_BYTES: usize = 512;
-const HEADER_BYTES: usize = 12;
+pub(crate) const HEADER_BYTES: usize = 12;
 const CHECKSUM: usize = BLOCK_BYTES - 4;
-const PAYLOAD_BYTES: u64 = (CHECKSUM - HEADER_BYTES) as u64;
+pub(crate) const PAYLOAD_BYTES: u64 = (CHECKSUM - HEADER_BYTES) as u64;
 /// Block numbers count from 1 to this, and then the next epoch begins.
 const EPOCH_BLOCKS: u64 = 1 << 30;
 /// Beyond it an LSN would have more than 63 bits.
@@ -64,8 +64,7 @@ impl<'a> Block<'a> {
         bytes[4..6].copy_from_slice(&(end as u16).to_be_bytes());
         bytes[8..12].copy_from_slice(&(1 + (index / EPOCH_BLOCKS) as u32).to_be_bytes());
         bytes[HEADER_BYTES..CHECKSUM][..self.payload.len()].copy_from_slice(self.payload);
-        let checksum = crc32c::crc32c(&bytes[..CHECKSUM]);
-        bytes[CHECKSUM..].copy_from_slice(&checksum.to_be_bytes());
+        seal(&mut bytes);
         bytes
     }
 
@@ -73,6 +72,12 @@ impl<'a> Block<'a> {
     pub(crate) fn is_full(&self) -> bool {
         self.payload.len() as u64 == PAYLOAD_BYTES
     }
+}
+
+/// Sets the checksum of a block.
+pub(crate) fn seal(bytes: &mut [u8; BLOCK_BYTES]) {
+    let checksum = crc32c::crc32c(&bytes[..CHECKSUM]);
+    bytes[CHECKSUM..].copy_from_slice(&checksum.to_be_bytes());
 }
 
 /// How many bytes of payload precede an LSN.

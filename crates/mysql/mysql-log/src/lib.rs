@@ -3,6 +3,8 @@
 //! | module | job |
 //! |---|---|
 //! | `block` | the blocks of 512 bytes, and how LSNs count them |
+//! | [`file`] | the header of a file, and the log that a server starts on |
+//! | [`page`] | the checksums of a page |
 //! | `tail` | from blocks to complete mini-transactions |
 //! | `record`, `record_type` | their records |
 //! | `change` | what a record does to a page |
@@ -15,8 +17,10 @@
 
 mod block;
 mod change;
+pub mod file;
 mod index;
 mod input;
+pub mod page;
 mod record;
 mod record_type;
 mod tail;

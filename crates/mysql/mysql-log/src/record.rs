@@ -10,6 +10,8 @@ use crate::record_type::RecordType;
 const IS_ALONE: u8 = 0x80;
 /// This byte ends a mini-transaction of several records.
 const GROUP_END: u8 = 31;
+/// InnoDB fills its log with this byte in order to leave a file.
+const FILLER: u8 = 32;
 
 const CORRUPT_INDEXES: u8 = 1;
 const AUTO_INCREMENT: u8 = 2;
@@ -23,6 +25,15 @@ pub struct Record<'a> {
     pub record_type: RecordType,
     /// What it says.
     pub body: Body<'a>,
+    /// All of it.
+    pub bytes: &'a [u8],
+}
+
+impl Record<'_> {
+    /// Its bytes as a mini-transaction of its own.
+    pub fn alone(&self) -> Vec<u8> {
+        [&[self.bytes[0] | IS_ALONE], &self.bytes[1..]].concat()
+    }
 }
 
 /// What a record is about.
@@ -90,7 +101,7 @@ impl<'a> Iterator for Records<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         while !self.0.0.is_empty() {
             match Entry::decode(&mut self.0) {
-                Ok(Entry::GroupEnd) => {}
+                Ok(Entry::GroupEnd | Entry::Filler) => {}
                 Ok(Entry::Alone(record) | Entry::Grouped(record)) => return Some(Ok(record)),
                 Err(error) => {
                     self.0 = Input(&[]);
@@ -107,6 +118,7 @@ pub(crate) enum Entry<'a> {
     Alone(Record<'a>),
     Grouped(Record<'a>),
     GroupEnd,
+    Filler,
 }
 
 /// Whether a mini-transaction ends with an entry.
@@ -119,7 +131,10 @@ pub(crate) enum Boundary {
 impl<'a> Entry<'a> {
     #[inline]
     pub(crate) fn decode(input: &mut Input<'a>) -> Decoded<Entry<'a>> {
-        let first = input.u8()?;
+        let (whole, first) = (input.0, input.u8()?);
+        if first & !IS_ALONE == FILLER {
+            return Ok(Entry::Filler);
+        }
         if first == GROUP_END {
             return Ok(Entry::GroupEnd);
         }
@@ -127,6 +142,7 @@ impl<'a> Entry<'a> {
         let record = Record {
             record_type,
             body: Body::decode(record_type, input)?,
+            bytes: &whole[..whole.len() - input.0.len()],
         };
         Ok(if first & IS_ALONE == 0 {
             Entry::Grouped(record)
@@ -137,8 +153,9 @@ impl<'a> Entry<'a> {
 
     pub(crate) fn boundary(&self, is_first: bool) -> Decoded<Boundary> {
         match (self, is_first) {
-            (Entry::Grouped(_), _) => Ok(Boundary::Inside),
-            (Entry::Alone(_), true) | (Entry::GroupEnd, false) => Ok(Boundary::End),
+            (Entry::Grouped(_), _) | (Entry::Filler, false) => Ok(Boundary::Inside),
+            // A group of fillers has no record before its end.
+            (Entry::Alone(_) | Entry::Filler, true) | (Entry::GroupEnd, _) => Ok(Boundary::End),
             _ => Err(DecodeError::Malformed("a mini-transaction does not end as it began")),
         }
     }

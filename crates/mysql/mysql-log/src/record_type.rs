@@ -14,6 +14,13 @@ macro_rules! record_types {
             /// In the order of their numbers.
             pub const ALL: &[RecordType] = &[$(RecordType::$name),*];
 
+            /// What errors call it.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(RecordType::$name => stringify!($name),)*
+                }
+            }
+
             #[inline]
             pub(crate) fn decode(number: u8) -> Decoded<RecordType> {
                 match number {

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mariadb_messages::socket::{CLIENTS, NEXT_ORPHAN};
+use innodb_messages::socket::{CLIENTS, NEXT_ORPHAN};
 use mariadb_session::layout::VERSION;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;

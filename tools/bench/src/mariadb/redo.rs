@@ -7,7 +7,8 @@ use anyhow::Result;
 use engine::Engine;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{FileChange, MiniTransaction, RECORDS_OFFSET};
-use innodb_redo::{Cutter, FileId, MariaDb};
+use innodb_redo::{Cutter, MariaDb};
+use innodb_volume::FileId;
 use mariadb_tests::Stock;
 use mariadb_tests::sysbench::Sysbench;
 use units::Lsn;
@@ -26,10 +27,11 @@ pub fn changes_a_second() -> Result<f64> {
         cutter.read(next.records(), |space, change| {
             made.extend(matches!(change, FileChange::Create(_)).then_some(space))
         })?;
-        cutter.cut(next.records(), (file.len() - log.len()) as u64, |id, record| {
+        cutter.cut(next.records(), (file.len() - log.len()) as u64, |redo| {
+            let id = redo.id;
             if made.contains(&id.space) {
                 let (count, mut bytes) = (places.len(), Vec::new());
-                record.encode(&mut bytes);
+                innodb_volume::VolumeRecord::Redo(redo).encode(&mut bytes);
                 changes.push((FileId::page_of(id), *places.entry(id).or_insert(count), bytes));
             }
             anyhow::Ok(())

@@ -28,11 +28,14 @@ const AREAS: &[Area] = &[
     Area::new("integrations", "local-models model-gateway service-messages"),
     Area::new(
         "mariadb",
-        "compute-mariadb innodb-log innodb-page innodb-redo mariadb mariadb-library mariadb-messages mariadb-programs \
-         sql-dump",
+        "compute-innodb compute-mariadb innodb-library innodb-log innodb-messages innodb-page innodb-redo innodb-volume mariadb \
+         mariadb-library mariadb-messages mariadb-programs sql-dump",
     ),
     Area::new("migration", "pg-datadir"),
-    Area::new("mysql", "innodb-page mysql mysql-log mysql-redo"),
+    Area::new(
+        "mysql",
+        "compute-innodb compute-mysql innodb-library innodb-messages innodb-page innodb-volume mysql mysql-library mysql-log mysql-redo",
+    ),
     Area::new("network", "pg-session proxy"),
     Area::new("operations", "borealis command-line packaging pg-settings telemetry"),
     Area::new("pooling", "proxy"),

@@ -13,7 +13,7 @@ use crate::steps;
 /// The program whose top-level modules are areas.
 const SYSTEM: &str = "system";
 /// The programs whose tests each get a process, because each starts a cluster.
-const CLUSTER_PROGRAMS: [&str; 3] = [SYSTEM, "mariadb", "upgrade"];
+const CLUSTER_PROGRAMS: [&str; 4] = [SYSTEM, "mariadb", "mysql", "upgrade"];
 /// The system tests whose names begin like this also run on the newest version in `make test`, even if they are long tests otherwise.
 const ON_NEWEST: &[&str] = &[
     "postgresql::compare_mode::every_page_read_back",

@@ -6,7 +6,7 @@ use api_service::{Action, Call, Input};
 use cluster_records::engine_name::Series;
 use cluster_records::layout::CLUSTERS_MAX;
 use compute::config::READERS_MAX;
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use control_api::parameters::InstanceClass;
 use control_api::scaling::{Acu, SERVERLESS_CLASS};
 use serde_json::{Value, json};
@@ -122,9 +122,9 @@ fn describe_versions(call: &Call<'_>) -> Result<Value> {
 
 fn describe_options(call: &Call<'_>) -> Result<Value> {
     let (input, engine) = (call.input, names::engine(call.input.required("Engine")?)?);
-    let license = match engine {
-        EngineName::Postgresql => "postgresql-license",
-        EngineName::Mariadb => "general-public-license",
+    let license = match engine.dialect() {
+        Dialect::Postgresql => "postgresql-license",
+        Dialect::Mysql => "general-public-license",
     };
     let mut versions = Vec::new();
     for series in names::offered_series().filter(|series| series.engine() == engine) {

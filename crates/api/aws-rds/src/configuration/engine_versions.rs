@@ -10,7 +10,7 @@ use api_service::{Host, Input, refuse};
 use cluster_config::installed;
 use cluster_records::engine_name::Series;
 use control_api::Error;
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use control_api::parameters::GetEngineVersion;
 
 use crate::model::db_cluster::DbCluster;
@@ -28,7 +28,7 @@ struct Cache(Mutex<Vec<(Series, Instant, Option<String>)>>);
 pub(crate) fn major(series: Series) -> String {
     match series {
         Series::Postgresql(major) => major.to_string(),
-        Series::Mariadb(_) => "8.0".to_owned(),
+        _ => "8.0".to_owned(),
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Optio
         return Ok(series);
     }
     let oldest = implied_series(engine);
-    if engine == EngineName::Mariadb || installed_release(host, oldest)?.is_some() {
+    if engine.dialect() == Dialect::Mysql || installed_release(host, oldest)?.is_some() {
         return Ok(oldest);
     }
     let newest = host.run(
@@ -148,14 +148,17 @@ pub(crate) fn resolve(series: Series, installed: &str, requested: Option<&str>) 
             .ok()
             .filter(|_| text.len() <= 2 && !text.starts_with('+'))
     };
-    let version = match (engine, requested.filter(|text| !["", major.as_str()].contains(text))) {
-        (EngineName::Postgresql, None) => installed,
-        (EngineName::Mariadb, None) => MYSQL_DEFAULT,
-        (EngineName::Postgresql, Some(version)) => {
+    let version = match (
+        engine.dialect(),
+        requested.filter(|text| !["", major.as_str()].contains(text)),
+    ) {
+        (Dialect::Postgresql, None) => installed,
+        (Dialect::Mysql, None) => MYSQL_DEFAULT,
+        (Dialect::Postgresql, Some(version)) => {
             let minor = |text: &str| number(text.strip_prefix(major.as_str())?.strip_prefix('.')?);
             (minor(version)? <= minor(installed)?).then_some(version)?
         }
-        (EngineName::Mariadb, Some(version)) => {
+        (Dialect::Mysql, Some(version)) => {
             let (minor, patch) = version.strip_prefix(MYSQL_PREFIX)?.split_once('.')?;
             number(minor).and(number(patch)).and(Some(version))?
         }

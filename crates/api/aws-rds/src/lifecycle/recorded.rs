@@ -4,7 +4,7 @@ use anyhow::Result;
 use api_service::{Call, Host, Input, refuse};
 use cluster_records::events;
 use control_api::clusters::Event;
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use serde_json::{Value, json};
 
 use crate::lifecycle::options::one_of;
@@ -127,9 +127,9 @@ fn configure_monitoring(input: Input<'_>, recorded: &mut Recorded) -> Result<()>
 }
 
 fn configure_exports(input: Input<'_>, engine: EngineName, recorded: &mut Recorded) -> Result<()> {
-    let known: &[&str] = match engine {
-        EngineName::Postgresql => &["iam-db-auth-error", "instance", "postgresql"],
-        EngineName::Mariadb => &[
+    let known: &[&str] = match engine.dialect() {
+        Dialect::Postgresql => &["iam-db-auth-error", "instance", "postgresql"],
+        Dialect::Mysql => &[
             "audit",
             "error",
             "general",

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
 use cluster_records::engine_name::{MariadbMajor, Series};
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
@@ -123,31 +123,34 @@ fn is_identifier(text: &str) -> bool {
 
 /// The API's name for an engine.
 pub(crate) const fn engine_name(engine: EngineName) -> &'static str {
-    match engine {
-        EngineName::Postgresql => "aurora-postgresql",
-        EngineName::Mariadb => "aurora-mysql",
+    match engine.dialect() {
+        Dialect::Postgresql => "aurora-postgresql",
+        Dialect::Mysql => "aurora-mysql",
     }
 }
 
 /// The series that serves an `EngineVersion`, or `None` if there is none.
 pub(crate) fn series_of(engine: EngineName, version: &str) -> Option<Series> {
-    match engine {
-        EngineName::Postgresql => Series::of_version(engine, version.parse().ok()?),
-        EngineName::Mariadb => Some(implied_series(engine)),
+    match engine.dialect() {
+        Dialect::Postgresql => Series::of_version(engine, version.parse().ok()?),
+        Dialect::Mysql => Some(implied_series(engine)),
     }
 }
 
 /// The series of a record without a version. Aurora's versions do not tell the series of MariaDB apart, so the host's own serves them.
 pub(crate) fn implied_series(engine: EngineName) -> Series {
     match engine {
-        EngineName::Postgresql => Series::new(engine, None),
         EngineName::Mariadb => Series::Mariadb(MariadbMajor::preferred()),
+        _ => Series::new(engine, None),
     }
 }
 
 /// One series for each of Aurora's major versions.
 pub(crate) fn offered_series() -> impl Iterator<Item = Series> {
-    Series::all().filter(|series| series_of(series.engine(), &series.version().to_string()) == Some(*series))
+    let is_meant = |series: &Series| engine(engine_name(series.engine())).is_ok_and(|meant| meant == series.engine());
+    Series::all()
+        .filter(is_meant)
+        .filter(|series| series_of(series.engine(), &series.version().to_string()) == Some(*series))
 }
 
 /// The engine that serves this value of the parameter `Engine`.

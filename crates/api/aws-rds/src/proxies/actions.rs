@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api_service::{Action, Call, Host, listing, refuse};
 use cluster_records::identity::new_id;
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use control_api::time::Time;
 use serde_json::{Value, json};
 
@@ -113,9 +113,9 @@ fn require_unique(others: &[Proxy], Proxy { name, .. }: &Proxy) -> Result<()> {
 }
 
 fn family_of(engine: EngineName) -> &'static str {
-    match engine {
-        EngineName::Postgresql => "POSTGRESQL",
-        EngineName::Mariadb => "MYSQL",
+    match engine.dialect() {
+        Dialect::Postgresql => "POSTGRESQL",
+        Dialect::Mysql => "MYSQL",
     }
 }
 

@@ -7,7 +7,7 @@ use api_service::{ApiError, Call, Host, Input, refuse};
 use aws_ec2::attachments;
 use cluster_config::setup::configuration;
 use cluster_records::engine_name::{EngineFacts, Feature};
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use serde_json::{Value, json};
 
 use crate::config::PROXY_AUTH_BYTES_MAX;
@@ -66,9 +66,9 @@ pub(super) fn configure(call: &Call<'_>, proxy: &mut Proxy) -> Result<()> {
 }
 
 fn check_auth(host: &Host, auth: Input<'_>, engine: EngineName) -> Result<()> {
-    let method = match engine {
-        EngineName::Postgresql => "POSTGRES_SCRAM_SHA_256",
-        EngineName::Mariadb => "MYSQL_NATIVE_PASSWORD",
+    let method = match engine.dialect() {
+        Dialect::Postgresql => "POSTGRES_SCRAM_SHA_256",
+        Dialect::Mysql => "MYSQL_NATIVE_PASSWORD",
     };
     let reason = "The database server checks the passwords.";
     require_value(auth, "AuthScheme", "SECRETS", reason)?;

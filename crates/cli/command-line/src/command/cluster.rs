@@ -18,7 +18,7 @@ use crate::owner::continue_here_as_owner;
 use crate::session::Session;
 
 pub const HELP: &str = "\
-A directory starts with the cluster main, and can have others of either engine. They share the storage nodes, the control process
+A directory starts with the cluster main, and can have others of any engine. They share the storage nodes, the control process
 and the agent. Each has its own volume, instances, endpoints and settings; `--cluster NAME` selects one for any command. A stopped
 cluster runs no server, also after `down` and `up`. Its volume is still repaired, and it can be cloned and backtracked.
 
@@ -43,7 +43,7 @@ pub enum ClusterCommand {
     Create {
         #[command(flatten)]
         new: NewClusterArguments,
-        /// The database engine: postgresql or mariadb.
+        /// The database engine: postgresql, mariadb, or mysql with --engine-version 8.4. Without that version, mysql means MariaDB.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
         /// The major version, such as 17 or 11.8, or a minimum release of PostgreSQL, such as 17.10 [default: newest PostgreSQL, or the system's MariaDB]
@@ -135,7 +135,7 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
             }
             let request = CreateCluster {
                 options: new.options(),
-                engine,
+                engine: engine.meant_with(engine_version),
                 engine_version,
                 readers_count: readers,
                 writers_count: writers,

@@ -3,11 +3,9 @@
 mod audit;
 mod maintenance;
 pub(super) mod parameters;
-mod references;
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use anyhow::Result;
 use cluster_records::events;
@@ -18,15 +16,27 @@ use compute_mariadb::config::Config;
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
 use control_api::hosts::{ClientCommand, CredentialsPath};
-use control_api::{Error, ErrorCode, fail, require};
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Engine, Files, GREETING_LIMIT, Maintenance, NO_SERVER, Running, environment_text, variables};
+use super::option_files::{self, OPTIONS, OptionFiles, invalid, quoted};
+use super::{Engine, Files, Maintenance, ParameterRules, Roots, Running, Series};
 use crate::settings_bundle::{Bundle, Purpose};
-use references::ROOTS;
 
-const PREFIX: &str = "BOREALIS_MARIADB_";
+const ROOTS: &Roots = &[
+    (FILE, OPTIONS),
+    (settings::MANAGED_FILE, OPTIONS),
+    (ENVIRONMENT_FILE, OPTIONS),
+];
+const FILES: OptionFiles = OptionFiles {
+    title: "MariaDB",
+    prefix: "BOREALIS_MARIADB_",
+    file: FILE,
+    environment_file: ENVIRONMENT_FILE,
+    without_jobs: "\n[mariadbd]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_slave_start = ON\n",
+    roots: ROOTS,
+    refusal,
+};
 const SETTINGS: &str = "\
 # MariaDB's settings. `borealis reload` applies changes, and lists those that need `borealis restart`.
 # What Borealis owns (innodb_flush_log_at_trx_commit, datadir, port ...) cannot be changed here.
@@ -34,9 +44,6 @@ const SETTINGS: &str = "\
 #innodb_buffer_pool_size = 128M
 #require_secure_transport = on
 ";
-/// What a copy of a database must not do a second time. It stands last in both files: `up` may replace the second.
-const WITHOUT_JOBS: &str =
-    "\n[mariadbd]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_slave_start = ON\n";
 
 pub(super) struct MariaDb;
 
@@ -46,8 +53,7 @@ impl Engine for MariaDb {
     }
 
     fn environment(&self) -> Result<Option<(&'static str, String)>> {
-        let lines = variables(PREFIX)?.iter().map(line).collect::<Result<_>>()?;
-        Ok(environment_text(lines).map(|text| (ENVIRONMENT_FILE, text)))
+        FILES.environment()
     }
 
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()> {
@@ -62,6 +68,18 @@ impl Engine for MariaDb {
         read.is_ok_and(|settings| settings.has(name))
     }
 
+    fn later_files(&self) -> &'static [&'static str] {
+        &[ENVIRONMENT_FILE]
+    }
+
+    fn query_logs(&self) -> &'static [&'static str] {
+        &settings::QUERY_LOGS
+    }
+
+    fn parameter_rules(&self, _: &Layout, series: Series) -> Result<Box<dyn ParameterRules>> {
+        Ok(Box::new(parameters::Rules(series.mariadb_major().programs())))
+    }
+
     fn parameters_file(&self) -> &'static str {
         settings::MANAGED_FILE
     }
@@ -71,12 +89,7 @@ impl Engine for MariaDb {
     }
 
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
-        Bundle::collect(
-            layout.directory(),
-            ROOTS,
-            &[super::data_directory_alias(layout)?],
-            purpose,
-        )
+        FILES.bundle(layout, purpose)
     }
 
     fn inherit_settings(
@@ -86,16 +99,7 @@ impl Engine for MariaDb {
         with_jobs: bool,
         archived: Option<&Files>,
     ) -> Result<Vec<String>> {
-        let bundle = match archived {
-            Some(files) => Bundle::from_backup(files),
-            None => self.settings_files(like, Purpose::Clone)?,
-        };
-        let mut relocated = bundle.relocate(ROOTS, layout.directory());
-        for name in [FILE, ENVIRONMENT_FILE] {
-            let text = relocated.files.entry(name.into()).or_default();
-            *text = with_or_without_jobs(text, with_jobs);
-        }
-        relocated.write(layout.directory())
+        FILES.inherit(like, layout, with_jobs, archived)
     }
 
     /// The hosts of accounts are the rules, and `admin` may come from any.
@@ -136,12 +140,7 @@ impl Engine for MariaDb {
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
-        let Ok(mut server) = TcpStream::connect(("127.0.0.1", port)) else {
-            return Ok(false);
-        };
-        server.set_read_timeout(Some(GREETING_LIMIT))?;
-        // The endpoint's own refusals come later than that.
-        Ok(server.read_exact(&mut [0]).is_ok())
+        option_files::answers(port)
     }
 
     fn client(
@@ -172,9 +171,8 @@ impl Engine for MariaDb {
         }
     }
 
-    /// The client ends with the same code for a wrong statement as without a connection.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
-        Ok((code != 0 && TcpStream::connect(("127.0.0.1", port)).is_err()).then_some(NO_SERVER))
+        Ok(option_files::client_hint(port, code))
     }
 }
 
@@ -217,49 +215,13 @@ pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
     }
 }
 
-/// A variable as a line of MariaDB's settings.
-fn line((variable, value): &(String, String)) -> Result<String> {
-    let name = variable[PREFIX.len()..].to_ascii_lowercase();
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    require!(
-        is_name,
-        InvalidConfiguration,
-        "{variable}: no setting of MariaDB has such a name"
-    );
-    require!(
-        !value.contains(['\n', '\r']),
-        InvalidConfiguration,
-        "{variable}: a setting is one line"
-    );
-    match refusal(&name) {
-        Some(reason) => {
-            fail!(InvalidConfiguration, "{variable}: {name} is set by Borealis: {reason}"; "remove the setting")
-        }
-        None => Ok(format!("{name} = {}", quoted(value))),
-    }
-}
-
-/// The error for a reason why MariaDB cannot start.
-fn invalid(reason: String) -> anyhow::Error {
-    Error::from_text(ErrorCode::InvalidConfiguration, &reason).into()
-}
-
-fn quoted(value: &str) -> String {
-    format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
-}
-
-fn with_or_without_jobs(text: &[u8], with_jobs: bool) -> Vec<u8> {
-    let own = text.strip_suffix(WITHOUT_JOBS.as_bytes()).unwrap_or(text);
-    [own, if with_jobs { b"" } else { WITHOUT_JOBS.as_bytes() }].concat()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_variable_stays_one_value_and_what_borealis_owns_is_refused() {
-        let given = |name: &str, value: &str| line(&(format!("{PREFIX}{name}"), value.to_owned()));
+        let given = |name: &str, value: &str| FILES.line(&(format!("{}{name}", FILES.prefix), value.to_owned()));
         assert_eq!(
             given("INIT_CONNECT", r#"a "b" # \"#).unwrap(),
             r#"init_connect = "a \"b\" # \\""#
@@ -275,8 +237,8 @@ mod tests {
 
     #[test]
     fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_on_request() {
-        let clone = with_or_without_jobs(b"event_scheduler = ON", false);
-        assert_eq!(with_or_without_jobs(&clone, false), clone);
-        assert_eq!(with_or_without_jobs(&clone, true), b"event_scheduler = ON");
+        let clone = FILES.with_or_without_jobs(b"event_scheduler = ON", false);
+        assert_eq!(FILES.with_or_without_jobs(&clone, false), clone);
+        assert_eq!(FILES.with_or_without_jobs(&clone, true), b"event_scheduler = ON");
     }
 }

@@ -76,6 +76,15 @@ impl Engine for PostgreSql {
             .is_some()
     }
 
+    fn later_files(&self) -> &'static [&'static str] {
+        use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA};
+        &[AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA]
+    }
+
+    fn parameter_rules(&self, layout: &Layout, series: super::Series) -> Result<Box<dyn super::ParameterRules>> {
+        Ok(Box::new(parameters::Rules::new(layout, series.postgresql_major())))
+    }
+
     fn parameters_file(&self) -> &'static str {
         compute_postgresql::settings_files::MANAGED_SETTINGS
     }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use cluster_records::files::make_folder;
 use cluster_records::layout::{Cluster, Layout};
-use compute_mariadb::settings::QUERY_LOGS;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::engine::EngineName;
 use server_user::acl::{self, Grantee, Permission};
@@ -98,7 +97,7 @@ fn open_folders(layout: &Layout, engine: EngineName, user: ServerUser) -> Result
     for name in SEARCHED_FOLDERS {
         grant(&directory.join(name), server, Permission::Search)?;
     }
-    for log in QUERY_LOGS.iter().filter(|_| engine == EngineName::Mariadb) {
+    for log in crate::engines::of(engine).query_logs() {
         let path = directory.join(log);
         let created = File::options().append(true).create(true).open(&path);
         created.with_context(|| format!("create {}", path.display()))?;

@@ -10,19 +10,18 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::admission;
-use crate::installed;
-use crate::shared_volumes::SharedVolumes;
 use anyhow::{Context, Result};
 use cluster_records::addresses::AddressBook;
-use cluster_records::engine_name::EngineName;
 use cluster_records::engine_name::Major;
 use cluster_records::layout::{Cluster, InstanceEntry, Layout, StorageEntry, write_atomically};
 use cluster_records::links::{Role, direct_socket};
 use compute::capacity::RangeMax;
-use compute::config::Readers;
-use compute::config::StorageAddress;
+use compute::config::{Readers, StorageAddress};
 use compute::topology::Identifiers;
+use control_api::engine::Dialect;
+
+use crate::shared_volumes::SharedVolumes;
+use crate::{admission, installed};
 pub use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use metadata_store::ControlConfig;
@@ -214,9 +213,9 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),
-        protocol: match cluster.engine {
-            EngineName::Postgresql => Protocol::Postgresql,
-            EngineName::Mariadb => Protocol::Mysql,
+        protocol: match cluster.engine.dialect() {
+            Dialect::Postgresql => Protocol::Postgresql,
+            Dialect::Mysql => Protocol::Mysql,
         },
         leading_writer: cluster.has_several_writers().then(Default::default),
         writer_file: within(settings.writer_file),

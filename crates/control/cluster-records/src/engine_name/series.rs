@@ -16,6 +16,8 @@ pub enum Series {
     Postgresql(Major),
     /// One series of MariaDB.
     Mariadb(MariadbMajor),
+    /// MySQL 8.4.
+    Mysql,
 }
 
 impl Series {
@@ -26,13 +28,17 @@ impl Series {
             .unwrap_or(match engine {
                 EngineName::Postgresql => Series::Postgresql(Major::V15),
                 EngineName::Mariadb => Series::Mariadb(MariadbMajor::V10_11),
+                EngineName::Mysql => Series::Mysql,
             })
     }
 
     /// Every series. Those of one engine are in ascending order.
     pub fn all() -> impl DoubleEndedIterator<Item = Series> {
         let postgresql = Major::ALL.map(Series::Postgresql);
-        postgresql.into_iter().chain(MariadbMajor::ALL.map(Series::Mariadb))
+        postgresql
+            .into_iter()
+            .chain(MariadbMajor::ALL.map(Series::Mariadb))
+            .chain([Series::Mysql])
     }
 
     /// The series to which it can be upgraded, oldest first.
@@ -49,10 +55,7 @@ impl Series {
     pub fn of_version(engine: EngineName, version: EngineVersion) -> Option<Series> {
         match engine {
             EngineName::Postgresql => Major::from_number(version.major).map(Series::Postgresql),
-            EngineName::Mariadb => MariadbMajor::ALL
-                .map(Series::Mariadb)
-                .into_iter()
-                .find(|series| series.version() == version),
+            _ => Series::all().find(|series| series.engine() == engine && series.version() == version),
         }
     }
 
@@ -61,6 +64,7 @@ impl Series {
         match self {
             Series::Postgresql(_) => EngineName::Postgresql,
             Series::Mariadb(_) => EngineName::Mariadb,
+            Series::Mysql => EngineName::Mysql,
         }
     }
 
@@ -73,7 +77,7 @@ impl Series {
     pub fn postgresql_major(self) -> Major {
         match self {
             Series::Postgresql(major) => major,
-            Series::Mariadb(_) => Major::V15,
+            _ => Major::V15,
         }
     }
 
@@ -81,7 +85,7 @@ impl Series {
     pub fn mariadb_major(self) -> MariadbMajor {
         match self {
             Series::Mariadb(major) => major,
-            Series::Postgresql(_) => MariadbMajor::preferred(),
+            _ => MariadbMajor::preferred(),
         }
     }
 
@@ -90,6 +94,7 @@ impl Series {
         let (major, minor) = match self {
             Series::Postgresql(major) => (major.number(), None),
             Series::Mariadb(major) => (major.numbers().0, Some(major.numbers().1)),
+            Series::Mysql => (8, Some(4)),
         };
         EngineVersion { major, minor }
     }
@@ -99,6 +104,7 @@ impl Series {
         match self {
             Series::Postgresql(major) => major.engine_id(),
             Series::Mariadb(major) => major.engine_id(),
+            Series::Mysql => EngineId::MYSQL_8_4,
         }
     }
 }
@@ -143,7 +149,7 @@ mod tests {
     #[test]
     fn records_keep_their_series_and_omit_the_first_of_each_engine() {
         let stored = Vec::from_iter(Series::all().map(|series| serde_json::to_string(&series.stored()).unwrap()));
-        assert_eq!(stored, ["null", "16", "17", "18", "null", "1108"]);
+        assert_eq!(stored, ["null", "16", "17", "18", "null", "1108", "null"]);
         for (series, text) in Series::all().zip(stored) {
             assert_eq!(
                 Series::new(series.engine(), serde_json::from_str(&text).unwrap()),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::settings::check_password;
-use crate::engine::EngineName;
+use crate::engine::{Dialect, EngineName};
 use crate::error::Error;
 use crate::require;
 
@@ -43,9 +43,9 @@ impl SetMasterUser {
     /// Refuses what the engine would refuse. This needs no cluster.
     pub fn check(&self, engine: EngineName) -> Result<(), Error> {
         let name = self.name.to_ascii_lowercase();
-        let (is_reserved, system_databases): (bool, &[&str]) = match engine {
-            EngineName::Postgresql => (name.starts_with("pg_"), &["template0", "template1"]),
-            EngineName::Mariadb => (false, &["information_schema", "mysql", "performance_schema", "sys"]),
+        let (is_reserved, system_databases): (bool, &[&str]) = match engine.dialect() {
+            Dialect::Postgresql => (name.starts_with("pg_"), &["template0", "template1"]),
+            Dialect::Mysql => (false, &["information_schema", "mysql", "performance_schema", "sys"]),
         };
         let is_reserved =
             is_reserved || (self.privileges == MasterPrivileges::Restricted && RESERVED_NAMES.contains(&&*name));
@@ -93,7 +93,7 @@ mod tests {
                 database,
                 privileges: MasterPrivileges::Restricted,
             };
-            EngineName::ALL.map(|engine| user.check(engine).is_ok())
+            [EngineName::Postgresql, EngineName::Mariadb].map(|engine| user.check(engine).is_ok())
         };
         assert_eq!(accepts("App_1", "postgres"), [true, true]);
         assert_eq!(accepts("pg_app", "shop"), [false, true]);

@@ -45,7 +45,7 @@ fn parameters(request: &SetSqlAudit, context: &Context<'_>) -> Result<ChangePara
     let layout = context.layout()?;
     let series = Cluster::load(&layout)?.series();
     let engine = series.engine();
-    let mut set = engines::parameter_rules(&layout, series).audit_parameters(&layout, &request.classes)?;
+    let mut set = engines::parameter_rules(&layout, series)?.audit_parameters(&layout, &request.classes)?;
     // Any parameter of MariaDB's plugin would load it, even one that switches it off.
     if request.classes.is_empty() && engine == EngineName::Mariadb {
         let managed = parameters::read(&layout, engine, None)?.parameters;

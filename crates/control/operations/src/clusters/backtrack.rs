@@ -331,6 +331,7 @@ fn pending_changes(engine: EngineName) -> String {
     let changes = match engine {
         EngineName::Postgresql => "disables all subscriptions",
         EngineName::Mariadb => "resets the binlog, which stops its replicas, and stops replication into the cluster",
+        EngineName::Mysql => "leaves replication into the cluster stopped",
     };
     format!("the next start {changes}")
 }

@@ -7,7 +7,7 @@ use cluster_records::hosts::{FIRST_HOST, Hosts};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::Error;
 use control_api::encryption::{DescribeEncryption, Encryption};
-use control_api::engine::EngineName;
+use control_api::engine::{Dialect, EngineName};
 use daemon_clients::agent_protocol::AgentRequest;
 use daemon_clients::keys::protocol::{HostReport, HostRequest};
 use daemon_clients::keys::{self, KeyFile};
@@ -127,14 +127,14 @@ async fn unencrypted_clones(layout: &Layout) -> Result<Vec<String>> {
 
 /// `docs/operate/encryption.md` says where these are.
 fn unencrypted_files(engine: EngineName) -> Vec<String> {
-    let of_engine: &[&str] = match engine {
-        EngineName::Postgresql => &[
+    let of_engine: &[&str] = match engine.dialect() {
+        Dialect::Postgresql => &[
             "local WAL",
             "temporary files and tables",
             "unlogged tables",
             "sequences saved at shutdown",
         ],
-        EngineName::Mariadb => &[
+        Dialect::Mysql => &[
             "temporary files and tables",
             "local binlogs",
             "local copies of table definitions and of tables outside InnoDB",

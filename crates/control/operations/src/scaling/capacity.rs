@@ -78,7 +78,9 @@ impl Change for SetCapacity {
         if let Ok(layout) = context.layout()
             && context.cluster.is_some()
         {
-            Cluster::load(&layout)?.require_single_writer("cannot be serverless")?;
+            let cluster = Cluster::load(&layout)?;
+            cluster.engine.require(Feature::Serverless)?;
+            cluster.require_single_writer("cannot be serverless")?;
         }
         if range.pause_after_seconds.is_some() {
             require_standalone(&context.layout()?, "cannot pause; pass --pause-after never")?;

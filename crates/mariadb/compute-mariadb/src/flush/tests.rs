@@ -1,21 +1,26 @@
+use std::collections::BTreeMap;
+
 use engine::{Engine, Touch};
+use innodb_log::page::PAGE_BYTES;
 use innodb_redo::MariaDb;
 use units::PageKey;
+use wire_format::Item;
 
 use super::*;
 
+const PAGE: u64 = PAGE_BYTES as u64;
 const INNODB_LSN: u64 = 20_000;
 
 /// A builder, and the pages that its flushes make.
 struct Volume {
-    flushes: FlushBuilder,
+    flushes: MariadbFlushes,
     pages: BTreeMap<PageKey, Vec<u8>>,
 }
 
 impl Volume {
     fn new() -> Volume {
         Volume {
-            flushes: FlushBuilder::new(Default::default(), (Lsn::from_raw(100), INNODB_LSN), None),
+            flushes: MariadbFlushes::new(Default::default(), (Lsn::from_raw(100), INNODB_LSN), None),
             pages: BTreeMap::new(),
         }
     }
@@ -48,14 +53,14 @@ impl Volume {
     }
 
     fn log(&mut self, records: &[u8]) -> Result<(), FlushError> {
-        let (start, mut log) = (self.flushes.innodb_lsn, records.to_vec());
+        let (start, mut log) = (self.flushes.builder.innodb_lsn, records.to_vec());
         MiniTransaction::seal(&mut log, 0, 1);
         self.ship(&[Change::Log { start, log: &log }])
     }
 
     /// What the next writer epoch would find in a file.
     fn read(&self, path: &[u8]) -> Option<Vec<u8>> {
-        let directory = Directory::of(self.flushes.records.catalog.read().blobs()).unwrap();
+        let directory = Directory::of(self.flushes.builder.catalog().read().blobs()).unwrap();
         let file = directory.find(path)?;
         let page = |block| self.pages.get(&file.fork().page(block)).cloned();
         let bytes = (0..).flat_map(|block| page(block).unwrap_or(vec![0; PAGE_BYTES]));
@@ -98,7 +103,7 @@ fn a_plain_file_reads_as_on_a_disk_after_any_writes_and_cuts() {
     ];
     volume.ship(&changes).unwrap();
     assert_eq!((volume.read(b"t.MYD"), volume.pages.len()), (None, 0));
-    assert_eq!(volume.flushes.records.catalog.read().blocks(), 0);
+    assert_eq!(volume.flushes.builder.catalog().read().blocks(), 0);
 }
 
 #[test]
@@ -110,7 +115,7 @@ fn a_tablespace_takes_pages_from_its_first_record_to_the_one_that_deletes_it() {
     volume.ship(&[Change::Opened { handle, path }]).unwrap();
     let file = volume.read(path).unwrap();
     assert_eq!((file.len() as u64, innodb_log::page::space(&file)), (length, Some(7)));
-    assert_eq!(innodb_log::page::lsn(&file), Some(volume.flushes.innodb_lsn));
+    assert_eq!(innodb_log::page::lsn(&file), Some(volume.flushes.builder.innodb_lsn));
     volume.log(b"\x9b\x07\x00./a/t.ibd").unwrap();
     volume.log(&[0x12, 7, 1]).unwrap();
     assert_eq!((volume.read(path), volume.pages.len()), (None, 0));
@@ -126,7 +131,7 @@ fn merged_redo_makes_the_same_pages_as_a_flush_for_each_mini_transaction() {
     let (mut random, mut blocks) = (random(), 4);
     let mut below = |limit: u8| random(limit.into()) as u8;
     for step in 0..20_000 {
-        let (start, mut log) = (merged.flushes.innodb_lsn, Vec::new());
+        let (start, mut log) = (merged.flushes.builder.innodb_lsn, Vec::new());
         for _ in 0..=below(3) {
             let (block, at, byte) = (below(blocks), 40 + below(40), below(255));
             // These are FREE_PAGE, INIT_PAGE, MEMMOVE, and a WRITE with a second one at a relative offset.
@@ -160,7 +165,7 @@ fn the_pages_of_a_tablespace_that_never_got_its_file_go() {
     volume.flushes.remove_unborn();
     volume.ship(&[]).unwrap();
     assert_eq!(
-        (volume.flushes.records.catalog.read().blocks(), volume.pages.len()),
+        (volume.flushes.builder.catalog().read().blocks(), volume.pages.len()),
         (0, 0)
     );
 }

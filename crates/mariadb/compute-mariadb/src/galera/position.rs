@@ -11,7 +11,7 @@ use std::rc::Rc;
 use compute::pages::PageSource;
 use innodb_log::PageId;
 use innodb_log::page::Page;
-use innodb_redo::FileId;
+use innodb_volume::FileId;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

@@ -7,13 +7,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use compute_innodb::local::{TEMPORARY, make_file};
+use compute_innodb::options::plain_options;
 use mariadb_programs::Major;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
 use crate::galera_settings::timeout_ms;
-use crate::local::{TEMPORARY, make_file};
-use crate::settings::{Settings, plain_options};
+use crate::settings::Settings;
 
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 

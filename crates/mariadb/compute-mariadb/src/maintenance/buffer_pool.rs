@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use compute_innodb::options::{buffer_pool_mib, size};
 use mariadb_messages::memory::Report;
 use server_user::impersonate;
 use units::EngineId;
@@ -13,7 +14,6 @@ use units::EngineId;
 use super::live_settings::{APPLIED_OPTIONS, BUFFER_POOL, by_name, lock_changes};
 use super::session::Session;
 use crate::config::MemorySource;
-use crate::settings::{buffer_pool_mib, size};
 
 /// The room for row locks grows in steps of this size.
 const LOCK_STEP_BYTES: u64 = 256 << 20;

@@ -12,16 +12,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use compute::files;
-use mariadb_messages::{DATA, Setup};
+use compute_innodb::local::make_file;
+use compute_innodb::options::plain_name;
+use compute_innodb::process::path_argument;
+use innodb_messages::DATA;
+use mariadb_messages::Setup;
 use mariadb_programs::Major;
 use server_user::impersonate;
 
 use super::built_ins;
 use super::session::{Session, literal};
 use crate::config::{LIBRARY, MemorySource};
-use crate::local::make_file;
-use crate::process::path_argument;
-use crate::settings::{self, FILE, InstanceSource, Settings, plain_name};
+use crate::settings::{self, FILE, InstanceSource, Settings};
 
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const REPLACEMENT_POLL: Duration = Duration::from_millis(100);

@@ -2,10 +2,10 @@
 //!
 //! It is stored as a view of a constant. Unlike a changed row, that statement succeeds on every replica, even outside of Borealis.
 
+use compute_innodb::options::{plain_options, size};
 use mariadb_messages::maintenance::RETENTION_VIEW;
 
 use crate::config::BINLOG_RETENTION;
-use crate::settings::{plain_options, size};
 
 /// A statement that runs another one if a period was ever set. That one gets an expression for the hours, which may be null.
 pub(super) fn if_stored(statement: impl FnOnce(&str) -> String) -> String {

@@ -3,7 +3,7 @@
 //! Invariant: it returns each group that ends after the reader's position once and in order, until it returns an error.
 
 use innodb_log::page::PAGE_BYTES;
-use innodb_redo::VolumeRecord;
+use innodb_volume::VolumeRecord;
 
 use crate::binlog::{Event, Splitter};
 use crate::binlog_state::{self, BinlogState};
@@ -93,8 +93,8 @@ impl Follower {
 
 #[cfg(test)]
 mod tests {
-    use innodb_redo::FileId;
-    use mariadb_messages::Statement::{Began, Ended, Unlogged};
+    use innodb_messages::Statement::{Began, Ended, Unlogged};
+    use innodb_volume::FileId;
 
     use super::*;
     use crate::binlog::tests::{beginning, ddl, transaction};

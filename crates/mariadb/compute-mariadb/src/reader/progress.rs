@@ -72,7 +72,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Serves [`mariadb_messages::socket::CATCH_UP`] until it is dropped.
+    /// Serves [`innodb_messages::socket::CATCH_UP`] until it is dropped.
     pub(super) async fn serve(&self, listener: UnixListener, writer: DurableEnd) {
         loop {
             let mut waiting = vec![accept(|| listener.accept()).await.0];

@@ -6,13 +6,13 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use compute_innodb::local::TEMPORARY;
+use compute_innodb::process::path_argument;
 use rustix::fs::{Mode, OFlags};
 
 use super::source::{FIRST_POSITION, USER};
 use crate::config::Config;
-use crate::local::TEMPORARY;
 use crate::maintenance::Session;
-use crate::process::path_argument;
 
 /// The SQL thread rewrites this file after each event group.
 const POSITION_FILE: &str = "relay-log.info";

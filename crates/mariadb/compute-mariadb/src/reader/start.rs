@@ -3,14 +3,14 @@
 use std::io;
 
 use compute::database::ReaderStart;
+use compute_innodb::local::Local;
+use compute_innodb::pages;
 use innodb_log::page::PAGE_BYTES;
-use mariadb_messages::PAGES_MAX;
+use innodb_messages::PAGES_MAX;
 
 use super::follower::Follower;
 use crate::binlog::Splitter;
 use crate::binlog_state::{self, BinlogState};
-use crate::local::Local;
-use crate::pages;
 
 /// A follower for the log after the reader's position, which may lie within an event group.
 pub(crate) async fn follower_at(start: &ReaderStart<'_>, local: &Local) -> io::Result<Follower> {

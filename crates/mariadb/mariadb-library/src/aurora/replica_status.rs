@@ -5,7 +5,7 @@
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 use std::io;
 
-use mariadb_messages::{Answer, Question};
+use innodb_messages::{Answer, Question};
 use serde_json::Value;
 
 use crate::instance::instance;

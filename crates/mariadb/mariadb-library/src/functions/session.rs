@@ -119,7 +119,7 @@ impl Session {
     pub(super) fn gateway(&self) -> Result<Connection<impl FnMut(BorrowedFd<'_>, Interest) -> Waited>, Failure> {
         self.check_for_kill()?;
         let instance = instance().ok_or_else(|| Failure::new(Class::Unavailable, "the server has no instance"))?;
-        let socket = instance.setup.folder.join(service_messages::SOCKET);
+        let socket = instance.folder.join(service_messages::SOCKET);
         Connection::open(&socket, |socket: BorrowedFd<'_>, interest| self.wait(socket, interest))
     }
 

@@ -13,13 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use mariadb_messages::comparison::{self, DIFFERENCE, MESSAGE_BYTES_MAX};
-use parts::Part;
-use snapshot::{Snapshot, View};
+use innodb_messages::COMPARISON_BYTES_MAX;
+use mariadb_messages::comparison::{self, DIFFERENCE};
 
 use crate::instance::locked;
 use crate::restrictions::session::statement_of;
 use crate::thd::{Commands, Session};
+use parts::Part;
+use snapshot::{Snapshot, View};
 
 /// A round begins no further part after this time.
 const ROUND_TIME: Duration = Duration::from_millis(40);
@@ -121,7 +122,7 @@ fn run_round(pending: &mut Vec<Part>, send: fn(Message) -> Option<()>) -> Option
 fn compute(view: &View<'_>, round: u64, pending: &mut Vec<Part>) -> Checksums {
     let (began, mut checksums) = (Instant::now(), Vec::new());
     while began.elapsed() < ROUND_TIME
-        && encode(round, Some(&checksums)).len() + PART_BYTES_MAX <= MESSAGE_BYTES_MAX
+        && encode(round, Some(&checksums)).len() + PART_BYTES_MAX <= COMPARISON_BYTES_MAX
         && let Some(part) = pending.pop()
     {
         let mut following = Vec::new();

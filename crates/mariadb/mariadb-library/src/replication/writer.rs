@@ -9,13 +9,12 @@ use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mariadb_messages::{Change, Statement};
+use innodb_messages::{Change, Statement};
 
 use super::comparison::{self, Message};
 use super::definitions::{Changing, is_ddl, is_replicated_ddl};
-use super::server;
 use super::variables::{self, Assignment};
-use super::{read_only, unrepeatable};
+use super::{read_only, server, unrepeatable};
 use crate::instance::{instance, locked};
 use crate::tables::{self, Handler, Kind};
 use crate::thd::{Commands, Session, THD, XA_STEPS};

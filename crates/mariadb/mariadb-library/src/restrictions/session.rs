@@ -7,7 +7,6 @@ use std::sync::LazyLock;
 use mariadb_messages::Role;
 use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
 
-use crate::instance::instance;
 use crate::symbols::function;
 use crate::thd::command_number;
 
@@ -48,7 +47,7 @@ impl Restricted {
     /// This thread's session, if it is restricted.
     pub(super) fn current() -> Option<Restricted> {
         // The upgrade expects other errors from the views that it tries to update with their definer's privileges.
-        instance().filter(|instance| instance.setup.role != Role::Upgrader)?;
+        crate::setup::role().filter(|role| *role != Role::Upgrader)?;
         // SAFETY: the session is this thread's own.
         let session = unsafe {
             Some((SERVER.current_session)())

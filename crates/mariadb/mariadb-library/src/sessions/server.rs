@@ -155,7 +155,7 @@ pub(super) struct Current {
 
 impl Server for Current {
     fn history(&self) -> &[u8] {
-        instance().map_or(&[], |instance| instance.setup.history.as_bytes())
+        instance().map_or(&[], |_| crate::setup::setup().history.as_bytes())
     }
 
     fn account(&self) -> Option<Account> {
@@ -186,7 +186,7 @@ impl Server for Current {
     }
 
     fn is_reader(&self) -> bool {
-        instance().is_some_and(|instance| instance.setup.role == Role::Reader)
+        crate::setup::role() == Some(Role::Reader)
     }
 
     fn take_assigned_settings(&self) -> Vec<String> {

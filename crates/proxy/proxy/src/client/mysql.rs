@@ -1,5 +1,5 @@
 //! Clients of MariaDB. Its server speaks first, so the endpoint holds a client without a word, and then hands its socket to the
-//! library in the writer (`mariadb_messages::socket::CLIENTS`). No byte of theirs reaches a port that another program may have,
+//! library in the writer (`innodb_messages::socket::CLIENTS`). No byte of theirs reaches a port that another program may have,
 //! or passes through the proxy unless the instance is on another host.
 //!
 //! Invariant: a client is given to a second server only when the first one is done with it.
@@ -12,7 +12,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use mariadb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
+use innodb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
 use mariadb_session::DetachedSession;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

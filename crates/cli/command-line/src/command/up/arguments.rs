@@ -26,6 +26,7 @@ Examples:
   borealis up --engine-version 17                    with PostgreSQL 17
   borealis up --import /var/lib/postgresql/15/main   with the data of a stopped PostgreSQL
   borealis up --engine mariadb                       with MariaDB, on port 3307
+  borealis up --engine mysql --engine-version 8.4    with MySQL, on port 3307
   borealis up --ports 20000-20099                    with all ports but the cluster endpoint's in this range
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a PostgreSQL setting, which is stored
   borealis up --listen 10.0.0.5 --allow 10.0.0.0/24  for clients on other machines, which must use TLS
@@ -116,7 +117,7 @@ struct NetworkArguments {
 #[derive(Args)]
 #[command(next_help_heading = "Fixed when the cluster is created")]
 struct CreationArguments {
-    /// The database engine: postgresql or mariadb [default: postgresql]
+    /// The database engine: postgresql, mariadb, or mysql with --engine-version 8.4. Without that version, mysql means MariaDB [default: postgresql]
     #[arg(long, value_name = "ENGINE")]
     engine: Option<EngineName>,
     /// The major version, such as 17 or 11.8, or a minimum release of PostgreSQL, such as 17.10 [default: newest PostgreSQL, or the system's MariaDB]
@@ -181,7 +182,7 @@ impl UpArguments {
         let creation = self.creation;
         Ok(StartHost {
             import: creation.import.source()?,
-            engine: creation.engine,
+            engine: creation.engine.map(|engine| engine.meant_with(creation.engine_version)),
             engine_version: creation.engine_version,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use cluster_config::installed;
 use cluster_config::setup::{additional, writers};
-use cluster_records::engine_name::{EngineFacts, Series};
+use cluster_records::engine_name::{EngineFacts, Feature, Series};
 use cluster_records::layout::Layout;
 use compute::config::READERS_MAX;
 use control_api::clusters::{CreateCluster, CreatedCluster};
@@ -38,6 +38,9 @@ fn prepare(context: &Context<'_>, request: &CreateCluster) -> Result<(Creation, 
         LimitExceeded,
         "a cluster has at most {READERS_MAX} readers"
     );
+    if readers_count != 0 {
+        engine.require(Feature::Readers)?;
+    }
     let find = |source| Import::find(context, source, *engine, request.engine_version);
     let import = request.import.as_ref().map(find).transpose()?;
     let version = request

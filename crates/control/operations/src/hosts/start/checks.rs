@@ -129,6 +129,9 @@ fn engine(request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
     if let Some(count) = request.writers.filter(|_| existing.is_some()) {
         cluster_config::setup::writers::check_count(engine, count, request.readers)?;
     }
+    if Some(0) < request.readers {
+        engine.require(Feature::Readers)?;
+    }
     if !request.creation.initdb_arguments.is_empty() {
         engine.require(Feature::Initdb)?;
     }

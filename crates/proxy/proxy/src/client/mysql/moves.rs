@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mariadb_messages::socket::RESUMED_CLIENT;
+use innodb_messages::socket::RESUMED_CLIENT;
 use mariadb_session::{DetachedSession, Fate, PinReason};
 use metadata_store::message::Instance;
 use pg_session::fields;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mariadb_messages::socket::CATCH_UP;
+use innodb_messages::socket::CATCH_UP;
 use metadata_store::message::Instance;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;

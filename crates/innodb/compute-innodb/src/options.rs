@@ -1,0 +1,92 @@
+//! Option files, which both servers read in the same way.
+
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// The servers' own default.
+const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
+
+/// Settings that only Borealis sets, each with its reason, and its argument where all instances have the same. A name that ends with
+/// `_` stands for all that begin so.
+pub type Owned = [(&'static str, &'static str, &'static str)];
+
+/// The arguments that these settings have.
+pub fn arguments(owned: &Owned) -> impl Iterator<Item = &'static str> {
+    owned
+        .iter()
+        .map(|(_, _, argument)| *argument)
+        .filter(|argument| !argument.is_empty())
+}
+
+/// Why a person cannot set this.
+pub fn refusal(owned: &Owned, spelled: &str) -> Option<&'static str> {
+    let (name, _) = plain_name(spelled);
+    let is_it = |owned: &str| name == owned || owned.ends_with('_') && name.starts_with(owned);
+    owned
+        .iter()
+        .find(|(owned, ..)| is_it(owned))
+        .map(|(_, reason, _)| *reason)
+}
+
+/// One name for all ways to spell a setting, and whether that spelling switches it off.
+pub fn plain_name(spelled: &str) -> (String, bool) {
+    let name = spelled.to_ascii_lowercase().replace('-', "_");
+    let name = name.strip_prefix("loose_").unwrap_or(&name);
+    match ["skip_", "disable_"].iter().find_map(|off| name.strip_prefix(off)) {
+        Some(name) => (name.to_owned(), true),
+        None => (name.strip_prefix("enable_").unwrap_or(name).to_owned(), false),
+    }
+}
+
+/// The plain name and the value of each line `--name[=value]`, in lower case. A switch without a value is `on` or `off`.
+pub fn plain_options(lines: &str) -> impl Iterator<Item = (String, String)> {
+    lines.lines().filter_map(|line| line.strip_prefix("--")).map(|option| {
+        let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
+        let (name, is_off) = plain_name(spelled);
+        (name, if is_off { "off" } else { value }.to_ascii_lowercase())
+    })
+}
+
+/// The text of an option file without a byte order mark, or what is `given` in its place. `None`: there is no such file.
+pub fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, String> {
+    let file = match given.map_or_else(|| std::fs::read(path), |given| Ok(given.into())) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(|error| format!("{}: {error}", path.display()))?,
+    };
+    if file.contains(&0) {
+        return Err(format!("{} is no plain text: save it as UTF-8", path.display()));
+    }
+    Ok(Some(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file).to_vec()))
+}
+
+/// Has a server's `my_print_defaults` read this text, with all that it includes. Returns one line `--name[=value]` for each option.
+pub fn expand(reader: &Path, arguments: &[&str], directory: &Path, text: &[u8]) -> std::io::Result<String> {
+    // Not a pipe, and not one that others may write: the server passes over such files.
+    let mut file = std::fs::File::from(rustix::fs::memfd_create("settings", rustix::fs::MemfdFlags::CLOEXEC)?);
+    rustix::fs::fchmod(&file, rustix::fs::Mode::RUSR)?;
+    file.write_all(text)?;
+    let output = Command::new(reader)
+        .arg("--defaults-file=/dev/stdin")
+        .args(arguments)
+        .current_dir(directory)
+        .stdin(Stdio::from(file))
+        .output()?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(std::io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
+    }
+}
+
+/// The bytes of a size such as `96M`.
+pub fn size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
+    let mut units = ["", "k", "m", "g"].iter();
+    let power = units.position(|known| unit.eq_ignore_ascii_case(known))?;
+    number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
+}
+
+/// The default size of the buffer pool for this much memory.
+pub fn buffer_pool_mib(memory_bytes: u64) -> u64 {
+    (memory_bytes / 4).max(BUFFER_POOL_BYTES_MIN) >> 20
+}

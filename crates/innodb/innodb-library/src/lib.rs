@@ -1,0 +1,36 @@
+//! What the libraries inside MariaDB and MySQL have in common. `LD_PRELOAD` puts their functions in the place of those of the C library
+//! by which a server reaches its data directory and its clients.
+//!
+//! This crate replaces the functions that need no knowledge of the server. Each library builds the others from the parts here.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`instance`], [`durability`] | the connections to the instance process, the one order of all changes, and the waits for them |
+//! | [`names`], [`paths`] | calls that take a path, and whether that lies in the data directory |
+//! | [`contents`], [`handles`] | calls that take an open file, and which file that is |
+//! | [`pages`] | InnoDB's pages come from the volume |
+//! | [`clients`], [`logins`] | the endpoint's clients, whom the server accepts as its own |
+//! | [`isolation`] | TLS files and root's logins, for a server that runs as a user of its own |
+//! | [`read_lease`] | answers wait while the writer has no read lease |
+//! | [`calls`], [`patches`], [`symbols`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
+//!
+//! Invariants:
+//! - A sync returns when the volume has every change before it, or never: without its instance the server ends at once.
+//! - The log and the tablespaces are open for reading only, so a write that comes around the library fails.
+//! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
+
+pub mod calls;
+pub mod clients;
+pub mod contents;
+pub mod durability;
+pub mod handles;
+pub mod instance;
+pub mod isolation;
+pub mod logins;
+pub mod names;
+pub mod pages;
+pub mod patches;
+pub mod paths;
+pub mod read_lease;
+pub mod symbols;
+pub mod threads;

@@ -1,0 +1,52 @@
+//! MySQL's half of the instance process: all that [`compute`] asks of an engine, on top of [`compute_innodb`].
+//!
+//! | module | job |
+//! |---|---|
+//! | `database`, `server` | MySQL on this host, and one run of it |
+//! | [`programs`], [`config`], [`settings`] | where things are, and what MySQL is told |
+//! | `import` | what a new volume begins with |
+//! | `flush` | from InnoDB's log to flushes |
+//! | `metadata` | the counters that only the log has |
+//! | [`accounts`], [`maintenance`] | the accounts that Borealis manages; reloads and password resets |
+//! | `server_log` | what `mysqld` says |
+
+pub mod accounts;
+pub mod config;
+mod database;
+mod flush;
+mod import;
+pub mod maintenance;
+mod metadata;
+pub mod programs;
+mod server;
+mod server_log;
+pub mod settings;
+
+use std::net::SocketAddr;
+
+use compute::InstanceError;
+use compute::config::Instance;
+use supervision::Daemon;
+use tokio::sync::watch;
+
+use config::Config;
+use database::MySql;
+
+/// Runs an instance of MySQL until `stop` says so. Must be called on the process's main thread: the parent-death signal of MySQL
+/// follows it.
+pub fn run(
+    instance: Instance,
+    config: Config,
+    metrics_address: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Daemon<InstanceError> {
+    Box::pin(async move {
+        let (folder, database) = (config.folder.clone(), MySql::new(config, &instance));
+        let ended = compute::run(instance, database, metrics_address, stop).await;
+        // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
+        if let Err(error) = server_user::impersonate(|| compute_innodb::local::remove_all(&folder)) {
+            tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
+        }
+        ended
+    })
+}

@@ -1,0 +1,194 @@
+//! What MySQL is told: Borealis's defaults, then `DIR/mysql.cnf`, the environment of `up`, and last what Borealis owns.
+
+use std::path::Path;
+
+use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_options};
+
+use crate::programs;
+
+/// A person's settings, in the cluster's directory.
+pub const FILE: &str = "mysql.cnf";
+/// Those from the environment of `up`.
+pub const ENVIRONMENT_FILE: &str = "config/mysql-environment.cnf";
+/// The default general query log and slow query log, in the cluster's directory.
+pub const QUERY_LOGS: [&str; 2] = ["log/mysql-general.log", "log/mysql-slow.log"];
+
+const DURABILITY: &str = "a commit returns when the volume has it";
+const CALLS: &str = "the library has to see every read and write of InnoDB";
+const PAGES: &str = "storage nodes make plain pages of 16 KiB from the redo log";
+const PLACES: &str = "all data is in the volume, and the instance's folder is disposable";
+const ENDPOINT: &str = "clients come through the cluster endpoint (`up --port`)";
+const ENCRYPTION: &str = "the volume has the log, not the files; `borealis encryption` encrypts that";
+const HISTORY: &str = "a clone or a backtrack would give replication another history";
+
+pub(crate) const OWNED: &Owned = &[
+    (
+        "innodb_flush_log_at_trx_commit",
+        DURABILITY,
+        "--innodb-flush-log-at-trx-commit=1",
+    ),
+    ("innodb_flush_method", DURABILITY, "--innodb-flush-method=fsync"),
+    ("innodb_dedicated_server", DURABILITY, ""),
+    ("innodb_doublewrite", "no page is written", "--innodb-doublewrite=0"),
+    ("innodb_force_recovery", "there is no recovery", ""),
+    (
+        "innodb_read_only",
+        "it would show rows that were never committed; `read_only` works",
+        "",
+    ),
+    ("innodb_use_native_aio", CALLS, "--innodb-use-native-aio=0"),
+    ("innodb_redo_log_archive_dirs", CALLS, ""),
+    ("clone", CALLS, "--loose-clone=OFF"),
+    ("innodb_page_size", PAGES, ""),
+    ("innodb_checksum_algorithm", PAGES, ""),
+    ("innodb_log_checksums", PAGES, ""),
+    ("innodb_change_buffering", PAGES, "--innodb-change-buffering=none"),
+    (
+        "innodb_default_row_format",
+        "a table has to name any other format itself",
+        "",
+    ),
+    ("innodb_redo_log_encrypt", ENCRYPTION, ""),
+    ("innodb_undo_log_encrypt", ENCRYPTION, ""),
+    ("default_table_encryption", ENCRYPTION, ""),
+    (
+        "innodb_undo_log_truncate",
+        "the undo tablespaces are made with the volume",
+        "--innodb-undo-log-truncate=OFF",
+    ),
+    ("innodb_data_file_path", PLACES, ""),
+    ("innodb_data_home_dir", PLACES, ""),
+    ("innodb_directories", PLACES, ""),
+    ("innodb_undo_directory", PLACES, ""),
+    (
+        "innodb_log_group_home_dir",
+        PLACES,
+        "--innodb-log-group-home-dir=../temporary",
+    ),
+    (
+        "innodb_temp_data_file_path",
+        PLACES,
+        "--innodb-temp-data-file-path=../temporary/ibtmp1:12M:autoextend",
+    ),
+    ("innodb_temp_tablespaces_dir", PLACES, ""),
+    (
+        "innodb_buffer_pool_dump_at_shutdown",
+        PLACES,
+        "--innodb-buffer-pool-dump-at-shutdown=OFF",
+    ),
+    (
+        "innodb_buffer_pool_load_at_startup",
+        PLACES,
+        "--innodb-buffer-pool-load-at-startup=OFF",
+    ),
+    (
+        "persisted_globals_load",
+        "settings belong in mysql.cnf",
+        "--persisted-globals-load=OFF",
+    ),
+    ("datadir", PLACES, ""),
+    ("chroot", PLACES, ""),
+    ("symbolic_links", PLACES, ""),
+    ("pid_file", PLACES, ""),
+    ("socket", PLACES, ""),
+    ("daemonize", "the instance process runs the server", ""),
+    ("init_file", "Borealis runs its own statements at each start", ""),
+    (
+        "grant_tables",
+        "`borealis password reset` restores the administrator",
+        "",
+    ),
+    ("log_bin", HISTORY, "--skip-log-bin"),
+    ("replica_start", HISTORY, "--skip-replica-start"),
+    ("log_error", "`borealis logs writer` shows it", "--skip-log-error"),
+    ("user", "each cluster has its own user", ""),
+    ("port", ENDPOINT, ""),
+    ("bind_address", ENDPOINT, ""),
+    ("admin_address", ENDPOINT, ""),
+    ("networking", ENDPOINT, ""),
+    ("mysqlx", ENDPOINT, "--loose-mysqlx=OFF"),
+];
+
+/// Why a person cannot set this.
+pub fn refusal(spelled: &str) -> Option<&'static str> {
+    options::refusal(OWNED, spelled)
+}
+
+/// The settings of one start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Settings {
+    /// What people have set, as one file.
+    own: Vec<u8>,
+    /// The same with all inclusions, as lines `--name[=value]`.
+    pub(crate) options: String,
+}
+
+impl Settings {
+    /// Reads the files in the cluster's directory as MySQL will. A new `environment` takes the place of that which was kept. The error
+    /// says what a person has to change.
+    pub fn read(directory: &Path, environment: Option<&str>) -> Result<Settings, String> {
+        let mut own = Vec::new();
+        for (name, given) in [(FILE, None), (ENVIRONMENT_FILE, environment)] {
+            let file = options::read_file(&directory.join(name), given)?.unwrap_or_default();
+            own.extend([b"[mysqld]\n", &file[..], b"\n"].concat());
+        }
+        let options = options::expand(
+            &programs::beside_server("my_print_defaults"),
+            &["--show", "mysqld", "server", "mysqld-8.4"],
+            directory,
+            &own,
+        );
+        let options = options.map_err(|error| format!("{FILE} cannot be read: {error}"))?;
+        for (name, _) in plain_options(&options) {
+            if let Some(reason) = refusal(&name) {
+                return Err(format!(
+                    "{}: {name} is set by Borealis: {reason}; remove it",
+                    directory.join(FILE).display()
+                ));
+            }
+        }
+        Ok(Settings { own, options })
+    }
+
+    /// Whether they have this setting, which is given by its plain name.
+    pub fn has(&self, name: &str) -> bool {
+        plain_options(&self.options).any(|(own, _)| own == name)
+    }
+
+    /// The file that MySQL reads, with defaults for this much memory. Its paths are seen from the data directory.
+    pub(crate) fn file(&self, memory_bytes: u64) -> Vec<u8> {
+        let (buffer_pool_mib, [general_log, slow_log]) = (buffer_pool_mib(memory_bytes), QUERY_LOGS);
+        let defaults = format!(
+            "[mysqld]\n\
+             innodb_buffer_pool_size = {buffer_pool_mib}M\n\
+             # The log's files are never written and never replayed, and a long log spares checkpoints.\n\
+             innodb_redo_log_capacity = 4G\n\
+             innodb_log_write_ahead_size = 512\n\
+             innodb_extend_and_initialize = OFF\n\
+             innodb_validate_tablespace_paths = OFF\n\
+             general_log_file = ../../../{general_log}\n\
+             slow_query_log_file = ../../../{slow_log}\n\
+             # No name of a file follows the host's.\n\
+             relay_log = relay\n\
+             skip_name_resolve = ON\n\
+             # Some builds have another default.\n\
+             character_set_server = utf8mb4\n"
+        );
+        [defaults.as_bytes(), &self.own].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_argument_of_borealis_can_be_set_by_a_person() {
+        for argument in options::arguments(OWNED) {
+            assert!(
+                refusal(argument[2..].split('=').next().unwrap()).is_some(),
+                "{argument}"
+            );
+        }
+    }
+}

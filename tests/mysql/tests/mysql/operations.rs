@@ -1,0 +1,109 @@
+//! Clones, backtracks, restores, settings and passwords.
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{checked, error_of, replace_writer, sql, up};
+
+const TABLE: &str = "CREATE DATABASE shop; USE shop; CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT, body TEXT);
+    INSERT t WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 900) SELECT n, REPEAT(MD5(n), 50) FROM s;
+    ALTER TABLE t ADD KEY (body(99)); INSERT t VALUES (5000, ''); DELETE FROM t WHERE id = 5000";
+const NEXT_ID: &str = "INSERT shop.t (body) VALUES (''); SELECT LAST_INSERT_ID()";
+
+/// The URL in a command's output.
+fn endpoint(output: &str) -> Result<&str> {
+    (output.split_whitespace().find(|word| word.starts_with("mysql://")))
+        .with_context(|| format!("no endpoint in {output:?}"))
+}
+
+#[test]
+fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
+    let Some(cluster) = up("y-time", &[])? else {
+        return Ok(());
+    };
+    let url = cluster.url();
+    cluster.back_up_beside()?;
+    sql(url, TABLE)?;
+    let (before, status) = (checked(url, "shop")?, cluster.status()?);
+    let lsn = status["volume"]["durable_lsn"].as_str().context("an LSN")?;
+    sql(url, "DROP DATABASE shop")?;
+    cluster.borealis(&["backup", "now"])?;
+
+    for command in ["clone", "restore"] {
+        let output = cluster.borealis(&[command, command, "--at", lsn])?;
+        let copy = endpoint(&output)?;
+        assert_eq!(checked(copy, "shop")?, before, "{command}");
+        assert_eq!(
+            sql(copy, &format!("{NEXT_ID}; SELECT @@event_scheduler"))?,
+            "5001\nOFF",
+            "{command}"
+        );
+        let (_, address) = copy.rsplit_once('@').context("an address")?;
+        let error = error_of(sql(&format!("mysql://admin:{}@{address}", cluster.password()), "DO 0"));
+        ensure!(error.contains("Access denied"), "{error}");
+    }
+    cluster.borealis(&["backtrack", "--to", lsn])?;
+    assert_eq!(checked(url, "shop")?, before);
+    assert_eq!(sql(url, NEXT_ID)?, "5001");
+    Ok(())
+}
+
+#[test]
+fn settings_are_reloaded_and_no_statement_locks_the_owner_out() -> Result<()> {
+    let Some(mut cluster) = up("y-settings", &[])? else {
+        return Ok(());
+    };
+    let file = cluster.directory().join("mysql.cnf");
+    for (text, reason) in [
+        ("innodb-doublewrite = on", "is set by Borealis"),
+        ("max_conections = 9", "max_conections"),
+    ] {
+        std::fs::write(&file, text)?;
+        let error = cluster.refusal(&["reload"])?;
+        ensure!(error.contains(reason), "{error}");
+    }
+    std::fs::write(
+        &file,
+        "\u{feff}max_connections = 77\r\nsort-buffer-size = 1M\r\nback_log = 9\r\n",
+    )?;
+    let output = cluster.borealis(&["reload"])?;
+    ensure!(
+        output.contains("back_log") && !output.contains("max_connections"),
+        "{output}"
+    );
+    assert_eq!(
+        sql(cluster.url(), "SELECT @@max_connections, @@sort_buffer_size")?,
+        "77\t1048576"
+    );
+
+    sql(cluster.url(), "DROP USER 'borealis.maintenance'@localhost")?;
+    replace_writer(&cluster, &["restart"])?;
+    sql(cluster.url(), "DROP USER admin")?;
+    cluster.borealis(&["password", "reset"])?;
+    cluster.connect()?;
+    let mut client = cluster.borealis_command(&["sql"]);
+    let output = client
+        .args(["--", "-Ne", "SELECT @@back_log, CURRENT_USER()"])
+        .output()?;
+    assert_eq!(String::from_utf8(output.stdout)?, "9\tadmin@%\n");
+    Ok(())
+}
+
+#[test]
+fn the_log_shrinks_while_it_is_written() -> Result<()> {
+    let Some(cluster) = up("y-capacity", &[])? else {
+        return Ok(());
+    };
+    let url = cluster.url();
+    sql(url, TABLE)?;
+    // InnoDB fills the rest of its current file, and the statements have more log than the new capacity.
+    sql(
+        url,
+        "SET GLOBAL innodb_redo_log_capacity = 8388608; UPDATE shop.t SET body = REPEAT(MD5(id), 900)",
+    )?;
+    let is_resized = |_: &_| Ok(sql(url, "SHOW STATUS LIKE 'Innodb_redo_log_resize_status'")?.ends_with("OK"));
+    cluster.wait_for("the smaller log", harness::SOON, is_resized)?;
+    let before = checked(url, "shop")?;
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(checked(url, "shop")?, before);
+    Ok(())
+}

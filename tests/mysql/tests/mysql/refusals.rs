@@ -1,0 +1,92 @@
+//! What the volume cannot keep, and the features that MySQL lacks.
+
+use anyhow::{Result, ensure};
+
+use crate::{checked, error_of, replace_writer, sql, up};
+
+const TABLES: &str = "CREATE DATABASE d; USE d; CREATE TABLE t (id INT PRIMARY KEY, j JSON); INSERT t VALUES (1, '{\"a\": \"ä\"}');
+    CREATE TABLE old (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT; INSERT old VALUES (1);
+    CREATE TABLE parts (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT PARTITION BY HASH (id) PARTITIONS 2;
+    CREATE TABLESPACE shared; CREATE TABLE within TABLESPACE shared AS SELECT 1; CREATE TABLE plain ENGINE = MyISAM AS SELECT 2";
+const STATEMENTS: [(&str, &str); 12] = [
+    (
+        "ALTER INSTANCE DISABLE INNODB REDO_LOG",
+        "does not support switching the redo log",
+    ),
+    (
+        "CREATE TABLE c (n INT) ROW_FORMAT = COMPRESSED",
+        "does not support compressed",
+    ),
+    (
+        "CREATE TABLE c (n INT) COMPRESSION = 'zlib'",
+        "Punch hole not supported",
+    ),
+    ("ALTER TABLE t KEY_BLOCK_SIZE = 8", "does not support compressed"),
+    (
+        "CREATE UNDO TABLESPACE u ADD DATAFILE 'u.ibu'",
+        "does not support further undo",
+    ),
+    ("CREATE TABLE c (n INT) DATA DIRECTORY = '/tmp'", "known"),
+    (
+        "ALTER TABLE old ADD n INT, ALGORITHM = INSTANT",
+        "INSTANT is not supported",
+    ),
+    (
+        "ALTER TABLE parts ADD n INT, ALGORITHM = INSTANT",
+        "INSTANT is not supported",
+    ),
+    ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "read only variable"),
+    ("SET GLOBAL innodb_log_checksums = OFF", "read only variable"),
+    ("SET GLOBAL innodb_change_buffering = 'all'", "read only variable"),
+    ("SET PERSIST_ONLY back_log = 9", "does not support SET PERSIST"),
+];
+const COMMANDS: [(&[&str], &str); 8] = [
+    (&["reader", "add"], "has no readers"),
+    (
+        &[
+            "cluster",
+            "create",
+            "second",
+            "--engine",
+            "mysql",
+            "--engine-version",
+            "8.4",
+            "--readers",
+            "1",
+        ],
+        "has no readers",
+    ),
+    (&["parameter", "set", "max_connections=9"], "has no managed parameters"),
+    (&["up", "--engine", "mariadb"], "runs MySQL, not MariaDB"),
+    (&["password", "rotate"], "are not rotated"),
+    (&["insights"], "is not sampled"),
+    (&["global", "create", "world"], "has no secondary regions"),
+    (&["psql"], "runs MySQL"),
+];
+
+#[test]
+fn what_the_volume_cannot_keep_is_refused_and_changes_nothing() -> Result<()> {
+    let Some(cluster) = up("y-refusals", &[])? else {
+        return Ok(());
+    };
+    let url = cluster.url();
+    sql(url, TABLES)?;
+    sql(
+        url,
+        "USE d; ALTER TABLE t ADD n INT, ALGORITHM = INSTANT; ALTER TABLE old ADD m INT; UPDATE old SET m = 5",
+    )?;
+    let before = checked(url, "d")?;
+    for (statement, reason) in STATEMENTS {
+        let error = error_of(sql(url, &format!("USE d; {statement}")));
+        ensure!(error.contains(reason), "{statement}: {error}");
+    }
+    for (command, reason) in COMMANDS {
+        let error = cluster.refusal(command)?;
+        ensure!(error.contains(reason), "{command:?}: {error}");
+    }
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(checked(url, "d")?, before);
+    let of_mysql = "SELECT j->>'$.a', m, @@collation_server, @@transaction_isolation FROM d.t, d.old";
+    assert_eq!(sql(url, of_mysql)?, "ä\t5\tutf8mb4_0900_ai_ci\tREPEATABLE-READ");
+    Ok(())
+}
