@@ -43,10 +43,10 @@ pub enum ClusterCommand {
     Create {
         #[command(flatten)]
         new: NewClusterArguments,
-        /// The database engine: postgresql, mariadb, or mysql with --engine-version 8.4. Without that version, mysql means MariaDB.
+        /// postgresql, mariadb or mysql, which is MariaDB unless the version is 8.4.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
-        /// The major version, such as 17 or 11.8, or a minimum release of PostgreSQL, such as 17.10 [default: newest PostgreSQL, or the system's MariaDB]
+        /// Such as 17, 17.10 (or later), 11.8 or 8.4 [default: newest PostgreSQL, or the system's MariaDB]
         #[arg(long, value_name = "VERSION")]
         engine_version: Option<EngineVersion>,
         #[command(flatten)]
