@@ -12,7 +12,7 @@ use innodb_library::symbols::{find, function};
 use crate::server::refuse;
 
 /// InnoDB's settings that become read-only, without their prefix `innodb_`.
-const PROTECTED: [&CStr; 9] = [
+const PROTECTED: [&CStr; 10] = [
     c"flush_log_at_trx_commit",
     c"change_buffering",
     c"checksum_algorithm",
@@ -22,6 +22,8 @@ const PROTECTED: [&CStr; 9] = [
     c"undo_log_encrypt",
     c"redo_log_archive_dirs",
     c"undo_log_truncate",
+    // A log that shrinks below its unwritten part deadlocks InnoDB: the log writer waits for a checkpoint, which waits for the log writer.
+    c"redo_log_capacity",
 ];
 /// The flag of such a setting.
 const READ_ONLY: c_int = 0x200;

@@ -89,19 +89,21 @@ fn settings_are_reloaded_and_no_statement_locks_the_owner_out() -> Result<()> {
 }
 
 #[test]
-fn the_log_shrinks_while_it_is_written() -> Result<()> {
+fn the_log_changes_its_capacity_only_in_a_restart() -> Result<()> {
     let Some(cluster) = up("y-capacity", &[])? else {
         return Ok(());
     };
     let url = cluster.url();
     sql(url, TABLE)?;
-    // InnoDB fills the rest of its current file, and the statements have more log than the new capacity.
-    sql(
-        url,
-        "SET GLOBAL innodb_redo_log_capacity = 8388608; UPDATE shop.t SET body = REPEAT(MD5(id), 900)",
-    )?;
-    let is_resized = |_: &_| Ok(sql(url, "SHOW STATUS LIKE 'Innodb_redo_log_resize_status'")?.ends_with("OK"));
-    cluster.wait_for("the smaller log", harness::SOON, is_resized)?;
+    let error = error_of(sql(url, "SET GLOBAL innodb_redo_log_capacity = 8388608"));
+    ensure!(error.contains("read only variable"), "{error}");
+    std::fs::write(cluster.directory().join("mysql.cnf"), "innodb_redo_log_capacity = 8M\n")?;
+    let said = cluster.borealis(&["reload"])?;
+    ensure!(said.contains("innodb_redo_log_capacity"), "{said}");
+    replace_writer(&cluster, &["restart"])?;
+    // The statement has three times as much log.
+    let update = "UPDATE shop.t SET body = REPEAT(MD5(id), 900); SELECT @@innodb_redo_log_capacity";
+    assert_eq!(sql(url, update)?, "8388608");
     let before = checked(url, "shop")?;
     replace_writer(&cluster, &["kill", "writer"])?;
     assert_eq!(checked(url, "shop")?, before);
