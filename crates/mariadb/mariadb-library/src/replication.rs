@@ -11,6 +11,7 @@ mod comparison;
 mod definitions;
 mod generated_columns;
 pub(crate) mod growth;
+mod positions;
 mod read_only;
 mod reader;
 mod server;
@@ -32,7 +33,9 @@ pub(crate) fn install(role: Role) {
         Role::Writer | Role::Upgrader => server::wrap(read_only::execute, read_only::lock),
         Role::WriterWithReaders => writer::install(),
         Role::OneOfSeveralWriters => several_writers::install().and_then(|()| generated_columns::install()),
-        Role::Reader => reader::install().and_then(|()| generated_columns::install()),
+        Role::Reader => reader::install()
+            .and_then(|()| positions::install())
+            .and_then(|()| generated_columns::install()),
     };
     if let Err(error) = installed {
         let problem = format!("this MariaDB cannot have readers or several writers: {error}");
