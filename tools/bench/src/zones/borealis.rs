@@ -9,7 +9,7 @@ use harness::hosts::{DISK, Host, Network, PORT};
 use serde_json::Value;
 
 use super::Engine;
-use super::many_clients::CLIENTS_MAX;
+use super::many_clients::MARIADB_SETTINGS;
 use super::sizes::Sizes;
 use super::system::{Servers, StorageReads};
 use super::zone::Zone;
@@ -47,7 +47,7 @@ impl Borealis {
         match (engine, sizes.has_many_clients()) {
             // Stock has none either, because reserved huge pages would not count against its zone's memory.
             (Engine::Postgresql, false) => settings.push(("huge_pages", "off".to_owned())),
-            (Engine::Mariadb, true) => settings.push(("max_connections", CLIENTS_MAX.to_string())),
+            (Engine::Mariadb, true) => settings.extend(MARIADB_SETTINGS.map(|(name, value)| (name, value.to_string()))),
             _ => {}
         }
         Borealis {

@@ -1,5 +1,6 @@
 //! sysbench's `oltp_read_write` for thousands of clients, which all log in before the first one begins.
 
+use std::fmt::Display;
 use std::process::Command;
 
 use anyhow::Result;
@@ -10,6 +11,12 @@ use super::system::System;
 pub const CLIENTS_MAX: u32 = 5100;
 /// PostgreSQL's default for `max_connections` leaves room for this many backends of clients.
 pub const BACKENDS_COUNT: u32 = 90;
+/// Both systems use MariaDB's thread pool. A commit that waits for another zone keeps its group busy, so there are far more groups than CPUs.
+pub const MARIADB_SETTINGS: [(&str, &dyn Display); 3] = [
+    ("max_connections", &CLIENTS_MAX),
+    ("thread_handling", &"pool-of-threads"),
+    ("thread_pool_size", &64),
+];
 const LOGINS_A_SECOND: u32 = 100;
 /// Every client has ended a transaction after the warm-up, unless the system is slower than this.
 const WARM_UP_TRANSACTIONS_A_SECOND: u32 = 250;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::hosts::{DISK, Network, PORT};
 
 use super::Engine;
-use super::many_clients::CLIENTS_MAX;
+use super::many_clients::MARIADB_SETTINGS;
 use super::sizes::Sizes;
 use super::system::{Servers, StorageReads, Target};
 use super::zone::Zone;
@@ -16,8 +16,6 @@ const PRIMARY: &str = "log_bin=binlog sync_binlog=1 binlog_format=ROW rpl_semi_s
     rpl_semi_sync_master_wait_point=AFTER_SYNC rpl_semi_sync_master_timeout=3600000";
 const REPLICA: &str =
     "rpl_semi_sync_slave_enabled=ON slave_parallel_threads=4 slave_parallel_max_queued=16M relay_log=relay";
-/// A commit that waits for a replica keeps its group of the thread pool busy, so there are far more groups than CPUs.
-const THREAD_GROUPS_COUNT: u32 = 64;
 const SYNCHRONOUS_REPLICAS_COUNT: &str = "SELECT group_concat(variable_value ORDER BY variable_name) FROM information_schema.global_status \
     WHERE variable_name IN ('rpl_semi_sync_master_clients', 'rpl_semi_sync_master_status')";
 
@@ -50,9 +48,7 @@ impl Stock {
             sizes.memory * 5 / 8
         );
         if sizes.has_many_clients() {
-            tuning += &format!(
-                " max_connections={CLIENTS_MAX} thread_handling=pool-of-threads thread_pool_size={THREAD_GROUPS_COUNT}"
-            );
+            tuning.extend(MARIADB_SETTINGS.map(|(name, value)| format!(" {name}={value}")));
         }
         Stock {
             network: network.clone(),
