@@ -171,6 +171,8 @@ fn no_account_makes_a_reader_differ() -> Result<()> {
         "6"
     );
 
+    // The reader forgets superseded GTIDs after every 64 transactions, and stores none.
+    writer.sql(&"INSERT INTO shop.t VALUES (9); DELETE FROM shop.t WHERE n = 9;".repeat(100))?;
     let gtid = writer.sql(&format!(
         "USE shop; SET sql_log_bin = 1, skip_replication = 1, server_id = {}; INSERT INTO memory VALUES (1); UPDATE memory SET n = 2;
          XA START 'x'; INSERT INTO t VALUES (2); XA END 'x'; XA PREPARE 'x'; XA COMMIT 'x'; FLUSH BINARY LOGS;
@@ -180,6 +182,7 @@ fn no_account_makes_a_reader_differ() -> Result<()> {
     ))?;
     let own_writes = format!("SELECT MASTER_GTID_WAIT('{gtid}'); SELECT SUM(n) FROM shop.t");
     cluster.wait_for("the reader", SOON, |_| Ok(reader.sql(&own_writes)? == "0\n6"))?;
+    assert_eq!(reader.sql("SELECT COUNT(*) FROM mysql.gtid_slave_pos")?, "0");
     cluster.borealis(&["password", "rotate"])?;
     cluster.connect()?;
     wait_until_equal(&cluster, "CHECKSUM TABLE mysql.global_priv")?;
