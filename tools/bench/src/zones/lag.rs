@@ -41,12 +41,16 @@ struct Replica {
 impl Replica {
     /// Borealis closes a session that cannot move to another MariaDB reader in time. That wait counts as lag.
     fn read(&mut self) -> Result<u64> {
-        read(&mut self.session).or_else(|error| {
-            ensure!(error.to_string().starts_with(SESSION_CLOSED), error);
-            eprintln!("The session with the replica connects again after {error}");
-            self.session = self.target.connect()?;
-            read(&mut self.session)
-        })
+        let began = Instant::now();
+        loop {
+            match read(&mut self.session) {
+                Err(error) if error.to_string().starts_with(SESSION_CLOSED) && began.elapsed() < CATCH_UP_TIMEOUT => {
+                    eprintln!("The session with the replica connects again after {error}");
+                    self.session = self.target.connect()?;
+                }
+                read => return read,
+            }
+        }
     }
 }
 
