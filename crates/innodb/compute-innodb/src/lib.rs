@@ -11,7 +11,9 @@
 //! | [`changed_pages`] | a reader's own pages |
 //! | [`process`], [`writer`] | the server's process, and one run of it as the writer |
 //! | [`options`] | option files |
+//! | [`binlog_names`] | the binlog's files after a fork |
 
+pub mod binlog_names;
 pub mod changed_pages;
 pub mod changes;
 pub mod directory;

@@ -45,10 +45,16 @@ pub fn make_file(path: &Path) -> io::Result<File> {
     })
 }
 
-/// Removes what writer epochs have made in an instance's folder.
-pub fn remove_all(folder: &Path) -> io::Result<()> {
-    FOLDERS.iter().try_for_each(|name| files::remove(&folder.join(name)))?;
-    Ok(Discarded::remove_now(folder)?)
+/// Removes what writer epochs have made in the folder of an instance that has ended. Its files look as long as the volume's, and programs
+/// that copy a stopped cluster would fill their holes.
+pub fn remove_all(folder: &Path) {
+    let removed = impersonate(|| -> io::Result<()> {
+        FOLDERS.iter().try_for_each(|name| files::remove(&folder.join(name)))?;
+        Ok(Discarded::remove_now(folder)?)
+    });
+    if let Err(error) = removed {
+        tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
+    }
 }
 
 /// What a file lacks on the local disk.

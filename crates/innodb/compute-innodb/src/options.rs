@@ -60,6 +60,15 @@ pub fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, St
     Ok(Some(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file).to_vec()))
 }
 
+/// Adds lines to the end of an option file, which need not exist.
+pub fn append(path: &Path, lines: &str) -> std::io::Result<()> {
+    let before = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        file => file?,
+    };
+    Ok(compute::files::replace(path, &[&before, lines.as_bytes()].concat())?)
+}
+
 /// Has a server's `my_print_defaults` read this text, with all that it includes. Returns one line `--name[=value]` for each option.
 pub fn expand(reader: &Path, arguments: &[&str], directory: &Path, text: &[u8]) -> std::io::Result<String> {
     // Not a pipe, and not one that others may write: the server passes over such files.

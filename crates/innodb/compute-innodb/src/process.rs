@@ -1,5 +1,6 @@
 //! The server, and what it says: its log goes where this process's log goes, and it tells its state as it would tell systemd.
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
@@ -7,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::rc::Rc;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use compute::Ended;
 use rustix::process::{Pid, Signal, kill_process};
@@ -33,6 +34,22 @@ pub fn check_library(path: &Path) -> Result<(), Ended> {
             "{} is missing or no library: `borealis down` and `borealis up` put it there",
             path.display()
         ))),
+    }
+}
+
+/// Remembers which program has passed its check, so that a failover does not run it again.
+#[derive(Default)]
+pub struct CheckedProgram(Cell<Option<SystemTime>>);
+
+impl CheckedProgram {
+    /// An update within the series does not keep a running cluster from starting again. Another series would change its data for good.
+    pub fn require<T>(&self, server: &Path, check: impl FnOnce() -> Result<T, String>) -> Result<(), Ended> {
+        let changed = server.metadata().and_then(|file| file.modified()).ok();
+        if changed.is_none() || changed != self.0.get() {
+            check().map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
+        }
+        self.0.set(changed);
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use compute::activity::Inspector;
 use compute::catalog::{Catalog, SharedCatalog};
@@ -16,11 +16,12 @@ use compute::status::Role;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken, lease};
+use compute_innodb::binlog_names::last_binlog_number;
 use compute_innodb::changed_pages::ChangedPages;
 use compute_innodb::directory::Directory;
 use compute_innodb::flush::{decode_marks, first_flush};
 use compute_innodb::local::{Local, TEMPORARY, make_file};
-use compute_innodb::process::{ServerProcess, kill_left_in, path_argument};
+use compute_innodb::process::{CheckedProgram, ServerProcess, kill_left_in, path_argument};
 use compute_innodb::writer::{Library, Sources, Writer};
 use innodb_log::LogFile;
 use innodb_messages::{DATA, Statement};
@@ -37,7 +38,7 @@ use crate::binlog_settings::BinlogSettings;
 use crate::binlog_state::{self, BinlogState, Publisher};
 use crate::comparison::Comparison;
 use crate::config::{Config, LIBRARY};
-use crate::first_start::{ReplicationReset, init_statements, last_binlog_number};
+use crate::first_start::{ReplicationReset, init_statements};
 use crate::flush::MariadbFlushes;
 use crate::fresh_log::FreshLog;
 use crate::maintenance::activity::ServerInspector;
@@ -64,8 +65,7 @@ pub(crate) struct MariaDb {
     checked: RefCell<Option<Result<Vec<u8>, String>>>,
     /// and what it says.
     settings: RefCell<Option<Settings>>,
-    /// When the server's file was changed, as of its last check.
-    program: Cell<Option<SystemTime>>,
+    program: CheckedProgram,
     has_ever_started: Rc<Cell<bool>>,
     repairs: Rc<RefCell<Repairs>>,
     readers: Readers,
@@ -103,7 +103,7 @@ impl MariaDb {
             topology: instance.topology.clone(),
             checked: RefCell::default(),
             settings: RefCell::default(),
-            program: Cell::default(),
+            program: CheckedProgram::default(),
             has_ever_started: Rc::default(),
             repairs: Rc::default(),
         }
@@ -122,18 +122,6 @@ impl MariaDb {
                 .inspect_err(|why| tracing::warn!(why, "binlog.enable: no reader can start"))
                 .ok()
         }))
-    }
-
-    /// An update within the series does not keep a running cluster from starting again. Another series would change its data for good.
-    fn check_programs(&self) -> Result<(), Ended> {
-        let programs = self.config.major.programs();
-        let changed = programs.server().metadata().and_then(|file| file.modified()).ok();
-        if changed.is_none() || changed != self.program.get() {
-            let checked = programs.check();
-            checked.map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
-        }
-        self.program.set(changed);
-        Ok(())
     }
 
     /// Replaces the local data directory.
@@ -273,7 +261,8 @@ impl Database for MariaDb {
         let directory = &self.config.directory;
         let text = settings::instance_text(directory, &self.config.settings);
         self.checked.replace(Some(text.clone()));
-        self.check_programs()?;
+        let programs = self.config.major.programs();
+        self.program.require(&programs.server(), || programs.check())?;
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
         if self.config.galera.is_some() {

@@ -12,8 +12,9 @@ use std::io;
 use std::path::Path;
 
 use compute::Ended;
+use compute_innodb::binlog_names::ForkedBinlog;
 use compute_innodb::directory::Directory;
-use compute_innodb::local::make_file;
+use compute_innodb::options;
 use innodb_messages::DATA;
 use server_user::impersonate;
 use volume::{FirstStart, ForkKind};
@@ -21,31 +22,8 @@ use volume::{FirstStart, ForkKind};
 use crate::config::Config;
 use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
 
-/// A clone or a restore cannot know which file numbers its source will use. It counts the seconds since this time, 2025-01-01.
-const NUMBERING_START_SECONDS: u64 = 1_735_689_600;
-/// MariaDB's numbers end at 2^31. One near that comes from `RESET MASTER TO`, and a backtrack has to be able to undo it.
-const CONTINUED_NUMBER_MAX: u32 = 2_000_000_000;
 /// `STOP SLAVE` lasts only until the next start, so the settings have to say it.
 const STOP_REPLICATION: &str = "\n[mariadbd]\n# A backtrack has stopped replication. Remove the next line when you resume it.\nskip_slave_start = ON\n";
-
-/// The highest number that a binlog file has had.
-pub(crate) fn last_binlog_number(directory: &Directory, first_start: Option<FirstStart>) -> u32 {
-    let number = |path: &[u8]| {
-        let (name, number) = str::from_utf8(path).ok()?.rsplit_once('.')?;
-        number
-            .parse()
-            .ok()
-            .filter(|_| !name.contains('/') && name != "aria_log")
-    };
-    let abandoned = first_start.and_then(|first_start| first_start.identifier_counter);
-    directory
-        .below(b"")
-        .filter_map(|(path, _)| number(path))
-        .chain(abandoned)
-        .filter(|number| *number <= CONTINUED_NUMBER_MAX)
-        .max()
-        .unwrap_or(0)
-}
 
 /// What one start does about replication. It is nothing unless the volume is a new fork.
 #[derive(Default)]
@@ -55,18 +33,11 @@ pub(crate) struct ReplicationReset {
 }
 
 struct BinlogReset {
-    name: String,
-    last_number: u64,
+    files: ForkedBinlog,
     now_us: u64,
     /// Whether the server's own sequence numbers jump past those of the abandoned timeline. A server that replicates, or that may
     /// become a replica of its source, shares its domain with that source and keeps its place there.
     skips_sequence: bool,
-}
-
-impl BinlogReset {
-    fn file(&self, offset: u64) -> String {
-        format!("{}.{:06}", self.name, self.last_number + offset)
-    }
 }
 
 impl ReplicationReset {
@@ -84,15 +55,9 @@ impl ReplicationReset {
         };
         let sources = &settings.master_info_file;
         let is_replica = sources.contains('/') || has_content(sources) || has_content(&format!("multi-{sources}"));
-        let by_clock = if is_backtrack {
-            0
-        } else {
-            (now_us / 1_000_000).saturating_sub(NUMBERING_START_SECONDS)
-        };
         ReplicationReset {
             binlog: settings.binlog_name.clone().map(|name| BinlogReset {
-                name,
-                last_number: by_clock.max(last_binlog_number(directory, Some(first_start)).into()) + 1,
+                files: ForkedBinlog::new(name, directory, first_start, now_us),
                 now_us,
                 skips_sequence: is_backtrack && !is_replica,
             }),
@@ -105,17 +70,11 @@ impl ReplicationReset {
     pub(crate) fn prepare(&self, config: &Config, data: &Path, mut settings: Settings) -> io::Result<Settings> {
         let cluster = &config.directory;
         if let Some(binlog) = &self.binlog {
-            // MariaDB continues after the highest number that it finds in the directory. This file never reaches the volume.
-            make_file(&data.join(binlog.file(0)))?;
+            binlog.files.skip_earlier_numbers(data)?;
         }
         for path in [FILE, ENVIRONMENT_FILE].map(|name| cluster.join(name)) {
             if self.stops_replica && settings.starts_replica {
-                let before = if path.try_exists()? {
-                    std::fs::read(&path)?
-                } else {
-                    Vec::new()
-                };
-                compute::files::replace(&path, &[&before, STOP_REPLICATION.as_bytes()].concat())?;
+                options::append(&path, STOP_REPLICATION)?;
                 let read = crate::settings::instance_text(cluster, &config.settings)
                     .and_then(|text| Settings::read(cluster, text));
                 settings = read.map_err(io::Error::other)?;
@@ -149,7 +108,7 @@ impl ReplicationReset {
         let mut notices = Vec::new();
         if let Some(binlog) = &self.binlog {
             // MariaDB starts even if a statement fails, but skips the rest. The last one creates the second file.
-            if directory.find(binlog.file(2).as_bytes()).is_none() {
+            if directory.find(binlog.files.file(2).as_bytes()).is_none() {
                 return Err(Ended::Refused(
                     "MariaDB has not reset its binlog, which replicas need after a change of history".to_owned(),
                 ));
@@ -157,7 +116,7 @@ impl ReplicationReset {
             notices.push(format!(
                 "the binlog was reset and begins with {}: a replica with an earlier position stops with error 1236\n\
                  hint:  reload each replica from a new dump; the cluster's own readers need nothing",
-                binlog.file(1)
+                binlog.files.file(1)
             ));
         }
         if self.stops_replica {
@@ -194,32 +153,4 @@ pub(crate) fn init_statements(
         statements.extend(impersonate(|| std::fs::read(&path)).map_err(compute::files::at(&path))?);
     }
     Ok(Some(statements))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn binlog_numbers_continue_after_those_of_both_timelines() {
-        let mut directory = Directory::default();
-        for path in [
-            "bin.000007",
-            "bin.index",
-            "old.2147483647",
-            "aria_log.00000090",
-            "shop/t.000099",
-        ] {
-            directory.made(path.as_bytes(), false);
-        }
-        let after = |counter| {
-            Some(FirstStart {
-                kind: ForkKind::Backtrack,
-                identifier_counter: Some(counter),
-            })
-        };
-        assert_eq!(last_binlog_number(&directory, None), 7);
-        assert_eq!(last_binlog_number(&directory, after(12)), 12);
-        assert_eq!(last_binlog_number(&directory, after(3)), 7);
-    }
 }

@@ -68,10 +68,7 @@ pub fn run(
             ended = compute::run(instance, database, metrics_address, stop) => ended,
             never = maintenance::upkeep::run(&folder) => match never {},
         };
-        // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
-        if let Err(error) = server_user::impersonate(|| compute_innodb::local::remove_all(&folder)) {
-            tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
-        }
+        compute_innodb::local::remove_all(&folder);
         ended
     })
 }
