@@ -11,13 +11,12 @@ use crate::{build, dependencies, steps};
 /// Builds, installs and runs `borealis up`. The last line says what PATH lacks, if `borealis` cannot be typed after that.
 pub fn run(options: &[&str]) -> Result<()> {
     dependencies::install_for_program()?;
-    if options
-        .iter()
-        .any(|option| ["mariadb", "mysql"].contains(&option.trim_start_matches("--engine=")))
-    {
+    let words = Vec::from_iter(options.iter().flat_map(|option| option.split(['=', '.'])));
+    let has = |pair: [&str; 2]| words.windows(2).any(|found| found == pair);
+    let is_mysql = has(["--engine", "mysql"]) && has(["--engine-version", "8"]);
+    if !is_mysql && (has(["--engine", "mysql"]) || has(["--engine", "mariadb"])) {
         dependencies::install_mariadb()?;
     }
-    let words = Vec::from_iter(options.iter().flat_map(|option| option.split(['=', '.'])));
     if let Some(pair) = words.windows(2).find(|pair| pair[0] == "--engine-version")
         && let Some(major) = pair[1].parse().ok().and_then(pg_programs::Major::from_number)
     {
@@ -36,6 +35,9 @@ pub fn run(options: &[&str]) -> Result<()> {
         "crates/cli/borealis",
     ];
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
+    if is_mysql && env::var_os("BOREALIS_MYSQLD").is_none() {
+        steps::built("borealis", &["engine", "install", "mysql"])?;
+    }
     steps::built("borealis", &[&["up"], options].concat())?;
     let built = fs::canonicalize(steps::program("borealis")).context("find the program that was built")?;
     if !is_typed(&built)? {

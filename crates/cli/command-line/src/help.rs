@@ -12,6 +12,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "restart",
             "reload",
             "upgrade",
+            "engine",
             "config",
             "parameter",
             "settings",

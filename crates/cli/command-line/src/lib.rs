@@ -35,7 +35,7 @@ pub use backend::Backend;
 use options::GlobalOptions;
 use session::Session;
 
-/// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
+/// PostgreSQL, MariaDB or MySQL on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
 #[command(name = "borealis", version)]
 struct Arguments {
@@ -104,6 +104,12 @@ enum Command {
     /// Upgrade all hosts to the installed releases, or a cluster to a later major version.
     #[command(after_help = command::upgrade::HELP)]
     Upgrade(command::upgrade::UpgradeArguments),
+    /// List the database servers of this host, or install one.
+    #[command(after_help = command::engine::HELP)]
+    Engine {
+        #[command(subcommand)]
+        what: Option<command::engine::EngineCommand>,
+    },
     /// Print the URL of an endpoint, with its password.
     #[command(after_help = command::connection_string::HELP)]
     ConnectionString {
@@ -270,7 +276,7 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         to: Option<String>,
     },
-    /// Run the engine's client, psql or mariadb, on the cluster endpoint.
+    /// Run the engine's client, psql, mariadb or mysql, on the cluster endpoint.
     #[command(after_help = command::sql::SQL_HELP)]
     Sql(command::sql::SqlArguments),
     /// Run psql on the cluster endpoint.
@@ -328,6 +334,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Restart { name } => command::restart::restart(&session, name),
         Command::Reload => command::restart::reload(&session),
         Command::Upgrade(arguments) => command::upgrade::run(&session, arguments),
+        Command::Engine { what } => command::engine::run(&session, what),
         Command::ConnectionString { endpoint } => command::connection_string::run(&session, endpoint),
         Command::Console(key) => command::api::console(&session, key),
         Command::Api { what } => command::api::run(&session, what),

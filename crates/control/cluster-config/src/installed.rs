@@ -2,6 +2,10 @@
 
 mod builds;
 mod folders;
+pub(crate) mod mysql;
+pub mod packages;
+
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use cluster_records::engine_name::{Major, MariadbMajor, Series};
@@ -10,7 +14,8 @@ use control_api::engine::{EngineName, EngineVersion};
 use control_api::regions::ListedDatabase;
 use control_api::{Error, ErrorCode, error, fail, require};
 
-pub use folders::{postgresql_bin, postgresql_folders, remember, remember_at_start};
+pub use folders::{postgresql_bin, postgresql_folders};
+pub use mysql::mysql_programs;
 
 /// The libraries that the servers preload. They travel inside the program, so that neither meets another version of the other.
 #[derive(Clone, Copy, Default)]
@@ -59,7 +64,7 @@ pub fn require(home: &Layout, series: Series) -> Result<()> {
 pub(crate) struct ProgramFinder(pub(crate) Layout);
 
 impl compute_postgresql::config::FindPrograms for ProgramFinder {
-    fn folder_of(&self, major: Major) -> std::io::Result<std::path::PathBuf> {
+    fn folder_of(&self, major: Major) -> std::io::Result<PathBuf> {
         require(&self.0.home(), Series::Postgresql(major))
             .map_err(|error| std::io::Error::other(Error::from(error)))?;
         Ok(postgresql_bin(&self.0, major))
@@ -91,6 +96,7 @@ pub fn series_of_database(database: &ListedDatabase) -> Result<Series> {
 /// The programs and libraries that are available to a directory.
 pub struct Installed {
     folders: pg_programs::Folders,
+    mysql: compute_mysql::programs::Programs,
     built: Vec<Series>,
 }
 
@@ -99,6 +105,7 @@ impl Installed {
     pub fn for_start(home: &Layout, libraries: Libraries) -> Result<Installed> {
         Ok(Installed {
             folders: folders::at_start(home)?,
+            mysql: mysql::at_start(home)?,
             built: libraries.built().map(|(series, _)| series).collect(),
         })
     }
@@ -108,8 +115,34 @@ impl Installed {
         let home = layout.home();
         Ok(Installed {
             folders: postgresql_folders(&home)?,
+            mysql: mysql::in_directory(&home)?,
             built: Series::all().filter(|series| has_library(&home, *series)).collect(),
         })
+    }
+
+    /// Records where the programs are, for the daemons and later commands. Root must call it with the rights of the directory's owner.
+    pub fn remember(&self, home: &Layout) -> Result<()> {
+        folders::record(home, &self.folders)?;
+        mysql::record(home, &self.mysql)
+    }
+
+    /// The server of a series, and its release. Fails with the reason unless it can run.
+    pub fn server(&self, series: Series) -> Result<(PathBuf, String)> {
+        self.require(series)?;
+        let (server, release) = match series {
+            Series::Postgresql(major) => {
+                let folder = &self.folders[&major];
+                let release = pg_programs::release(&pg_programs::banner(folder)?);
+                (
+                    folder.join("postgres"),
+                    release.map(|(major, minor)| format!("{major}.{minor}")),
+                )
+            }
+            Series::Mariadb(major) => (major.programs().server(), major.programs().check().ok()),
+            Series::Mysql => (self.mysql.server.clone(), self.mysql.check().ok()),
+        };
+        let release = release.with_context(|| format!("{} has been replaced just now", server.display()))?;
+        Ok((server, release))
     }
 
     /// The series of the `wanted` version, or else the default one. Fails with the reason if it cannot run.
@@ -127,7 +160,7 @@ impl Installed {
                     .map(|()| series);
             }
             Series::Mariadb(major) => major.programs().check(),
-            Series::Mysql => compute_mysql::programs::check(),
+            Series::Mysql => self.mysql.check(),
         };
         checked.map_err(|text| Error::from_text(ErrorCode::InvalidConfiguration, &text))?;
         Ok(series)

@@ -72,7 +72,7 @@ pub fn engine_version(home: &Layout, series: Series) -> Result<Option<String>> {
     match series {
         Series::Postgresql(major) => postgresql_version(&installed::postgresql_bin(home, major)),
         Series::Mariadb(major) => Ok(major.programs().check().ok()),
-        Series::Mysql => Ok(compute_mysql::programs::check().ok()),
+        Series::Mysql => Ok(installed::mysql_programs(home).check().ok()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Operations on a host's directory and its configuration.
 
 mod connection;
+mod engines;
 mod logs;
 mod settings;
 mod start;
@@ -11,6 +12,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 pub use connection::*;
+pub use engines::*;
 pub use logs::*;
 pub use settings::*;
 pub use start::*;
@@ -18,6 +20,13 @@ pub use upgrade::*;
 
 /// Root sets this environment variable when it repeats a command as the directory's owner, so that the audit log names root.
 pub const STARTED_BY_ROOT: &str = "BOREALIS_STARTED_BY_ROOT";
+
+impl HostRequest {
+    /// Whether root may make this request before any directory exists. It must not write to one, so it is not recorded.
+    pub fn is_preparation(&self) -> bool {
+        matches!(self, HostRequest::PrepareAccount(_) | HostRequest::InstallEngine(_))
+    }
+}
 
 operations! {
     /// An operation on a host's directory and its configuration.
@@ -37,6 +46,8 @@ operations! {
         Query ListLogFiles -> Vec<LogFileStatus>;
         Query ReadLog -> LogPortion;
         Query GetVersions -> Versions;
+        Query ListEngines -> Vec<ListedEngine>;
+        Change InstallEngine -> ListedEngine;
     }
 }
 

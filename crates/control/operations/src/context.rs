@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use cluster_config::engines::Libraries;
-use cluster_config::{installed, mariadb_self_test};
+use cluster_config::installed::Installed;
+use cluster_config::self_test;
 use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
 use control_api::{Notice, Observer, Operation, Plan, require};
@@ -48,22 +49,18 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Lets the daemons find a version of PostgreSQL that only the caller's environment has.
+    /// Lets the daemons find a server that only the caller's environment has.
     pub(crate) fn remember_programs(&self) -> Result<()> {
         // The search runs programs, whose loader would ignore `$ORIGIN` with the mixed user IDs of `as_owner`.
-        let discovered = pg_programs::discover();
-        audit::as_owner(self.home, || installed::remember(self.home, discovered))
+        let installed = Installed::in_directory(self.home)?;
+        audit::as_owner(self.home, || installed.remember(self.home))
     }
 
     /// Fails unless the installed release of an engine is known to work, or passes its self-test.
     pub(crate) fn test_engine(&self, series: Series) -> Result<()> {
-        match series {
-            // Each record of their logs is checked before it is shipped.
-            Series::Postgresql(_) | Series::Mysql => Ok(()),
-            Series::Mariadb(major) => mariadb_self_test::require(self.home, major, |version| {
-                self.step(format!("testing MariaDB {version} on a scratch cluster"))
-            }),
-        }
+        self_test::require(self.home, series, |build| {
+            self.step(format!("testing {build} on a scratch cluster"))
+        })
     }
 
     /// The cluster that the call is for.

@@ -4,6 +4,7 @@ mod addresses;
 mod allow_list;
 pub(crate) mod config;
 mod connection;
+mod engines;
 mod logs;
 mod network;
 pub(crate) mod processes;
@@ -36,5 +37,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: HostRequest) -> Result<Va
         HostRequest::ReadLog(request) => context.query(*request),
         HostRequest::FindLog(request) => context.query(*request),
         HostRequest::GetVersions(request) => context.query(*request),
+        HostRequest::ListEngines(request) => context.query(*request),
+        HostRequest::InstallEngine(request) => context.change(*request),
     }
 }

@@ -42,8 +42,7 @@ pub(crate) fn carry_out(
     dispatch: impl FnOnce(Request) -> Result<Value>,
 ) -> Result<Value> {
     let (operation, effect) = request.describe();
-    // Root makes this request, and must not write to the store of the account that it prepares.
-    let is_preparation = matches!(request, Request::Host(HostRequest::PrepareAccount(_)));
+    let is_preparation = matches!(&request, Request::Host(request) if request.is_preparation());
     if effect == Effect::Query || context.is_dry_run || is_preparation {
         return dispatch(request);
     }

@@ -8,9 +8,6 @@ use std::process::Command;
 
 use units::EngineId;
 
-/// With `1` in this variable, any release of a supported series is taken without a self-test.
-pub const UNTESTED: &str = "BOREALIS_UNTESTED_MARIADB";
-
 /// The releases of MariaDB that share the first two numbers of their version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Major {

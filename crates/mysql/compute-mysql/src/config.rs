@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::programs::Programs;
+use crate::settings::Settings;
+
 /// Where in the cluster's directory the library is that MySQL loads.
 pub const LIBRARY: &str = "lib/borealis-mysql.so";
 /// In an instance's folder: the server's Unix socket,
@@ -23,6 +26,8 @@ pub struct Config {
     pub directory: PathBuf,
     /// Where everything of this instance lives. All of it is disposable.
     pub folder: PathBuf,
+    /// The server, and the programs beside it.
+    pub programs: Programs,
     /// The memory from which the default size of the buffer pool follows.
     pub memory_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// Where MySQL listens: a loopback address,
@@ -35,4 +40,11 @@ pub struct Config {
     pub renews_password: bool,
     /// The cluster's certificate and its key. Without them, MySQL shows the one that it has generated.
     pub certificate: Option<[PathBuf; 2]>,
+}
+
+impl Config {
+    /// The cluster's settings, as the files have them now.
+    pub(crate) fn settings(&self) -> Result<Settings, String> {
+        Settings::read(&self.programs, &self.directory, None)
+    }
 }

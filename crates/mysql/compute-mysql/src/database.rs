@@ -15,13 +15,14 @@ use compute::status::Role;
 use compute::system::{now_us, random_bytes};
 use compute::topology::Topology;
 use compute::{Ended, broken, files, lease};
+use compute_innodb::binlog_names::last_binlog_number;
 use compute_innodb::directory::Directory;
-use compute_innodb::flush::{FlushBuilder, decode_marks, first_flush};
+use compute_innodb::flush::{FlushBuilder, Flushes, decode_marks, first_flush};
 use compute_innodb::local::{Local, TEMPORARY, make_file};
 use compute_innodb::options;
-use compute_innodb::process::{ServerProcess, kill_left_in, path_argument};
+use compute_innodb::process::{CheckedProgram, ServerProcess, kill_left_in, path_argument};
 use compute_innodb::writer::{Library, Sources, Writer};
-use innodb_messages::{DATA, FOLDER_VARIABLE};
+use innodb_messages::{Change, DATA, FOLDER_VARIABLE};
 use mysql_log::file::{self as log_file, FreshLog};
 use server_user::impersonate;
 use telemetry::metrics::Scrape;
@@ -30,10 +31,11 @@ use volume::{FlushParts, RecoveredVolume};
 
 use crate::accounts::{ADMINISTRATOR, MAINTAINER, password_change, superuser};
 use crate::config::{APPLIED_OPTIONS, Config, INIT_FILE, LIBRARY, MAINTENANCE_PASSWORD, SERVER_SOCKET};
+use crate::first_start::{ReplicationReset, UUID_FILE};
 use crate::flush::MysqlFlushes;
 use crate::server::Running;
 use crate::settings::{OWNED, Settings};
-use crate::{import, metadata, programs, server_log};
+use crate::{import, metadata, server_log};
 
 /// How often the settings files are looked at while MySQL does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(500);
@@ -45,6 +47,7 @@ pub(crate) struct MySql {
     topology: Rc<Topology>,
     /// The settings that were checked last.
     checked: RefCell<Option<Result<Settings, String>>>,
+    program: CheckedProgram,
     has_ever_started: Rc<Cell<bool>>,
 }
 
@@ -56,6 +59,9 @@ pub(crate) struct Restored {
     ends: (Lsn, u64),
     /// The records in that log.
     metadata: Vec<u8>,
+    settings: Settings,
+    /// Present if the volume is a new fork.
+    reset: Option<ReplicationReset>,
 }
 
 impl MySql {
@@ -65,6 +71,7 @@ impl MySql {
             limits: instance.limits.clone(),
             topology: instance.topology.clone(),
             checked: RefCell::default(),
+            program: CheckedProgram::default(),
             has_ever_started: Rc::default(),
         }
     }
@@ -85,14 +92,14 @@ impl MySql {
     }
 
     /// Writes the files that the command names.
-    fn command(&self, settings: &Settings) -> io::Result<Command> {
+    fn command(&self, settings: &Settings, reset: Option<&ReplicationReset>) -> io::Result<Command> {
         let (config, folder) = (&self.config, &self.config.folder);
         let temporary = folder.join(TEMPORARY);
         make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file((config.memory_bytes)()))?;
         make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
-        make_file(&folder.join(INIT_FILE))?.write_all(self.init_statements()?.as_bytes())?;
+        make_file(&folder.join(INIT_FILE))?.write_all(self.init_statements(reset)?.as_bytes())?;
         server_user::share_settings()?;
-        let mut command = server_user::command_with_preload(programs::server(), LIBRARY);
+        let mut command = server_user::command_with_preload(&config.programs.server, LIBRARY);
         command
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
@@ -103,6 +110,7 @@ impl MySql {
             .arg(format!("--bind-address={}", config.listen_address))
             .arg(format!("--port={}", config.port))
             .args(options::arguments(OWNED))
+            .arg(settings.binlog_argument())
             .stdin(Stdio::null())
             // Seen from here the library's path has no blank, at which the loader would split it.
             .current_dir(&config.directory)
@@ -122,13 +130,14 @@ impl MySql {
     }
 
     /// What runs before the first client.
-    fn init_statements(&self) -> io::Result<String> {
+    fn init_statements(&self, reset: Option<&ReplicationReset>) -> io::Result<String> {
         let random = random_bytes::<16>().map_err(|why| io::Error::other(why.to_string()))?;
         // A policy for passwords may ask for each of these kinds of characters.
         let password = format!("Aa1-{:032x}", u128::from_ne_bytes(random));
         make_file(&self.config.folder.join(MAINTENANCE_PASSWORD))?.write_all(password.as_bytes())?;
         let mut statements = format!(
-            "SET sql_mode = '', autocommit = 1, transaction_read_only = 0;\n{}",
+            "SET sql_log_bin = 0, sql_mode = '', autocommit = 1, transaction_read_only = 0;\n{}{}",
+            reset.and_then(ReplicationReset::statements).unwrap_or_default(),
             superuser(MAINTAINER, "localhost", &password)
         );
         if self.config.renews_password && !self.has_ever_started.get() {
@@ -155,10 +164,14 @@ impl Database for MySql {
     }
 
     fn check_settings(&self) -> Result<(), Ended> {
-        let (directory, settings) = (&self.config.directory, Settings::read(&self.config.directory, None));
+        let (
+            Config {
+                directory, programs, ..
+            },
+            settings,
+        ) = (&self.config, self.config.settings());
         self.checked.replace(Some(settings.clone()));
-        // Another series would change the data for good.
-        programs::check().map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
+        self.program.require(&programs.server, || programs.check())?;
         settings.map_err(Ended::Refused)?;
         server_user::share_settings().map_err(|error| Ended::Refused(error.to_string()))?;
         compute_innodb::process::check_library(&directory.join(LIBRARY))
@@ -176,8 +189,9 @@ impl Database for MySql {
         durable
     }
 
-    fn identifier_counter(_: &RecoveredVolume, _: &Catalog) -> Result<u32, Ended> {
-        Ok(0)
+    fn identifier_counter(opened: &RecoveredVolume, catalog: &Catalog) -> Result<u32, Ended> {
+        let directory = Directory::of_catalog(catalog)?;
+        Ok(last_binlog_number(&directory, opened.descriptor.first_start))
     }
 
     async fn restore(&self, end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
@@ -188,6 +202,14 @@ impl Database for MySql {
         );
         let log = FreshLog::after(lsn, &metadata);
         let local = (self.lay_out(&directory, &log)).map_err(|error| broken("write the data directory", &error))?;
+        let settings = self.checked.borrow().clone().and_then(Result::ok);
+        let mut settings = settings.expect("a writer epoch checks its settings first");
+        let plan =
+            |first_start| ReplicationReset::plan(first_start, &directory.borrow(), &settings, now_us().unsigned_abs());
+        let reset = end.opened.descriptor.first_start.map(plan);
+        if let Some(reset) = &reset {
+            settings = (reset.prepare(&self.config, settings)).map_err(|error| broken("reset replication", &error))?;
+        }
         let flush = first_flush((end.opened.branch, log.end), now_us().unsigned_abs());
         Ok((
             Restored {
@@ -195,6 +217,8 @@ impl Database for MySql {
                 local,
                 ends: (flush.end, log.end),
                 metadata,
+                settings,
+                reset,
             },
             flush,
         ))
@@ -202,14 +226,17 @@ impl Database for MySql {
 
     fn start(&self, restored: Restored, catalog: SharedCatalog, source: Rc<PageSource>) -> Result<Running, Ended> {
         let (folder, failed) = (&self.config.folder, |error| broken("start MySQL", &error));
-        let settings = self.checked.borrow().clone().and_then(Result::ok);
         let command = self
-            .command(&settings.expect("a writer epoch checks its settings first"))
+            .command(&restored.settings, restored.reset.as_ref())
             .map_err(failed)?;
-        let flushes = MysqlFlushes::new(
+        let mut flushes = MysqlFlushes::new(
             FlushBuilder::new((restored.directory, catalog), restored.ends),
             &restored.metadata,
         );
+        if restored.reset.is_some() {
+            let removed = flushes.push(Change::Removed { path: UUID_FILE });
+            removed.map_err(|error| broken("renew the server's UUID", &error))?;
+        }
         let sources = Sources {
             topology: self.topology.clone(),
             source,
@@ -228,6 +255,7 @@ impl Database for MySql {
             ),
             init_file: folder.join(INIT_FILE),
             has_ever_started: self.has_ever_started.clone(),
+            notices: restored.reset.iter().flat_map(ReplicationReset::notices).collect(),
         })
     }
 
@@ -248,7 +276,7 @@ impl Database for MySql {
 
     async fn settings_changed(&self) {
         let checked = self.checked.take();
-        while checked == Some(Settings::read(&self.config.directory, None)) {
+        while checked == Some(self.config.settings()) {
             tokio::time::sleep(SETTINGS_POLL).await;
         }
     }

@@ -10,8 +10,6 @@ use innodb_messages::DATA;
 
 use crate::accounts::{ADMINISTRATOR, superuser};
 use crate::config::Config;
-use crate::programs;
-use crate::settings::Settings;
 
 /// Nothing of that run has to outlive a power cut.
 const ARGUMENTS: [&str; 8] = [
@@ -40,9 +38,9 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     );
     let administrator = superuser(ADMINISTRATOR, "%", password.trim());
     writeln!(make_file(&statements)?, "{administrator}DROP USER root@localhost;")?;
-    let settings = Settings::read(&config.directory, None).map_err(io::Error::other)?;
+    let settings = config.settings().map_err(io::Error::other)?;
     let fixed = (settings.options.lines()).filter(|line| line.replace('-', "_").contains(FIXED_AT_CREATION));
-    let output = server_user::command(programs::server())
+    let output = server_user::command(&config.programs.server)
         .args(ARGUMENTS)
         .args(fixed)
         .arg(path_argument("datadir", &scratch.join(DATA)))

@@ -5,6 +5,7 @@
 //! | `database`, `server` | MySQL on this host, and one run of it |
 //! | [`programs`], [`config`], [`settings`] | where things are, and what MySQL is told |
 //! | `import` | what a new volume begins with |
+//! | `first_start` | what the first start on a fork changes |
 //! | `flush` | from InnoDB's log to flushes |
 //! | `metadata` | the counters that only the log has |
 //! | [`accounts`], [`maintenance`] | the accounts that Borealis manages; reloads and password resets |
@@ -13,6 +14,7 @@
 pub mod accounts;
 pub mod config;
 mod database;
+mod first_start;
 mod flush;
 mod import;
 pub mod maintenance;
@@ -43,10 +45,7 @@ pub fn run(
     Box::pin(async move {
         let (folder, database) = (config.folder.clone(), MySql::new(config, &instance));
         let ended = compute::run(instance, database, metrics_address, stop).await;
-        // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
-        if let Err(error) = server_user::impersonate(|| compute_innodb::local::remove_all(&folder)) {
-            tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
-        }
+        compute_innodb::local::remove_all(&folder);
         ended
     })
 }

@@ -17,7 +17,7 @@ use server_user::impersonate;
 
 use crate::accounts::{MAINTAINER, literal, password_change, superuser};
 use crate::config::{APPLIED_OPTIONS, MAINTENANCE_PASSWORD, SERVER_SOCKET};
-use crate::programs;
+use crate::programs::Programs;
 use crate::settings::{FILE, Settings};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,6 +47,8 @@ pub struct Maintenance {
     pub directory: PathBuf,
     /// The instance's folder.
     pub folder: PathBuf,
+    /// The programs that it runs.
+    pub programs: Programs,
 }
 
 impl Maintenance {
@@ -75,19 +77,19 @@ impl Maintenance {
     /// The options that the server has, and those that the files have now.
     fn options(&self) -> io::Result<[Options; 2]> {
         let applied = impersonate(|| fs::read_to_string(self.folder.join(APPLIED_OPTIONS)))?;
-        let wanted = Settings::read(&self.directory, None).map_err(io::Error::other)?;
+        let wanted = Settings::read(&self.programs, &self.directory, None).map_err(io::Error::other)?;
         Ok([by_name(&applied), by_name(&wanted.options)])
     }
 
     /// Fails if MySQL would not start with the settings files as they are now.
     pub fn check_settings(&self) -> io::Result<()> {
-        let settings = Settings::read(&self.directory, None).map_err(io::Error::other)?;
+        let settings = Settings::read(&self.programs, &self.directory, None).map_err(io::Error::other)?;
         let scratch = self.folder.join("trial");
         files::remove(&scratch)?;
         impersonate(|| files::make(&scratch))?;
         make_file(&scratch.join(FILE))?.write_all(&settings.file(0))?;
         server_user::share_settings()?;
-        let output = server_user::command(programs::server())
+        let output = server_user::command(&self.programs.server)
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))
             .arg("--validate-config")

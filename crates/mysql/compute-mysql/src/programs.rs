@@ -1,51 +1,51 @@
-//! Where a host has MySQL's programs. Debian packages none.
+//! The programs of one installation of MySQL.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The variable that names `mysqld`, if that is in neither of the usual places.
+/// The variable that names `mysqld`.
 pub const VARIABLE: &str = "BOREALIS_MYSQLD";
-/// An unpacked archive or a conda environment, and Oracle's packages.
-const USUAL: [&str; 2] = ["/opt/mysql-8.4/bin/mysqld", "/usr/sbin/mysqld"];
-const HINT: &str = "micromamba create -p /opt/mysql-8.4 -c conda-forge mysql-server=8.4 mysql-client=8.4";
+/// The build that the project's own tests have run on. The library depends on the server's internals, so others need a self-test.
+pub const TESTED_BUILD: &str = "8.4.2 for Linux on x86_64 (conda-forge)";
 
-/// `mysqld`.
-pub fn server() -> PathBuf {
-    let usual = || USUAL.map(PathBuf::from).into_iter().find(|path| path.exists());
-    std::env::var_os(VARIABLE)
-        .map(PathBuf::from)
-        .or_else(usual)
-        .unwrap_or(USUAL[0].into())
+/// An installation, which may be missing.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Programs {
+    /// `mysqld`.
+    pub server: PathBuf,
 }
 
-/// Another program of the same installation, such as `mysql`.
-pub fn beside_server(name: &str) -> PathBuf {
-    server()
-        .ancestors()
-        .nth(2)
-        .unwrap_or("/".as_ref())
-        .join("bin")
-        .join(name)
-}
+impl Programs {
+    /// Another program, such as `mysql`.
+    pub fn named(&self, name: &str) -> PathBuf {
+        let prefix = self.server.ancestors().nth(2);
+        prefix.unwrap_or(Path::new("/")).join("bin").join(name)
+    }
 
-/// Returns the installed release, such as `8.4.2`. The error says why MySQL cannot run, and ends with a hint.
-pub fn check() -> Result<String, String> {
-    let server = server();
-    let said = match Command::new(&server).args(["--no-defaults", "--version"]).output() {
-        Ok(output) => String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
-        Err(error) => error.to_string(),
-    };
-    let release = said
-        .split_once("Ver ")
-        .and_then(|(_, rest)| rest.split([' ', '-']).next());
-    release
-        .filter(|release| release.starts_with("8.4."))
-        .map(str::to_owned)
-        .ok_or_else(|| {
+    /// Returns the installed release, such as `8.4.2`. The error says why MySQL cannot run, and ends with a hint.
+    pub fn check(&self) -> Result<String, String> {
+        self.build().map(|build| release(&build).to_owned())
+    }
+
+    /// The same with the platform and the maker, as in [`TESTED_BUILD`].
+    pub fn build(&self) -> Result<String, String> {
+        let said = match Command::new(&self.server).args(["--no-defaults", "--version"]).output() {
+            Ok(output) => String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+            Err(error) => error.to_string(),
+        };
+        let build = said.split_once("Ver ").and_then(|(_, rest)| rest.lines().next());
+        let build = build.filter(|build| build.starts_with("8.4.")).ok_or_else(|| {
             format!(
-                "MySQL 8.4 is not installed ({}: {})\nhint:  run `{HINT}`, or set {VARIABLE} to the path of its mysqld",
-                server.display(),
+                "MySQL 8.4 is not installed ({}: {})\nhint:  run `borealis engine install mysql 8.4`, or set {VARIABLE} to the path of its mysqld",
+                self.server.display(),
                 said.trim()
             )
-        })
+        });
+        build.map(str::to_owned)
+    }
+}
+
+/// The version with which the name of a build begins.
+pub fn release(build: &str) -> &str {
+    build.split([' ', '-']).next().unwrap_or_default()
 }

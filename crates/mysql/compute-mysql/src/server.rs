@@ -22,6 +22,8 @@ pub(crate) struct Running {
     pub(crate) init_file: PathBuf,
     /// Set once it has run that file; the same for all runs of this process.
     pub(crate) has_ever_started: Rc<Cell<bool>>,
+    /// What the operator is told then.
+    pub(crate) notices: Vec<String>,
 }
 
 impl Server for Running {
@@ -39,7 +41,7 @@ impl Server for Running {
         self.has_ever_started.set(true);
         Ok(StartReport {
             end: self.log_end(),
-            notices: Vec::new(),
+            notices: self.notices.clone(),
         })
     }
 

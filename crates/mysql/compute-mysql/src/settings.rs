@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_options};
+use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_name, plain_options};
 
-use crate::programs;
+use crate::programs::Programs;
 
 /// A person's settings, in the cluster's directory.
 pub const FILE: &str = "mysql.cnf";
@@ -19,7 +19,6 @@ const PAGES: &str = "storage nodes make plain pages of 16 KiB from the redo log"
 const PLACES: &str = "all data is in the volume, and the instance's folder is disposable";
 const ENDPOINT: &str = "clients come through the cluster endpoint (`up --port`)";
 const ENCRYPTION: &str = "the volume has the log, not the files; `borealis encryption` encrypts that";
-const HISTORY: &str = "a clone or a backtrack would give replication another history";
 
 pub(crate) const OWNED: &Owned = &[
     (
@@ -28,6 +27,8 @@ pub(crate) const OWNED: &Owned = &[
         "--innodb-flush-log-at-trx-commit=1",
     ),
     ("innodb_flush_method", DURABILITY, "--innodb-flush-method=fsync"),
+    ("sync_binlog", DURABILITY, "--sync-binlog=1"),
+    ("binlog_error_action", DURABILITY, ""),
     ("innodb_dedicated_server", DURABILITY, ""),
     ("innodb_doublewrite", "no page is written", "--innodb-doublewrite=0"),
     ("innodb_force_recovery", "there is no recovery", ""),
@@ -98,8 +99,9 @@ pub(crate) const OWNED: &Owned = &[
         "`borealis password reset` restores the administrator",
         "",
     ),
-    ("log_bin", HISTORY, "--skip-log-bin"),
-    ("replica_start", HISTORY, "--skip-replica-start"),
+    ("log_bin_index", PLACES, ""),
+    ("relay_log", PLACES, "--relay-log=relay"),
+    ("relay_log_index", PLACES, ""),
     ("log_error", "`borealis logs writer` shows it", "--skip-log-error"),
     ("user", "each cluster has its own user", ""),
     ("port", ENDPOINT, ""),
@@ -121,33 +123,61 @@ pub struct Settings {
     own: Vec<u8>,
     /// The same with all inclusions, as lines `--name[=value]`.
     pub(crate) options: String,
+    /// The name of the binlog's files before their numbers, if `log_bin` is on.
+    pub(crate) binlog_name: Option<String>,
 }
 
 impl Settings {
     /// Reads the files in the cluster's directory as MySQL will. A new `environment` takes the place of that which was kept. The error
     /// says what a person has to change.
-    pub fn read(directory: &Path, environment: Option<&str>) -> Result<Settings, String> {
+    pub fn read(programs: &Programs, directory: &Path, environment: Option<&str>) -> Result<Settings, String> {
         let mut own = Vec::new();
         for (name, given) in [(FILE, None), (ENVIRONMENT_FILE, environment)] {
             let file = options::read_file(&directory.join(name), given)?.unwrap_or_default();
             own.extend([b"[mysqld]\n", &file[..], b"\n"].concat());
         }
         let options = options::expand(
-            &programs::beside_server("my_print_defaults"),
+            &programs.named("my_print_defaults"),
             &["--show", "mysqld", "server", "mysqld-8.4"],
             directory,
             &own,
         );
         let options = options.map_err(|error| format!("{FILE} cannot be read: {error}"))?;
-        for (name, _) in plain_options(&options) {
-            if let Some(reason) = refusal(&name) {
-                return Err(format!(
-                    "{}: {name} is set by Borealis: {reason}; remove it",
-                    directory.join(FILE).display()
-                ));
+        Settings::of(own, options).map_err(|error| format!("{}: {error}", directory.join(FILE).display()))
+    }
+
+    fn of(own: Vec<u8>, options: String) -> Result<Settings, String> {
+        let mut binlog_name = None;
+        for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
+            let (spelled, value) = option.split_once('=').unwrap_or((option, ""));
+            let (name, is_off) = plain_name(spelled);
+            if let Some(reason) = refusal(spelled) {
+                return Err(format!("{name} is set by Borealis: {reason}; remove it"));
+            }
+            if name == "log_bin" {
+                binlog_name = binlog_name_of(value)?.filter(|_| !is_off);
             }
         }
-        Ok(Settings { own, options })
+        Ok(Settings {
+            own,
+            options,
+            binlog_name,
+        })
+    }
+
+    /// The last argument of the server. MySQL itself would name the files after the host.
+    pub(crate) fn binlog_argument(&self) -> String {
+        (self.binlog_name.as_ref()).map_or("--skip-log-bin".to_owned(), |name| format!("--log-bin={name}"))
+    }
+
+    /// Whether replication into the cluster begins with the server.
+    pub(crate) fn starts_replica(&self) -> bool {
+        let mut switches = self.options.lines().filter_map(|line| {
+            let option = line.to_ascii_lowercase().replace('-', "_");
+            let (_, value) = (option.split_once("skip_replica_start")).or(option.split_once("skip_slave_start"))?;
+            Some(["=off", "=0", "=false"].contains(&value))
+        });
+        switches.next_back().unwrap_or(true)
     }
 
     /// Whether they have this setting, which is given by its plain name.
@@ -168,8 +198,8 @@ impl Settings {
              innodb_validate_tablespace_paths = OFF\n\
              general_log_file = ../../../{general_log}\n\
              slow_query_log_file = ../../../{slow_log}\n\
-             # No name of a file follows the host's.\n\
-             relay_log = relay\n\
+             # A start reads the last binlog and the last relay log from the volume.\n\
+             max_binlog_size = 64M\n\
              skip_name_resolve = ON\n\
              # Some builds have another default.\n\
              character_set_server = utf8mb4\n"
@@ -178,9 +208,48 @@ impl Settings {
     }
 }
 
+/// What a value of `log_bin` means. MySQL would take `OFF` for a name.
+fn binlog_name_of(value: &str) -> Result<Option<String>, String> {
+    if value.contains('/') {
+        return Err(format!(
+            "log_bin = {value} would not be in the volume: name it without a folder"
+        ));
+    }
+    let stem = value.split('.').next().unwrap_or_default();
+    Ok(match stem.to_ascii_lowercase().as_str() {
+        "off" | "0" | "false" => None,
+        "" | "on" | "1" | "true" => Some("binlog".to_owned()),
+        _ => Some(stem.to_owned()),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_word_on_replication_counts() {
+        let read = |options: &str| Settings::of(Vec::new(), options.replace(' ', "\n"));
+        for (options, argument, starts_replica) in [
+            ("", "--skip-log-bin", true),
+            ("--log-bin --skip-replica-start", "--log-bin=binlog", false),
+            ("--log_bin=ON --skip_slave_start=ON", "--log-bin=binlog", false),
+            (
+                "--log-bin=Shop.log --loose-skip-replica-start --skip_replica_start=OFF",
+                "--log-bin=Shop",
+                true,
+            ),
+            ("--log-bin --log_bin=off", "--skip-log-bin", true),
+            ("--log-bin --disable-log-bin", "--skip-log-bin", true),
+        ] {
+            let settings = read(options).unwrap();
+            assert_eq!(
+                (&*settings.binlog_argument(), settings.starts_replica()),
+                (argument, starts_replica)
+            );
+        }
+        assert!(read("--log-bin=/var/log/bin").is_err() && read("--sync-binlog=0").is_err());
+    }
 
     #[test]
     fn no_argument_of_borealis_can_be_set_by_a_person() {

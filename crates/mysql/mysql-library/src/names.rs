@@ -69,7 +69,7 @@ unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut F
             .any(|letter| b"wa+".contains(letter))
         {
             if name.starts_with(b"mysqld-auto.cnf") {
-                refuse(c"SET PERSIST, so the value lasts only until a restart; put it into mysql.cnf");
+                refuse(c"persisted settings; they belong in mysql.cnf");
             }
             return told(Err(Errno::PERM), null_mut());
         }

@@ -1,9 +1,11 @@
 //! Clusters of MySQL.
 
+mod engines;
 mod hosts;
 mod kills;
 mod operations;
 mod refusals;
+mod replication;
 
 use std::path::Path;
 use std::time::Duration;

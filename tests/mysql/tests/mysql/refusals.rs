@@ -8,7 +8,7 @@ const TABLES: &str = "CREATE DATABASE d; USE d; CREATE TABLE t (id INT PRIMARY K
     CREATE TABLE old (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT; INSERT old VALUES (1);
     CREATE TABLE parts (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT PARTITION BY HASH (id) PARTITIONS 2;
     CREATE TABLESPACE shared; CREATE TABLE within TABLESPACE shared AS SELECT 1; CREATE TABLE plain ENGINE = MyISAM AS SELECT 2";
-const STATEMENTS: [(&str, &str); 12] = [
+const STATEMENTS: [(&str, &str); 15] = [
     (
         "ALTER INSTANCE DISABLE INNODB REDO_LOG",
         "does not support switching the redo log",
@@ -38,6 +38,12 @@ const STATEMENTS: [(&str, &str); 12] = [
     ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "read only variable"),
     ("SET GLOBAL innodb_log_checksums = OFF", "read only variable"),
     ("SET GLOBAL innodb_change_buffering = 'all'", "read only variable"),
+    ("SET GLOBAL sync_binlog = 0", "read only variable"),
+    ("SET GLOBAL binlog_error_action = IGNORE_ERROR", "read only variable"),
+    (
+        "SET GLOBAL wait_timeout = 9, PERSIST max_connections = 9",
+        "does not support SET PERSIST",
+    ),
     ("SET PERSIST_ONLY back_log = 9", "does not support SET PERSIST"),
 ];
 const COMMANDS: [(&[&str], &str); 8] = [
@@ -80,6 +86,10 @@ fn what_the_volume_cannot_keep_is_refused_and_changes_nothing() -> Result<()> {
         let error = error_of(sql(url, &format!("USE d; {statement}")));
         ensure!(error.contains(reason), "{statement}: {error}");
     }
+    assert_eq!(
+        sql(url, "SELECT @@GLOBAL.wait_timeout, @@max_connections")?,
+        "28800\t151"
+    );
     for (command, reason) in COMMANDS {
         let error = cluster.refusal(command)?;
         ensure!(error.contains(reason), "{command:?}: {error}");

@@ -6,7 +6,6 @@ mod files;
 mod oracle;
 mod random_tables;
 mod replay;
-mod server;
 
 use anyhow::{Result, ensure};
 use chaos::random::Random;

@@ -7,10 +7,14 @@ use anyhow::{Context, Result, ensure};
 use mysql::Conn;
 use mysql::prelude::Queryable;
 use mysql_log::Tail;
+use mysql_tests::Server;
 
 use crate::files::Files;
 use crate::replay::Replay;
-use crate::server::Server;
+
+/// Borealis needs the first. The small buffer pool makes the server write many versions of its pages.
+const SETTINGS: &str = "--innodb-change-buffering=none --innodb-buffer-pool-size=8M --innodb-redo-log-capacity=128M --innodb-fast-shutdown=0 \
+    --innodb-purge-rseg-truncate-frequency=1 --performance-schema=OFF --skip-log-bin --skip-networking";
 
 /// Statements that contain this build indexes.
 pub const BUILDS_INDEXES: &str = "ALGORITHM = INPLACE";
@@ -28,7 +32,7 @@ pub struct Oracle {
 
 impl Oracle {
     pub fn start(programs: &Path) -> Result<Oracle> {
-        let mut server = Server::initialize(programs)?;
+        let mut server = Server::initialize(programs, SETTINGS)?;
         let mut files = Files::of(server.data_directory());
         let (applied, replay) = (files.shutdown_lsn()?, Replay::starting_with(files.new_versions()?));
         Ok(Oracle {

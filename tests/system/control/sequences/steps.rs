@@ -117,6 +117,8 @@ pub(super) const STEPS: &[Step] = &[
 ];
 
 const OF_DISRUPTIONS: [&str; 3] = ["PrepareAccount", "StartHost", "StopHost"];
+/// It changes no data directory.
+const OF_SOFTWARE: [&str; 1] = ["InstallEngine"];
 /// Only the API calls these.
 const WITHOUT_COMMAND: [&str; 4] = ["NameInstance", "RotateMasterPassword", "SetProxyEndpoints", "TagAlarm"];
 
@@ -127,7 +129,7 @@ fn every_operation_that_changes_something_has_a_step() -> anyhow::Result<()> {
         .args(["-rhoP", r"^ +(?!Query)[A-Z]\w+ \K[A-Z]\w+(?= -> )", sources])
         .output()?;
     let covered = STEPS.iter().flat_map(|(operations, ..)| operations.split(' '));
-    let covered = BTreeSet::from_iter(covered.chain(OF_DISRUPTIONS).chain(WITHOUT_COMMAND));
+    let covered = BTreeSet::from_iter(covered.chain(OF_DISRUPTIONS).chain(OF_SOFTWARE).chain(WITHOUT_COMMAND));
     let differences = &covered ^ &str::from_utf8(&declarations.stdout)?.lines().collect();
     assert!(differences.is_empty(), "{differences:?}");
     Ok(())

@@ -19,6 +19,7 @@ pub mod doctor;
 pub mod down;
 pub mod encryption;
 pub mod endpoint;
+pub mod engine;
 pub mod events;
 pub mod export;
 pub mod function;

@@ -12,8 +12,9 @@ use cluster_records::network::Network;
 use compute::InstanceError;
 use compute_mysql::accounts::ADMINISTRATOR;
 use compute_mysql::config::Config;
+use compute_mysql::maintenance;
+use compute_mysql::programs::Programs;
 use compute_mysql::settings::{self, ENVIRONMENT_FILE, FILE, Settings};
-use compute_mysql::{maintenance, programs};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
 use control_api::hosts::{ClientCommand, CredentialsPath};
 use control_api::instances::{MasterPrivileges, RotateMasterPassword, SetMasterUser};
@@ -23,6 +24,7 @@ use units::Lsn;
 
 use super::option_files::{self, OPTIONS, OptionFiles, invalid, quoted};
 use super::{Engine, Files, Maintenance, ParameterRules, RemoteEndpoint, Roots, Running};
+use crate::installed::{self, mysql_programs};
 use crate::settings_bundle::{Bundle, Purpose};
 
 const SETTINGS: &str = "\
@@ -37,7 +39,7 @@ const FILES: OptionFiles = OptionFiles {
     prefix: "BOREALIS_MYSQL_",
     file: FILE,
     environment_file: ENVIRONMENT_FILE,
-    without_jobs: "\n[mysqld]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\n",
+    without_jobs: "\n[mysqld]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_replica_start = ON\n",
     roots: &[(FILE, OPTIONS), (ENVIRONMENT_FILE, OPTIONS)],
     refusal: settings::refusal,
 };
@@ -66,13 +68,15 @@ impl Engine for MySql {
     }
 
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()> {
-        Settings::read(layout.directory(), environment)
+        // `up` checks the settings before it records the programs.
+        let programs = installed::mysql::at_start(layout)?;
+        Settings::read(&programs, layout.directory(), environment)
             .map(drop)
             .map_err(invalid)
     }
 
     fn is_configured(&self, layout: &Layout, name: &str) -> bool {
-        Settings::read(layout.directory(), None).is_ok_and(|settings| settings.has(name))
+        Settings::read(&mysql_programs(layout), layout.directory(), None).is_ok_and(|settings| settings.has(name))
     }
 
     /// It never has a setting.
@@ -120,10 +124,11 @@ impl Engine for MySql {
         )
     }
 
-    fn maintenance(&self, _: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
+    fn maintenance(&self, cluster: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
         Box::new(Instance(maintenance::Maintenance {
             directory: config.directory.clone(),
             folder: config.instance_directory(),
+            programs: programs_of(cluster),
         }))
     }
 
@@ -133,7 +138,7 @@ impl Engine for MySql {
 
     fn client(
         &self,
-        _: &Layout,
+        layout: &Layout,
         cluster: &Cluster,
         remote: Option<&RemoteEndpoint>,
         user: &str,
@@ -149,7 +154,7 @@ impl Engine for MySql {
             None => "host = 127.0.0.1".to_owned(),
         };
         ClientCommand {
-            program: programs::beside_server("mysql"),
+            program: mysql_programs(layout).named("mysql"),
             environment: BTreeMap::new(),
             default_environment: BTreeMap::new(),
             credentials: format!("[client]\n{server}\nport = {port}\nuser = {user}\npassword = {password}"),
@@ -162,7 +167,17 @@ impl Engine for MySql {
     }
 }
 
+fn programs_of(cluster: &Cluster) -> Programs {
+    mysql_programs(
+        cluster
+            .layout
+            .as_ref()
+            .expect("an instance has loaded its cluster from a directory"),
+    )
+}
+
 fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
+    let programs = programs_of(cluster);
     let certificates = config.directory.join(CERTIFICATES_FOLDER);
     let sizing = config.clone();
     let memory_bytes = move || {
@@ -171,6 +186,7 @@ fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
     };
     Config {
         folder: config.instance_directory(),
+        programs,
         memory_bytes: Arc::new(memory_bytes),
         renews_password: cluster.stage() == Stage::Newborn,
         certificate: (config.offers_tls)

@@ -31,11 +31,9 @@ fn minor_min(major: Major) -> u32 {
 
 /// How to get the programs.
 pub(super) fn remedy(major: Option<Major>) -> String {
-    let suffix = |separator| major.map_or_else(String::new, |major| format!("{separator}{major}"));
+    let major = major.unwrap_or(Major::V18);
     format!(
-        "install postgresql{} with apt or postgresql{} from conda-forge, or name the folder of its programs in {VARIABLE}",
-        suffix('-'),
-        suffix('=')
+        "run `borealis engine install postgresql {major}`, install it with apt, or name the folder of its programs in {VARIABLE}"
     )
 }
 

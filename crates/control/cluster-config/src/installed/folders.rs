@@ -15,52 +15,49 @@ use cluster_records::files;
 use cluster_records::layout::{Layout, write_atomically};
 use pg_programs::{Folders, Major};
 
+use super::packages;
+
 /// The folder of one version's programs. It is Debian's if that version is missing, so that errors name a plausible path.
 pub fn postgresql_bin(layout: &Layout, major: Major) -> PathBuf {
     let mut recorded = recorded(layout).unwrap_or_else(|error| {
         tracing::warn!("postgresql.find: the recorded folders are ignored: {error:#}");
         Folders::new()
     });
-    let found = recorded.remove(&major).or_else(|| pg_programs::find(major));
+    let found = recorded.remove(&major).or_else(|| discover().remove(&major));
     found.unwrap_or_else(|| pg_programs::debian_folder(major))
 }
 
 /// The folders of all installed versions. The environment chooses only for versions that no cluster runs.
 pub fn postgresql_folders(layout: &Layout) -> Result<Folders> {
-    merged(layout, pg_programs::discover())
+    merged(layout, discover())
 }
 
-fn merged(layout: &Layout, discovered: Folders) -> Result<Folders> {
-    let mut folders = recorded(layout)?;
-    if discovered
+/// The versions that this process finds. Those of `borealis engine install` come last.
+fn discover() -> Folders {
+    let installed = |major| Some((major, packages::find(Series::Postgresql(major))?));
+    (Major::ALL.into_iter().filter_map(installed))
+        .chain(pg_programs::discover())
+        .collect()
+}
+
+/// Whether a cluster of the directory has this series.
+pub(super) fn is_run(layout: &Layout, series: Series) -> Result<bool> {
+    Ok(layout
+        .clusters()?
         .iter()
-        .any(|(major, folder)| folders.get(major) != Some(folder))
-    {
-        let clusters = if folders.is_empty() {
-            Vec::new()
-        } else {
-            layout.clusters()?
-        };
-        let runs = |major| {
-            clusters
-                .iter()
-                .any(|(_, one)| one.exists() && one.series() == Series::Postgresql(major))
-        };
-        folders.retain(|major, _| runs(*major) || !discovered.contains_key(major));
+        .any(|(_, one)| one.exists() && one.series() == series))
+}
+
+fn merged(layout: &Layout, mut folders: Folders) -> Result<Folders> {
+    for (major, recorded) in recorded(layout)? {
+        if folders.get(&major).is_none_or(|found| *found == recorded) || is_run(layout, Series::Postgresql(major))? {
+            folders.insert(major, recorded);
+        }
     }
-    Ok(discovered.into_iter().chain(folders).collect())
+    Ok(folders)
 }
 
-/// Records the `discovered` folders of the versions that no cluster runs. Root must call it with the rights of the directory's owner.
-pub fn remember(home: &Layout, discovered: Folders) -> Result<()> {
-    record(home, &merged(home, discovered)?)
-}
-
-/// Records the folders for a start, at which the variable also replaces the programs of existing clusters.
-pub fn remember_at_start(home: &Layout) -> Result<()> {
-    record(home, &at_start(home)?)
-}
-
+/// The folders for a start, at which the variable also replaces the programs of existing clusters.
 pub(super) fn at_start(home: &Layout) -> Result<Folders> {
     Ok(postgresql_folders(home)?
         .into_iter()
@@ -78,13 +75,18 @@ fn recorded(layout: &Layout) -> Result<Folders> {
         return Ok(Folders::new());
     }
     let stored: BTreeMap<u32, PathBuf> = files::load_json(&file(layout))?.unwrap_or_default();
-    let usable = |(number, mut folder): (u32, PathBuf)| {
-        if rustix::process::geteuid().is_root() {
-            folder = folder.canonicalize().ok().filter(|folder| belongs_to_root(folder))?;
-        }
-        Major::from_number(number).zip(pg_programs::has_server(&folder).then_some(folder))
+    let usable = |(number, folder)| {
+        Major::from_number(number).zip(trusted(folder).filter(|folder| pg_programs::has_server(folder)))
     };
     Ok(stored.into_iter().filter_map(usable).collect())
+}
+
+/// A recorded path, unless this process is root's and another user could change what is there.
+pub(super) fn trusted(path: PathBuf) -> Option<PathBuf> {
+    match rustix::process::geteuid().is_root() {
+        true => path.canonicalize().ok().filter(|path| belongs_to_root(path)),
+        false => Some(path),
+    }
 }
 
 fn belongs_to_root(folder: &Path) -> bool {
@@ -97,7 +99,7 @@ fn belongs_to_root(folder: &Path) -> bool {
     })
 }
 
-fn record(home: &Layout, folders: &Folders) -> Result<()> {
+pub(super) fn record(home: &Layout, folders: &Folders) -> Result<()> {
     if recorded(home)? == *folders {
         return Ok(());
     }

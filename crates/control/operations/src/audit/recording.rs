@@ -25,7 +25,7 @@ pub(crate) fn around(
     run: impl FnOnce(Request) -> Result<Value, Error>,
 ) -> Result<Value, Error> {
     let is_command = !audit_log::is_started();
-    let is_preparation = matches!(request, Request::Host(HostRequest::PrepareAccount(_)));
+    let is_preparation = matches!(&request, Request::Host(request) if request.is_preparation());
     let is_change = request.describe().1 != Effect::Query && !context.is_dry_run && !is_preparation;
     if !(is_change || (is_command && reveals_secret(&request))) {
         return run(request);

@@ -253,7 +253,11 @@ impl Creation {
 
     pub(super) async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
         context.remember_programs()?;
-        context.test_engine(Series::new(self.engine, self.major))?;
+        let series = Series::new(self.engine, self.major);
+        context.test_engine(series)?;
+        if matches!(self.content, Content::Empty { .. }) {
+            context.step(format!("creating the {series} cluster {}", self.name));
+        }
         jobs::submit(context, Task::Creation(self.into()), source).await
     }
 

@@ -23,8 +23,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
+use cluster_config::installed::Installed;
 use cluster_config::isolation::OBSTACLE_VARIABLE;
-use cluster_config::{desired, engines, installed, setup};
+use cluster_config::{desired, engines, setup};
 use cluster_records::engine_name::EngineFacts;
 use cluster_records::files::remove_file;
 use cluster_records::hosts::Hosts;
@@ -288,6 +289,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
 /// Stores the request's settings before any daemon starts.
 fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, network: &Network) -> Result<()> {
     let home = context.home;
+    Installed::for_start(home, context.libraries)?.remember(home)?;
     let clusters = home.clusters()?;
     let existing = clusters.iter().filter(|(_, cluster)| cluster.exists());
     for series in BTreeSet::from_iter(existing.map(|(_, cluster)| cluster.series())) {
@@ -320,7 +322,7 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
         // Earlier releases recorded the variable there, where it would override the new value.
         setup::configure_instances(home, cluster, |instance| instance.postgresql_bin.clear())?;
     }
-    installed::remember_at_start(home)
+    Ok(())
 }
 
 /// Waits for the readers and the additional clusters, after the writer of `main` answers.

@@ -54,7 +54,7 @@ pub(super) fn create(
     let home = context.home;
     let (port, mut volume) = check_new(home, request, series, network)?;
     volume.keys = super::master_key::first_version(context, request)?;
-    context.step(format!("creating a cluster in {}", home.directory().display()));
+    context.step(format!("creating a {series} cluster in {}", home.directory().display()));
     let (ports, initdb_arguments) = (request.ports.map(stored_ports), &request.creation.initdb_arguments);
     setup::create(home, port, ports, initdb_arguments, volume, unfinished)
 }

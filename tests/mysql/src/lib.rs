@@ -1,4 +1,4 @@
-//! A stock server in a temporary directory, without a network port.
+//! A stock MySQL in a temporary directory.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,26 +9,27 @@ use anyhow::{Context, Result, ensure};
 use mysql::{Conn, OptsBuilder};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The first three are those that Borealis needs. The small buffer pool makes the server write many versions of its pages.
-const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innodb-change-buffering=none --innodb-buffer-pool-size=8M \
-    --innodb-flush-method=nosync --innodb-redo-log-capacity=128M --innodb-fast-shutdown=0 --innodb-purge-rseg-truncate-frequency=1 \
-    --character-set-server=utf8mb4 --performance-schema=OFF --skip-log-bin --skip-networking --loose-mysqlx=OFF --user=root";
+/// Nothing of it has to outlive a power cut.
+const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innodb-flush-method=nosync --character-set-server=utf8mb4 \
+    --loose-mysqlx=OFF --user=root";
 
 /// It is killed and removed when this is dropped.
 pub struct Server {
     program: PathBuf,
     directory: PathBuf,
+    settings: String,
     process: Option<Child>,
 }
 
 impl Server {
-    /// Makes the data directory, and leaves the server stopped.
-    pub fn initialize(programs: &Path) -> Result<Server> {
+    /// Makes the data directory, and leaves the server stopped. Blanks separate the `settings`.
+    pub fn initialize(programs: &Path, settings: &str) -> Result<Server> {
         let directory = std::env::temp_dir().join(format!("borealis-test-mysql-{}", std::process::id()));
         std::fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
         let server = Server {
             program: programs.join("mysqld"),
             directory,
+            settings: format!("{SETTINGS} {settings}"),
             process: None,
         };
         let status = server.command()?.arg("--initialize-insecure").status()?;
@@ -36,10 +37,12 @@ impl Server {
         Ok(server)
     }
 
+    /// Where it has its files.
     pub fn data_directory(&self) -> PathBuf {
         self.directory.join("data")
     }
 
+    /// Returns a session of `root`.
     pub fn start(&mut self) -> Result<Conn> {
         let socket = self.directory.join("socket");
         let mut command = self.command()?;
@@ -56,12 +59,14 @@ impl Server {
         anyhow::bail!("the server does not start: {}", self.log()?)
     }
 
+    /// Fails unless it ends in order.
     pub fn await_shutdown(&mut self) -> Result<()> {
         let status = self.process.take().context("the server has not started")?.wait()?;
         ensure!(status.success(), "the server has failed: {}", self.log()?);
         Ok(())
     }
 
+    /// Its error log.
     pub fn log(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.directory.join("log"))?)
     }
@@ -72,7 +77,7 @@ impl Server {
             .arg("--no-defaults")
             .arg(format!("--datadir={}", self.data_directory().display()));
         command
-            .args(SETTINGS.split(' '))
+            .args(self.settings.split(' '))
             .stderr(File::create(self.directory.join("log"))?);
         Ok(command)
     }
