@@ -1,48 +1,42 @@
 //! Where the server comes from.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use harness::{Cluster, SOON};
 
 use crate::{ENGINE, SERVER_VARIABLE, server, sql};
 
-fn maker(cluster: &mut Cluster) -> Result<String> {
-    cluster.connect()?;
-    sql(cluster.url(), "SELECT @@version_comment")
-}
-
-fn start(cluster: &Cluster, server: Option<&Path>) -> Result<String> {
-    let mut command = cluster.borealis_command(&[&["up", "--port", &cluster.port().to_string()][..], &ENGINE].concat());
-    let output = command.envs(server.map(|server| (SERVER_VARIABLE, server))).output()?;
-    Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
-}
+/// Copies the installation of `$server` with another maker, whose name has the same length.
+const COPY: &str = r#"mkdir -p /run/disk/own/bin; cd /run/disk/own; ln -s "${server%/bin/mysqld}"/lib "${server%/bin/mysqld}"/share .
+    cp "${server%d}" "${server%mysqld}my_print_defaults" bin
+    LC_ALL=C sed 's/conda-forge\x00/their-build\x00/g; s/(conda-forge)/(their-build)/g' "$server" >bin/mysqld; chmod 755 bin/mysqld"#;
 
 #[test]
 fn an_own_build_is_remembered_and_tested_once() -> Result<()> {
     let Some(server) = server() else { return Ok(()) };
-    let mut cluster = Cluster::prepare("y-build", &[])?;
-    let own = cluster.directory().with_file_name("own");
-    // The two names have the same length.
-    let script = r#"mkdir -p "$1/bin"; cd "$1"; ln -s "${0%/bin/mysqld}"/lib "${0%/bin/mysqld}"/share .
-        cp "${0%d}" "${0%mysqld}my_print_defaults" bin; LC_ALL=C sed 's/conda-forge\x00/their-build\x00/g; s/(conda-forge)/(their-build)/g' "$0" >bin/mysqld
-        chmod 755 bin/mysqld"#;
-    let made = Command::new("sh").args(["-ec", script, &server]).arg(&own).status()?;
-    ensure!(made.success(), "the server was not copied");
-
-    let said = start(&cluster, Some(&own.join("bin/mysqld")))?;
-    ensure!(
-        said.contains("creating a MySQL 8.4 cluster") && said.contains("(their-build) on a scratch cluster"),
-        "{said}"
-    );
-    cluster.borealis(&["down"])?;
-    let said = start(&cluster, None)?;
-    ensure!(said.contains("cluster endpoint") && !said.contains("testing"), "{said}");
-    assert_eq!(maker(&mut cluster)?, "their-build");
-    let listed = cluster.borealis(&["engine", "list"])?;
-    ensure!(listed.contains("own/bin/mysqld"), "{listed}");
-    Ok(())
+    // The scratch cluster takes any free ports, also those that other tests have reserved.
+    harness::hosts::isolated(|network| {
+        let host = network.add_host("a")?;
+        host.shell(&format!("server='{server}'; {COPY}"))?;
+        let said = host.shell(&format!(
+            "{SERVER_VARIABLE}=/run/disk/own/bin/mysqld borealis up {}",
+            ENGINE.join(" ")
+        ))?;
+        ensure!(
+            said.contains("creating a MySQL 8.4 cluster") && said.contains("(their-build) on a scratch cluster"),
+            "{said}"
+        );
+        let said = host.shell("borealis down; borealis up")?;
+        ensure!(!said.contains("testing"), "{said}");
+        assert_eq!(
+            host.borealis(&["sql", "--", "-Ne", "SELECT @@version_comment"])?.trim(),
+            "their-build"
+        );
+        let listed = host.borealis(&["engine", "list"])?;
+        ensure!(listed.contains("own/bin/mysqld"), "{listed}");
+        Ok(())
+    })
 }
 
 #[test]
@@ -74,8 +68,9 @@ fn an_interrupted_installation_is_not_used_and_is_repeated() -> Result<()> {
         Ok(cluster.borealis(&install)?.contains("8.4.2 is installed"))
     })?;
     ensure!(is_listed()?, "the installation is not listed");
-    let said = start(&cluster, None)?;
+    let said = cluster.borealis(&[&["up", "--port", &cluster.port().to_string()][..], &ENGINE].concat())?;
     ensure!(said.contains("cluster endpoint") && !said.contains("testing"), "{said}");
-    assert_eq!(maker(&mut cluster)?, "conda-forge");
+    cluster.connect()?;
+    assert_eq!(sql(cluster.url(), "SELECT @@version_comment")?, "conda-forge");
     Ok(())
 }

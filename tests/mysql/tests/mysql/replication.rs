@@ -77,11 +77,13 @@ fn a_cluster_takes_over_from_a_stock_server_which_follows_it_until_a_backtrack()
         return Ok(());
     };
     let (programs, url) = (Path::new(&server).with_file_name(""), cluster.url());
-    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let reservation = TcpListener::bind("127.0.0.1:0")?;
+    let port = reservation.local_addr()?.port();
     let settings =
         format!("--bind-address=127.0.0.1 --port={port} --server-id=7 --gtid-mode=ON --enforce-gtid-consistency=ON");
     let mut stock = Server::initialize(&programs, &settings)?;
     let account = "CREATE USER admin IDENTIFIED BY 'stock'; GRANT ALL ON *.* TO admin";
+    drop(reservation);
     stock.start()?.query_drop(account)?;
     let outside = &format!("mysql://admin:stock@127.0.0.1:{port}/");
     sql(outside, SHOP)?;
