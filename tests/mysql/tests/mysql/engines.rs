@@ -40,8 +40,9 @@ fn an_own_build_is_remembered_and_tested_once() -> Result<()> {
 }
 
 #[test]
-#[ignore = "downloads a server"]
 fn an_interrupted_installation_is_not_used_and_is_repeated() -> Result<()> {
+    // The tests' own server comes from conda-forge, so the packages are cached.
+    let Some(_) = server() else { return Ok(()) };
     let mut cluster = Cluster::prepare("y-install", &[])?;
     let engines = cluster.directory().with_file_name("engines");
     cluster.set_variable("BOREALIS_ENGINES", &engines.display().to_string());
