@@ -128,21 +128,19 @@ impl Installed {
 
     /// The server of a series, and its release. Fails with the reason unless it can run.
     pub fn server(&self, series: Series) -> Result<(PathBuf, String)> {
-        self.require(series)?;
-        let (server, release) = match series {
+        let invalid = |text: String| Error::from_text(ErrorCode::InvalidConfiguration, &text);
+        Ok(match series {
             Series::Postgresql(major) => {
+                self.require(series)?;
                 let folder = &self.folders[&major];
                 let release = pg_programs::release(&pg_programs::banner(folder)?);
-                (
-                    folder.join("postgres"),
-                    release.map(|(major, minor)| format!("{major}.{minor}")),
-                )
+                let (major, minor) =
+                    release.with_context(|| format!("{} has been replaced just now", folder.display()))?;
+                (folder.join("postgres"), format!("{major}.{minor}"))
             }
-            Series::Mariadb(major) => (major.programs().server(), major.programs().check().ok()),
-            Series::Mysql => (self.mysql.server.clone(), self.mysql.check().ok()),
-        };
-        let release = release.with_context(|| format!("{} has been replaced just now", server.display()))?;
-        Ok((server, release))
+            Series::Mariadb(major) => (major.programs().server(), major.programs().check().map_err(invalid)?),
+            Series::Mysql => (self.mysql.server.clone(), self.mysql.check().map_err(invalid)?),
+        })
     }
 
     /// The series of the `wanted` version, or else the default one. Fails with the reason if it cannot run.

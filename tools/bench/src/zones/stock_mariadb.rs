@@ -14,8 +14,9 @@ use crate::output::output_of;
 
 const PRIMARY: &str = "log_bin=binlog sync_binlog=1 binlog_format=ROW rpl_semi_sync_master_enabled=ON \
     rpl_semi_sync_master_wait_point=AFTER_SYNC rpl_semi_sync_master_timeout=3600000";
+/// Queued events take several times their size, and a replica has little memory beside its buffer pool.
 const REPLICA: &str =
-    "rpl_semi_sync_slave_enabled=ON slave_parallel_threads=4 slave_parallel_max_queued=16M relay_log=relay";
+    "rpl_semi_sync_slave_enabled=ON slave_parallel_threads=4 slave_parallel_max_queued=1M relay_log=relay";
 const SYNCHRONOUS_REPLICAS_COUNT: &str = "SELECT group_concat(variable_value ORDER BY variable_name) FROM information_schema.global_status \
     WHERE variable_name IN ('rpl_semi_sync_master_clients', 'rpl_semi_sync_master_status')";
 

@@ -6,7 +6,6 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 use std::process::Command;
 use std::{env, io};
@@ -84,55 +83,70 @@ pub fn manager() -> Result<PathBuf> {
 }
 
 /// Installs a series in its [`prefix`], unless that has been done. `report` gets the progress.
-pub fn install(series: Series, mut report: impl FnMut(&str)) -> Result<()> {
-    let (prefix, packages, manager) = (prefix(series), names(series)?, manager()?);
-    let marker = marker(&prefix);
-    if !marker.exists() && prefix.exists() {
-        require!(is_complete(&prefix), AlreadyExists, "{} exists, and has no server", prefix.display();
-            "remove it, or name another parent folder in {VARIABLE}");
-        return Ok(());
-    }
+pub fn install(series: Series, report: impl FnMut(&str)) -> Result<()> {
+    let packages = names(series)?;
     // The servers of root's clusters run as other users.
     let mask = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    let installed = lock(&marker).and_then(|lock| {
-        remove_folder(&prefix)?;
-        let mut command = Command::new(manager);
-        command.args([
-            "create",
-            "--yes",
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            "--prefix",
-        ]);
-        // The package manager shares the lock, because it may outlive this process.
-        command.arg(&prefix).args(packages).stdin(lock.try_clone()?);
-        run(command, &mut report)?;
-        rustix::fs::syncfs(&lock).context("sync the installation")?;
-        fs::remove_file(&marker).with_context(|| format!("remove {}", marker.display()))?;
-        Ok(File::open(marker.with_file_name("."))?.sync_all()?)
-    });
+    let installed = install_at(&prefix(series), packages, report);
     rustix::process::umask(mask);
     installed
 }
 
+fn install_at(prefix: &Path, packages: Vec<String>, mut report: impl FnMut(&str)) -> Result<()> {
+    let (marker, mut command) = (marker(prefix), Command::new(manager()?));
+    // No marker appears or disappears between this check and the lock.
+    let turn = take_turn(&marker)?;
+    if !marker.exists() && prefix.exists() {
+        require!(is_complete(prefix), AlreadyExists, "{} exists, and has no server", prefix.display();
+            "remove it, or name another parent folder in {VARIABLE}");
+        return Ok(());
+    }
+    let lock = lock(&marker)?;
+    drop(turn);
+    remove_folder(prefix)?;
+    command.args([
+        "create",
+        "--yes",
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+        "--prefix",
+    ]);
+    // The package manager shares the lock, because it may outlive this process.
+    command.arg(prefix).args(packages).stdin(lock.try_clone()?);
+    run(command, &mut report)?;
+    rustix::fs::syncfs(&lock).context("sync the installation")?;
+    let folder = take_turn(&marker)?;
+    fs::remove_file(&marker).with_context(|| format!("remove {}", marker.display()))?;
+    Ok(folder.sync_all()?)
+}
+
+/// Locks the folder of the marker, and creates it if necessary.
+fn take_turn(marker: &Path) -> Result<File> {
+    let folder = marker.with_file_name("");
+    let created = fs::create_dir_all(&folder);
+    let folder = explain(created.and_then(|()| File::open(&folder)), &folder)?;
+    Ok(folder.lock().map(|()| folder)?)
+}
+
 /// Creates the marker, or takes over that of an interrupted installation.
 fn lock(marker: &Path) -> Result<File> {
-    let open = || {
-        fs::create_dir_all(marker.with_file_name(""))?;
-        File::options().read(true).append(true).create(true).open(marker)
-    };
-    let file = match open() {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            fail!(PermissionDenied, "{} cannot be created", marker.display(); "name a folder of yours in {VARIABLE}")
-        }
-        file => file.with_context(|| format!("create {}", marker.display()))?,
-    };
-    // A marker without a name belongs to an installation that has just ended.
-    require!(file.try_lock().is_ok() && file.metadata()?.nlink() != 0, Busy,
-        "another installation of this version is in progress"; "try again when it has ended");
+    let file = explain(
+        File::options().read(true).append(true).create(true).open(marker),
+        marker,
+    )?;
+    require!(file.try_lock().is_ok(), Busy, "another installation of this version is in progress"; "try again when it has ended");
     File::open(marker.with_file_name("."))?.sync_all()?;
     Ok(file)
+}
+
+fn explain(created: io::Result<File>, path: &Path) -> Result<File> {
+    match created {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            fail!(PermissionDenied, "{} cannot be created", path.display(); "name a folder of yours in {VARIABLE}")
+        }
+        file => file.with_context(|| format!("create {}", path.display())),
+    }
 }
 
 fn run(mut command: Command, report: &mut impl FnMut(&str)) -> Result<()> {
