@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use sql_dump::{Dump, DumpError};
+use sql_dump::{Dump, DumpError, Server};
 
 const STATEMENT_BYTES_MAX: usize = 4096;
 /// Changed bytes rarely form keywords, so the input also chooses among these.
@@ -62,7 +62,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
 
 fn statements(data: &[u8], piece_bytes: u64) -> (Vec<Vec<u8>>, Option<String>) {
     let mut statements = Vec::new();
-    let outcome = Dump::new(Pieces(data, piece_bytes), None, STATEMENT_BYTES_MAX).read(|step, _| {
+    let server = [Server::Mariadb, Server::Mysql][data.len() % 2];
+    let outcome = Dump::new(Pieces(data, piece_bytes), server, None, STATEMENT_BYTES_MAX).read(|step, _| {
         assert!(!step.is_data || data.windows(step.sql.len()).any(|original| *original == *step.sql));
         statements.push(step.sql.into_owned());
         Ok::<(), DumpError>(())

@@ -1,6 +1,6 @@
 //! MariaDB: InnoDB's log and its redo, and the messages of the library.
 
-use compute_mariadb::binlog::Splitter;
+use compute_innodb::binlog::Splitter;
 use engine::Engine;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{BLOCK_BYTES, LogFile, MiniTransaction, RECORDS_OFFSET, Tail, number};

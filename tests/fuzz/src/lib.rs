@@ -18,9 +18,9 @@ mod imported_file;
 mod innodb;
 mod input;
 mod log;
-mod mariadb_session;
 pub mod mutation;
 mod mysql;
+mod mysql_session;
 mod objects;
 mod pages;
 mod protocol;
@@ -88,7 +88,7 @@ pub const TARGETS: &[Target] = &[
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-binlog", innodb::binlog),
     target_of("mariadb-messages", innodb::messages),
-    target_of("mariadb-session", mariadb_session::converse),
+    target_of("innodb-session", mysql_session::converse),
     target_of("mysql-log", |data| _ = mysql::log(data)),
     target_of("mysql-redo", |data| _ = mysql::redo(data)),
     target_of("audit-log", audit::log),

@@ -65,7 +65,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "audit-log" => crate::audit::seeds(),
         "replication-slots" => vec![crate::slots::seed()],
         "replication" => vec![messages::walsender()],
-        "mariadb-session" => crate::mariadb_session::seeds(),
+        "innodb-session" => crate::mysql_session::seeds(),
         "tls-records" => crate::tls::seeds(),
         "server-request" => crate::server_request::seeds(),
         "service-messages" => crate::services::seeds(),

@@ -1,22 +1,34 @@
 //! Random statements have the same outcome on a stock server and on a cluster, and leave the same data on all its instances.
 
 mod generator;
+mod repair;
+mod templates;
+
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::random::Random;
-pub use generator::HAZARDS;
+pub use generator::Dialect;
 use harness::{Cluster, SOON};
+pub use templates::HAZARDS;
+use test_support::{is_long, scaled, seed};
 
 use crate::connection::Connection;
 use crate::session::Address;
 use crate::stock::Stock;
 use crate::{readers, writers};
 
+/// Each round has a new database, so a run can report several differences.
+const FAILURES_MAX: usize = 8;
+
 /// A cluster with two instances, and the stock server that gives the right values.
 pub struct Trial {
     /// Its cluster endpoint gets the statements.
     pub cluster: Cluster,
-    stock: Stock,
+    stock: Address,
+    dialect: Dialect,
+    /// The stock server, unless the caller keeps it.
+    _server: Option<Stock>,
     has_several_writers: bool,
 }
 
@@ -28,22 +40,62 @@ impl Trial {
         } else {
             ("m-same-r", ["--readers", "1"])
         };
+        let cluster = crate::up(
+            name,
+            &["innodb_buffer_pool_size=32M", "loose_borealis_writer_timeout_ms=6000"],
+            &arguments,
+        )?;
+        let server = Stock::up(
+            name,
+            &[
+                "character_set_server=utf8mb4",
+                "innodb_flush_log_at_trx_commit=0",
+                "debug_no_sync=1",
+            ],
+        )?;
         Ok(Trial {
-            cluster: crate::up(
-                name,
-                &["innodb_buffer_pool_size=32M", "loose_borealis_writer_timeout_ms=6000"],
-                &arguments,
-            )?,
-            stock: Stock::up(
-                name,
-                &[
-                    "character_set_server=utf8mb4",
-                    "innodb_flush_log_at_trx_commit=0",
-                    "debug_no_sync=1",
-                ],
-            )?,
+            cluster,
+            stock: server.address(),
+            dialect: templates::DIALECT,
+            _server: Some(server),
             has_several_writers,
         })
+    }
+
+    /// For a cluster of another server, which has a reader.
+    pub fn with_reader(cluster: Cluster, stock: Address, dialect: Dialect) -> Trial {
+        Trial {
+            cluster,
+            stock,
+            dialect,
+            _server: None,
+            has_several_writers: false,
+        }
+    }
+
+    /// Runs a round for each hazard. The gate takes only the first `short_count`, because each restarts the follower.
+    pub fn run_rounds(&self, hazards: &[&str], short_count: usize) -> Result<()> {
+        let (began, duration) = (Instant::now(), Duration::from_secs(scaled(0, 1800)));
+        let (hazards_count, spacing) = if is_long() {
+            (hazards.len(), scaled(1, 8))
+        } else {
+            (short_count, 1)
+        };
+        let (mut round, mut statements_count, mut failures_count) = (0, 0, 0);
+        while failures_count < FAILURES_MAX && (round < hazards_count || began.elapsed() < duration) {
+            let hazard = (round % spacing == 0).then(|| hazards[round / spacing % hazards.len()]);
+            match self.run(&mut Random::of_part(seed(), round as u64), hazard) {
+                Ok(count) => statements_count += count,
+                Err(error) => {
+                    println!("seed {}, round {round}: {error:?}", seed());
+                    failures_count += 1;
+                }
+            }
+            round += 1;
+        }
+        println!("{statements_count} statements in {round} rounds");
+        ensure!(failures_count == 0, "{failures_count} rounds have failed");
+        Ok(())
     }
 
     /// The instance that the cluster endpoint does not lead to.
@@ -54,11 +106,11 @@ impl Trial {
         })
     }
 
-    /// Runs ordinary statements in a new database, with one of the [`HAZARDS`] among them, and returns their number.
+    /// Runs ordinary statements in a new database, with a hazard among them, and returns their number.
     ///
     /// A restart of the follower hides any difference, so the instances are also compared just before the hazard.
-    pub fn run(&self, random: &mut Random, hazard: Option<&str>) -> Result<usize> {
-        let addresses = [self.stock.address(), Address::of(self.cluster.url())?];
+    fn run(&self, random: &mut Random, hazard: Option<&str>) -> Result<usize> {
+        let addresses = [self.stock.clone(), Address::of(self.cluster.url())?];
         let connect = || anyhow::Ok([Connection::open(&addresses[0])?, Connection::open(&addresses[1])?]);
         let mut sessions = connect()?;
         let (mut history, restarts_count) = (Vec::new(), self.restarts_count()?);
@@ -85,14 +137,17 @@ impl Trial {
                 .and_then(|()| self.compare(&addresses))
                 .with_context(|| history.join("\n"))
         };
-        let ordinary = generator::ordinary(random);
+        let ordinary = generator::ordinary(&self.dialect, random);
         phase(ordinary.clone())?;
         ensure!(
             self.restarts_count()? == restarts_count,
-            "ordinary statements have restarted the follower:\n{}",
+            "ordinary statements have restarted the follower ({:?}):\n{}",
+            readers::renewals(&self.cluster, "reader-1")
+                .map(|mut all| all.pop())
+                .ok(),
             ordinary.join(";\n")
         );
-        hazard.map_or(Ok(()), |hazard| phase(generator::after(hazard, random)))?;
+        hazard.map_or(Ok(()), |hazard| phase(generator::after(&self.dialect, hazard, random)))?;
         ensure!(
             self.events_count("rows-differed")? == repairs_count,
             "the comparison has repaired:\n{}",
@@ -119,8 +174,8 @@ impl Trial {
 
     fn compare(&self, [stock, writer]: &[Address; 2]) -> Result<()> {
         let mark = writer.sql(
-            "CREATE DATABASE IF NOT EXISTS marks; CREATE TABLE IF NOT EXISTS marks.m (id INT PRIMARY KEY, u UUID);
-            REPLACE marks.m VALUES (1, UUID()) RETURNING u",
+            "CREATE DATABASE IF NOT EXISTS marks; CREATE TABLE IF NOT EXISTS marks.m (id INT PRIMARY KEY, u CHAR(36));
+            REPLACE marks.m VALUES (1, UUID()); SELECT u FROM marks.m",
         )?;
         let mut of_follower = Vec::new();
         self.cluster.wait_for("the follower", 2 * SOON, |_| {

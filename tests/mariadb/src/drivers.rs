@@ -107,7 +107,8 @@ pub fn keep_ledger(
     replace: &dyn Fn(usize) -> Result<()>,
 ) -> Result<BTreeMap<Told, usize>> {
     let mut owner = open(Driver::CommandLine, true)?;
-    owner.sql("CREATE OR REPLACE DATABASE told")?;
+    owner.sql("SET group_concat_max_len = 1 << 24")?;
+    owner.sql("CREATE DATABASE told")?;
     owner.sql("CREATE TABLE told.line (id SERIAL, n BIGINT)")?;
     let (mut idle, mut busy) = (Vec::new(), Vec::new());
     for (index, driver) in drivers.iter().enumerate() {

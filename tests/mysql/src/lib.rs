@@ -1,17 +1,51 @@
-//! A stock MySQL in a temporary directory.
+//! Starts a cluster of MySQL, or a stock server in a temporary directory.
+
+pub mod files;
 
 use std::fs::File;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
+use mysql::prelude::Queryable;
 use mysql::{Conn, OptsBuilder};
 
+/// The arguments that select MySQL.
+pub const ENGINE: [&str; 4] = ["--engine", "mysql", "--engine-version", "8.4"];
+/// Tells Borealis the path of `mysqld`.
+pub const SERVER_VARIABLE: &str = "BOREALIS_MYSQLD";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Nothing of it has to outlive a power cut.
 const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innodb-flush-method=nosync --character-set-server=utf8mb4 \
     --loose-mysqlx=OFF --user=root";
+
+/// Starts a cluster with this `mysqld` and these settings.
+pub fn up(name: &str, server: &str, settings: &[(&str, &str)]) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(name, &[])?;
+    cluster.set_variable(SERVER_VARIABLE, server);
+    for (name, value) in settings {
+        cluster.set_variable(&format!("BOREALIS_MYSQL_{}", name.to_ascii_uppercase()), value);
+    }
+    cluster.borealis(&[&["up", "--port", &cluster.port().to_string()][..], &ENGINE].concat())?;
+    cluster.connect()?;
+    Ok(cluster)
+}
+
+/// Starts a stock server with these further settings. Returns it with the URL of an account that has all privileges.
+pub fn stock(server: &str, settings: &str) -> Result<(Server, String)> {
+    let reservation = TcpListener::bind("127.0.0.1:0")?;
+    let port = reservation.local_addr()?.port();
+    let settings = format!("--bind-address=127.0.0.1 --port={port} {settings}");
+    let mut stock = Server::initialize(&Path::new(server).with_file_name(""), &settings)?;
+    drop(reservation);
+    stock
+        .start()?
+        .query_drop("CREATE USER admin IDENTIFIED BY 'stock'; GRANT ALL ON *.* TO admin")?;
+    Ok((stock, format!("mysql://admin:stock@127.0.0.1:{port}/")))
+}
 
 /// It is killed and removed when this is dropped.
 pub struct Server {

@@ -68,6 +68,15 @@ pub fn require_idle_machine() {
     assert!(std::env::var_os(CONCURRENT_VARIABLE).is_none(), "{TIMING_MARKER}");
 }
 
+/// The path of `mysqld`. `None`: the test is skipped.
+pub fn mysql_server() -> Option<String> {
+    let Some(programs) = std::env::var_os(MYSQL_VARIABLE) else {
+        skip("MySQL 8.4 is not installed");
+        return None;
+    };
+    Some(std::path::Path::new(&programs).join("mysqld").display().to_string())
+}
+
 /// Reports that the calling test cannot run on this machine. The test then returns, and is counted as skipped.
 pub fn skip(reason: impl Display) {
     // The test framework hides what a passing test writes with `eprintln!`.

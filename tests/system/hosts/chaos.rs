@@ -56,3 +56,15 @@ fn postgresql_without_a_reader_survives_random_faults_of_links_and_disks() -> Re
 fn mariadb_with_a_reader_survives_random_faults_of_links_and_disks() -> Result<()> {
     hosts::isolated(|network| run(network, "mariadb", "1"))
 }
+
+#[test]
+#[ignore = "takes minutes"]
+fn mysql_with_a_reader_survives_random_faults_of_links_and_disks() -> Result<()> {
+    let Some(server) = test_support::mysql_server() else {
+        return Ok(());
+    };
+    hosts::isolated(|network| {
+        network.set_variable("BOREALIS_MYSQLD", &server);
+        run(network, "mysql --engine-version 8.4", "1")
+    })
+}

@@ -50,7 +50,8 @@ impl Site {
         };
         let skip = |why| test_support::skip(format_args!("a slow disk needs to throttle a loop device: {why:#}"));
         let can_throttle = disks[0].throttle(0).map_err(skip).is_ok();
-        network.form_cluster(&hosts, &["--engine", engine, "--readers", readers])?;
+        let arguments = format!("--engine {engine} --readers {readers}");
+        network.form_cluster(&hosts, &Vec::from_iter(arguments.split(' ')))?;
         Ok(Some(Site {
             hosts,
             disks,

@@ -15,6 +15,7 @@ mod mariadb;
 mod mariadb_writers;
 mod memory;
 mod models;
+mod mysql;
 mod opening;
 mod output;
 mod readers;
@@ -46,6 +47,8 @@ enum Command {
     Zones(zones::Options),
     /// The same beside tuned MariaDB with two semi-synchronous replicas. It needs root.
     ZonesMariadb(zones::Options),
+    /// Writes, a hot row and point selects beside MySQL with two semi-synchronous replicas. It needs root.
+    ZonesMysql(zones::Options),
     /// The Aurora paper's experiments on data size, replica lag and hot rows, in the same zones beside PostgreSQL. It needs root.
     Paper(zones::Options),
     /// The same beside MariaDB. It needs root.
@@ -87,6 +90,12 @@ enum Command {
     Upgrade(time::upgrade::Size),
     /// MariaDB's restarts, and the rate of its redo.
     Mariadb(mariadb::Sizes),
+    /// MySQL's restarts, and the rate of its redo.
+    Mysql {
+        /// Measurements of each restart.
+        #[arg(long, default_value_t = 3)]
+        rounds: usize,
+    },
     /// Several MariaDB writers beside one: throughput, and the others' stall when one dies.
     MariadbWriters(mariadb_writers::Sizes),
     /// MariaDB's readers: the cost of the binlog, start time, lag and failover time.
@@ -110,6 +119,7 @@ enum Command {
 fn main() -> Result<()> {
     match &Command::parse() {
         Command::Zones(options) => zones::run(Engine::Postgresql, Suite::Reads, options),
+        Command::ZonesMysql(options) => zones::run(Engine::Mysql, Suite::Cached, options),
         Command::ZonesMariadb(options) => zones::run(Engine::Mariadb, Suite::Reads, options),
         Command::Paper(options) => zones::run(Engine::Postgresql, Suite::Paper, options),
         Command::PaperMariadb(options) => zones::run(Engine::Mariadb, Suite::Paper, options),
@@ -131,6 +141,7 @@ fn main() -> Result<()> {
         Command::Transfer(size) => transfer::run(size),
         Command::Upgrade(size) => time::upgrade::run(size),
         Command::Mariadb(sizes) => mariadb::run(sizes),
+        Command::Mysql { rounds } => mysql::run(*rounds),
         Command::MariadbWriters(sizes) => mariadb_writers::run(sizes),
         Command::MariadbReaders(sizes) => mariadb::readers::run(sizes),
         Command::MariadbSessions { rounds } => mariadb::sessions::run(*rounds),

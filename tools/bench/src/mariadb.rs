@@ -3,7 +3,7 @@
 pub mod readers;
 mod redo;
 pub mod sessions;
-mod starts;
+pub mod starts;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};

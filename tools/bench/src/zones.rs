@@ -17,6 +17,7 @@ mod many_clients;
 mod method;
 mod sizes;
 mod stock_mariadb;
+mod stock_mysql;
 mod stock_postgresql;
 mod system;
 mod tpc;
@@ -43,6 +44,7 @@ use zone::Zone;
 pub enum Engine {
     Postgresql,
     Mariadb,
+    Mysql,
 }
 
 impl Engine {
@@ -51,6 +53,7 @@ impl Engine {
         match self {
             Engine::Postgresql => "PostgreSQL with two standbys",
             Engine::Mariadb => "MariaDB with two replicas",
+            Engine::Mysql => "MySQL with two replicas",
         }
     }
 }
@@ -88,6 +91,7 @@ fn compare<'a>(
     let stock: Box<dyn Servers> = match engine {
         Engine::Postgresql => Box::new(stock_postgresql::Stock::new(network, sizes)),
         Engine::Mariadb => Box::new(stock_mariadb::Stock::new(network, sizes)),
+        Engine::Mysql => Box::new(stock_mysql::Stock::new(network, sizes)?),
     };
     for (topology, servers) in [(Topology::Borealis, borealis), (Topology::Replicated, stock)] {
         let began = Instant::now();

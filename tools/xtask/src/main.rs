@@ -144,17 +144,27 @@ fn main() -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     match options.first() {
-        Some(&("zones-mariadb" | "paper-mariadb" | "connections-mariadb")) => dependencies::install_for_zones_bench()?,
+        Some(&("zones-mariadb" | "paper-mariadb" | "connections-mariadb" | "zones-mysql")) => {
+            dependencies::install_for_zones_bench()?
+        }
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         Some(&"models") => dependencies::install_for_bench().and_then(|()| dependencies::install_for_models())?,
         Some(&"tpch") => dependencies::install_for_tpch()?,
         _ => dependencies::install_for_bench()?,
     }
-    if options.first() == Some(&"mariadb") {
+    if matches!(options.first(), Some(&("mariadb" | "mysql"))) {
         dependencies::install_for_mariadb_tests()?;
     }
     build::workspace()?;
+    if matches!(options.first(), Some(&("mysql" | "zones-mysql"))) {
+        let folder = dependencies::provide_mysql()?.display().to_string();
+        return steps::run(
+            &[(test_support::MYSQL_VARIABLE, &folder)],
+            &steps::program("bench"),
+            options,
+        );
+    }
     steps::built("bench", options)
 }
 

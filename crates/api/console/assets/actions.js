@@ -23,11 +23,15 @@ export const createCluster = () => ({
     { name: "version", label: "Version", attributes: { required: false, placeholder: "The newest installed" } },
   ],
   effect: "It gets its own volume and endpoint on the existing storage nodes. A PostgreSQL cluster also gets one reader.",
-  request: ({ name, engine, version }) => ({
-    operation: "CreateCluster",
-    input: { name, engine, engine_version: version || null },
-    command: ["cluster", "create", name, "--engine", engine, ...(version ? ["--engine-version", version] : [])],
-  }),
+  request: ({ name, engine, version: given }) => {
+    // Without a version, that name may mean MariaDB.
+    const version = given || (engine === "mysql" ? "8.4" : null);
+    return {
+      operation: "CreateCluster",
+      input: { name, engine, engine_version: version },
+      command: ["cluster", "create", name, "--engine", engine, ...(version ? ["--engine-version", version] : [])],
+    };
+  },
   ...SHOWS_NEW_CLUSTER,
 });
 
@@ -99,7 +103,7 @@ export const addReader = (cluster, engine) => ({
   ],
   effect:
     "It shares the cluster's volume, so no data is copied. It joins the reader endpoint." +
-    (engine === "mariadb" ? " The first reader restarts the writer to turn on the binlog. No failover promotes it." : ""),
+    (engine !== "postgresql" ? " The first reader restarts the writer to turn on the binlog. No failover promotes it." : ""),
   request: ({ tier }) => ({ operation: "AddReader", input: { tier: Number(tier) }, command: ["reader", "add", "--tier", tier] }),
 });
 

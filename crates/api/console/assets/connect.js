@@ -14,6 +14,16 @@ import { copyable, failure, labelled, muted, orFailure, prose, segmented, select
 /** JSON's strings are valid in all of these languages. @param {string} text */
 const quoted = (text) => JSON.stringify(text);
 
+/** @type {Record<string, (target: Target) => string>} */
+const MYSQL_DRIVERS = {
+  Python: ({ host, port, user, database, isVerified }) =>
+    `pymysql.connect(host=${quoted(bare(host))}, port=${port}, user=${quoted(user)}, database=${quoted(database)}, ` +
+    `password=os.environ["MYSQL_PWD"]${isVerified ? ', ssl={"ca": "ca.crt"}' : ""})`,
+  "Node.js": ({ host, port, user, database, isVerified }) =>
+    `mysql.createPool({ host: ${quoted(bare(host))}, port: ${port}, user: ${quoted(user)}, database: ${quoted(database)}, ` +
+    `password: process.env.MYSQL_PWD${isVerified ? ', ssl: { ca: fs.readFileSync("ca.crt") }' : ""} })`,
+};
+
 /** @type {Record<Cluster["engine"], Record<string, (target: Target) => string>>} */
 const SNIPPETS = {
   postgresql: {
@@ -32,15 +42,22 @@ const SNIPPETS = {
       const tls = isVerified ? ["--ssl-ca", "ca.crt", "--ssl-verify-server-cert"] : [];
       return shell(["mariadb", "-h", bare(host), "-P", port, "-u", user, "-p", ...tls, ...(database ? [database] : [])]);
     },
-    Python: ({ host, port, user, database, isVerified }) =>
-      `pymysql.connect(host=${quoted(bare(host))}, port=${port}, user=${quoted(user)}, database=${quoted(database)}, ` +
-      `password=os.environ["MYSQL_PWD"]${isVerified ? ', ssl={"ca": "ca.crt"}' : ""})`,
-    "Node.js": ({ host, port, user, database, isVerified }) =>
-      `mysql.createPool({ host: ${quoted(bare(host))}, port: ${port}, user: ${quoted(user)}, database: ${quoted(database)}, ` +
-      `password: process.env.MYSQL_PWD${isVerified ? ', ssl: { ca: fs.readFileSync("ca.crt") }' : ""} })`,
+    ...MYSQL_DRIVERS,
     Java: ({ host, port, database, user, isVerified }) => {
       const tls = isVerified ? "?sslMode=verify-full&serverSslCert=ca.crt" : "";
       const url = `jdbc:mariadb://${host}:${port}/${encodeURIComponent(database)}${tls}`;
+      return `DriverManager.getConnection(${quoted(url)}, ${quoted(user)}, System.getenv("MYSQL_PWD"))`;
+    },
+  },
+  mysql: {
+    URL: ({ url }) => url,
+    mysql: ({ host, port, user, database, isVerified }) => {
+      const tls = isVerified ? ["--ssl-ca", "ca.crt", "--ssl-mode", "VERIFY_IDENTITY"] : [];
+      return shell(["mysql", "-h", bare(host), "-P", port, "-u", user, "-p", ...tls, ...(database ? [database] : [])]);
+    },
+    ...MYSQL_DRIVERS,
+    Java: ({ host, port, database, user, isVerified }) => {
+      const url = `jdbc:mysql://${host}:${port}/${encodeURIComponent(database)}${isVerified ? "?sslMode=VERIFY_IDENTITY" : ""}`;
       return `DriverManager.getConnection(${quoted(url)}, ${quoted(user)}, System.getenv("MYSQL_PWD"))`;
     },
   },

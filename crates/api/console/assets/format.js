@@ -3,7 +3,7 @@
 /** @typedef {(value: number | null | undefined) => string} Format */
 
 export const MISSING = "–";
-export const ENGINES = { postgresql: "PostgreSQL", mariadb: "MariaDB" };
+export const ENGINES = { postgresql: "PostgreSQL", mariadb: "MariaDB", mysql: "MySQL" };
 
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const FRACTION = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });

@@ -92,7 +92,7 @@ export type BacktrackWindow = { range: { since: string } | null; abandoned: { ab
 
 export interface ListedCluster {
   name: string;
-  engine: "postgresql" | "mariadb";
+  engine: "postgresql" | "mariadb" | "mysql";
   engine_version: string;
   state: string;
   port: number;

@@ -238,7 +238,7 @@ enum Command {
     Backup(command::backup::BackupArguments),
     /// Create a cluster from a backup or a snapshot (point-in-time restore).
     Restore(command::restore::RestoreArguments),
-    /// Load a dump of MySQL, Aurora MySQL or MariaDB into a MariaDB cluster.
+    /// Load a dump of MySQL, Aurora MySQL or MariaDB into a MariaDB or MySQL cluster.
     Import(command::import::ImportArguments),
     /// Write the cluster as a data directory of stock PostgreSQL.
     Export(command::export::ExportArguments),

@@ -14,7 +14,6 @@ use anyhow::Result;
 use cluster_config::capacity::{CapacityConfig, HostCapacity, Reports};
 use cluster_config::parameters;
 use cluster_config::setup::configuration::HostSettings;
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::hosts;
 use cluster_records::layout::{InstanceEntry, Stage, USUAL_TIER};
 use compute::capacity::CapacityFile;
@@ -81,11 +80,9 @@ pub(super) async fn run(first: Shared) {
 pub(super) fn set_range(first: &Shared, agent: &Shared, range: Option<CapacityRange>) -> Result<()> {
     range.iter().try_for_each(CapacityRange::check)?;
     agent.borrow_mut().change(|cluster| {
-        range.iter().try_for_each(|_| {
-            cluster
-                .require_single_writer("cannot be serverless")
-                .and(cluster.engine.require(Feature::Serverless))
-        })?;
+        range
+            .iter()
+            .try_for_each(|_| cluster.require_single_writer("cannot be serverless"))?;
         cluster.scaling.capacity = range;
         Ok(())
     })?;

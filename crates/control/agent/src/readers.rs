@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result};
 use cluster_config::{autoscaling, engines, setup};
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::layout::Selection;
 use cluster_records::network::AllowList;
 use cluster_records::validation;
@@ -33,7 +32,6 @@ pub(super) fn add(agent: &mut Agent, tier: Option<u8>, host: Option<&str>) -> Re
 pub(super) fn require_removable(agent: &Agent, name: &str) -> Result<()> {
     require!(!agent.failing_over, Busy, "a failover is under way";
         "try again when `borealis status` shows the next writer");
-    agent.cluster.engine.require(Feature::Readers)?;
     agent.cluster.require_single_writer("has no readers")?;
     validation::reader(&agent.cluster, name).map(drop)
 }

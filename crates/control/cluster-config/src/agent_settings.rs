@@ -9,6 +9,7 @@ use audit_log::config::{LOG_BYTES_DEFAULT, LOG_BYTES_MIN, RETENTION_DEFAULT};
 use cluster_records::layout::Layout;
 use cluster_records::links::to_io;
 use compute::config::{TRANSFER_BYTES_PER_SECOND_DEFAULT, TransferRate};
+use control_api::engine::EngineName;
 use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,9 @@ pub struct AgentConfig {
     /// The format of the logs. Each daemon reads it when it starts.
     #[serde(skip_serializing_if = "is_default")]
     pub log_format: LogFormat,
+    /// What `mysql` means without a version.
+    #[serde(skip_serializing_if = "is_mariadb")]
+    pub mysql_server: EngineName,
     /// The region in the API's ARNs. It is here because all hosts share this file.
     #[serde(skip_serializing_if = "is_usual_region")]
     pub api_region: String,
@@ -49,6 +53,7 @@ impl Default for AgentConfig {
         AgentConfig {
             failure_timeout_seconds: NonZeroU64::new(2),
             log_format: LogFormat::default(),
+            mysql_server: EngineName::Mariadb,
             api_region: USUAL_REGION.to_owned(),
             isolation: true,
             audit_retention_seconds: RETENTION_DEFAULT.as_secs(),
@@ -96,6 +101,10 @@ pub fn transfer_rate(home: Layout) -> TransferRate {
 
 fn equals<const DEFAULT: u64>(value: &u64) -> bool {
     *value == DEFAULT
+}
+
+fn is_mariadb(engine: &EngineName) -> bool {
+    *engine == EngineName::Mariadb
 }
 
 fn is_default(format: &LogFormat) -> bool {

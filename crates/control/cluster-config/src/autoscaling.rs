@@ -1,7 +1,6 @@
 //! Reader autoscaling in a cluster's desired state.
 
 use anyhow::Result;
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
 use control_api::instances::EndpointKind;
 use control_api::require;
@@ -14,7 +13,6 @@ const _: () = assert!(READERS_MAX as usize == compute::config::READERS_MAX);
 /// Checks a policy and makes it the cluster's. A dry run calls this with a copy.
 pub fn set_policy(layout: &Layout, cluster: &mut Cluster, policy: Option<AutoscalingPolicy>) -> Result<()> {
     if let Some(policy) = policy {
-        cluster.engine.require(Feature::Readers)?;
         cluster.require_single_writer("has no readers")?;
         policy.check()?;
         require!(0 < policy.min_readers || falls_back(layout, cluster)?,

@@ -139,7 +139,7 @@ impl Installed {
                 (folder.join("postgres"), format!("{major}.{minor}"))
             }
             Series::Mariadb(major) => (major.programs().server(), major.programs().check().map_err(invalid)?),
-            Series::Mysql => (self.mysql.server.clone(), self.mysql.check().map_err(invalid)?),
+            Series::Mysql => (self.mysql.mysqld.clone(), self.mysql.check().map_err(invalid)?),
         })
     }
 

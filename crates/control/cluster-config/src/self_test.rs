@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use cluster_records::engine_name::{EngineFacts, Feature, Series};
+use cluster_records::engine_name::Series;
 use cluster_records::files::remove_folder;
 use cluster_records::layout::Layout;
 use compute_mysql::programs::{TESTED_BUILD, VARIABLE};
@@ -52,7 +52,7 @@ pub fn require(home: &Layout, series: Series, announce: impl FnOnce(&str)) -> Re
     let scratch = Scratch {
         directory: home.directory().join("self-test"),
         series,
-        mysql_server: mysql_programs(home).server,
+        mysql_server: mysql_programs(home).mysqld,
     };
     scratch.remove()?;
     let outcome = scratch.test();
@@ -78,9 +78,8 @@ impl Scratch {
     fn test(&self) -> Result<()> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
         let engine = self.series.engine();
-        let readers_count = u8::from(engine.require(Feature::Readers).is_ok());
         let options = format!(
-            "up --engine {} --engine-version {} --readers {readers_count} --port {port}",
+            "up --engine {} --engine-version {} --readers 1 --port {port}",
             engine.title(),
             self.series.version()
         );

@@ -65,6 +65,7 @@ impl Stored {
             | SettingKey::GlobalTransferRate
             | SettingKey::FailureTimeout
             | SettingKey::Isolation
+            | SettingKey::MysqlServer
             | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
             SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
                 stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
@@ -105,6 +106,7 @@ impl Stored {
             SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
             SettingKey::Isolation => Setting::Isolation(self.agent.isolation),
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
+            SettingKey::MysqlServer => Setting::MysqlServer(self.agent.mysql_server),
             SettingKey::AuditRetention => Setting::AuditRetention(self.agent.audit_retention_seconds),
             SettingKey::AuditMaxSize => Setting::AuditMaxSize(self.agent.audit_bytes_max),
             SettingKey::GlobalTransferRate => Setting::GlobalTransferRate(self.agent.transfer_bytes_per_second),

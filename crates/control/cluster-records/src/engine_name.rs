@@ -31,18 +31,6 @@ pub enum Feature {
     SettingsHistory,
     /// The import of a dump of MySQL or MariaDB.
     DumpImport,
-    /// Reader instances.
-    Readers,
-    /// A capacity that follows the load.
-    Serverless,
-    /// Secondary regions.
-    GlobalDatabase,
-    /// Parameters that Borealis stores, among them those of the audit log.
-    ManagedParameters,
-    /// New passwords on a schedule, with a grace period for the previous ones.
-    PasswordRotation,
-    /// The load of Performance Insights.
-    Insights,
 }
 
 /// The constant properties of an engine.
@@ -159,7 +147,6 @@ const MARIADB: Facts = Facts {
 static MYSQL: Facts = Facts {
     title: EngineName::Mysql.title(),
     process: "mysqld",
-    jobs: "the event scheduler",
     lacks: &[
         NO_PSQL,
         NO_INITDB,
@@ -192,41 +179,6 @@ static MYSQL: Facts = Facts {
             Feature::SettingsHistory,
             "whose earlier settings are not recorded",
             "they are in mysql.cnf; `borealis status` reports errors in them",
-        ),
-        (
-            Feature::DumpImport,
-            "whose dumps need no translation",
-            "load one with `borealis sql < FILE`",
-        ),
-        (
-            Feature::Readers,
-            "which has no readers",
-            "`borealis clone` makes a copy for queries",
-        ),
-        (
-            Feature::Serverless,
-            "which cannot be serverless",
-            "innodb_buffer_pool_size in mysql.cnf sets its memory",
-        ),
-        (
-            Feature::GlobalDatabase,
-            "which has no secondary regions",
-            "a backup can be restored in another region",
-        ),
-        (
-            Feature::ManagedParameters,
-            "which has no managed parameters and no SQL auditing",
-            "put its settings into mysql.cnf, and run `borealis reload`",
-        ),
-        (
-            Feature::PasswordRotation,
-            "whose passwords are not rotated",
-            "`borealis password reset` sets a new one at once",
-        ),
-        (
-            Feature::Insights,
-            "whose load is not sampled",
-            "query its performance_schema",
         ),
     ],
     ..MARIADB

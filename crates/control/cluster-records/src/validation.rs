@@ -5,7 +5,6 @@ use compute::config::READERS_MAX;
 use control_api::instances::{EndpointKind, TIER_MAX};
 use control_api::{error, fail, require};
 
-use crate::engine_name::{EngineFacts, Feature};
 use crate::layout::{Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Selection};
 
 /// As long as a label in a host name.
@@ -36,7 +35,6 @@ pub fn custom_endpoint<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Endpo
 
 /// Fails unless the cluster can have another reader in this promotion tier.
 pub fn check_new_reader(cluster: &Cluster, tier: Option<u8>) -> Result<()> {
-    cluster.engine.require(Feature::Readers)?;
     cluster.require_single_writer("has no readers")?;
     require!(
         tier <= Some(TIER_MAX),

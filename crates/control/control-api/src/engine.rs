@@ -42,13 +42,12 @@ impl EngineName {
         }
     }
 
-    /// The engine that a person means by this name and version. `mysql` means MariaDB, unless the version is one of MySQL's.
-    pub fn meant_with(self, version: Option<EngineVersion>) -> EngineName {
-        match self {
-            EngineName::Mysql if version.is_none_or(|version| FIRST_MARIADB_MAJOR <= version.major) => {
-                EngineName::Mariadb
-            }
-            named => named,
+    /// The engine that a person means by this name and version. Without a version, `mysql` means the `usual` one of both.
+    pub fn meant_with(self, version: Option<EngineVersion>, usual: EngineName) -> EngineName {
+        match (self, version) {
+            (EngineName::Mysql, None) => usual,
+            (EngineName::Mysql, Some(version)) if FIRST_MARIADB_MAJOR <= version.major => EngineName::Mariadb,
+            (named, _) => named,
         }
     }
 

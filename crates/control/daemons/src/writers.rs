@@ -55,7 +55,7 @@ pub(crate) fn run(
         &instance,
         config.report_difference.clone(),
     ));
-    config.galera = member.runs_galera().then(|| member.start.clone());
+    config.server.galera = member.runs_galera().then(|| member.start.clone());
     let listener = local_requests::listen(&writers::socket(layout, &instance.name))?;
     instance.group = Some(Box::new(Participation {
         _serving: Task::spawn(requests::serve(member.clone(), listener)),

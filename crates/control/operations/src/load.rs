@@ -1,7 +1,6 @@
 //! Operations on database load and its cost.
 
 use anyhow::Result;
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::layout::Cluster;
 use control_api::insights::{CostReport, GetCost, GetLoad, GetQueryText, InsightRequest, Load};
 use serde_json::Value;
@@ -19,7 +18,6 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InsightRequest) -> Result
 impl Query for GetLoad {
     fn run(self, context: &Context<'_>) -> Result<Load> {
         let layout = context.layout()?;
-        Cluster::load(&layout)?.engine.require(Feature::Insights)?;
         let load = insights::load(&layout, self)?;
         warn_of_missing(context, &load.missing_hosts);
         Ok(load)

@@ -1,4 +1,4 @@
-//! The driver for MariaDB. Every statement is prepared, which also refuses several statements in one text.
+//! The driver for MariaDB and MySQL. Every statement is first prepared, which also refuses several statements in one text.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,6 +15,10 @@ use crate::values::{Column, Parameter, ResultSet, SqlType, Value};
 const BINARY_CHARACTER_SET: u16 = 63;
 const UTF8MB4_BYTES_MAX: u32 = 4;
 const ER_BAD_DB_ERROR: u16 = 1049;
+/// `ER_UNSUPPORTED_PS` and `ER_CANT_CHANGE_TX_CHARACTERISTICS`.
+const NOT_PREPARABLE: u16 = 1295;
+const IN_TRANSACTION: u16 = 1568;
+const FIRST_MARIADB_MAJOR: u16 = 10;
 const JSON_QUERY: &str = "SELECT 1 FROM information_schema.check_constraints WHERE constraint_schema = ? AND table_name = ? AND check_clause = ?";
 
 pub(crate) struct Session {
@@ -70,7 +74,15 @@ impl Session {
 
     fn query(&mut self, sql: &str, parameters: Vec<mysql::Value>, options: ResultOptions<'_>) -> Result<ResultSet> {
         let cancel = self.canceller();
-        let mut results = self.connection.exec_iter(sql, parameters)?;
+        let statement = match self.connection.prep(sql) {
+            // MySQL cannot prepare some statements without a result, such as `CREATE PROCEDURE`.
+            Err(mysql::Error::MySqlError(error)) if error.code == NOT_PREPARABLE && parameters.is_empty() => {
+                self.connection.query_drop(sql)?;
+                self.connection.prep("DO 0")?
+            }
+            prepared => prepared?,
+        };
+        let mut results = self.connection.exec_iter(statement, parameters)?;
         let columns = results.columns().as_ref().to_vec();
         let first = read(&mut results, options);
         // Dropping the results would otherwise read them to their end.
@@ -79,7 +91,10 @@ impl Session {
         }
         drop(results);
         let mut first = first?;
-        if options.has_tables && columns.iter().any(may_be_json) {
+        if options.has_tables
+            && FIRST_MARIADB_MAJOR <= self.connection.server_version().0
+            && columns.iter().any(may_be_json)
+        {
             self.mark_json(&columns, &mut first.columns)?;
         }
         Ok(first)
@@ -111,10 +126,10 @@ impl Driver for Session {
         let outcome = self.query(sql, parameters, options);
         // Most errors undo only their statement, but a deadlock rolls back the transaction.
         if self.is_in_transaction && matches!(outcome, Err(SqlError::Server { .. })) {
-            let row: Option<mysql::Row> = self
-                .connection
-                .query_first("SELECT 1 FROM DUAL WHERE @@in_transaction LIMIT 1")?;
-            self.is_in_transaction = row.is_some();
+            self.is_in_transaction = match self.connection.query_drop("SET TRANSACTION READ WRITE") {
+                Err(mysql::Error::MySqlError(error)) if error.code == IN_TRANSACTION => true,
+                other => other.map(|()| false)?,
+            };
         }
         outcome
     }
@@ -292,6 +307,7 @@ fn column_type(column: &mysql::Column) -> (SqlType, &'static str) {
         (MYSQL_TYPE_TIME, _) => (SqlType::Time, "TIME"),
         (MYSQL_TYPE_DATETIME, _) => (SqlType::Timestamp, "DATETIME"),
         (MYSQL_TYPE_TIMESTAMP, _) => (SqlType::Timestamp, "TIMESTAMP"),
+        (MYSQL_TYPE_JSON, _) => (SqlType::Varchar, "JSON"),
         (MYSQL_TYPE_NULL, _) => (SqlType::Other, "NULL"),
         (MYSQL_TYPE_STRING, true) => (SqlType::Binary, "BINARY"),
         (MYSQL_TYPE_STRING, false) => (SqlType::Char, "CHAR"),

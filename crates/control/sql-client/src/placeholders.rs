@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use control_api::engine::EngineName::{self, Mariadb, Postgresql};
+use control_api::engine::{Dialect, EngineName};
 
 use crate::driver::{Result, SqlError};
 use crate::values::{Parameter, Value};
@@ -34,7 +34,7 @@ pub(crate) fn replace<'a>(
                 bound.push(parameter);
                 bound_bytes += Value::bytes(&parameter.value);
                 replaced.extend(replaced.ends_with(is_name).then_some(' '));
-                replaced += &if engine == Postgresql {
+                replaced += &if engine.dialect() == Dialect::Postgresql {
                     format!("${}", bound.len())
                 } else {
                     "?".to_owned()
@@ -64,16 +64,18 @@ pub(crate) fn token_length(engine: EngineName, text: &str) -> usize {
             .find(|letter| !is_name(letter))
             .map_or(text.len(), |at| from + at)
     };
-    match (engine, text.as_bytes()) {
+    match (engine.dialect(), text.as_bytes()) {
         (_, [b':', b':', ..]) => 2,
         (_, [b':', ..]) => name_end(1),
-        (Postgresql, [b'e' | b'E', b'\'', ..]) => 1 + escaped_string_length(&text.as_bytes()[1..]),
-        (Mariadb, [b'\'' | b'"', ..]) => escaped_string_length(text.as_bytes()),
-        (Postgresql, [b'\'' | b'"', ..]) | (Mariadb, [b'`', ..]) => through(1, &text[..1]),
-        (Postgresql, [b'-', b'-', ..]) | (Mariadb, [b'#', ..] | [b'-', b'-', 0..=b' ', ..]) => through(1, "\n"),
-        (Postgresql, [b'/', b'*', ..]) => nested_comment_length(text.as_bytes()),
-        (Mariadb, [b'/', b'*', ..]) => through(2, "*/"),
-        (Postgresql, [b'$', ..]) if text[name_end(1)..].starts_with('$') => {
+        (Dialect::Postgresql, [b'e' | b'E', b'\'', ..]) => 1 + escaped_string_length(&text.as_bytes()[1..]),
+        (Dialect::Mysql, [b'\'' | b'"', ..]) => escaped_string_length(text.as_bytes()),
+        (Dialect::Postgresql, [b'\'' | b'"', ..]) | (Dialect::Mysql, [b'`', ..]) => through(1, &text[..1]),
+        (Dialect::Postgresql, [b'-', b'-', ..]) | (Dialect::Mysql, [b'#', ..] | [b'-', b'-', 0..=b' ', ..]) => {
+            through(1, "\n")
+        }
+        (Dialect::Postgresql, [b'/', b'*', ..]) => nested_comment_length(text.as_bytes()),
+        (Dialect::Mysql, [b'/', b'*', ..]) => through(2, "*/"),
+        (Dialect::Postgresql, [b'$', ..]) if text[name_end(1)..].starts_with('$') => {
             let tag = &text[..=name_end(1)];
             through(tag.len(), tag)
         }
@@ -113,6 +115,8 @@ fn is_name(letter: char) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use control_api::engine::EngineName::{Mariadb, Mysql, Postgresql};
+
     use super::*;
     use crate::values::SqlType;
 
@@ -144,7 +148,9 @@ mod tests {
             );
         }
         for text in [r"'\' :a'", "`:a`", "/* /* :a */", "# :a\n", "-- :a\n", "1--1", "@b:=1"] {
-            assert_eq!(replaced(Mariadb, &format!("{text} :a")), Some(format!("{text} ?")));
+            for engine in [Mariadb, Mysql] {
+                assert_eq!(replaced(engine, &format!("{text} :a")), Some(format!("{text} ?")));
+            }
         }
     }
 

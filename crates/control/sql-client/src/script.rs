@@ -1,4 +1,4 @@
-//! A MariaDB session that takes statements as bytes. A dump contains binary strings, and the driver sends only UTF-8.
+//! A session of MariaDB or MySQL that takes statements as bytes. A dump contains binary strings, and the driver sends only UTF-8.
 //!
 //! Source: "Client/Server Protocol" in MariaDB's documentation.
 
@@ -6,7 +6,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::net::TcpStream;
 
 use cluster_records::layout::Layout;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 
 use crate::connection::endpoint;
 use crate::driver::{MESSAGE_BYTES_MAX, READ_TIMEOUT};
@@ -17,7 +17,11 @@ use crate::tls::{self, Stream};
 const CAPABILITIES: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 16 | 1 << 17 | 1 << 19;
 const SSL: u32 = 1 << 11;
 const UTF8MB4: u8 = 45;
-const METHOD: &[u8] = b"mysql_native_password\0";
+const NATIVE: &[u8] = b"mysql_native_password\0";
+const SHA2: &[u8] = b"caching_sha2_password\0";
+/// With these, that plugin accepts the proof, or asks for the password itself.
+const IS_PROVEN: [u8; 2] = [1, 3];
+const NEEDS_PASSWORD: [u8; 2] = [1, 4];
 const PACKET_BYTES_MAX: usize = 0xff_ffff;
 const QUIT: u8 = 1;
 const QUERY: u8 = 3;
@@ -109,7 +113,8 @@ impl ScriptSession {
         let greeting = self.receive()?;
         let mut fields = Fields(greeting.splitn(2, |byte| *byte == 0).nth(1).unwrap_or_default());
         let [_id, first, _filler, flags, _others, second] = [4, 8, 1, 2, 16, 12].map(|count| fields.bytes(count));
-        let proof = proof(password, &[first?, second?].concat());
+        let method = if greeting.ends_with(SHA2) { SHA2 } else { NATIVE };
+        let proof = proof(method, password, &[first?, second?].concat());
         let ssl = Fields(flags?).fixed(2)? as u32 & SSL;
         let head = [
             &(CAPABILITIES | ssl).to_le_bytes()[..],
@@ -125,11 +130,21 @@ impl ScriptSession {
         }
         self.send(
             &head,
-            &[user.as_bytes(), &[0, proof.len() as u8], &proof, METHOD].concat(),
+            &[user.as_bytes(), &[0, proof.len() as u8], &proof, method].concat(),
         )?;
-        match self.receive()?.first() {
+        let mut answer = self.receive()?;
+        if answer == NEEDS_PASSWORD && ssl != 0 {
+            self.send(password.as_bytes(), &[0])?;
+            answer = self.receive()?;
+        } else if answer == IS_PROVEN {
+            answer = self.receive()?;
+        }
+        match answer.first() {
             Some(0) => Ok(()),
-            _ => Err(io::Error::other("the administrator's account does not use mysql_native_password").into()),
+            _ => Err(io::Error::other(
+                "the administrator's account needs the server's default authentication plugin, and on MySQL also TLS",
+            )
+            .into()),
         }
     }
 
@@ -243,9 +258,22 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn proof(password: &str, challenge: &[u8]) -> Vec<u8> {
-    let sha1 = |bytes: &[u8]| digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().to_vec();
-    let secret = sha1(password.as_bytes());
-    let mask = sha1(&[challenge, &sha1(&secret)].concat());
+fn proof(method: &[u8], password: &str, challenge: &[u8]) -> Vec<u8> {
+    let algorithm = if method == SHA2 {
+        &SHA256
+    } else {
+        &SHA1_FOR_LEGACY_USE_ONLY
+    };
+    let hash = |bytes: &[u8]| digest(algorithm, bytes).as_ref().to_vec();
+    let secret = hash(password.as_bytes());
+    let stored = hash(&secret);
+    let mask = hash(
+        &if method == SHA2 {
+            [&stored, challenge]
+        } else {
+            [challenge, &stored]
+        }
+        .concat(),
+    );
     secret.iter().zip(mask).map(|(secret, mask)| secret ^ mask).collect()
 }

@@ -1,8 +1,9 @@
 //! Option files, which both servers read in the same way.
 
 use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 /// The servers' own default.
 const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
@@ -10,6 +11,49 @@ const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
 /// Settings that only Borealis sets, each with its reason, and its argument where all instances have the same. A name that ends with
 /// `_` stands for all that begin so.
 pub type Owned = [(&'static str, &'static str, &'static str)];
+
+/// What is set for one instance alone.
+#[derive(Default)]
+pub struct InstanceSettings {
+    /// The usable memory of its instance class.
+    pub memory_bytes: Option<u64>,
+    /// Its managed parameters, as lines of a settings file.
+    pub lines: String,
+}
+
+/// Reads the latest [`InstanceSettings`], which change while the instance runs.
+pub type InstanceSource = Arc<dyn Fn() -> InstanceSettings + Send + Sync>;
+
+/// What people have set, in order, each part with the name of its file. The names are those of their own file, of the managed parameters
+/// and of the settings from the environment. A new `environment` takes the place of that which was kept.
+pub fn parts(
+    directory: &Path,
+    [own, managed, of_environment]: [&'static str; 3],
+    environment: Option<&str>,
+    instance: &InstanceSettings,
+) -> Result<Vec<(&'static str, Vec<u8>)>, String> {
+    let of_class = instance
+        .memory_bytes
+        .map(|bytes| format!("innodb_buffer_pool_size = {}M", buffer_pool_mib(bytes)));
+    let mut parts = Vec::from_iter(of_class.map(|line| (managed, line.into_bytes())));
+    let of_instance = (!instance.lines.is_empty()).then_some((managed, Some(instance.lines.as_str())));
+    for (name, given) in [(own, None), (managed, None)]
+        .into_iter()
+        .chain(of_instance)
+        .chain([(of_environment, environment)])
+    {
+        parts.extend(read_file(&directory.join(name), given)?.map(|file| (name, file)));
+    }
+    Ok(parts)
+}
+
+/// Such parts as one file. None needs a first line that names the server's group.
+pub fn join(group: &str, parts: &[(&str, Vec<u8>)]) -> Vec<u8> {
+    parts
+        .iter()
+        .flat_map(|(_, file)| [b"[", group.as_bytes(), b"]\n", file, b"\n"].concat())
+        .collect()
+}
 
 /// The arguments that these settings have.
 pub fn arguments(owned: &Owned) -> impl Iterator<Item = &'static str> {
@@ -49,7 +93,7 @@ pub fn plain_options(lines: &str) -> impl Iterator<Item = (String, String)> {
 }
 
 /// The text of an option file without a byte order mark, or what is `given` in its place. `None`: there is no such file.
-pub fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, String> {
+fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, String> {
     let file = match given.map_or_else(|| std::fs::read(path), |given| Ok(given.into())) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file.map_err(|error| format!("{}: {error}", path.display()))?,
@@ -60,13 +104,25 @@ pub fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, St
     Ok(Some(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file).to_vec()))
 }
 
-/// Adds lines to the end of an option file, which need not exist.
-pub fn append(path: &Path, lines: &str) -> std::io::Result<()> {
-    let before = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        file => file?,
-    };
-    Ok(compute::files::replace(path, &[&before, lines.as_bytes()].concat())?)
+/// Adds lines to the end of one option file after another, for as long as the settings need them. Returns those, as `read` has last.
+pub fn append_while<S>(
+    paths: [PathBuf; 2],
+    lines: &str,
+    mut settings: S,
+    is_needed: impl Fn(&S) -> bool,
+    read: impl Fn() -> Result<S, String>,
+) -> std::io::Result<S> {
+    for path in paths {
+        if is_needed(&settings) {
+            let before = match std::fs::read(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+                file => file?,
+            };
+            compute::files::replace(&path, &[&before, lines.as_bytes()].concat())?;
+            settings = read().map_err(std::io::Error::other)?;
+        }
+    }
+    Ok(settings)
 }
 
 /// Has a server's `my_print_defaults` read this text, with all that it includes. Returns one line `--name[=value]` for each option.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -18,11 +18,13 @@ use innodb_messages::socket;
 use local_requests::listen;
 use server_user::impersonate;
 use volume::FlushParts;
+use wire_format::feed::Drain;
 
 use crate::changed_pages::ChangedPages;
 use crate::changes::Changes;
 use crate::flush::Flushes;
 use crate::local::{Local, TEMPORARY};
+use crate::maintenance::{self, Session};
 use crate::process::{ServerProcess, State};
 use crate::questions::{self, Answerer, Extension};
 use crate::reserve::Reserve;
@@ -197,4 +199,16 @@ impl<F: Flushes> Writer<F> {
         let gave_up = !is_repairable(&errors) && code != 0 && !errors.is_empty();
         gave_up.then(|| format!("{} does not start: {}", self.name, errors.join("\n")))
     }
+}
+
+/// Does what [`compute::database::Server::drain`] requires. New transactions cannot be held, so the shutdown that follows rolls them back.
+pub fn drain(session: Session, step: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
+    Box::pin(async move {
+        if step == Drain::Finish {
+            let drained = tokio::task::spawn_blocking(move || maintenance::drain(&session)).await;
+            if let Err(error) = drained.map_err(io::Error::other).flatten() {
+                tracing::warn!(%error, "writer.drain: its transactions are rolled back");
+            }
+        }
+    })
 }

@@ -56,6 +56,7 @@ next! {
     fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize;
     fn recv(socket: c_int, into: *mut c_void, count: usize, flags: c_int) -> isize;
     fn poll(watched: *mut libc::pollfd, count: libc::nfds_t, timeout_ms: c_int) -> c_int;
+    fn ppoll(watched: *mut libc::pollfd, count: libc::nfds_t, timeout: *const libc::timespec, mask: *const libc::sigset_t) -> c_int;
     fn shutdown(socket: c_int, directions: c_int) -> c_int;
     fn listen(socket: c_int, backlog: c_int) -> c_int;
     fn getsockopt(socket: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut socklen_t) -> c_int;

@@ -22,7 +22,7 @@ use crate::instance::locked;
 use crate::logins;
 
 /// What the proxy wants on a connection to [`socket::CLIENTS`].
-pub enum Request {
+pub(crate) enum Request {
     /// The server is to take a client.
     Client(Arrival),
     /// See [`socket::NEXT_ORPHAN`].
@@ -30,7 +30,7 @@ pub enum Request {
 }
 
 /// A client of the endpoint.
-pub struct Arrival {
+pub(crate) struct Arrival {
     /// Its socket.
     pub client: TcpStream,
     /// The connection to the endpoint.
@@ -42,7 +42,7 @@ pub struct Arrival {
 }
 
 /// Reads the proxy's request. `version` is that of the server's sessions, or zero if it keeps none.
-pub fn receive(mut line: UnixStream, version: u8) -> io::Result<Request> {
+pub(crate) fn receive(mut line: UnixStream, version: u8) -> io::Result<Request> {
     line.write_all(&[version])?;
     let mut kind = [0];
     let mut files = file_passing::receive(&line, &mut kind)?.1.into_iter();
@@ -69,7 +69,7 @@ pub fn receive(mut line: UnixStream, version: u8) -> io::Result<Request> {
 }
 
 /// Passes one client at a time, with its session `S`, to the thread of the server that accepts connections.
-pub struct Bell<S> {
+pub(crate) struct Bell<S> {
     /// The client for whom a thread has rung, behind the address that the ringing comes from.
     waiting: Mutex<Option<(SocketAddr, Arrival, S)>>,
     taken: Condvar,
@@ -77,7 +77,6 @@ pub struct Bell<S> {
 
 impl<S> Bell<S> {
     /// One without a client.
-    #[allow(clippy::new_without_default, reason = "all values are static")]
     pub const fn new() -> Bell<S> {
         Bell {
             waiting: Mutex::new(None),

@@ -5,32 +5,53 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | [`server`], [`setup`] | what each library tells this crate about its server, and what the instance has told that |
 //! | [`instance`], [`durability`] | the connections to the instance process, the one order of all changes, and the waits for them |
 //! | [`names`], [`paths`] | calls that take a path, and whether that lies in the data directory |
 //! | [`contents`], [`handles`] | calls that take an open file, and which file that is |
 //! | [`pages`] | InnoDB's pages come from the volume |
-//! | [`clients`], [`logins`] | the endpoint's clients, whom the server accepts as its own |
+//! | [`growth`] | tables do not grow while the volume is full |
+//! | [`endpoint`], [`clients`], [`logins`], [`iam`] | the endpoint's clients, whom the server accepts as its own |
+//! | [`sessions`] | what lets those clients continue on the next server |
+//! | [`maintenance`], `memory` | SQL that the instance runs without an account; the state of the buffer pool |
+//! | `load`, [`accounting`], [`audit`] | the samples and query counts of Performance Insights; the audit log |
+//! | [`replication`] | what keeps readers and further writers equal to the writer |
+//! | [`functions`] | the SQL functions that call models and Lambda |
 //! | [`isolation`] | TLS files and root's logins, for a server that runs as a user of its own |
 //! | [`read_lease`] | answers wait while the writer has no read lease |
-//! | [`calls`], [`patches`], [`symbols`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
+//! | [`calls`], [`patches`], [`symbols`], [`thd`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
 //!
 //! Invariants:
 //! - A sync returns when the volume has every change before it, or never: without its instance the server ends at once.
 //! - The log and the tablespaces are open for reading only, so a write that comes around the library fails.
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 
+pub mod accounting;
+pub mod audit;
 pub mod calls;
 pub mod clients;
 pub mod contents;
 pub mod durability;
+pub mod endpoint;
+pub mod functions;
+pub mod growth;
 pub mod handles;
+pub mod iam;
 pub mod instance;
 pub mod isolation;
+mod load;
 pub mod logins;
+pub mod maintenance;
+mod memory;
 pub mod names;
 pub mod pages;
 pub mod patches;
 pub mod paths;
 pub mod read_lease;
+pub mod replication;
+pub mod server;
+pub mod sessions;
+pub mod setup;
 pub mod symbols;
+pub mod thd;
 pub mod threads;

@@ -16,7 +16,8 @@ use rustix::io::{Errno, Result};
 
 use crate::handles::{Handle, Login};
 use crate::instance::locked;
-use crate::{calls, read_lease};
+use crate::server::server;
+use crate::{audit, calls, read_lease};
 
 /// `ER_SECURE_TRANSPORT_REQUIRED`.
 const TLS_REQUIRED: u16 = 3159;
@@ -52,49 +53,60 @@ pub(crate) fn set_rules(socket: c_int, rules: Option<LoginRules>) {
     };
 }
 
-/// What a server knows about the session of the calling thread.
-pub trait Sessions {
-    /// Its user, once it has passed authentication.
-    fn user() -> Option<Vec<u8>>;
-
-    /// Its login is refused for this reason.
-    fn note_refusal(_reason: &'static str) {}
-
-    /// Returns when it may answer its client.
-    fn before_reply() {}
+/// `MYSQL_PLUGIN_VIO`, through which an authentication plugin talks to its client.
+#[repr(C)]
+#[allow(missing_docs, reason = "the fields are those of the plugin interface")]
+pub struct Connection {
+    pub read_packet: unsafe extern "C" fn(*mut Connection, *mut *const u8) -> c_int,
+    pub write_packet: unsafe extern "C" fn(*mut Connection, *const u8, c_int) -> c_int,
+    describe: unsafe extern "C" fn(*mut Connection, *mut c_int),
 }
 
-/// Whether this user may log in on this socket.
-pub fn admit<S: Sessions>(socket: c_int, user: &[u8]) -> bool {
+impl Connection {
+    /// The client's socket.
+    ///
+    /// # Safety
+    /// `connection` must belong to this thread's login.
+    pub unsafe fn socket(connection: *mut Connection) -> c_int {
+        // `MYSQL_PLUGIN_VIO_INFO` begins with the protocol and the socket.
+        let mut info: [c_int; 8] = [-1; 8];
+        // SAFETY: see above. The array is larger than that structure.
+        unsafe { ((*connection).describe)(connection, info.as_mut_ptr()) };
+        info[1]
+    }
+}
+
+/// Whether a DB proxy admits this user on this socket. An authentication plugin also asks for `COM_CHANGE_USER`.
+pub fn admit(socket: c_int, user: &[u8]) -> bool {
     let is_of_endpoint = matches!(Handle::of(socket), Some(Handle::Client(..)));
     let is_refused = is_of_endpoint && locked(&RULES).get(&socket).is_some_and(|rules| !rules.admits(user));
     if is_refused {
-        S::note_refusal("the DB proxy has no secret for this user");
+        audit::REFUSAL.set(Some("the DB proxy has no secret for this user"));
     }
     !is_refused
 }
 
 /// The server is about to send on this socket without TLS.
-pub fn before_plaintext<S: Sessions>(socket: c_int) -> Result<()> {
+pub(crate) fn before_plaintext(socket: c_int) -> Result<()> {
     match Handle::of(socket) {
         Some(Handle::Client(line, Login::GreetingBeforeTls)) => Handle::Client(line, Login::PendingInTls).note(socket),
         Some(Handle::Client(_, Login::PendingInTls)) => {
-            S::note_refusal("remote connections require TLS");
+            audit::REFUSAL.set(Some("remote connections require TLS"));
             Err(refuse(socket))
         }
-        _ => before_output::<S>(socket),
+        _ => before_output(socket),
     }
 }
 
 /// The server is about to write to this descriptor. If that is its answer to a successful remote login, the endpoint is told.
 /// Any other output to a client waits for the commits that it depends on, and over TCP for the read lease.
-pub fn before_output<S: Sessions>(handle: c_int) -> Result<()> {
+pub fn before_output(handle: c_int) -> Result<()> {
     let kind = Handle::of(handle);
     if let Some(Handle::Client(line, Login::Pending | Login::PendingInTls)) = kind
-        && let Some(user) = S::user()
+        && let Some(user) = server().authenticated_user()
     {
         // The account may have an authentication plugin that is not the library's.
-        if !admit::<S>(handle, &user) {
+        if !admit(handle, &user) {
             return Err(disconnect(handle));
         }
         notify(line, &[0]);
@@ -102,11 +114,11 @@ pub fn before_output<S: Sessions>(handle: c_int) -> Result<()> {
     }
     match kind {
         Some(Handle::Client(..) | Handle::DirectClient) => {
-            S::before_reply();
+            server().before_reply();
             read_lease::wait(handle, || false)
         }
         Some(Handle::LocalClient) => {
-            S::before_reply();
+            server().before_reply();
             Ok(())
         }
         _ => Ok(()),

@@ -68,8 +68,9 @@ pub unsafe fn wrap_function<F: Copy>(name: &CStr, ours: F) -> io::Result<F> {
     // SAFETY: see above. The function lies amid readable code, no jump leads into a prologue, and the new mapping is never removed.
     unsafe {
         let code = start.read();
-        let moved = prologue(&code).ok_or_else(|| io::Error::other(format!("{name:?} begins with unknown code")))?;
-        let original = [moved, &JUMP, &(start.addr() + moved.len()).to_ne_bytes()].concat();
+        let moved = prologue(&code, start.addr());
+        let (moved, count) = moved.ok_or_else(|| io::Error::other(format!("{name:?} begins with unknown code")))?;
+        let original = [&moved[..], &JUMP, &(start.addr() + count).to_ne_bytes()].concat();
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         let copy = libc::mmap(std::ptr::null_mut(), PAGE_BYTES, libc::PROT_NONE, flags, -1, 0);
         if copy == libc::MAP_FAILED {
@@ -81,35 +82,54 @@ pub unsafe fn wrap_function<F: Copy>(name: &CStr, ours: F) -> io::Result<F> {
     }
 }
 
-/// The instructions that a jump overwrites, if all of them work at any address.
-fn prologue(code: &[u8]) -> Option<&[u8]> {
-    let mut bytes = 0;
-    while bytes < JUMP.len() + size_of::<usize>() {
-        bytes += match code.get(bytes..)? {
-            // The function is wrapped already.
-            jump if jump.starts_with(&JUMP) => JUMP.len() + size_of::<usize>(),
-            // `push` of a register.
-            [0x50..=0x57, ..] => 1,
-            [0x41, 0x50..=0x57, ..] => 2,
-            // `mov` of a constant.
-            [0xb8..=0xbf, ..] => 5,
-            // `mov` and `xor` between registers.
-            [0x89 | 0x31, 0xc0..=0xff, ..] => 2,
-            [0x40..=0x4f, 0x89 | 0x31, 0xc0..=0xff, ..] => 3,
-            // `movzbl` between registers.
-            [0x40..=0x4f, 0x0f, 0xb6, 0xc0..=0xff, ..] => 4,
-            // `movq`, `punpcklqdq` and `pxor` between registers.
-            [0x66, 0x48..=0x4f, 0x0f, 0x6e, 0xc0..=0xff, ..] => 5,
-            [0x66, 0x0f, 0x6c | 0xef, 0xc0..=0xff, ..] => 4,
-            // `lea` from a register with a short offset.
-            [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
-            // `endbr64`, and `sub` from the stack pointer.
-            [0xf3, 0x0f, 0x1e, 0xfa, ..] | [0x48, 0x83, 0xec, ..] => 4,
-            [0x48, 0x81, 0xec, ..] => 7,
-            _ => return None,
-        };
+/// Code for any address that does the same as the instructions that a jump at `address` overwrites, and the length of those.
+fn prologue(code: &[u8], address: usize) -> Option<(Vec<u8>, usize)> {
+    let (mut moved, mut count) = (Vec::new(), 0);
+    while count < JUMP.len() + size_of::<usize>() {
+        match *code.get(count..)? {
+            // `lea` from the instruction pointer becomes `movabs`.
+            [prefix @ (0x48 | 0x4c), 0x8d, operands, a, b, c, d, ..] if operands & 0xc7 == 5 => {
+                count += 7;
+                let target = (address + count).checked_add_signed(i32::from_le_bytes([a, b, c, d]) as isize)?;
+                moved.extend([0x48 | prefix >> 2 & 1, 0xb8 | operands >> 3]);
+                moved.extend(target.to_ne_bytes());
+            }
+            ref rest => {
+                let instruction = rest.get(..movable_bytes(rest)?)?;
+                moved.extend(instruction);
+                count += instruction.len();
+            }
+        }
     }
-    code.get(..bytes)
+    Some((moved, count))
+}
+
+/// The length of the first instruction, if it works at any address.
+fn movable_bytes(code: &[u8]) -> Option<usize> {
+    Some(match code {
+        // The function is wrapped already.
+        jump if jump.starts_with(&JUMP) => JUMP.len() + size_of::<usize>(),
+        // `push` of a register.
+        [0x50..=0x57, ..] => 1,
+        [0x41, 0x50..=0x57, ..] => 2,
+        // `mov` of a constant.
+        [0xb8..=0xbf, ..] => 5,
+        [0x41, 0xb8..=0xbf, ..] => 6,
+        // `mov` and `xor` between registers.
+        [0x89 | 0x31, 0xc0..=0xff, ..] => 2,
+        [0x40..=0x4f, 0x89 | 0x31, 0xc0..=0xff, ..] => 3,
+        // `movzbl` between registers.
+        [0x40..=0x4f, 0x0f, 0xb6, 0xc0..=0xff, ..] => 4,
+        // `movq`, `punpcklqdq` and `pxor` between registers.
+        [0x66, 0x48..=0x4f, 0x0f, 0x6e, 0xc0..=0xff, ..] => 5,
+        [0x66, 0x0f, 0x6c | 0xef, 0xc0..=0xff, ..] => 4,
+        // `lea` from a register with a short offset.
+        [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
+        // `endbr64`, and `sub` from the stack pointer.
+        [0xf3, 0x0f, 0x1e, 0xfa, ..] | [0x48, 0x83, 0xec, ..] => 4,
+        [0x48, 0x81, 0xec, ..] => 7,
+        _ => return None,
+    })
 }
 
 /// Replaces a virtual method in the table of its class.

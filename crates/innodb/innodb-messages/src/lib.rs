@@ -5,10 +5,17 @@
 //!
 //! Invariant: decoders are total.
 
+pub mod accounts;
+pub mod comparison;
 mod frame;
+pub mod maintenance;
+pub mod memory;
 pub mod read_ahead;
+pub mod repeatability;
+mod setup;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};
+pub use setup::{Role, Setup};
 
 use frame::{Fields, put};
 
@@ -33,7 +40,7 @@ pub mod socket {
     /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends
     /// another byte when the server has that. The connection ends when the server is done with the client.
     ///
-    /// The first byte is the version of `mariadb-session`, or zero. With the same version the proxy adds the client's shared file.
+    /// The first byte is the version of `innodb-session`, or zero. With the same version the proxy adds the client's shared file.
     pub const CLIENTS: &str = "sockets/clients";
     /// The byte that comes with the socket of a loopback client.
     pub const LOCAL_CLIENT: u8 = 0;
@@ -50,8 +57,6 @@ pub mod socket {
     pub const LOGIN_RULES: u8 = 5;
 }
 
-/// The variable in which MySQL's library finds the instance's folder.
-pub const FOLDER_VARIABLE: &str = "BOREALIS_INSTANCE_FOLDER";
 /// The server's data directory, in an instance's folder.
 pub const DATA: &str = "data";
 

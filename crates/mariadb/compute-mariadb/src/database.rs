@@ -9,49 +9,48 @@ use std::time::{Duration, Instant};
 
 use compute::activity::Inspector;
 use compute::catalog::{Catalog, SharedCatalog};
-use compute::config::{Instance, Limits, Readers, Site};
-use compute::database::{Conversion, Converted, Database, FirstContents, ReaderOrigin, ReaderStart, VolumeEnd};
+use compute::config::{Instance, Limits};
+use compute::database::{Conversion, Converted, Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::pages::PageSource;
 use compute::status::Role;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken, lease};
 use compute_innodb::binlog_names::last_binlog_number;
+use compute_innodb::binlog_settings::BinlogSettings;
 use compute_innodb::changed_pages::ChangedPages;
 use compute_innodb::directory::Directory;
 use compute_innodb::flush::{decode_marks, first_flush};
 use compute_innodb::local::{Local, TEMPORARY, make_file};
+use compute_innodb::maintenance::activity::ServerInspector;
+use compute_innodb::maintenance::{APPLIED_OPTIONS, Session};
 use compute_innodb::process::{CheckedProgram, ServerProcess, kill_left_in, path_argument};
+use compute_innodb::reader::{self, Prepared, Reader, Renewals};
+use compute_innodb::reader_starts::{BinlogDemand, CheckSettings};
+use compute_innodb::resizer::Resizer;
 use compute_innodb::writer::{Library, Sources, Writer};
 use innodb_log::LogFile;
-use innodb_messages::{DATA, Statement};
+use innodb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
+use innodb_messages::{DATA, Role as ServerRole, Setup};
 use mariadb_messages::early_release::INJECTED_BUGS_VARIABLE;
-use mariadb_messages::maintenance::{FIRST_REQUEST, INIT_FILE};
-use mariadb_messages::{Role as ServerRole, Setup};
 use server_user::impersonate;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
-use wire_format::feed::StartingPoint;
 
-use crate::binlog_settings::BinlogSettings;
-use crate::binlog_state::{self, BinlogState, Publisher};
 use crate::comparison::Comparison;
 use crate::config::{Config, LIBRARY};
 use crate::first_start::{ReplicationReset, init_statements};
 use crate::flush::MariadbFlushes;
 use crate::fresh_log::FreshLog;
-use crate::maintenance::activity::ServerInspector;
-use crate::maintenance::{APPLIED_OPTIONS, Session, account};
+use crate::maintenance::{LiveSettings, account, activity};
 use crate::questions::MariadbQuestions;
-use crate::reader::{self, Prepared, Reader, Renewals};
-use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
-use crate::resizer::Resizer;
+use crate::replica::{self, MariadbReplica};
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
 use crate::upgrade::{self, UpgradeRun};
-use crate::{galera, import, server_log};
+use crate::{binlog_settings, galera, import, server_log};
 
 /// How often the settings files are looked at while MariaDB does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -68,10 +67,7 @@ pub(crate) struct MariaDb {
     program: CheckedProgram,
     has_ever_started: Rc<Cell<bool>>,
     repairs: Rc<RefCell<Repairs>>,
-    readers: Readers,
-    site: Option<Arc<dyn Site>>,
-    /// A reader has asked the last server for a binlog.
-    is_binlog_due: Rc<Cell<bool>>,
+    demand: BinlogDemand,
     renewals: Rc<RefCell<Renewals>>,
 }
 
@@ -95,9 +91,7 @@ impl MariaDb {
                 config.number(),
                 instance.limits.hold_bytes_max,
             ))),
-            readers: instance.readers.clone(),
-            site: instance.site.clone(),
-            is_binlog_due: Rc::default(),
+            demand: BinlogDemand::of(instance),
             config,
             limits: instance.limits.clone(),
             topology: instance.topology.clone(),
@@ -107,21 +101,6 @@ impl MariaDb {
             has_ever_started: Rc::default(),
             repairs: Rc::default(),
         }
-    }
-
-    /// The binlog for the next writer's readers, if it may get any. Those of other regions are not known here, so a global database
-    /// keeps the binlog once one has asked for it.
-    fn binlog_for_readers(&self, settings: &Settings, catalog: &Catalog) -> io::Result<Option<BinlogSettings>> {
-        let is_needed = self.is_binlog_due.take()
-            || !self.readers.names()?.is_empty()
-            || (self.config.autoscales)()?
-            || (has_binlog_for_readers(catalog) && self.site.as_ref().is_some_and(|site| site.is_member()));
-        let binlog = is_needed.then(|| BinlogSettings::of(settings));
-        Ok(binlog.and_then(|binlog| {
-            binlog
-                .inspect_err(|why| tracing::warn!(why, "binlog.enable: no reader can start"))
-                .ok()
-        }))
     }
 
     /// Replaces the local data directory.
@@ -168,7 +147,7 @@ impl MariaDb {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
         make_file(&temporary.join("settings.cnf"))?
-            .write_all(&settings.file(config.major, config.memory.default_bytes()))?;
+            .write_all(&settings.file(config.server.major, config.memory.default_bytes()))?;
         make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
         match std::fs::read_to_string(&config.password_file) {
             // A reader gets the writer's accounts and routines.
@@ -177,7 +156,11 @@ impl MariaDb {
                 .write_all(account::creation_request(password.trim()).as_bytes())?,
             Err(error) => tracing::warn!(%error, "password.read: `borealis password reset` makes a new one"),
         }
-        let galera = config.galera.as_ref().filter(|_| self.repairs.borrow().due().is_none());
+        let galera = config
+            .server
+            .galera
+            .as_ref()
+            .filter(|_| self.repairs.borrow().due().is_none());
         let galera = galera.map(|start| start.borrow().clone().expect("a writer enters its group first"));
         let setup = Setup {
             first_lsn: log.first_lsn(),
@@ -190,7 +173,7 @@ impl MariaDb {
             folder: folder.clone(),
         };
         server_user::share_settings()?;
-        let programs = config.major.programs();
+        let programs = config.server.major.programs();
         let mut command = server_user::command_with_preload(programs.server(), LIBRARY);
         command
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
@@ -221,7 +204,7 @@ impl MariaDb {
         }
         galera
             .iter()
-            .try_for_each(|start| start.apply(&mut command, config.major, &temporary, settings))?;
+            .try_for_each(|start| start.apply(&mut command, config.server.major, &temporary, settings))?;
         if let Some(repair) = self.repairs.borrow().due() {
             repair.apply(&mut command, &programs, &temporary)?;
         } else if role != ServerRole::Reader
@@ -235,8 +218,18 @@ impl MariaDb {
     }
 }
 
-fn has_binlog_for_readers(catalog: &Catalog) -> bool {
-    catalog.forks().contains_key(&binlog_state::FILE.fork())
+fn check_for_readers(config: Config) -> CheckSettings {
+    Arc::new(move || {
+        let settings = LiveSettings::new(
+            config.server.major,
+            config.directory.clone(),
+            config.folder(),
+            config.memory.clone(),
+            config.settings.clone(),
+        );
+        binlog_settings::of(&settings.read()?).map_err(io::Error::other)?;
+        settings.check()
+    })
 }
 
 fn log_at(marks: &[u8], settings: &Settings) -> Result<LogFile, Ended> {
@@ -251,21 +244,21 @@ impl Database for MariaDb {
     const HAS_PHYSICAL_READERS: bool = false;
     type Restored = Restored;
     type Server = Running;
-    type Standby = Reader;
+    type Standby = Reader<MariadbReplica>;
 
     fn engine(&self) -> EngineId {
-        self.config.major.engine_id()
+        self.config.server.major.engine_id()
     }
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;
         let text = settings::instance_text(directory, &self.config.settings);
         self.checked.replace(Some(text.clone()));
-        let programs = self.config.major.programs();
+        let programs = self.config.server.major.programs();
         self.program.require(&programs.server(), || programs.check())?;
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
-        if self.config.galera.is_some() {
+        if self.config.server.galera.is_some() {
             galera::check_installed()
                 .and(galera::check_settings(&settings))
                 .map_err(|why| Ended::Refused(why.replace("\nhint: ", ";")))?;
@@ -301,7 +294,8 @@ impl Database for MariaDb {
         let mut settings = self.settings.take().expect("a writer epoch checks its settings first");
         let log = log_at(&opened.marks, &settings)?;
         let binlog = self
-            .binlog_for_readers(&settings, end.catalog)
+            .demand
+            .decide(&self.config, end.catalog, binlog_settings::of(&settings))
             .map_err(|error| broken("look for readers", &error))?;
         settings.binlog_name = binlog
             .as_ref()
@@ -334,20 +328,12 @@ impl Database for MariaDb {
         let ends = (restored.end, restored.log.first_lsn());
         let mut flushes = MariadbFlushes::new((restored.directory.clone(), catalog), ends, comparison.clone());
         flushes.remove_unborn();
-        let mut state = BinlogState {
-            run: restored.end.raw(),
-            ..BinlogState::default()
-        };
         let is_repair = self.repairs.borrow().due().is_some();
         let is_upgrade = !is_repair && upgrade::is_pending(&restored.directory.borrow());
-        if is_repair || is_upgrade {
-            // Neither is in the binlog. Readers are renewed after a run that ends with an open statement.
-            state.note(Statement::Began);
-        }
-        flushes.begin_run(restored.binlog.as_ref().map(|binlog| Publisher {
-            state,
-            binlog_name: binlog.name.clone(),
-        }));
+        flushes.begin_run(
+            restored.binlog.as_ref().map(|binlog| binlog.name.clone()),
+            is_repair || is_upgrade,
+        );
         let library = self
             .serve_library(flushes, restored.local, source, comparison.clone(), None)
             .map_err(failed)?;
@@ -360,7 +346,7 @@ impl Database for MariaDb {
             .command(restored.log, &restored.settings, &restored.reset, role, restored.volume)
             .map_err(failed)?;
         command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
-        let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.major, &folder));
+        let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.server.major, &folder));
         let upgrade = upgrade.transpose().map_err(failed)?;
         let process = ServerProcess::start(command, &folder, server_log::forward).map_err(failed)?;
         Ok(Running {
@@ -372,7 +358,9 @@ impl Database for MariaDb {
                 Duration::from_millis(self.limits.stop_ms_max),
             ),
             session: Session::of(&folder),
-            reader_starts: ReaderStarts::new(&self.config, self.is_binlog_due.clone()),
+            reader_starts: self
+                .demand
+                .reader_starts(Session::of(&folder), check_for_readers(self.config.clone())),
             resizer: Resizer::start(&self.config),
             comparison,
             has_ever_started: self.has_ever_started.clone(),
@@ -382,22 +370,13 @@ impl Database for MariaDb {
         })
     }
 
-    async fn start_standby(&self, start: ReaderStart<'_>) -> Result<Reader, Ended> {
+    async fn start_standby(&self, start: ReaderStart<'_>) -> Result<Self::Standby, Ended> {
         let (began, failed) = (Instant::now(), |error| broken("start MariaDB", &error));
         self.check_settings()?;
         let settings = self.settings.take().expect("the settings were checked");
-        let binlog = BinlogSettings::of(&settings).map_err(Ended::Refused)?;
-        if !has_binlog_for_readers(start.catalog) {
-            return Err(Ended::Broken(
-                "the writer has not enabled the binlog yet; if that lasts, its log says why".to_owned(),
-            ));
-        }
-        let (ReaderOrigin::Writer(StartingPoint { state: marks, .. }) | ReaderOrigin::Storage { marks, .. }) =
-            start.point;
-        let (log, directory) = (
-            log_at(marks, &settings)?,
-            Rc::new(RefCell::new(Directory::of_catalog(start.catalog)?)),
-        );
+        let binlog = binlog_settings::of(&settings).map_err(Ended::Refused)?;
+        let (marks, directory) = reader::origin(&start)?;
+        let log = log_at(marks, &settings)?;
         if upgrade::is_pending(&directory.borrow()) {
             return Err(Ended::Broken(
                 "the writer has not upgraded the system tables yet".to_owned(),
@@ -408,7 +387,7 @@ impl Database for MariaDb {
         let pages =
             Arc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
         let flushes = MariadbFlushes::without_contents(directory, log.first_lsn());
-        let Library { changes, questions, .. } = self
+        let library = self
             .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))
             .map_err(failed)?;
         let mut command = self
@@ -420,12 +399,13 @@ impl Database for MariaDb {
                 start.volume,
             )
             .map_err(failed)?;
-        command.args(binlog.arguments);
+        command
+            .args(binlog.arguments)
+            .args(replica::arguments(&self.config.folder()));
         let prepared = Prepared {
             began,
             command,
-            changes,
-            questions,
+            library,
             pages,
             follower,
             renewals: self.renewals.clone(),
@@ -434,7 +414,11 @@ impl Database for MariaDb {
     }
 
     fn inspector(&self, role: Role) -> Box<dyn Inspector> {
-        Box::new(ServerInspector::new(Session::of(&self.config.folder()), role))
+        Box::new(ServerInspector::new(
+            Session::of(&self.config.folder()),
+            role,
+            activity::work,
+        ))
     }
 
     /// No memory outlives the server.

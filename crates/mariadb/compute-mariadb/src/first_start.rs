@@ -67,20 +67,21 @@ impl ReplicationReset {
     }
 
     /// Changes the files of the cluster's directory and of the `data` directory, and returns the settings to start with.
-    pub(crate) fn prepare(&self, config: &Config, data: &Path, mut settings: Settings) -> io::Result<Settings> {
+    pub(crate) fn prepare(&self, config: &Config, data: &Path, settings: Settings) -> io::Result<Settings> {
         let cluster = &config.directory;
         if let Some(binlog) = &self.binlog {
             binlog.files.skip_earlier_numbers(data)?;
         }
-        for path in [FILE, ENVIRONMENT_FILE].map(|name| cluster.join(name)) {
-            if self.stops_replica && settings.starts_replica {
-                options::append(&path, STOP_REPLICATION)?;
-                let read = crate::settings::instance_text(cluster, &config.settings)
-                    .and_then(|text| Settings::read(cluster, text));
-                settings = read.map_err(io::Error::other)?;
-            }
-        }
-        Ok(settings)
+        let read =
+            || crate::settings::instance_text(cluster, &config.settings).and_then(|text| Settings::read(cluster, text));
+        let is_needed = |settings: &Settings| self.stops_replica && settings.starts_replica;
+        options::append_while(
+            [FILE, ENVIRONMENT_FILE].map(|name| cluster.join(name)),
+            STOP_REPLICATION,
+            settings,
+            is_needed,
+            read,
+        )
     }
 
     /// The statements to run before the first client. The lock keeps events and replica threads from writing in between.
@@ -138,7 +139,7 @@ pub(crate) fn init_statements(
 ) -> io::Result<Option<Vec<u8>>> {
     let mut own = reset.statements().unwrap_or_default();
     if config.renews_password && is_first_server {
-        own += &config.password_renewal()?;
+        own += &crate::config::password_renewal(config)?;
     }
     if own.is_empty() {
         return Ok(None);

@@ -1,28 +1,20 @@
-//! From MariaDB's log to the records of a flush, and what a writer with readers adds to those.
+//! From MariaDB's log to the records of a flush.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use compute::catalog::SharedCatalog;
 use compute_innodb::directory::{Directory, FIRST_BLOCKS};
-use compute_innodb::flush::{FlushBuilder, FlushError, Flushes, encode_marks};
+use compute_innodb::flush::{FlushBuilder, FlushError, Flushes};
+use compute_innodb::publisher::Publisher;
 use innodb_log::{FileChange, MiniTransaction};
 use innodb_messages::{Change, is_path};
 use innodb_redo::{Cutter, can_make_tablespace};
 use innodb_volume::{FileId, VolumeRecord};
 use units::Lsn;
 use volume::FlushParts;
-use wire_format::feed::StartingPoint;
 
-use crate::binlog_state::{self, BinlogState, Publisher};
 use crate::comparison::Comparison;
-
-fn starting_point((at, innodb_lsn): (Lsn, u64)) -> StartingPoint {
-    StartingPoint {
-        at,
-        state: encode_marks(innodb_lsn),
-    }
-}
 
 /// A path of InnoDB's log, as the data directory has it.
 fn within(path: &[u8]) -> Result<&[u8], FlushError> {
@@ -35,10 +27,7 @@ pub(crate) struct MariadbFlushes {
     builder: FlushBuilder,
     cutter: Cutter,
     has_logged: bool,
-    /// Set on a writer with readers.
-    publisher: Option<Publisher>,
-    /// The last end of a flush at which no non-atomic statement was open, with InnoDB's LSN there.
-    consistent: Option<(Lsn, u64)>,
+    pub(crate) publisher: Publisher,
     comparison: Option<Rc<RefCell<Comparison>>>,
 }
 
@@ -53,8 +42,7 @@ impl MariadbFlushes {
             builder: FlushBuilder::new(state, ends),
             cutter: Cutter::default(),
             has_logged: false,
-            publisher: None,
-            consistent: None,
+            publisher: Publisher::default(),
             comparison,
         }
     }
@@ -66,31 +54,9 @@ impl MariadbFlushes {
         flushes
     }
 
-    /// Has the next flush tell readers whether this run has a binlog for them.
-    pub(crate) fn begin_run(&mut self, publisher: Option<Publisher>) {
-        self.builder
-            .set_blocks(binlog_state::FILE, publisher.as_ref().map(|_| 1));
-        self.publisher = publisher;
-        self.publish(|_| ());
-    }
-
-    pub(crate) fn is_publishing(&self) -> bool {
-        self.publisher.is_some()
-    }
-
-    pub(crate) fn last_point(&self) -> StartingPoint {
-        starting_point((self.builder.end(), self.builder.innodb_lsn))
-    }
-
-    pub(crate) fn last_consistent_point(&self) -> Option<StartingPoint> {
-        self.consistent.map(starting_point)
-    }
-
-    fn publish(&mut self, change: impl FnOnce(&mut BinlogState)) {
-        if let Some(Publisher { state, .. }) = &mut self.publisher {
-            change(state);
-            self.builder.write_pages(binlog_state::FILE, 0, &state.encode());
-        }
+    /// See [`Publisher::begin_run`].
+    pub(crate) fn begin_run(&mut self, binlog_name: Option<String>, is_unlogged: bool) {
+        self.publisher = Publisher::begin_run(&mut self.builder, binlog_name, is_unlogged);
     }
 
     /// Has the next flush remove the first pages of tablespaces that never got their files.
@@ -104,21 +70,6 @@ impl MariadbFlushes {
                 self.builder.set_blocks(file, None);
             }
         }
-    }
-
-    /// Readers learn of the next binlog file before its first bytes.
-    fn before_write(&mut self, file: FileId, end: u64) -> Result<(), FlushError> {
-        if self.builder.length(file).is_none_or(|length| end <= length) {
-            return Ok(());
-        }
-        self.builder.resize(file, end)?;
-        let is_next = |publisher: &Publisher| {
-            publisher.is_next_binlog(file, &self.builder.directory().borrow().entries()[&file].path)
-        };
-        if self.publisher.as_ref().is_some_and(is_next) {
-            self.publish(|state| state.binlog = Some(file));
-        }
-        Ok(())
     }
 
     fn log(&mut self, start: u64, mut log: &[u8]) -> Result<(), FlushError> {
@@ -189,43 +140,13 @@ impl MariadbFlushes {
 impl Flushes for MariadbFlushes {
     fn push(&mut self, change: Change<'_>) -> Result<(), FlushError> {
         match change {
-            Change::Log { start, log } => self.log(start, log)?,
-            Change::Statement(statement) => self.publish(|state| state.note(statement)),
-            Change::Comparison { message } => {
-                if let Some(Publisher { state, .. }) = &self.publisher {
-                    self.builder
-                        .write_pages(binlog_state::FILE, 0, &[&state.encode(), message].concat());
-                }
-            }
-            Change::Written { handle, offset, bytes } => {
-                self.before_write(self.builder.file_of(handle)?, offset.saturating_add(bytes.len() as u64))?;
-                self.builder.push_file_change(change)?;
-            }
-            _ => {
-                let gone = self.builder.push_file_change(change)?;
-                if gone.is_some()
-                    && self
-                        .publisher
-                        .as_ref()
-                        .is_some_and(|publisher| publisher.state.binlog == gone)
-                {
-                    self.publish(|state| state.binlog = None);
-                }
-            }
+            Change::Log { start, log } => self.log(start, log),
+            _ => self.publisher.push(&mut self.builder, change),
         }
-        Ok(())
     }
 
     fn take(&mut self, written_at_us: u64) -> Option<FlushParts> {
-        let flush = self.builder.take(written_at_us)?;
-        if self
-            .publisher
-            .as_ref()
-            .is_none_or(|publisher| publisher.state.open_count == 0)
-        {
-            self.consistent = Some((flush.end, self.builder.innodb_lsn));
-        }
-        Some(flush)
+        self.publisher.take(&mut self.builder, written_at_us)
     }
 
     fn builder(&self) -> &FlushBuilder {

@@ -5,7 +5,7 @@ mod server;
 mod start;
 
 pub use crate::galera_settings::check_settings;
-pub use mariadb_messages::comparison::DIFFERENCE;
+pub use innodb_messages::comparison::DIFFERENCE;
 pub use position::{Position, recorded_sequence};
 pub use server::Server;
 pub use start::{Address, Credential, Donor, NextStart, Start, check_installed};

@@ -8,8 +8,8 @@ use compute::database::FirstContents;
 use compute_innodb::local::make_file;
 use compute_innodb::process::path_argument;
 use innodb_messages::DATA;
+use innodb_messages::accounts::ADMINISTRATOR;
 use mariadb_messages::LOG_FILE;
-use mariadb_messages::accounts::ADMINISTRATOR;
 use mariadb_programs::Script;
 
 use crate::config::Config;
@@ -39,7 +39,7 @@ pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
 fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     let mut statements = make_file(&scratch.join("first.sql"))?;
     statements.write_all(BEFORE.as_bytes())?;
-    let programs = config.major.programs();
+    let programs = config.server.major.programs();
     // The system tables stay Aria's: see `docs/internals/decisions/0009-mariadb-behind-its-system-calls.md`.
     for script in Script::ALL {
         let text = fs::read_to_string(programs.script(script))?;
@@ -52,7 +52,7 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     writeln!(
         statements,
         "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ADMINISTRATOR}@'%' WITH GRANT OPTION;",
-        config.account_with_password()?
+        crate::config::account_with_password(config)?
     )?;
     let output = server_user::command(programs.server())
         .args(ARGUMENTS)

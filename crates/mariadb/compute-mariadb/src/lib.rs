@@ -10,17 +10,13 @@
 //! | `flush` | from InnoDB's log to flushes |
 //! | `fresh_log`, `unsettled` | the log that a server starts on, and the tablespaces that it names |
 //! | `questions` | what only this server's library asks |
-//! | `binlog_settings`, `binlog_state`, `reader_starts` | what the writer does for readers |
-//! | `reader`, [`binlog`] | one run of a reader, and the events that it applies |
+//! | `binlog_settings`, `replica` | the binlog that readers need, and how they apply it |
 //! | [`galera`], `galera_settings` | a server that is one of several writers |
-//! | `resizer` | the buffer pool follows the capacity |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `server_log` | what `mariadbd` says |
 
-pub mod binlog;
 mod binlog_settings;
-mod binlog_state;
 mod comparison;
 pub mod config;
 mod database;
@@ -32,10 +28,8 @@ mod galera_settings;
 mod import;
 pub mod maintenance;
 mod questions;
-mod reader;
-mod reader_starts;
 mod repair;
-mod resizer;
+mod replica;
 mod server;
 mod server_log;
 pub mod settings;

@@ -8,6 +8,10 @@ use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::status::InstanceStatus;
 use compute::{Ended, broken};
 use compute_innodb::directory::Directory;
+use compute_innodb::flush::Flushes;
+use compute_innodb::maintenance::Session;
+use compute_innodb::reader_starts::ReaderStarts;
+use compute_innodb::resizer::Resizer;
 use compute_innodb::writer::Writer;
 use units::{Lsn, Position};
 use volume::FlushParts;
@@ -16,10 +20,7 @@ use wire_format::feed::{Drain, StartingPoint};
 use crate::comparison::Comparison;
 use crate::first_start::ReplicationReset;
 use crate::flush::MariadbFlushes;
-use crate::maintenance::{self, Session};
-use crate::reader_starts::ReaderStarts;
 use crate::repair::Repairs;
-use crate::resizer::Resizer;
 use crate::upgrade::{PENDING_FILE, UpgradeRun};
 
 /// A writer's MariaDB.
@@ -97,30 +98,22 @@ impl Server for Running {
     }
 
     fn starting_point(&self) -> Option<StartingPoint> {
+        let flushes = self.writer.library.changes.flushes();
         self.upgrade
             .is_none()
-            .then(|| self.reader_starts.choose(self.writer.library.changes.flushes()))?
+            .then(|| self.reader_starts.choose(&flushes.publisher, flushes.builder()))?
     }
 
     fn needs_restart(&self) -> bool {
-        (self.upgrade.as_ref()).map_or(self.reader_starts.is_binlog_due.get(), UpgradeRun::is_done)
+        (self.upgrade.as_ref()).map_or(self.reader_starts.needs_restart(), UpgradeRun::is_done)
     }
 
     async fn report(&mut self, durable: Lsn, _: ReplayProgress) {
         self.writer.library.changes.report(durable);
     }
 
-    /// New transactions cannot be held, so the shutdown that follows rolls them back.
     fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
-        let session = self.session.clone();
-        Box::pin(async move {
-            if step == Drain::Finish {
-                let drained = tokio::task::spawn_blocking(move || maintenance::drain(&session)).await;
-                if let Err(error) = drained.map_err(std::io::Error::other).flatten() {
-                    tracing::warn!(%error, "writer.drain: its transactions are rolled back");
-                }
-            }
-        })
+        compute_innodb::writer::drain(self.session.clone(), step)
     }
 
     fn tick(&mut self, status: &mut InstanceStatus) {

@@ -1,9 +1,10 @@
 //! What MariaDB is told: Borealis's defaults, then `DIR/mariadb.cnf`, the managed parameters, the environment of `up`, and last what Borealis owns.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_name, plain_options, size};
+use compute_innodb::options::{
+    self, InstanceSettings, InstanceSource, Owned, buffer_pool_mib, plain_name, plain_options, size,
+};
 use mariadb_messages::AUDIT_FILE;
 pub use mariadb_messages::early_release;
 use mariadb_messages::galera::FREE_SETTINGS;
@@ -146,18 +147,6 @@ pub struct Settings {
     pub(crate) init_file: Option<String>,
 }
 
-/// What is set for one instance alone.
-#[derive(Default)]
-pub struct InstanceSettings {
-    /// The usable memory of its instance class.
-    pub memory_bytes: Option<u64>,
-    /// Its managed parameters, as lines of a settings file.
-    pub lines: String,
-}
-
-/// Reads the latest [`InstanceSettings`], which change while the instance runs.
-pub type InstanceSource = Arc<dyn Fn() -> InstanceSettings + Send + Sync>;
-
 /// What people have set in the cluster's directory, as one file. No part needs a first line that names a group.
 /// A new `environment` takes the place of that which was kept.
 pub fn text(directory: &Path, environment: Option<&str>) -> Result<Vec<u8>, String> {
@@ -170,21 +159,12 @@ pub(crate) fn instance_text(directory: &Path, source: &InstanceSource) -> Result
 }
 
 fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSettings) -> Result<Vec<u8>, String> {
-    let mut text = Vec::new();
-    if let Some(mib) = instance.memory_bytes.map(buffer_pool_mib) {
-        text.extend(format!("[mariadbd]\ninnodb_buffer_pool_size = {mib}M\n").bytes());
-    }
-    let mut has_audit = false;
-    let own = (!instance.lines.is_empty()).then_some((MANAGED_FILE, Some(instance.lines.as_str())));
-    let parts = [(FILE, None), (MANAGED_FILE, None)].into_iter().chain(own);
-    for (name, given) in parts.chain([(ENVIRONMENT_FILE, environment)]) {
-        let Some(file) = options::read_file(&directory.join(name), given)? else {
-            continue;
-        };
-        text.extend([b"[mariadbd]\n", &file[..], b"\n"].concat());
-        let mut lines = file.split(|byte| *byte == b'\n');
-        has_audit |= name == MANAGED_FILE && lines.any(|line| line.starts_with(AUDIT_PREFIX.as_bytes()));
-    }
+    let parts = options::parts(directory, [FILE, MANAGED_FILE, ENVIRONMENT_FILE], environment, instance)?;
+    let mut text = options::join("mariadbd", &parts);
+    let managed = parts.iter().filter(|(name, _)| *name == MANAGED_FILE);
+    let has_audit = managed
+        .flat_map(|(_, file)| file.split(|byte| *byte == b'\n'))
+        .any(|line| line.starts_with(AUDIT_PREFIX.as_bytes()));
     if has_audit {
         let plugin = format!(
             "[mariadbd]\n\

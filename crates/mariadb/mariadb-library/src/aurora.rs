@@ -10,8 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-use mariadb_messages::maintenance::RETENTION_VIEW;
-use mariadb_messages::{Role, Setup};
+use innodb_messages::maintenance::RETENTION_VIEW;
+use innodb_messages::{Role, Setup};
 
 use crate::calls;
 use crate::plugins::{self, BasicVariable, DAEMON, Plugin, Variable};

@@ -20,7 +20,7 @@ mod tracking;
 mod xid;
 
 pub(crate) use dependencies::{before_output, suspend as suspend_early_release};
-use mariadb_messages::Role;
+use innodb_messages::Role;
 pub(crate) use settings::define_variables;
 pub(crate) use syncs::{sync_log, sync_plain_file};
 

@@ -5,18 +5,17 @@
 use std::ffi::{c_int, c_void};
 
 use innodb_library::contents::{self, borrowed, known, resize, unsigned, write_plain};
-use mariadb_messages::Role;
+use innodb_messages::Role;
 use rustix::io::Errno;
 
 use crate::calls::{self, told};
 use crate::handles::Handle;
 use crate::replication::growth;
-use crate::{audit, commits, log, logins, maintenance, pages, sessions, setup};
+use crate::{audit, commits, log, logins, pages, setup};
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn close(handle: c_int) -> c_int {
-    maintenance::before_close(handle, sessions::drain);
-    sessions::before_close(handle);
+    innodb_library::endpoint::before_close(handle);
     // SAFETY: the argument is the caller's.
     unsafe { contents::close(handle) }
 }

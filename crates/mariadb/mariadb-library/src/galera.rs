@@ -11,7 +11,7 @@ use std::path::Path;
 use std::ptr::null_mut;
 use std::time::Duration;
 
-use mariadb_messages::Role;
+use innodb_messages::Role;
 use mariadb_messages::galera::{CATCH_UP, DEPARTURE, HOLD, IS_READY, LEAD, Position, SOCKET};
 
 use crate::symbols::{find, function};

@@ -1,22 +1,18 @@
 //! `AWSAuthenticationPlugin`: the client sends an IAM token as its password, and the instance process verifies it.
 //!
-//! Invariants:
-//! - A client without TLS is never asked for its token.
-//! - If the instance process does not answer, the client is refused.
+//! Invariant: a client without TLS is never asked for its token.
 //!
 //! Source: sql_acl.cc (`server_mpvio_read_packet`), mysqld.cc (`status_vars`, `show_ssl_get_version`) of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr::null;
 
-use login_messages::{Request, TokenLogin};
+use innodb_library::{audit, iam, logins};
+use login_messages::TokenLogin;
 
-use crate::audit;
-use crate::calls;
 use crate::plugins::{
     self, ACCEPTED, Authentication, Connection, LoginInfo, Plugin, REFUSED, Show, StatusVariable, bytes, is_named,
 };
-use crate::sessions;
 use crate::symbols::find;
 
 pub(crate) const PLUGIN: Plugin = Plugin::new(
@@ -51,26 +47,12 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, info: *mut LoginI
             password = Some(bytes(packet, count));
         }
         let info = &*info;
-        if !crate::logins::admit_on(connection, user_name(info)) {
+        if !logins::admit(Connection::socket(connection), user_name(info)) {
             return REFUSED;
         }
         TokenLogin::new(user_name(info), bytes(info.client, info.client_bytes), password)
     };
-    // A token is checked only at the first login, because it expires long before its session.
-    let verified = match sessions::is_resuming() {
-        true => Ok(false),
-        false => plugins::socket().and_then(|socket| login_messages::ask(&socket, &Request::VerifyToken(login))),
-    };
-    match verified.map(|is_valid| sessions::admits("iam", &[], is_valid)) {
-        Ok(true) => ACCEPTED,
-        Ok(false) => REFUSED,
-        Err(error) => {
-            calls::complain(format_args!(
-                "could not ask the instance process about IAM authentication: {error}"
-            ));
-            REFUSED
-        }
-    }
+    if iam::verify_token(login) { ACCEPTED } else { REFUSED }
 }
 
 /// MariaDB gives a plugin the name with the first packet. A client that is refused before that has it only in its session.

@@ -3,30 +3,28 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `setup` | what the instance has told this server |
+//! | `server` | MariaDB, as the shared parts see it |
 //! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
 //! | `names`, `contents` | calls that take a path or an open file |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `binlog_cache` | the binlog events of open transactions stay out of the volume |
-//! | `clients`, `logins` | the endpoint's clients, whom MariaDB accepts as its own |
-//! | `sessions` | what lets those clients continue on the next server |
+//! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `session_state` | what lets those clients continue on the next server |
 //! | `plugins`, `iam` | built-in plugins, and the one for IAM authentication |
 //! | `functions` | the SQL functions that call models and Lambda |
-//! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
+//! | `local_sessions`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `restrictions`, `rotated_passwords` | the limits of master users; the grace period of a password |
 //! | `replication` | what keeps readers and further writers equal to the writer |
 //! | `thd`, `system_variables`, `tables` | sessions; the values of settings; the kinds of tables |
-//! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `memory`, `page_list` | the state of the buffer pool, and the list of its pages for the next server |
 //! | `aurora`, `time_zones` | Aurora's status variables and table; named time zones |
 //! | `galera` | a server that is one of several writers |
-//! | `audit` | logins and statements for the audit log |
+//! | `audit_plugin` | logins for the audit log |
 //! | `series` | the server's series |
 //!
 //! It has the invariants of [`innodb_library`]. Only `commits` lets a sync return before the volume has every earlier change.
 
-mod accounting;
-mod audit;
+mod audit_plugin;
 mod aurora;
 mod binlog_cache;
 mod clients;
@@ -35,10 +33,8 @@ mod contents;
 mod functions;
 mod galera;
 mod iam;
-mod load;
+mod local_sessions;
 mod log;
-mod logins;
-mod maintenance;
 mod memory;
 mod names;
 mod page_list;
@@ -49,15 +45,18 @@ mod replication;
 mod restrictions;
 mod rotated_passwords;
 mod series;
-mod sessions;
-mod setup;
+mod server;
+mod session_state;
 mod system_variables;
 mod tables;
 mod thd;
 mod time_zones;
 
-use innodb_library::{calls, handles, instance, patches, paths, read_lease, symbols, threads};
-use mariadb_messages::Setup;
+use innodb_library::{
+    accounting, audit, calls, handles, instance, logins, maintenance, patches, paths, read_lease, sessions, setup,
+    symbols, threads,
+};
+use innodb_messages::Setup;
 
 /// The loader runs it before MariaDB's `main`.
 #[used]
@@ -78,14 +77,14 @@ extern "C" fn begin() {
         std::env::remove_var("LD_PRELOAD");
         std::env::remove_var(Setup::VARIABLE);
     }
+    server::install();
     protected_settings::install();
-    plugins::install(&[iam::PLUGIN, audit::PLUGIN]);
+    plugins::install(&[iam::PLUGIN, audit_plugin::PLUGIN]);
     functions::install();
-    accounting::install();
-    maintenance::install();
+    local_sessions::install();
     restrictions::install();
     rotated_passwords::install();
-    sessions::install();
+    session_state::install();
     replication::install(setup.role);
     commits::install(setup.role);
     aurora::install(&setup);

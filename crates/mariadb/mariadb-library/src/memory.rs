@@ -1,34 +1,22 @@
-//! Reports the state of the buffer pool from InnoDB's status variables. It runs no SQL, so it does not count as activity.
+//! Reads the state of the buffer pool from InnoDB's status variables.
 //!
 //! Source: include/mysql/plugin.h, ha_innodb.cc (`show_innodb_vars`) of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_uint};
-use std::io::{self, Write};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::io;
 use std::ptr::null_mut;
 
-use mariadb_messages::memory::Report;
+use innodb_messages::memory::Report;
 
-use crate::maintenance::{self};
 use crate::plugins::{Show, StatusVariable, built_in, is_named};
-use crate::{calls, commits, symbols};
+use crate::{commits, symbols};
 
 /// `SHOW_ARRAY` and `SHOW_FUNC`.
 const ARRAY: c_int = 7;
 const FUNCTION: c_int = 8;
 
-/// Answers each connection with a report.
-pub(crate) fn serve(listener: &UnixListener) {
-    let answer = |mut stream: UnixStream| stream.write_all(report()?.encode().as_flattened());
-    local_requests::blocking::serve(listener, answer, |error| {
-        if maintenance::is_open() {
-            calls::complain(format_args!("the buffer pool's state was not delivered: {error}"));
-        }
-    });
-}
-
-fn report() -> io::Result<Report> {
-    let _open = maintenance::keep_open()?;
+/// MariaDB must be open.
+pub(crate) fn report() -> io::Result<Report> {
     let unknown = || io::Error::other("this MariaDB has other status variables");
     // SAFETY: InnoDB is running. Its one status variable is a function that uses only its second argument, which it points to a
     // static array that ends without a name. The three counts there are of the type `size_t`.

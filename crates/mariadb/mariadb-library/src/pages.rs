@@ -4,8 +4,7 @@ use std::os::fd::BorrowedFd;
 
 use innodb_library::pages::{self, block_at};
 use innodb_log::page::{self, PAGE_BYTES};
-use innodb_messages::Question;
-use mariadb_messages::Role;
+use innodb_messages::{Question, Role};
 use rustix::io::{Errno, Result};
 
 use crate::accounting::StorageRead;

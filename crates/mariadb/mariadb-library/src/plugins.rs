@@ -3,11 +3,10 @@
 //! Source: include/mysql/plugin.h, plugin_auth.h, plugin_auth_common.h, sql_plugin.cc (`plugin_init`) of MariaDB 10.11.
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
-use std::io;
-use std::path::PathBuf;
+
+pub(crate) use innodb_library::logins::Connection;
 
 use crate::calls;
-use crate::instance::instance;
 use crate::symbols::find;
 
 /// `MYSQL_DAEMON_PLUGIN`.
@@ -84,14 +83,6 @@ pub(crate) struct Authentication {
     pub(crate) client_plugin: *const c_char,
     pub(crate) authenticate: unsafe extern "C" fn(*mut Connection, *mut LoginInfo) -> c_int,
     pub(crate) hash_functions: [usize; 2],
-}
-
-/// `MYSQL_PLUGIN_VIO`.
-#[repr(C)]
-pub(crate) struct Connection {
-    pub(crate) read_packet: unsafe extern "C" fn(*mut Connection, *mut *const u8) -> c_int,
-    pub(crate) write_packet: unsafe extern "C" fn(*mut Connection, *const u8, c_int) -> c_int,
-    pub(crate) describe: unsafe extern "C" fn(*mut Connection, *mut c_int),
 }
 
 /// `MYSQL_SERVER_AUTH_INFO`.
@@ -177,12 +168,6 @@ pub(crate) fn built_in(name: &CStr) -> Option<*mut *mut Plugin> {
             .position(|plugin| is_named((**plugin).name, name))?;
         Some(list.add(index))
     })
-}
-
-/// Where the instance process answers requests about logins.
-pub(crate) fn socket() -> io::Result<PathBuf> {
-    let instance = instance().ok_or(io::ErrorKind::NotConnected)?;
-    Ok(instance.folder.join(login_messages::SOCKET))
 }
 
 /// # Safety

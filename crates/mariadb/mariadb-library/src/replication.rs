@@ -1,13 +1,11 @@
 //! Keeps readers and further writers equal to the server that runs a statement, whatever privileges an account has.
 //!
-//! Other servers apply a change only if that is known to give the same rows. Otherwise the change is `unrepeatable`: they stop
-//! before it, and restart on its origin's volume. The `comparison` finds what these rules miss.
+//! A change for which [`innodb_library::replication`] restarts the other servers is `unrepeatable`.
 //!
 //! Invariant: a cluster with one instance has only the hooks of `read_only`.
 //!
 //! Source: sql_parse.cc (`mysql_execute_command`), handler.cc (`ha_external_lock`) of MariaDB 10.11.
 
-mod comparison;
 mod definitions;
 mod generated_columns;
 pub(crate) mod growth;
@@ -22,7 +20,8 @@ mod writer;
 
 use std::io;
 
-use mariadb_messages::Role;
+use innodb_library::replication::comparison;
+use innodb_messages::Role;
 pub(crate) use several_writers::{departure_reason, lead};
 
 use crate::{calls, threads};
@@ -50,7 +49,7 @@ pub(crate) fn install(role: Role) {
 pub(crate) fn begin(role: Role) -> io::Result<()> {
     let send = match role {
         Role::Writer | Role::Upgrader | Role::Reader => return Ok(()),
-        Role::WriterWithReaders => writer::send,
+        Role::WriterWithReaders => innodb_library::replication::writer::send,
         Role::OneOfSeveralWriters => several_writers::send,
     };
     threads::without_signals(move || comparison::lead(send)).map(drop)

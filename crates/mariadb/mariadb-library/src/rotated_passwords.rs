@@ -81,7 +81,9 @@ unsafe extern "C" fn authenticate(connection: *mut Connection, login: *mut Login
         }
         let hash = plugins::bytes(own, (*login).authentication_string_bytes as u32);
         let user = plugins::bytes((*login).user, (*login).user_bytes);
-        if crate::logins::admit_on(connection, user) && sessions::admits("password", hash, outcome == ACCEPTED) {
+        if crate::logins::admit(Connection::socket(connection), user)
+            && sessions::admits("password", hash, outcome == ACCEPTED)
+        {
             ACCEPTED
         } else {
             REFUSED

@@ -6,6 +6,8 @@ use std::ffi::{CStr, c_void};
 use std::io;
 use std::sync::LazyLock;
 
+pub(crate) use innodb_library::server::Scope;
+
 use crate::plugins::bytes;
 use crate::symbols::function;
 use crate::{calls, series, symbols};
@@ -16,15 +18,6 @@ const TEXT: &CStr = c"_ZN7sys_var7val_strEP6StringP3THD13enum_var_typePK25st_mys
 /// The address of a `sys_var`.
 pub(crate) type Variable = usize;
 type Thd = *mut u64;
-
-/// `enum_var_type`.
-#[repr(C)]
-#[derive(Clone, Copy)]
-pub(crate) enum Scope {
-    /// A variable that sessions do not have shows its global value.
-    Session = 1,
-    Global = 2,
-}
 
 /// `LEX_CSTRING`.
 #[repr(C)]

@@ -1,25 +1,19 @@
 //! MariaDB's sessions, whose class is `THD`, and the kinds of their statements.
 //!
-//! Source: include/mysql/plugin.h, sql_class.h and mysqld.cc (`com_status_vars`) of MariaDB 10.11.
+//! Source: include/mysql/plugin.h and sql_class.h of MariaDB 10.11.
 
-use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
-use std::sync::{LazyLock, OnceLock};
+use std::ffi::{CString, c_char, c_uint, c_ulong};
+use std::sync::LazyLock;
 
-use crate::symbols::{find, function};
+pub(crate) use innodb_library::thd::{Commands, PROBE_MARK, PROBE_WORDS, Session, command_number, probe};
+
+use crate::symbols::function;
 use crate::system_variables::{Variable, built_in, value};
 
 /// `OPTION_NOT_AUTOCOMMIT` and `OPTION_BEGIN`.
 const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
 /// `CF_IMPLICIT_COMMIT_BEGIN`, which all DDL has.
 const IMPLICIT_COMMIT: c_uint = 1 << 6;
-/// More words than a `THD` has.
-pub(crate) const PROBE_WORDS: usize = 16 << 10;
-/// Each word of a probe is this plus its index.
-pub(crate) const PROBE_MARK: u64 = 0x5a5a << 48;
-
-/// A `THD`.
-pub(crate) type Session = *mut c_void;
-
 /// The functions of the server that describe or mark a session.
 pub(crate) struct Accessors {
     pub(crate) current: extern "C" fn() -> Session,
@@ -34,7 +28,6 @@ pub(crate) struct Accessors {
     pub(crate) forbid_parallel_apply: unsafe extern "C" fn(Session),
     is_origin_in_total_order: unsafe extern "C" fn(Session) -> bool,
     applies_write_set: unsafe extern "C" fn(Session) -> bool,
-    command: unsafe extern "C" fn(Session) -> c_int,
 }
 
 // SAFETY: the symbols have these types in mysql/plugin.h, service_wsrep.h, sql_class.h and sql_parse.h.
@@ -52,58 +45,11 @@ pub(crate) static THD: LazyLock<Accessors> = LazyLock::new(|| unsafe {
         forbid_parallel_apply: function(c"wsrep_thd_set_PA_unsafe"),
         is_origin_in_total_order: function(c"wsrep_thd_is_local_toi"),
         applies_write_set: function(c"wsrep_thd_is_applying"),
-        command: function(c"thd_sql_command"),
     }
 });
 
 /// The statements that prepare or end an XA transaction.
 pub(crate) static XA_STEPS: Commands = Commands::named(&[c"xa_prepare", c"xa_commit", c"xa_rollback"]);
-
-/// `SHOW_VAR`. In `com_status_vars`, the value is the offset of a counter.
-#[repr(C)]
-struct Counter {
-    name: *const c_char,
-    offset: usize,
-    kind: c_int,
-}
-
-/// Kinds of statements, which are named as in `SHOW STATUS LIKE 'Com%'`.
-pub(crate) struct Commands(&'static [&'static CStr], OnceLock<Vec<c_int>>);
-
-impl Commands {
-    pub(crate) const fn named(names: &'static [&'static CStr]) -> Commands {
-        Commands(names, OnceLock::new())
-    }
-
-    /// Whether the session's statement is one of them.
-    ///
-    /// # Safety
-    /// The session must be this thread's.
-    pub(crate) unsafe fn has_statement_of(&self, session: Session) -> bool {
-        let numbers = self
-            .1
-            .get_or_init(|| self.0.iter().map(|name| command_number(name)).collect());
-        // SAFETY: see above.
-        numbers.contains(&unsafe { (THD.command)(session) })
-    }
-}
-
-/// The `enum_sql_command` of a kind of statement, which is named as in `SHOW STATUS LIKE 'Com%'`.
-pub(crate) fn command_number(kind: &CStr) -> c_int {
-    let first = find::<Counter>(c"com_status_vars");
-    // SAFETY: the list ends with an entry without a name.
-    let offset = |kind: &CStr| unsafe {
-        let mut counters = (0..)
-            .map(|index| &*first.add(index))
-            .take_while(|counter| !counter.name.is_null());
-        counters
-            .find(|counter| CStr::from_ptr(counter.name) == kind)
-            .expect("MariaDB counts these statements")
-            .offset
-    };
-    // The counters are an array that the command indexes, and `SELECT` is command 0.
-    ((offset(kind) - offset(c"select")) / size_of::<c_ulong>()) as c_int
-}
 
 /// Whether the session is in a transaction block or has autocommit off.
 ///
@@ -143,10 +89,12 @@ pub(crate) unsafe fn is_galera_applier(session: Session) -> bool {
     }
 }
 
-/// Finds a field whose place differs between builds. `getter` gets a fake session, and returns the value that it has read from it.
-/// The result is the index of that word.
-pub(crate) fn probe(getter: impl FnOnce(Session) -> u64) -> Option<usize> {
-    let mut words = Vec::from_iter((0..PROBE_WORDS as u64).map(|index| PROBE_MARK + index));
-    let index = getter(words.as_mut_ptr().cast()).checked_sub(PROBE_MARK)?;
-    usize::try_from(index).ok().filter(|index| *index < PROBE_WORDS)
+/// Sets the error of this thread's statement. The caller must also make it fail.
+pub(crate) fn raise(number: c_uint, message: &str) {
+    let message = CString::new(message).unwrap_or_default();
+    // SAFETY: the symbol has this type in my_sys.h, and the format takes one C string.
+    unsafe {
+        let raise: unsafe extern "C" fn(c_uint, *const c_char, c_ulong, ...) = function(c"my_printf_error");
+        raise(number, c"%s".as_ptr(), 0, message.as_ptr());
+    }
 }

@@ -2,14 +2,8 @@
 
 use std::fmt;
 
-/// The administrator's account.
-pub const ADMINISTRATOR: &str = "admin";
-/// Its name once a restricted master user has taken the usual one.
-pub const RENAMED_ADMINISTRATOR: &str = "rdsadmin";
 /// The definer of MariaDB's own views, and of the built-in procedures.
 pub const SYSTEM_ACCOUNT: &str = "mariadb.sys";
-/// Followed by the administrator's name, this names an empty table, which exists if the cluster has a restricted master user.
-pub const RESERVATION_PREFIX: &str = "reserved_account_";
 
 /// The bit of the privilege `SUPER` (privilege.h).
 pub const SUPER: u64 = 1 << 15;

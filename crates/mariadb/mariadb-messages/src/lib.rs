@@ -1,16 +1,9 @@
 //! What the library inside MariaDB and the instance process share, beyond the messages of `innodb-messages`.
 
 pub mod accounts;
-pub mod comparison;
 pub mod early_release;
 pub mod galera;
-pub mod maintenance;
-pub mod memory;
-pub mod repeatability;
-mod setup;
 pub mod time_zones;
-
-pub use setup::{Role, Setup};
 
 /// The Unix socket of MariaDB itself, in an instance's folder.
 pub const SERVER_SOCKET: &str = "sockets/mariadb";

@@ -9,7 +9,7 @@ use crate::report::{Report, excerpt};
 use crate::splitter::{DATA_STATEMENTS, Splitter};
 use crate::statement::{Statement, is_one_of, quoted_name};
 use crate::tables::{ENCRYPTION_ADVICE, Table};
-use crate::variables::Variables;
+use crate::variables::{Server, Variables};
 use crate::{collations, expressions};
 
 const SYSTEM_DATABASES: &str = "mysql|sys|information_schema|performance_schema";
@@ -40,6 +40,7 @@ pub struct Step<'a> {
 /// What the statements so far have established.
 #[derive(Default)]
 struct Session {
+    server: Server,
     target: Option<String>,
     database: String,
     variables: Variables,
@@ -48,12 +49,13 @@ struct Session {
 
 impl<R: Read> Dump<R> {
     /// `target` is the database for a dump that names none. It is created unless it exists.
-    pub fn new(input: R, target: Option<String>, statement_bytes_max: usize) -> Dump<R> {
+    pub fn new(input: R, server: Server, target: Option<String>, statement_bytes_max: usize) -> Dump<R> {
         Dump {
             splitter: Splitter::new(input, statement_bytes_max),
             session: Session {
                 database: target.clone().unwrap_or_default(),
                 target,
+                server,
                 ..Session::default()
             },
         }
@@ -123,7 +125,8 @@ impl<R: Read> Dump<R> {
         if is_one_of(target, SYSTEM_DATABASES) {
             return Err(Problem::SystemDatabase(target.clone()));
         }
-        let default = self.splitter.is_mysql_8.then_some(collations::MYSQL_DEFAULT);
+        let default =
+            (self.splitter.is_mysql_8 && self.session.server == Server::Mariadb).then_some(collations::MYSQL_DEFAULT);
         let collation = default.and_then(|name| collations::counterpart(name, &mut self.session.report));
         let (name, option) = (
             quoted_name(target),
@@ -144,10 +147,11 @@ impl Session {
         }
         let (is_data, mut new_table) = (statement.is(0, DATA_STATEMENTS), None);
         let is_assignment = statement.is(0, "SET") && !statement.is(1, "STATEMENT|PASSWORD|DEFAULT|ROLE");
-        if is_assignment || statement.is(0, "CREATE|ALTER") {
+        let is_for_mariadb = self.server == Server::Mariadb;
+        if is_for_mariadb && (is_assignment || statement.is(0, "CREATE|ALTER")) {
             expressions::adapt(&mut statement, &mut self.report);
         }
-        if is_assignment && !self.variables.adapt(&mut statement, &mut self.report) {
+        if is_assignment && !self.variables.adapt(self.server, &mut statement, &mut self.report) {
             return Ok(None);
         }
         if let Some(Object { kind, name, .. }) = object.filter(|_| statement.is(0, "CREATE|ALTER")) {
@@ -155,6 +159,7 @@ impl Session {
                 statement: &mut statement,
                 report: &mut self.report,
                 name,
+                server: self.server,
             };
             match (table.statement.is(kind, "TABLE"), table.statement.is(0, "CREATE")) {
                 (true, true) => {
@@ -164,19 +169,21 @@ impl Session {
                 (true, false) => table.adapt_alteration()?,
                 _ => {}
             }
-            if is_mysql_8 {
+            if is_mysql_8 && is_for_mariadb {
                 collations::complete_defaults(&mut statement, &mut self.report);
             }
         }
-        for clause in statement.all().filter_map(|at| statement.mysql_clause(at)) {
-            let consequence = if clause.contains("ENCRYPTION") {
-                ENCRYPTION_ADVICE
-            } else {
-                "only MySQL runs it"
-            };
-            self.report.skip(&clause, consequence);
+        for (at, clause) in Vec::from_iter(statement.all().filter_map(|at| Some((at, statement.mysql_clause(at)?)))) {
+            if clause.contains("ENCRYPTION") && (is_for_mariadb || clause.ends_with('Y')) {
+                self.report.skip(&clause, ENCRYPTION_ADVICE);
+                if !is_for_mariadb {
+                    statement.remove(at..at + 1);
+                }
+            } else if is_for_mariadb {
+                self.report.skip(&clause, "only MySQL runs it");
+            }
         }
-        let has_effect = statement.all().any(|at| statement.kind(at) != Some(Kind::MysqlOnly));
+        let has_effect = !is_for_mariadb || statement.all().any(|at| statement.kind(at) != Some(Kind::MysqlOnly));
         Ok(has_effect.then(|| Step {
             line: self.report.line,
             sql: statement.render(),

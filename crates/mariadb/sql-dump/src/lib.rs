@@ -1,4 +1,4 @@
-//! Turns a dump of MySQL or MariaDB into statements that a MariaDB cluster accepts.
+//! Turns a dump of MySQL or MariaDB into statements that a cluster of either accepts.
 //!
 //! | Module | Purpose |
 //! |---|---|
@@ -32,4 +32,4 @@ pub use dump::{Dump, Step};
 pub use error::{DumpError, Problem};
 pub use lexer::Syntax;
 pub use report::{Action, Finding, Report};
-pub use variables::INITIAL_SETTINGS;
+pub use variables::{INITIAL_SETTINGS, Server};

@@ -6,14 +6,16 @@ use crate::error::Problem;
 use crate::literals;
 use crate::report::{Report, excerpt};
 use crate::statement::{Statement, is_one_of, quoted_name};
+use crate::variables::Server;
 
 const INDEX_WORDS: &str = "KEY|INDEX|UNIQUE|PRIMARY|FULLTEXT|SPATIAL|CONSTRAINT";
+const OPTIONS_OF_MYSQL: &str = "SECONDARY_ENGINE|AUTOEXTEND_SIZE";
 /// The options that are removed, each with the reason.
 const SKIPPED_OPTIONS: [(&str, &str); 4] = [
     ("KEY_BLOCK_SIZE|COMPRESSION", "the storage compresses all pages"),
     ("ENCRYPTION|ENCRYPTED|ENCRYPTION_KEY_ID", ENCRYPTION_ADVICE),
     ("TABLESPACE", "each table has its own tablespace"),
-    ("SECONDARY_ENGINE|AUTOEXTEND_SIZE", "MariaDB has no such option"),
+    (OPTIONS_OF_MYSQL, "MariaDB has no such option"),
 ];
 pub(crate) const ENCRYPTION_ADVICE: &str = "`borealis encryption` encrypts the whole volume";
 
@@ -23,6 +25,7 @@ pub(crate) struct Table<'s, 'a> {
     pub(crate) report: &'s mut Report,
     /// The token with its name.
     pub(crate) name: usize,
+    pub(crate) server: Server,
 }
 
 impl Table<'_, '_> {
@@ -62,7 +65,13 @@ impl Table<'_, '_> {
     }
 
     fn adapt_options(&mut self, range: Range<usize>) {
-        let Table { statement, report, .. } = self;
+        let Table {
+            statement,
+            report,
+            server,
+            ..
+        } = self;
+        let is_for_mariadb = *server == Server::Mariadb;
         for at in Vec::from_iter(statement.outer(range)) {
             let (name, value) = (statement.value(at).to_ascii_uppercase(), statement.after(at + 1, "="));
             let is_option = statement.is(at + 1, "=") || statement.is(at, "TABLESPACE|KEY_BLOCK_SIZE");
@@ -72,7 +81,10 @@ impl Table<'_, '_> {
                     "ROW_FORMAT=COMPRESSED",
                     "ROW_FORMAT=DYNAMIC; the storage compresses all pages",
                 );
-            } else if statement.is(at, "WITH PARSER") && is_one_of(statement.value(at + 2), "ngram|mecab") {
+            } else if is_for_mariadb
+                && statement.is(at, "WITH PARSER")
+                && is_one_of(statement.value(at + 2), "ngram|mecab")
+            {
                 let clause = format!("WITH PARSER {}", statement.value(at + 2));
                 report.skip(
                     &clause,
@@ -80,6 +92,7 @@ impl Table<'_, '_> {
                 );
                 statement.remove(at..at + 3);
             } else if is_option
+                && (is_for_mariadb || !is_one_of(&name, OPTIONS_OF_MYSQL))
                 && let Some((_, reason)) = SKIPPED_OPTIONS.iter().find(|(names, _)| is_one_of(&name, names))
             {
                 report.skip(&format!("{name}={}", statement.value(value)), reason);
@@ -90,6 +103,13 @@ impl Table<'_, '_> {
 
     /// Adapts a column, an index or a constraint. `siblings` are all of them, if the statement has them.
     fn adapt_item(&mut self, item: Range<usize>, siblings: &[Range<usize>]) -> Result<(), Problem> {
+        if self.server == Server::Mysql {
+            // An index may have a `KEY_BLOCK_SIZE`.
+            if self.statement.is(self.statement.after(item.start, "ADD"), INDEX_WORDS) {
+                self.adapt_options(item);
+            }
+            return Ok(());
+        }
         let statement = &mut *self.statement;
         let has = |pattern| statement.find(item.clone(), pattern).is_some();
         let clause = |words| {

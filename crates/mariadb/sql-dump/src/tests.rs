@@ -6,7 +6,7 @@ const SAMPLE: &[u8] = include_bytes!("../samples/mysql-8.sql");
 
 fn read(dump: &[u8], target: Option<&str>) -> Result<Vec<Vec<u8>>, DumpError> {
     let mut statements = Vec::new();
-    Dump::new(dump, target.map(str::to_owned), 4096).read(|step, _| {
+    Dump::new(dump, crate::Server::Mariadb, target.map(str::to_owned), 4096).read(|step, _| {
         statements.push(step.sql.into_owned());
         Ok::<(), DumpError>(())
     })?;

@@ -18,6 +18,20 @@ const CHARACTER_SET: &str = "character_set_client";
 const SAVED_AT_START: &str = "@old_character_set_client";
 const TRUNCATING_MODE: &str = "TIME_TRUNCATE_FRACTIONAL";
 
+/// The modes of MySQL 5.7 that MySQL 8 refuses. They concern only `GRANT` and the output of `SHOW CREATE`, or stand for other modes that
+/// a dump names, too.
+const REMOVED_MODES: &str = "NO_AUTO_CREATE_USER|NO_FIELD_OPTIONS|NO_KEY_OPTIONS|NO_TABLE_OPTIONS|DB2|MAXDB|MSSQL|MYSQL323|MYSQL40|ORACLE|POSTGRESQL";
+
+/// The server that runs the statements.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum Server {
+    /// It lacks some of MySQL's clauses.
+    #[default]
+    Mariadb,
+    /// It lacks only what Borealis refuses.
+    Mysql,
+}
+
 /// The values that the dump has given to variables. The names of user variables begin with `@`.
 #[derive(Default)]
 pub(crate) struct Variables {
@@ -32,7 +46,7 @@ impl Variables {
     }
 
     /// Adapts a `SET` statement. Returns whether anything remains of it.
-    pub(crate) fn adapt(&mut self, statement: &mut Statement<'_>, report: &mut Report) -> bool {
+    pub(crate) fn adapt(&mut self, server: Server, statement: &mut Statement<'_>, report: &mut Report) -> bool {
         let items = statement.items(1..statement.all().end);
         let (mut is_global, mut assigned) = (false, Vec::new());
         for item in &items {
@@ -55,13 +69,13 @@ impl Variables {
             if statement.is(item.start, "@ @ GLOBAL|PERSIST|PERSIST_ONLY .")
                 || is_global && !statement.is(item.start, "@")
             {
-                report_global(&name, &statement.value(item.end - 1), report);
+                report_global(server, &name, &statement.value(item.end - 1), report);
                 statement.remove(item.clone());
             } else if name == "sql_log_bin" {
                 report.skip("SET sql_log_bin", "readers and replicas need the imported rows");
                 statement.remove(item.clone());
             } else {
-                adapt_value(statement, &name, value.start, report);
+                adapt_value(server, statement, &name, value.start, report);
                 self.awaits_restoration |= name == SAVED_AT_START;
                 assigned.push((name, self.evaluate(statement, value)));
             }
@@ -109,18 +123,20 @@ fn variable_at(statement: &Statement<'_>, at: usize) -> String {
     )
 }
 
-fn report_global(name: &str, value: &str, report: &mut Report) {
+fn report_global(server: Server, name: &str, value: &str, report: &mut Report) {
     let consequence = match name {
-        "gtid_purged" => "MariaDB has other GTIDs; replicate from a binlog position",
-        "gtid_slave_pos" => &format!("replication is not set up; the position is {value}"),
+        "gtid_purged" if server == Server::Mariadb => "MariaDB has other GTIDs; replicate from a binlog position",
+        "gtid_purged" | "gtid_slave_pos" => &format!("replication is not set up; the position is {value}"),
         _ => "an import changes no setting of the server",
     };
     report.skip(&format!("SET GLOBAL {name}"), consequence);
 }
 
-fn adapt_value(statement: &mut Statement<'_>, name: &str, at: usize, report: &mut Report) {
+fn adapt_value(server: Server, statement: &mut Statement<'_>, name: &str, at: usize, report: &mut Report) {
     match name {
-        "collation_connection" | "collation_database" | "collation_server" => collations::map(statement, at, report),
+        "collation_connection" | "collation_database" | "collation_server" if server == Server::Mariadb => {
+            collations::map(statement, at, report)
+        }
         "unique_checks" if statement.is(at, "0|OFF") => {
             statement.replace(at, "1");
             report.map(
@@ -129,11 +145,17 @@ fn adapt_value(statement: &mut Statement<'_>, name: &str, at: usize, report: &mu
             );
         }
         SQL_MODE if statement.kind(at) == Some(Kind::Text) => {
-            let modes = statement.value(at);
-            let (removed, kept): (Vec<_>, Vec<_>) = modes.split(',').partition(|mode| is_one_of(mode, TRUNCATING_MODE));
+            let (modes, (unknown, consequence)) = (
+                statement.value(at),
+                match server {
+                    Server::Mariadb => (TRUNCATING_MODE, "MariaDB truncates fractional seconds by default"),
+                    Server::Mysql => (REMOVED_MODES, "MySQL 8 has no such mode"),
+                },
+            );
+            let (removed, kept): (Vec<_>, Vec<_>) = modes.split(',').partition(|mode| is_one_of(mode, unknown));
             if !removed.is_empty() && !modes.contains(['\'', '\\']) {
                 statement.replace(at, format!("'{}'", kept.join(",")));
-                report.skip(TRUNCATING_MODE, "MariaDB truncates fractional seconds by default");
+                report.skip(&removed.join(",").to_ascii_uppercase(), consequence);
             }
         }
         _ => {}

@@ -17,7 +17,7 @@ use innodb_messages::DATA;
 use volume::{FirstStart, ForkKind};
 
 use crate::accounts::literal;
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
 
 /// A server that lacks this file generates a UUID.
@@ -49,17 +49,17 @@ impl ReplicationReset {
     }
 
     /// Changes the files of the cluster's directory and of the data directory, and returns the settings to start with.
-    pub(crate) fn prepare(&self, config: &Config, mut settings: Settings) -> io::Result<Settings> {
+    pub(crate) fn prepare(&self, config: &Config, settings: Settings) -> io::Result<Settings> {
         if let Some(binlog) = &self.binlog {
-            binlog.skip_earlier_numbers(&config.folder.join(DATA))?;
+            binlog.skip_earlier_numbers(&config.folder().join(DATA))?;
         }
-        for name in [FILE, ENVIRONMENT_FILE] {
-            if self.stops_replica && settings.starts_replica() {
-                options::append(&config.directory.join(name), STOP_REPLICATION)?;
-                settings = config.settings().map_err(io::Error::other)?;
-            }
-        }
-        Ok(settings)
+        let (paths, is_needed) = (
+            [FILE, ENVIRONMENT_FILE].map(|name| config.directory.join(name)),
+            |settings: &Settings| self.stops_replica && settings.starts_replica,
+        );
+        options::append_while(paths, STOP_REPLICATION, settings, is_needed, || {
+            config::settings(config)
+        })
     }
 
     /// The statements to run before the first client. MySQL does not start if one fails.

@@ -6,6 +6,7 @@
 //! Invariant: nothing behind a record that cannot be decoded is acknowledged.
 
 use compute_innodb::flush::{FlushBuilder, FlushError, Flushes};
+use compute_innodb::publisher::Publisher;
 use innodb_messages::Change;
 use innodb_page::PageId;
 use innodb_volume::{Redo, VolumeRecord};
@@ -19,12 +20,14 @@ pub(crate) struct MysqlFlushes {
     builder: FlushBuilder,
     tail: Tail,
     metadata: Metadata,
+    pub(crate) publisher: Publisher,
 }
 
 impl MysqlFlushes {
     /// For a fresh log with these records of table metadata. It ends where the `builder` continues.
-    pub(crate) fn new(builder: FlushBuilder, records: &[u8]) -> MysqlFlushes {
+    pub(crate) fn new(mut builder: FlushBuilder, records: &[u8], binlog_for_readers: Option<String>) -> MysqlFlushes {
         MysqlFlushes {
+            publisher: Publisher::begin_run(&mut builder, binlog_for_readers, false),
             tail: Tail::at(builder.innodb_lsn),
             metadata: Metadata::of(records, builder.innodb_lsn),
             builder,
@@ -87,13 +90,13 @@ impl Flushes for MysqlFlushes {
                 self.builder.make_tablespace(space, (handle, path), length)?;
                 self.image(PageId { space, block: 0 }, first_page)
             }
-            _ => self.builder.push_file_change(change).map(drop),
+            _ => self.publisher.push(&mut self.builder, change),
         }
     }
 
     fn take(&mut self, written_at_us: u64) -> Option<FlushParts> {
         self.metadata.store(&mut self.builder);
-        self.builder.take(written_at_us)
+        self.publisher.take(&mut self.builder, written_at_us)
     }
 
     fn builder(&self) -> &FlushBuilder {

@@ -7,9 +7,11 @@ use compute::database::FirstContents;
 use compute_innodb::local::make_file;
 use compute_innodb::process::path_argument;
 use innodb_messages::DATA;
+use innodb_messages::accounts::ADMINISTRATOR;
 
-use crate::accounts::{ADMINISTRATOR, superuser};
-use crate::config::Config;
+use crate::accounts::superuser;
+use crate::config::{self, Config};
+use crate::maintenance::procedures;
 
 /// Nothing of that run has to outlive a power cut.
 const ARGUMENTS: [&str; 8] = [
@@ -22,13 +24,15 @@ const ARGUMENTS: [&str; 8] = [
     "--skip-log-bin",
     "--character-set-server=utf8mb4",
 ];
+/// The bodies of procedures have semicolons.
+const DELIMITER: &str = "$$";
 /// MySQL takes this setting only when it makes its data directory.
 const FIXED_AT_CREATION: &str = "lower_case_table_names";
 /// Files that no server of the volume needs.
 const LEFT_OUT: [&str; 3] = [mysql_log::file::FOLDER, "#innodb_temp", "ib_buffer_pool"];
 
 pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
-    compute_innodb::import::first_contents(&config.folder, &LEFT_OUT, |scratch| make(config, scratch))
+    compute_innodb::import::first_contents(&config.folder(), &LEFT_OUT, |scratch| make(config, scratch))
 }
 
 fn make(config: &Config, scratch: &Path) -> io::Result<()> {
@@ -36,11 +40,16 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
         scratch.join("first.sql"),
         std::fs::read_to_string(&config.password_file)?,
     );
-    let administrator = superuser(ADMINISTRATOR, "%", password.trim());
-    writeln!(make_file(&statements)?, "{administrator}DROP USER root@localhost;")?;
-    let settings = config.settings().map_err(io::Error::other)?;
+    let first = [superuser(ADMINISTRATOR, password.trim()), procedures::statements()].concat();
+    let lines = first.iter().map(|statement| format!("{statement}{DELIMITER}\n"));
+    writeln!(
+        make_file(&statements)?,
+        "DELIMITER {DELIMITER}\n{}DROP USER root@localhost{DELIMITER}",
+        String::from_iter(lines)
+    )?;
+    let settings = config::settings(config).map_err(io::Error::other)?;
     let fixed = (settings.options.lines()).filter(|line| line.replace('-', "_").contains(FIXED_AT_CREATION));
-    let output = server_user::command(&config.programs.server)
+    let output = server_user::command(&config.server.mysqld)
         .args(ARGUMENTS)
         .args(fixed)
         .arg(path_argument("datadir", &scratch.join(DATA)))

@@ -8,10 +8,11 @@
 //! | `first_start` | what the first start on a fork changes |
 //! | `flush` | from InnoDB's log to flushes |
 //! | `metadata` | the counters that only the log has |
-//! | [`accounts`], [`maintenance`] | the accounts that Borealis manages; reloads and password resets |
+//! | `replica` | how a reader applies the binlog |
+//! | `accounts`, [`maintenance`] | the accounts and procedures that Borealis manages; reloads, resets and rotations |
 //! | `server_log` | what `mysqld` says |
 
-pub mod accounts;
+mod accounts;
 pub mod config;
 mod database;
 mod first_start;
@@ -20,6 +21,7 @@ mod import;
 pub mod maintenance;
 mod metadata;
 pub mod programs;
+mod replica;
 mod server;
 mod server_log;
 pub mod settings;
@@ -43,8 +45,11 @@ pub fn run(
     stop: watch::Receiver<bool>,
 ) -> Daemon<InstanceError> {
     Box::pin(async move {
-        let (folder, database) = (config.folder.clone(), MySql::new(config, &instance));
-        let ended = compute::run(instance, database, metrics_address, stop).await;
+        let (folder, database) = (config.folder(), MySql::new(config, &instance));
+        let ended = tokio::select! {
+            ended = compute::run(instance, database, metrics_address, stop) => ended,
+            never = maintenance::upkeep::run(&folder) => match never {},
+        };
         compute_innodb::local::remove_all(&folder);
         ended
     })

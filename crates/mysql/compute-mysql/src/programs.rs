@@ -11,14 +11,14 @@ pub const TESTED_BUILD: &str = "8.4.2 for Linux on x86_64 (conda-forge)";
 /// An installation, which may be missing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Programs {
-    /// `mysqld`.
-    pub server: PathBuf,
+    /// The server.
+    pub mysqld: PathBuf,
 }
 
 impl Programs {
     /// Another program, such as `mysql`.
     pub fn named(&self, name: &str) -> PathBuf {
-        let prefix = self.server.ancestors().nth(2);
+        let prefix = self.mysqld.ancestors().nth(2);
         prefix.unwrap_or(Path::new("/")).join("bin").join(name)
     }
 
@@ -29,7 +29,7 @@ impl Programs {
 
     /// The same with the platform and the maker, as in [`TESTED_BUILD`].
     pub fn build(&self) -> Result<String, String> {
-        let said = match Command::new(&self.server).args(["--no-defaults", "--version"]).output() {
+        let said = match Command::new(&self.mysqld).args(["--no-defaults", "--version"]).output() {
             Ok(output) => String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             Err(error) => error.to_string(),
         };
@@ -37,7 +37,7 @@ impl Programs {
         let build = build.filter(|build| build.starts_with("8.4.")).ok_or_else(|| {
             format!(
                 "MySQL 8.4 is not installed ({}: {})\nhint:  run `borealis engine install mysql 8.4`, or set {VARIABLE} to the path of its mysqld",
-                self.server.display(),
+                self.mysqld.display(),
                 said.trim()
             )
         });

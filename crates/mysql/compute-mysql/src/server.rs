@@ -8,16 +8,24 @@ use std::rc::Rc;
 use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::status::InstanceStatus;
 use compute::{Ended, broken};
-use compute_innodb::writer::Writer;
+use compute_innodb::flush::Flushes;
+use compute_innodb::maintenance::Session;
+use compute_innodb::reader_starts::ReaderStarts;
+use compute_innodb::resizer::Resizer;
+use compute_innodb::writer::{self, Writer};
 use units::{Lsn, Position};
 use volume::FlushParts;
 use wire_format::feed::{Drain, StartingPoint};
 
 use crate::flush::MysqlFlushes;
+use crate::maintenance::upkeep;
 
 /// A writer's MySQL.
 pub(crate) struct Running {
     pub(crate) writer: Writer<MysqlFlushes>,
+    pub(crate) session: Session,
+    pub(crate) resizer: Resizer,
+    pub(crate) reader_starts: ReaderStarts,
     /// It has passwords.
     pub(crate) init_file: PathBuf,
     /// Set once it has run that file; the same for all runs of this process.
@@ -39,6 +47,7 @@ impl Server for Running {
         let removed = server_user::impersonate(|| std::fs::remove_file(&self.init_file));
         removed.map_err(|error| broken("remove MySQL's first statements", &error))?;
         self.has_ever_started.set(true);
+        upkeep::STARTED.notify_one();
         Ok(StartReport {
             end: self.log_end(),
             notices: self.notices.clone(),
@@ -54,19 +63,24 @@ impl Server for Running {
     }
 
     fn starting_point(&self) -> Option<StartingPoint> {
-        None
+        let flushes = self.writer.library.changes.flushes();
+        self.reader_starts.choose(&flushes.publisher, flushes.builder())
+    }
+
+    fn needs_restart(&self) -> bool {
+        self.reader_starts.needs_restart()
     }
 
     async fn report(&mut self, durable: Lsn, _: ReplayProgress) {
         self.writer.library.changes.report(durable);
     }
 
-    /// The shutdown that follows rolls open transactions back.
-    fn drain(&self, _: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
-        Box::pin(async {})
+    fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
+        writer::drain(self.session.clone(), step)
     }
 
     fn tick(&mut self, status: &mut InstanceStatus) {
+        self.resizer.report(status);
         self.writer.tick(status, None);
     }
 

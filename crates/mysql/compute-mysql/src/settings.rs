@@ -1,17 +1,37 @@
-//! What MySQL is told: Borealis's defaults, then `DIR/mysql.cnf`, the environment of `up`, and last what Borealis owns.
+//! What MySQL is told: Borealis's defaults, then `DIR/mysql.cnf`, the managed parameters, the environment of `up`, and last what Borealis owns.
 
 use std::path::Path;
 
-use compute_innodb::options::{self, Owned, buffer_pool_mib, plain_name, plain_options};
+use compute_innodb::binlog_settings::{BinlogSettings, OFF, ON, Required};
+use compute_innodb::config::MemorySource;
+use compute_innodb::options::{self, InstanceSettings, Owned, buffer_pool_mib, plain_name, plain_options};
 
 use crate::programs::Programs;
 
 /// A person's settings, in the cluster's directory.
 pub const FILE: &str = "mysql.cnf";
+/// The managed parameters.
+pub const MANAGED_FILE: &str = "config/mysql-parameters.cnf";
 /// Those from the environment of `up`.
 pub const ENVIRONMENT_FILE: &str = "config/mysql-environment.cnf";
 /// The default general query log and slow query log, in the cluster's directory.
 pub const QUERY_LOGS: [&str; 2] = ["log/mysql-general.log", "log/mysql-slow.log"];
+
+/// The defaults that are the same for all instances.
+pub const DEFAULTS: &str = "\
+# A thread that syncs in the background would make each commit wait for its flush first.
+innodb_log_writer_threads = OFF
+# The log's files are never written and never replayed, and a long log spares checkpoints.
+innodb_redo_log_capacity = 4G
+innodb_log_write_ahead_size = 512
+innodb_extend_and_initialize = OFF
+innodb_validate_tablespace_paths = OFF
+# A start reads the last binlog and the last relay log from the volume.
+max_binlog_size = 64M
+skip_name_resolve = ON
+# Some builds have another default.
+character_set_server = utf8mb4
+";
 
 const DURABILITY: &str = "a commit returns when the volume has it";
 const CALLS: &str = "the library has to see every read and write of InnoDB";
@@ -111,6 +131,21 @@ pub(crate) const OWNED: &Owned = &[
     ("mysqlx", ENDPOINT, "--loose-mysqlx=OFF"),
 ];
 
+/// What readers need of the binlog. The library keeps `SET` from changing these.
+const FOR_READERS: &Required = &[
+    ("binlog_format", &["row", "2"]),
+    ("binlog_row_image", &["full", "2"]),
+    ("binlog_row_value_options", &[""]),
+    ("binlog_transaction_compression", OFF),
+    ("binlog_do_db", &[]),
+    ("binlog_ignore_db", &[]),
+    ("binlog_encryption", OFF),
+    ("log_replica_updates", ON),
+    ("log_slave_updates", ON),
+    ("replicate_same_server_id", OFF),
+];
+const DEFAULT_BINLOG_NAME: &str = "binlog";
+
 /// Why a person cannot set this.
 pub fn refusal(spelled: &str) -> Option<&'static str> {
     options::refusal(OWNED, spelled)
@@ -125,17 +160,28 @@ pub struct Settings {
     pub(crate) options: String,
     /// The name of the binlog's files before their numbers, if `log_bin` is on.
     pub(crate) binlog_name: Option<String>,
+    /// `skip_replica_start` is off.
+    pub(crate) starts_replica: bool,
 }
 
 impl Settings {
     /// Reads the files in the cluster's directory as MySQL will. A new `environment` takes the place of that which was kept. The error
     /// says what a person has to change.
     pub fn read(programs: &Programs, directory: &Path, environment: Option<&str>) -> Result<Settings, String> {
-        let mut own = Vec::new();
-        for (name, given) in [(FILE, None), (ENVIRONMENT_FILE, environment)] {
-            let file = options::read_file(&directory.join(name), given)?.unwrap_or_default();
-            own.extend([b"[mysqld]\n", &file[..], b"\n"].concat());
-        }
+        Settings::read_with(programs, directory, environment, &InstanceSettings::default())
+    }
+
+    /// The same with the settings of one instance.
+    pub(crate) fn read_with(
+        programs: &Programs,
+        directory: &Path,
+        environment: Option<&str>,
+        instance: &InstanceSettings,
+    ) -> Result<Settings, String> {
+        let own = options::join(
+            "mysqld",
+            &options::parts(directory, [FILE, MANAGED_FILE, ENVIRONMENT_FILE], environment, instance)?,
+        );
         let options = options::expand(
             &programs.named("my_print_defaults"),
             &["--show", "mysqld", "server", "mysqld-8.4"],
@@ -147,37 +193,41 @@ impl Settings {
     }
 
     fn of(own: Vec<u8>, options: String) -> Result<Settings, String> {
-        let mut binlog_name = None;
+        let (mut binlog_name, mut starts_replica) = (None, true);
         for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
             let (spelled, value) = option.split_once('=').unwrap_or((option, ""));
             let (name, is_off) = plain_name(spelled);
             if let Some(reason) = refusal(spelled) {
                 return Err(format!("{name} is set by Borealis: {reason}; remove it"));
             }
-            if name == "log_bin" {
-                binlog_name = binlog_name_of(value)?.filter(|_| !is_off);
+            match name.as_str() {
+                "log_bin" => binlog_name = binlog_name_of(value)?.filter(|_| !is_off),
+                // The prefix is a part of these names.
+                "replica_start" | "slave_start" => starts_replica = OFF.contains(&value.to_ascii_lowercase().as_str()),
+                _ => {}
             }
         }
         Ok(Settings {
             own,
             options,
             binlog_name,
+            starts_replica,
         })
     }
 
-    /// The last argument of the server. MySQL itself would name the files after the host.
+    /// The argument for the binlog. MySQL itself would name the files after the host.
     pub(crate) fn binlog_argument(&self) -> String {
         (self.binlog_name.as_ref()).map_or("--skip-log-bin".to_owned(), |name| format!("--log-bin={name}"))
     }
 
-    /// Whether replication into the cluster begins with the server.
-    pub(crate) fn starts_replica(&self) -> bool {
-        let mut switches = self.options.lines().filter_map(|line| {
-            let option = line.to_ascii_lowercase().replace('-', "_");
-            let (_, value) = (option.split_once("skip_replica_start")).or(option.split_once("skip_slave_start"))?;
-            Some(["=off", "=0", "=false"].contains(&value))
-        });
-        switches.next_back().unwrap_or(true)
+    /// The error names a setting that rules readers out.
+    pub(crate) fn binlog_for_readers(&self) -> Result<BinlogSettings, String> {
+        BinlogSettings::new(
+            &self.options,
+            self.binlog_name.as_deref(),
+            DEFAULT_BINLOG_NAME,
+            FOR_READERS,
+        )
     }
 
     /// Whether they have this setting, which is given by its plain name.
@@ -186,23 +236,19 @@ impl Settings {
     }
 
     /// The file that MySQL reads, with defaults for this much memory. Its paths are seen from the data directory.
-    pub(crate) fn file(&self, memory_bytes: u64) -> Vec<u8> {
-        let (buffer_pool_mib, [general_log, slow_log]) = (buffer_pool_mib(memory_bytes), QUERY_LOGS);
+    pub(crate) fn file(&self, memory: &MemorySource) -> Vec<u8> {
+        let (buffer_pool_mib, [general_log, slow_log]) = (buffer_pool_mib(memory.default_bytes()), QUERY_LOGS);
+        // MySQL does not shrink several instances of the buffer pool below 1 GiB.
+        let of_serverless = memory
+            .range_max
+            .usable_bytes()
+            .map_or("", |_| "innodb_buffer_pool_instances = 1\n");
         let defaults = format!(
             "[mysqld]\n\
              innodb_buffer_pool_size = {buffer_pool_mib}M\n\
-             # The log's files are never written and never replayed, and a long log spares checkpoints.\n\
-             innodb_redo_log_capacity = 4G\n\
-             innodb_log_write_ahead_size = 512\n\
-             innodb_extend_and_initialize = OFF\n\
-             innodb_validate_tablespace_paths = OFF\n\
              general_log_file = ../../../{general_log}\n\
              slow_query_log_file = ../../../{slow_log}\n\
-             # A start reads the last binlog and the last relay log from the volume.\n\
-             max_binlog_size = 64M\n\
-             skip_name_resolve = ON\n\
-             # Some builds have another default.\n\
-             character_set_server = utf8mb4\n"
+             {of_serverless}{DEFAULTS}"
         );
         [defaults.as_bytes(), &self.own].concat()
     }
@@ -218,7 +264,7 @@ fn binlog_name_of(value: &str) -> Result<Option<String>, String> {
     let stem = value.split('.').next().unwrap_or_default();
     Ok(match stem.to_ascii_lowercase().as_str() {
         "off" | "0" | "false" => None,
-        "" | "on" | "1" | "true" => Some("binlog".to_owned()),
+        "" | "on" | "1" | "true" => Some(DEFAULT_BINLOG_NAME.to_owned()),
         _ => Some(stem.to_owned()),
     })
 }
@@ -244,7 +290,7 @@ mod tests {
         ] {
             let settings = read(options).unwrap();
             assert_eq!(
-                (&*settings.binlog_argument(), settings.starts_replica()),
+                (&*settings.binlog_argument(), settings.starts_replica),
                 (argument, starts_replica)
             );
         }

@@ -7,13 +7,12 @@ use innodb_library::calls::{self, told};
 use innodb_library::contents::{self, known, resize, resize_locally, unsigned, write_plain};
 use innodb_library::handles::Handle;
 use innodb_library::instance::Instance;
-use innodb_library::{logins, pages};
-use innodb_messages::Change;
+use innodb_library::{accounting, endpoint, logins, pages, setup};
+use innodb_messages::{Change, Role};
 use mysql_log::BLOCK_BYTES;
 use mysql_log::file::{RECORDS_OFFSET, checkpoint, is_unlogged};
 use rustix::io::{Errno, Result};
 
-use crate::server::MySql;
 use crate::tablespaces;
 
 /// Of the log in one message.
@@ -21,6 +20,7 @@ const PIECE_BYTES_MAX: usize = 512 * BLOCK_BYTES;
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn close(handle: c_int) -> c_int {
+    endpoint::before_close(handle);
     // SAFETY: the argument is the caller's.
     unsafe { contents::close(handle) }
 }
@@ -66,9 +66,13 @@ fn write_log(instance: &Instance, offset: u64, bytes: &[u8]) -> Result<()> {
     if offset == 0 && is_unlogged(bytes) {
         calls::end("InnoDB is about to disable its redo log, without which the volume would lose commits");
     }
+    if setup::role() == Some(Role::Reader) {
+        return Ok(());
+    }
     if let Some(lsn) = checkpoint(offset, bytes) {
         instance.order().postpone(Change::Checkpoint(lsn));
     } else if RECORDS_OFFSET <= offset && bytes[..BLOCK_BYTES] != [0; BLOCK_BYTES] {
+        accounting::note_log(bytes.len() as u64);
         let mut order = instance.order();
         bytes
             .chunks(PIECE_BYTES_MAX)
@@ -81,7 +85,7 @@ fn write_log(instance: &Instance, offset: u64, bytes: &[u8]) -> Result<()> {
 unsafe extern "C" fn write(handle: c_int, bytes: *const c_void, count: usize) -> isize {
     // SAFETY: the arguments are the caller's.
     let call = || unsafe { calls::write(handle, bytes, count) };
-    let written = logins::before_output::<MySql>(handle).and_then(|()| match known(handle) {
+    let written = logins::before_output(handle).and_then(|()| match known(handle) {
         // SAFETY: the caller lends so many bytes.
         Some((instance, Handle::Written)) if count != 0 => write_plain(
             instance,
@@ -112,6 +116,8 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
     match known(handle) {
         // Its length and its images are durable before any log that follows.
         Some((_, Handle::Tablespace(_) | Handle::NewTablespace)) => {}
+        // Nothing that a reader writes outlives it.
+        _ if setup::role() == Some(Role::Reader) => {}
         Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
         _ => return call(),
     }
@@ -143,6 +149,11 @@ unsafe extern "C" fn fallocate64(handle: c_int, mode: c_int, offset: i64, length
     match Handle::of(handle) {
         // SAFETY: the arguments are the caller's.
         None => unsafe { calls::fallocate64(handle, mode, offset, length) },
+        Some(Handle::Tablespace(space))
+            if mode == 0 && tablespaces::refuses_growth(space, offset.saturating_add(length)) =>
+        {
+            told(Err(Errno::NOSPC), -1)
+        }
         Some(kind) if mode == 0 || kind == Handle::Log => {
             set_length(handle, |now| now.max(offset.saturating_add(length)))
                 .unwrap_or_else(|| told(Err(Errno::BADF), -1))

@@ -6,21 +6,42 @@
 //! | `aliases` | the other names under which builds of MySQL make those calls |
 //! | `tablespaces` | reads and writes of pages, and how a file becomes a tablespace |
 //! | `index_builds` | which pages InnoDB changes without redo |
+//! | `commits` | one wait for a commit with the binlog |
 //! | `refusals` | statements and settings that would bypass the volume |
-//! | `clients` | the endpoint's clients, and all output to them |
-//! | `server` | the session of a thread |
+//! | `statements`, `replication` | the hooks around each statement, and what keeps readers equal to the writer |
+//! | `clients`, `logins`, `session_state` | the endpoint's clients, their authentication, and what they take to the next server |
+//! | `functions` | the SQL functions that call models and Lambda |
+//! | `server`, `local_sessions` | MySQL as the shared parts see it, and SQL that runs without an account |
+//! | `thd`, `system_variables`, `tables`, `plugins` | sessions; settings; the kinds of tables; built-in plugins |
+//! | `descriptions` | the server's options, for managed parameters |
 
 mod aliases;
 mod clients;
+mod commits;
 mod contents;
+mod descriptions;
+mod functions;
 mod index_builds;
+mod local_sessions;
+mod logins;
 mod names;
+mod plugins;
 mod refusals;
+mod replication;
 mod server;
+mod session_state;
+mod statements;
+mod system_variables;
+mod tables;
 mod tablespaces;
+mod thd;
 
-use innodb_library::{calls, instance};
-use innodb_messages::FOLDER_VARIABLE;
+use std::ffi::{c_char, c_int};
+use std::io;
+use std::sync::Once;
+
+use innodb_library::{calls, setup};
+use innodb_messages::{Role, Setup};
 
 /// The loader runs it before MySQL's `main`.
 #[used]
@@ -28,18 +49,49 @@ use innodb_messages::FOLDER_VARIABLE;
 static BEGIN: extern "C" fn() = begin;
 
 extern "C" fn begin() {
-    // In any other program every call is passed on.
-    let Some(folder) = std::env::var_os(FOLDER_VARIABLE) else {
-        return;
+    let variable = std::env::var(Setup::VARIABLE).unwrap_or_default();
+    let installed = match Setup::decode(&variable) {
+        Some(setup) => install(&setup).map(|()| setup::begin(setup)),
+        None if variable == Setup::TRIAL => descriptions::install(),
+        // In any other program every call is passed on.
+        None => Ok(()),
     };
+    if let Err(error) = installed {
+        calls::end(format_args!("this build of MySQL cannot run on the volume: {error}"));
+    }
+}
+
+fn install(setup: &Setup) -> io::Result<()> {
     // SAFETY: the process has one thread yet. Programs that MySQL starts run without the library.
     unsafe {
         std::env::remove_var("LD_PRELOAD");
-        std::env::remove_var(FOLDER_VARIABLE);
+        std::env::remove_var(Setup::VARIABLE);
     }
     server::install();
-    if let Err(error) = index_builds::install().and_then(|()| refusals::install()) {
-        calls::end(format_args!("this build of MySQL cannot run on the volume: {error}"));
+    system_variables::install();
+    local_sessions::install();
+    session_state::install();
+    index_builds::install()?;
+    commits::install()?;
+    refusals::install()?;
+    statements::install()?;
+    logins::install()?;
+    replication::install(setup)
+}
+
+/// MySQL enters its data directory after its static data is complete, and before it registers its plugins.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn chdir(path: *const c_char) -> c_int {
+    static FIRST: Once = Once::new();
+    if let Some(role) = setup::role() {
+        FIRST.call_once(|| {
+            refusals::protect_settings();
+            logins::install_plugins();
+            if role == Role::Reader {
+                system_variables::show_read_only();
+            }
+        });
     }
-    instance::connect(folder.into());
+    // SAFETY: the argument is the caller's.
+    unsafe { calls::chdir(path) }
 }

@@ -15,8 +15,8 @@ use innodb_messages::{Answer, Need};
 use libc::{AT_FDCWD, FILE, O_CREAT, O_PATH, mode_t};
 use rustix::io::{Errno, Result};
 
-use crate::server::refuse;
 use crate::tablespaces;
+use crate::thd::refuse;
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
@@ -45,7 +45,7 @@ fn open(instance: &Instance, path: &[u8], flags: c_int, call: impl Fn(c_int) -> 
     match instance.prepare(path, Need::Bytes)? {
         // InnoDB does not say which tablespace such a file is.
         Answer::Absent if flags & O_CREAT != 0 && path.ends_with(b".ibu") => {
-            refuse(c"further undo tablespaces");
+            refuse("further undo tablespaces");
             Err(Errno::PERM)
         }
         Answer::Absent if flags & O_CREAT != 0 && path.ends_with(b".ibd") => {
@@ -69,7 +69,7 @@ unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut F
             .any(|letter| b"wa+".contains(letter))
         {
             if name.starts_with(b"mysqld-auto.cnf") {
-                refuse(c"persisted settings; they belong in mysql.cnf");
+                refuse("persisted settings; they belong in mysql.cnf");
             }
             return told(Err(Errno::PERM), null_mut());
         }

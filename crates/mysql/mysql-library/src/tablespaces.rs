@@ -1,17 +1,20 @@
-//! Reads pages from the volume, and drops those that InnoDB writes, unless its log may not describe them.
+//! Reads pages from the volume, and drops those that InnoDB writes, unless its log may not describe them or it is a reader.
 //!
 //! MySQL creates a file before it logs that, and only the first page says which tablespace it is. So the volume gets the file with that page.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::os::fd::IntoRawFd;
 use std::sync::Mutex;
 
+use innodb_library::accounting::StorageRead;
 use innodb_library::contents::{borrowed, resize, resize_locally};
 use innodb_library::handles::Handle;
 use innodb_library::instance::{Instance, locked};
 use innodb_library::pages::{self, block_at};
-use innodb_messages::Change;
+use innodb_library::{calls, growth, setup};
+use innodb_messages::{Change, Question, Role};
 use innodb_page::bytes::{HEADER_END, SPACE, space};
 use innodb_page::{PAGE_BYTES, Page};
 use mysql_log::page::seal;
@@ -19,13 +22,19 @@ use rustix::fs::{MemfdFlags, fstat, ftruncate, memfd_create};
 use rustix::io::{Errno, Result, pwrite};
 
 use crate::index_builds;
-use crate::server::{has_session, refuse};
+use crate::thd::refuse;
 
 const PAGE: u64 = PAGE_BYTES as u64;
 /// On a tablespace's first page.
 const FLAGS: usize = HEADER_END + 16;
 /// The size of compressed pages, and encryption.
 const UNSUPPORTED_FLAGS: u32 = 0b1111 << 1 | 1 << 13;
+/// The system tablespace, the undo tablespaces and that of the dictionary have other numbers.
+const TABLE_SPACES: std::ops::Range<u32> = 1..0xff00_0000;
+
+thread_local! {
+    static IS_GROWTH_REFUSED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The paths of the new files, by their descriptors.
 static NEW: Mutex<BTreeMap<c_int, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -33,7 +42,8 @@ static NEW: Mutex<BTreeMap<c_int, Vec<u8>>> = Mutex::new(BTreeMap::new());
 /// Returns how many bytes were read.
 pub(crate) fn read(instance: &Instance, (handle, space): (c_int, u32), offset: u64, into: &mut [u8]) -> Result<usize> {
     let read = |first, pages: &mut [Page]| {
-        pages::read(instance, (borrowed(handle), space), first, pages, !has_session())?;
+        let statement = StorageRead::begin(pages.len() as u64);
+        pages::read(instance, (borrowed(handle), space), first, pages, statement.is_none())?;
         for page in pages {
             seal(page);
             index_builds::note_page(page);
@@ -59,18 +69,36 @@ pub(crate) fn write(instance: &Instance, (handle, space): (c_int, u32), offset: 
     };
     // It writes zeros to make a file longer.
     if *first == [0; PAGE_BYTES] {
+        if IS_GROWTH_REFUSED.take() {
+            return Err(Errno::NOSPC);
+        }
         resize(instance, handle, |now| {
             now.max((offset + bytes.len() as u64).cast_signed())
         })?;
     }
     for (page, block) in pages.iter().zip(block_at(offset)?..=u32::MAX) {
-        if index_builds::may_be_unlogged(page) {
+        if setup::role() == Some(Role::Reader) {
+            keep(instance, space, block, page);
+        } else if index_builds::may_be_unlogged(page) {
             pages::send_image(instance, space, Change::Image { space, block, page });
         }
         index_builds::note_page(page);
         pages::note_write(space, block);
     }
     Ok(())
+}
+
+/// Gives a reader's page to its instance process.
+fn keep(instance: &Instance, space: u32, block: u32, page: &[u8]) {
+    if let Err(errno) = instance.ask(Question::Write { space, block, page }, |_| Some(())) {
+        calls::end(format_args!("a changed page cannot be kept on the local disk: {errno}"));
+    }
+}
+
+/// Whether this thread's allocation up to this length fails. The zeros that InnoDB writes instead then fail, too.
+pub(crate) fn refuses_growth(space: u32, length: i64) -> bool {
+    IS_GROWTH_REFUSED.set(TABLE_SPACES.contains(&space) && growth::is_refused(length));
+    IS_GROWTH_REFUSED.get()
 }
 
 /// InnoDB has created this file.
@@ -91,7 +119,7 @@ pub(crate) fn write_new(instance: &Instance, handle: c_int, offset: u64, bytes: 
     let is_usual =
         offset == 0 && bytes.len() == PAGE_BYTES && flags.is_some_and(|flags| flags & UNSUPPORTED_FLAGS == 0);
     let Some(space) = space(bytes).filter(|_| is_usual) else {
-        refuse(c"compressed or encrypted tablespaces; the volume compresses all pages, and can encrypt them");
+        refuse("compressed or encrypted tablespaces; the volume compresses all pages, and can encrypt them");
         return Err(Errno::PERM);
     };
     let path = locked(&NEW).remove(&handle).ok_or(Errno::BADF)?;
@@ -102,6 +130,9 @@ pub(crate) fn write_new(instance: &Instance, handle: c_int, offset: u64, bytes: 
         first_page: bytes,
     };
     pages::send_image(instance, space, change);
+    if setup::role() == Some(Role::Reader) {
+        keep(instance, space, 0, bytes);
+    }
     Handle::Tablespace(space).note(handle)
 }
 

@@ -326,7 +326,7 @@ fn sample(protocol: Protocol, pooled_sessions: &Sessions, peers: &Peers, balance
     let pins = pooled_sessions.pins();
     let names: &[&str] = match protocol {
         Protocol::Postgresql => &PinReason::NAMES,
-        Protocol::Mysql => &mariadb_session::PinReason::NAMES,
+        Protocol::Mysql => &innodb_session::PinReason::NAMES,
     };
     for &name in names {
         let pinned = pins.iter().filter(|pin| **pin == name);

@@ -43,8 +43,8 @@ telemetry::metrics! {
     pub(crate) CLOSED_PINNED: CounterBy<{ PinReason::ALL.len() }> =
         CounterBy::new("proxy_connections_closed_tied_total", &["reason"], PinReason::NAMES);
     /// MariaDB sessions that were closed with their server because they could not move, by the reason.
-    pub(crate) CLOSED_MYSQL: CounterBy<{ mariadb_session::PinReason::NAMES.len() }> =
-        CounterBy::new("proxy_mariadb_sessions_closed_total", &["reason"], mariadb_session::PinReason::NAMES);
+    pub(crate) CLOSED_MYSQL: CounterBy<{ innodb_session::PinReason::NAMES.len() }> =
+        CounterBy::new("proxy_mariadb_sessions_closed_total", &["reason"], innodb_session::PinReason::NAMES);
     /// Requests that were cancelled while they waited for a backend.
     pub(crate) CANCELLED: Counter = Counter::new("proxy_requests_cancelled_total");
     /// Sessions that the proxy was asked to end, by `borealis clients terminate` or `DROP DATABASE ... WITH (FORCE)`.

@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use mariadb_session::layout::{CUSTOM_ENDPOINT_AT, FILE_BYTES, NOTES, RECALL_AT};
-use mariadb_session::{Checkpoint, Checkpoints, DetachedSession, Head};
+use innodb_session::layout::{CUSTOM_ENDPOINT_AT, FILE_BYTES, NOTES, RECALL_AT};
+use innodb_session::{Checkpoint, Checkpoints, DetachedSession, Head};
 use metadata_store::message::Instance;
 use pg_session::fields;
 use rustix::fs::{MemfdFlags, memfd_create};

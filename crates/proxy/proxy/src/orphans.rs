@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use innodb_messages::socket::{CLIENTS, NEXT_ORPHAN};
-use mariadb_session::layout::VERSION;
+use innodb_session::layout::VERSION;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;

@@ -121,7 +121,7 @@ impl Entry {
     }
 
     /// Takes the names from a MariaDB session.
-    pub(crate) fn describe(&mut self, session: &mariadb_session::DetachedSession) {
+    pub(crate) fn describe(&mut self, session: &innodb_session::DetachedSession) {
         let (client, names) = (&mut self.client, session.description());
         (client.role, client.database, client.application) = (names.user, names.database, names.program);
         client.pid = Some(session.head().connection_id.cast_signed());
@@ -132,7 +132,7 @@ impl Entry {
         if let Some(Stay::Mysql(file)) = &self.stay
             && let Ok(session) = file.pack()
         {
-            (session.fate() != mariadb_session::Fate::Over).then(|| self.describe(&session))?;
+            (session.fate() != innodb_session::Fate::Over).then(|| self.describe(&session))?;
         }
         Some(self)
     }

@@ -97,22 +97,9 @@ fn sessions_keep_their_state_or_are_told_what_they_have_lost() -> Result<()> {
 
 #[test]
 #[ignore = "takes minutes"]
-fn three_drivers_pass_twenty_failovers() -> Result<()> {
-    replace_writers(
-        &up_with_tls("m-drivers")?,
-        &ALL_DRIVERS,
-        &[FAILOVER].repeat(test_support::scaled(3, 20)),
-    )
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn three_drivers_pass_twenty_crashes() -> Result<()> {
-    replace_writers(
-        &up_with_tls("m-crashes")?,
-        &ALL_DRIVERS,
-        &[CRASH].repeat(test_support::scaled(3, 20)),
-    )
+fn three_drivers_pass_twenty_failovers_and_twenty_crashes() -> Result<()> {
+    let orders = [FAILOVER, CRASH].repeat(test_support::scaled(3, 20));
+    replace_writers(&up_with_tls("m-drivers")?, &ALL_DRIVERS, &orders)
 }
 
 #[test]

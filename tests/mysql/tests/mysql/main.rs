@@ -1,44 +1,32 @@
 //! Clusters of MySQL.
 
 mod engines;
+mod functions;
 mod hosts;
 mod kills;
+mod moving_in;
 mod operations;
+mod readers;
 mod refusals;
 mod replication;
+mod same_rows;
+mod sessions;
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
 use mysql::prelude::Queryable;
 use mysql::{Conn, Opts, OptsBuilder, Row};
+use mysql_tests::{ENGINE, SERVER_VARIABLE, stock};
+use test_support::mysql_server as server;
 
-const ENGINE: [&str; 4] = ["--engine", "mysql", "--engine-version", "8.4"];
-const SERVER_VARIABLE: &str = "BOREALIS_MYSQLD";
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The path of `mysqld`. `None`: the test is skipped.
-fn server() -> Option<String> {
-    let Some(programs) = std::env::var_os(test_support::MYSQL_VARIABLE) else {
-        test_support::skip("MySQL 8.4 is not installed");
-        return None;
-    };
-    Some(Path::new(&programs).join("mysqld").display().to_string())
-}
 
 /// Starts a cluster with these settings. `None`: the test is skipped.
 fn up(name: &str, settings: &[(&str, &str)]) -> Result<Option<Cluster>> {
     let Some(server) = server() else { return Ok(None) };
-    let mut cluster = Cluster::prepare(name, &[])?;
-    cluster.set_variable(SERVER_VARIABLE, &server);
-    for (name, value) in settings {
-        cluster.set_variable(&format!("BOREALIS_MYSQL_{}", name.to_ascii_uppercase()), value);
-    }
-    cluster.borealis(&[&["up", "--port", &cluster.port().to_string()][..], &ENGINE].concat())?;
-    cluster.connect()?;
-    Ok(Some(cluster))
+    mysql_tests::up(name, &server, settings).map(Some)
 }
 
 fn connect(url: &str) -> Result<Conn> {
@@ -60,7 +48,7 @@ fn sql(url: &str, statements: &str) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-fn error_of(result: Result<String>) -> String {
+fn error_of<T: std::fmt::Debug>(result: Result<T>) -> String {
     result.map_or_else(|error| format!("{error:#}"), |rows| format!("no error, but {rows:?}"))
 }
 

@@ -1,6 +1,7 @@
 //! Clones, backtracks, restores, settings and passwords.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON};
 
 use crate::{checked, error_of, replace_writer, sql, up};
 
@@ -75,8 +76,23 @@ fn settings_are_reloaded_and_no_statement_locks_the_owner_out() -> Result<()> {
         "77\t1048576"
     );
 
-    sql(cluster.url(), "DROP USER 'borealis.maintenance'@localhost")?;
+    cluster.borealis(&["parameter", "set", "max_connections=88", "default_time_zone=+02:00"])?;
+    let managed = "SELECT @@max_connections, @@time_zone";
+    cluster.wait_for("the parameters", SOON, |cluster| {
+        Ok(sql(cluster.url(), managed)? == "88\t+02:00")
+    })?;
+
+    sql(
+        cluster.url(),
+        "DROP PROCEDURE mysql.rds_show_configuration; DROP USER 'borealis.sys'@localhost",
+    )?;
     replace_writer(&cluster, &["restart"])?;
+    let show = "CALL mysql.rds_show_configuration";
+    cluster.wait_for("the procedures", SOON, |cluster| {
+        Ok(sql(cluster.url(), show)?.starts_with("binlog retention hours"))
+    })?;
+    a_rotation_keeps_one_previous_password_for_its_grace_period(&mut cluster)?;
+    ensure!(!cluster.log("instance-1")?.contains("certificate.reload"));
     sql(cluster.url(), "DROP USER admin")?;
     cluster.borealis(&["password", "reset"])?;
     cluster.connect()?;
@@ -85,6 +101,27 @@ fn settings_are_reloaded_and_no_statement_locks_the_owner_out() -> Result<()> {
         .args(["--", "-Ne", "SELECT @@back_log, CURRENT_USER()"])
         .output()?;
     assert_eq!(String::from_utf8(output.stdout)?, "9\tadmin@%\n");
+    Ok(())
+}
+
+fn a_rotation_keeps_one_previous_password_for_its_grace_period(cluster: &mut Cluster) -> Result<()> {
+    let accepts = |url: &str| match sql(url, "DO 1") {
+        Err(error) if format!("{error:#}").contains("Access denied") => Ok(false),
+        outcome => outcome.map(|_| true),
+    };
+    let mut rotate = |grace: &str| {
+        let previous = cluster.url().to_owned();
+        cluster.borealis(&["password", "rotate", "--grace", grace])?;
+        cluster.connect().map(|()| previous)
+    };
+    let (first, second) = (rotate("1h")?, rotate("1h")?);
+    replace_writer(cluster, &["kill", "writer"])?;
+    ensure!(!accepts(&first)? && accepts(&second)? && accepts(cluster.url())?);
+    let third = cluster.url().to_owned();
+    cluster.borealis(&["password", "rotate", "--grace", "1s"])?;
+    cluster.connect()?;
+    cluster.wait_for("the end of the grace period", SOON, |_| Ok(!accepts(&third)?))?;
+    ensure!(accepts(cluster.url())?);
     Ok(())
 }
 
@@ -106,6 +143,31 @@ fn the_log_changes_its_capacity_only_in_a_restart() -> Result<()> {
     assert_eq!(sql(url, update)?, "8388608");
     let before = checked(url, "shop")?;
     replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(checked(url, "shop")?, before);
+    Ok(())
+}
+
+#[test]
+fn a_serverless_instance_resizes_its_buffer_pool_and_pauses() -> Result<()> {
+    let Some(cluster) = up("y-serverless", &[])? else {
+        return Ok(());
+    };
+    let url = cluster.url();
+    sql(url, TABLE)?;
+    let before = checked(url, "shop")?;
+    for (capacity, mib) in [("2", "1024"), ("0.5", "256")] {
+        cluster.borealis(&["capacity", capacity])?;
+        let size = "SELECT @@innodb_buffer_pool_size >> 20";
+        cluster.wait_for("the size of the buffer pool", SOON, |_| {
+            let found = sql(url, size)?;
+            ensure!(found == mib, "it has {found} MiB");
+            Ok(true)
+        })?;
+    }
+    cluster.borealis(&["capacity", "0.5-1", "--pause-after", "1s"])?;
+    cluster.wait_for("a pause", SOON, |cluster| {
+        Ok(cluster.status()?["instances"][0]["state"] == "auto-paused")
+    })?;
     assert_eq!(checked(url, "shop")?, before);
     Ok(())
 }

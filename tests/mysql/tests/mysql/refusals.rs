@@ -1,8 +1,8 @@
-//! What the volume cannot keep, and the features that MySQL lacks.
+//! What the volume cannot keep, in statements, commands and dumps.
 
 use anyhow::{Result, ensure};
 
-use crate::{checked, error_of, replace_writer, sql, up};
+use crate::{checked, error_of, moving_in, replace_writer, sql, up};
 
 const TABLES: &str = "CREATE DATABASE d; USE d; CREATE TABLE t (id INT PRIMARY KEY, j JSON); INSERT t VALUES (1, '{\"a\": \"ä\"}');
     CREATE TABLE old (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT; INSERT old VALUES (1);
@@ -46,8 +46,7 @@ const STATEMENTS: [(&str, &str); 15] = [
     ),
     ("SET PERSIST_ONLY back_log = 9", "does not support SET PERSIST"),
 ];
-const COMMANDS: [(&[&str], &str); 8] = [
-    (&["reader", "add"], "has no readers"),
+const COMMANDS: [(&[&str], &str); 5] = [
     (
         &[
             "cluster",
@@ -57,16 +56,17 @@ const COMMANDS: [(&[&str], &str); 8] = [
             "mysql",
             "--engine-version",
             "8.4",
-            "--readers",
-            "1",
+            "--writers",
+            "2",
         ],
-        "has no readers",
+        "MariaDB",
     ),
-    (&["parameter", "set", "max_connections=9"], "has no managed parameters"),
+    (
+        &["parameter", "set", "sync_binlog=0"],
+        "a commit returns when the volume has it",
+    ),
+    (&["parameter", "set", "max_conections=9"], "max_conections"),
     (&["up", "--engine", "mariadb"], "runs MySQL, not MariaDB"),
-    (&["password", "rotate"], "are not rotated"),
-    (&["insights"], "is not sampled"),
-    (&["global", "create", "world"], "has no secondary regions"),
     (&["psql"], "runs MySQL"),
 ];
 
@@ -98,5 +98,5 @@ fn what_the_volume_cannot_keep_is_refused_and_changes_nothing() -> Result<()> {
     assert_eq!(checked(url, "d")?, before);
     let of_mysql = "SELECT j->>'$.a', m, @@collation_server, @@transaction_isolation FROM d.t, d.old";
     assert_eq!(sql(url, of_mysql)?, "ä\t5\tutf8mb4_0900_ai_ci\tREPEATABLE-READ");
-    Ok(())
+    moving_in::import_dumps(&cluster)
 }

@@ -1,17 +1,15 @@
 //! A move from a stock server into a cluster, and replication back to it.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, SOON};
-use mysql::prelude::Queryable;
-use mysql_tests::Server;
+use mariadb_tests::Address;
 
-use crate::{checked, replace_writer, server, sql, up};
+use crate::{checked, replace_writer, server, sql, stock, up};
 
 const GTIDS: [(&str, &str); 3] = [
     ("log_bin", "ON"),
@@ -77,15 +75,8 @@ fn a_cluster_takes_over_from_a_stock_server_which_follows_it_until_a_backtrack()
         return Ok(());
     };
     let (programs, url) = (Path::new(&server).with_file_name(""), cluster.url());
-    let reservation = TcpListener::bind("127.0.0.1:0")?;
-    let port = reservation.local_addr()?.port();
-    let settings =
-        format!("--bind-address=127.0.0.1 --port={port} --server-id=7 --gtid-mode=ON --enforce-gtid-consistency=ON");
-    let mut stock = Server::initialize(&programs, &settings)?;
-    let account = "CREATE USER admin IDENTIFIED BY 'stock'; GRANT ALL ON *.* TO admin";
-    drop(reservation);
-    stock.start()?.query_drop(account)?;
-    let outside = &format!("mysql://admin:stock@127.0.0.1:{port}/");
+    let (_stock, outside) = &stock(&server, "--server-id=7 --gtid-mode=ON --enforce-gtid-consistency=ON")?;
+    let port = Address::of(outside)?.port;
     sql(outside, SHOP)?;
 
     let dump = cluster.directory().with_file_name("shop.sql");

@@ -1,18 +1,15 @@
-//! Reads the log and the tablespaces of a running server. A read can overlap a write, which the checksums reveal.
+//! Reads the tablespaces of a running server. A read can overlap a write, which the checksums reveal.
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use innodb_page::bytes::{BLOCK, HEADER_END, TRAILER, lsn, space};
 use innodb_page::{PAGE_BYTES, Page, PageId};
-use mysql_log::{BLOCK_BYTES, Block, Tail};
+use mysql_tests::files::{list, open};
 
-/// A file of the log begins with a header and its checkpoints.
-const LOG_HEADER_BYTES: u64 = 2048;
 /// In the header of the first page of `ibdata1`: the LSN of the last shutdown. No checksum covers it.
 pub const SHUTDOWN_LSN: std::ops::Range<usize> = 26..34;
 
@@ -24,7 +21,7 @@ pub struct Version {
 }
 
 pub struct Files {
-    directory: PathBuf,
+    pub directory: PathBuf,
     /// The first four bytes of a page are its checksum.
     seen: HashMap<PageId, [u8; 4]>,
 }
@@ -41,38 +38,6 @@ impl Files {
         let mut bytes = [0; 8];
         File::open(self.directory.join("ibdata1"))?.read_exact_at(&mut bytes, SHUTDOWN_LSN.start as u64)?;
         Ok(u64::from_be_bytes(bytes))
-    }
-
-    /// Gives the tail all blocks that the server has written. A file that the server has recycled keeps its blocks until it is reused.
-    pub fn read_log(&self, tail: &mut Tail) -> Result<()> {
-        let mut files = Vec::new();
-        for path in list(&self.directory.join("#innodb_redo"))? {
-            let (Some(file), mut first) = (open(&path)?, [0; BLOCK_BYTES]) else {
-                // It was renamed meanwhile.
-                return self.read_log(tail);
-            };
-            if file.read_at(&mut first, LOG_HEADER_BYTES)? == BLOCK_BYTES
-                && let Ok(Some(block)) = Block::decode(&first)
-            {
-                files.push((block.lsn, file));
-            }
-        }
-        files.sort_by_key(|(start, _)| *start);
-        let mut bytes = [0; BLOCK_BYTES];
-        for (start, file) in files {
-            while let Some(offset) = tail.end().checked_sub(start) {
-                let offset = offset - offset % BLOCK_BYTES as u64;
-                let is_whole = file.read_at(&mut bytes, LOG_HEADER_BYTES + offset)? == BLOCK_BYTES;
-                if !is_whole || Block::decode(&bytes).is_err() {
-                    break;
-                }
-                tail.push(&[bytes])?;
-                if tail.end() < start + offset + BLOCK_BYTES as u64 {
-                    break;
-                }
-            }
-        }
-        Ok(())
     }
 
     /// The pages that have changed since the last call.
@@ -122,15 +87,4 @@ fn tablespaces(directory: &Path) -> Result<Vec<PathBuf>> {
         }
     }
     Ok(found)
-}
-
-fn list(directory: &Path) -> Result<Vec<PathBuf>> {
-    std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
-}
-
-fn open(path: &Path) -> Result<Option<File>> {
-    match File::open(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        opened => Ok(Some(opened?)),
-    }
 }

@@ -105,7 +105,7 @@ impl Oracle {
 
     /// The log is read first. A version that is found only later has then been written later, and includes all that is applied now.
     fn compare(&mut self, has_built_indexes: bool) -> Result<()> {
-        self.files.read_log(&mut self.tail)?;
+        mysql_tests::files::read_log(&self.files.directory, &mut self.tail)?;
         if has_built_indexes {
             self.replay.note_build(self.applied..=self.tail.end());
         }

@@ -12,7 +12,7 @@ const TABLES_COUNT: usize = 10_000;
 const MAKERS_COUNT: usize = 10;
 
 /// Seconds of each round. `before` leaves the session that is open at the kill.
-fn starts(cluster: &Cluster, rounds: usize, before: &str, after: &str) -> Result<String> {
+pub fn starts(cluster: &Cluster, rounds: usize, before: &str, after: &str) -> Result<String> {
     let address = Address::of(cluster.url())?;
     let round = |_| {
         let mut open = Session::open(&address)?;
@@ -27,7 +27,7 @@ fn starts(cluster: &Cluster, rounds: usize, before: &str, after: &str) -> Result
 }
 
 /// Runs a statement for each table, in several sessions.
-fn for_each_table(address: &Address, statement: impl Fn(usize) -> String + Sync) -> Result<()> {
+pub fn for_each_table(address: &Address, statement: impl Fn(usize) -> String + Sync) -> Result<()> {
     std::thread::scope(|scope| {
         let of_maker = |maker| {
             (maker..TABLES_COUNT)

@@ -43,6 +43,7 @@ impl Borealis {
                 ("innodb_buffer_pool_size", format!("{}M", memory_mib * 3 / 8)),
                 ("innodb_buffer_pool_load_at_startup", "0".to_owned()),
             ],
+            Engine::Mysql => vec![("innodb_buffer_pool_size", format!("{}M", memory_mib * 3 / 8))],
         };
         match (engine, sizes.has_many_clients()) {
             // Stock has none either, because reserved huge pages would not count against its zone's memory.
@@ -86,15 +87,20 @@ impl Borealis {
 impl Servers for Borealis {
     fn create(&mut self, zones: &[Zone; 3]) -> Result<[String; 2]> {
         let (prefix, arguments) = match self.engine {
-            Engine::Postgresql => ("PG", ["--readers", "0"]),
-            Engine::Mariadb => ("MARIADB", ["--engine", "mariadb"]),
+            Engine::Postgresql => ("PG", "--readers 0"),
+            Engine::Mariadb => ("MARIADB", "--engine mariadb"),
+            Engine::Mysql => {
+                self.network.set_variable("BOREALIS_MYSQLD", &crate::mysql::server()?);
+                ("MYSQL", "--engine mysql --engine-version 8.4 --readers 0")
+            }
         };
         for (name, value) in &self.settings {
             let variable = format!("BOREALIS_{prefix}_{}", name.replace('.', "_").to_uppercase());
             self.network.set_variable(&variable, value);
         }
         let hosts = zones.each_ref().map(|zone| zone.host.clone());
-        self.network.form_cluster(&hosts, &arguments)?;
+        self.network
+            .form_cluster(&hosts, &Vec::from_iter(arguments.split(' ')))?;
         let url = hosts[0].url()?;
         let login = url.split(['/', '@']).nth(2).and_then(|login| login.split_once(':'));
         Ok(<[&str; 2]>::from(login.context("a URL with a password")?).map(str::to_owned))

@@ -49,7 +49,7 @@ impl Counters {
         for process in cpu::processes(&[Path::new(DISK)]) {
             let group = match (process.kind.as_str(), writer.contains(&process.pid)) {
                 ("storage", _) => STORAGE,
-                ("postgres" | "mariadbd", true) => SERVER,
+                ("postgres" | "mariadbd" | "mysqld", true) => SERVER,
                 (_, true) => WRITER_DAEMONS,
                 (_, false) => OTHER_ZONES,
             };

@@ -59,7 +59,7 @@ impl DataSet {
         }
         let analyze = match system.engine {
             Engine::Postgresql => "VACUUM (FREEZE, ANALYZE) sbtest1",
-            Engine::Mariadb => "ANALYZE TABLE sbtest1",
+            Engine::Mariadb | Engine::Mysql => "ANALYZE TABLE sbtest1",
         };
         session.sql(analyze)?;
         if system.engine == Engine::Postgresql {
@@ -79,7 +79,7 @@ impl DataSet {
                 "SELECT pg_prewarm('sbtest1')",
                 "SELECT pg_prewarm('k_1'), pg_prewarm('sbtest1_pkey')",
             ],
-            Engine::Mariadb => [
+            Engine::Mariadb | Engine::Mysql => [
                 "SELECT max(pad) FROM sbtest1",
                 "SELECT count(*) FROM sbtest1 FORCE INDEX (k_1) WHERE 0 < k",
             ],
@@ -104,7 +104,7 @@ impl DataSet {
 
 /// Returns a session in the new database.
 pub fn create_database(system: &System, name: &str) -> Result<Connection> {
-    if system.engine == Engine::Mariadb {
+    if system.engine != Engine::Postgresql {
         system
             .session("mysql")?
             .sql(&format!("CREATE DATABASE {name} CHARACTER SET latin1"))?;
@@ -127,8 +127,12 @@ pub fn create_table(engine: Engine, session: &mut Connection, name: &str, rows_c
         Engine::Postgresql => {
             format!("CREATE TABLE {name} ({COLUMNS}) WITH (fillfactor = 95, autovacuum_vacuum_insert_threshold = -1)")
         }
-        Engine::Mariadb => format!("CREATE TABLE {name} ({COLUMNS}, PRIMARY KEY (id))"),
+        Engine::Mariadb | Engine::Mysql => format!("CREATE TABLE {name} ({COLUMNS}, PRIMARY KEY (id))"),
     })?;
+    if engine == Engine::Mysql {
+        session.sql(&format!("SET cte_max_recursion_depth = {STATEMENT_ROWS_COUNT}"))?;
+    }
+    let values = format!("seq, 1 + crc32(md5(seq)) % {rows_count}, sha2(seq, 384), ''");
     for first in (1..=rows_count).step_by(STATEMENT_ROWS_COUNT as usize) {
         let last = rows_count.min(first + STATEMENT_ROWS_COUNT - 1);
         let rows = match engine {
@@ -136,9 +140,10 @@ pub fn create_table(engine: Engine, session: &mut Connection, name: &str, rows_c
                 "id, 1 + (hashint4(id) & 2147483647) % {rows_count}, encode(sha384(int4send(id)), 'hex'), '' \
                  FROM (SELECT generate_series({first}, {last}) AS id) ids"
             ),
-            Engine::Mariadb => {
-                format!("seq, 1 + crc32(md5(seq)) % {rows_count}, sha2(seq, 384), '' FROM seq_{first}_to_{last}")
-            }
+            Engine::Mariadb => format!("{values} FROM seq_{first}_to_{last}"),
+            Engine::Mysql => format!(
+                "{values} FROM (WITH RECURSIVE s (seq) AS (SELECT {first} UNION ALL SELECT seq + 1 FROM s WHERE seq < {last}) TABLE s) s"
+            ),
         };
         session.sql(&format!("INSERT INTO {name} SELECT {rows}"))?;
     }

@@ -37,6 +37,7 @@ pub fn paragraphs(sizes: &Sizes, systems: &mut [System]) -> Result<Vec<String>> 
     let (server, tls) = match systems[0].engine {
         Engine::Postgresql => (format!("PostgreSQL {}", postgresql_major()), "use TLS"),
         Engine::Mariadb => ("MariaDB with a binlog".to_owned(), "use no TLS"),
+        Engine::Mysql => ("MySQL 8.4 with a binlog".to_owned(), "use no TLS"),
     };
     let zones = format!(
         "Each system runs {server} in three zones with a round trip of {round_trip} ms. Clients are in the writer's zone, and {tls}. \

@@ -18,6 +18,8 @@ pub enum Suite {
     Paper,
     /// Its table 3. Thousands of threads need larger zones.
     Connections,
+    /// A few workloads on data that fits into memory. MySQL itself needs larger zones.
+    Cached,
 }
 
 /// The report and the chart are kept only if no option is given.
@@ -26,7 +28,7 @@ pub struct Options {
     /// These workloads instead of the subcommand's, separated by commas.
     #[arg(long, value_delimiter = ',')]
     workloads: Vec<Workload>,
-    /// The memory of each zone in MiB, including the kernel's caches. The default is 1024, or 4096 for many connections.
+    /// The memory of each zone in MiB, including the kernel's caches. The default is 1024, 2048 for MySQL, and 4096 for many connections.
     #[arg(long, value_parser = value_parser!(u64).range(1024..))]
     memory: Option<u64>,
     /// The sizes of the data sets, in percent of that memory.
@@ -70,6 +72,7 @@ impl Suite {
             Suite::Reads => "Three zones",
             Suite::Paper => "Data size, replica lag and hot rows",
             Suite::Connections => "Up to 5,000 clients",
+            Suite::Cached => "Writes, a hot row and point selects",
         }
     }
 }
@@ -78,12 +81,13 @@ impl Sizes {
     pub fn new(engine: Engine, suite: Suite, options: &Options) -> Result<Sizes> {
         ensure!(
             options.workloads.iter().all(|workload| workload.runs_on(engine)),
-            "a workload needs PostgreSQL; see --help"
+            "a workload needs another engine; see --help"
         );
         let (memory, percents, rounds, seconds): (_, &[u64], _, _) = match suite {
             Suite::Reads => (1024, &[50, 300], 5, 4),
             Suite::Paper => (1024, &[10, 50, 300], 3, 8),
             Suite::Connections => (4096, &[10], 3, 20),
+            Suite::Cached => (2048, &[10], 3, 8),
         };
         let (percents, rounds, seconds) = if options.smoke {
             (&[2][..], 1, 1)
@@ -99,7 +103,7 @@ impl Sizes {
         percents.dedup();
         let memory = options.memory.unwrap_or(memory);
         let is_chosen = |workload: &Workload| match options.workloads.is_empty() {
-            true => workload.suite() == suite && workload.runs_on(engine),
+            true => workload.belongs_to(suite) && workload.runs_on(engine),
             false => options.workloads.contains(workload),
         };
         Ok(Sizes {

@@ -25,20 +25,32 @@ pub struct Stock {
     tuning: String,
 }
 
-fn login() -> [String; 2] {
+pub(super) fn login() -> [String; 2] {
     ["root".to_owned(), "bench".to_owned()]
 }
 
-fn sql(zone: &Zone, statements: &str) -> Result<String> {
+pub(super) fn sql(zone: &Zone, statements: &str) -> Result<String> {
     Target::new(Engine::Mariadb, (zone, PORT), login(), "mysql")
         .connect()?
         .sql(statements)
 }
 
-fn shut_down(zone: &Zone) -> Result<()> {
+pub(super) fn shut_down(zone: &Zone) -> Result<()> {
     let script =
         format!("p=$(cat {DISK}/pid); kill $p; while [ -e {DISK}/pid ] || [ -e /proc/$p/exe ]; do sleep 0.1; done");
     zone.host.shell(&script).map(drop)
+}
+
+/// Gives the other zones the data directory of the first one's stopped server.
+pub(super) fn copy_data([first, others @ ..]: &[Zone; 3]) -> Result<()> {
+    let copy = |zone: &Zone| {
+        output_of(
+            Command::new("cp")
+                .arg("-a")
+                .args([first.host.disk().join("data"), zone.host.disk()]),
+        )
+    };
+    others.iter().try_for_each(|zone| copy(zone).map(drop))
 }
 
 impl Stock {
@@ -100,13 +112,7 @@ impl Servers for Stock {
 
     fn add_replicas(&self, zones @ [first, others @ ..]: &[Zone; 3]) -> Result<()> {
         shut_down(first)?;
-        for zone in others {
-            output_of(
-                Command::new("cp")
-                    .arg("-a")
-                    .args([first.host.disk().join("data"), zone.host.disk()]),
-            )?;
-        }
+        copy_data(zones)?;
         self.start_all(zones, |zone, script| zone.host.shell(script).map(drop))?;
         let (address, [user, password]) = (first.host.address(), login());
         let follow = format!(

@@ -169,7 +169,7 @@ impl<'a> System<'a> {
         let (mut command, [user, password]) = (self.client("sysbench", database), &self.login);
         let driver = match self.engine {
             Engine::Postgresql => "pgsql",
-            Engine::Mariadb => "mysql",
+            Engine::Mariadb | Engine::Mysql => "mysql",
         };
         command.args([
             format!("--db-driver={driver}"),

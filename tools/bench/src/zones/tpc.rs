@@ -48,6 +48,7 @@ fn setup(system: &System, replies: Replies) -> &'static str {
         _ if replies == Replies::Durable || system.topology != Topology::Borealis => "SELECT 1",
         Engine::Postgresql => "SET borealis.provisional_replies = on",
         Engine::Mariadb => "SET borealis_provisional_replies = ON",
+        Engine::Mysql => unreachable!("MySQL runs only the hot row"),
     }
 }
 
@@ -87,6 +88,9 @@ pub fn load(system: &System) -> Result<()> {
     create_database(system, DATABASE)?;
     let counter = "CREATE TABLE counter (id int PRIMARY KEY, n bigint); INSERT INTO counter VALUES (1, 0)";
     system.session(DATABASE)?.sql(counter)?;
+    if system.engine == Engine::Mysql {
+        return Ok(());
+    }
     if system.engine == Engine::Postgresql {
         output_of(system.pgbench(DATABASE).arg("-iq").arg(format!("-s{PGBENCH_SCALE}")))?;
     } else {
@@ -107,14 +111,17 @@ pub fn prewarm(system: &System) -> Result<()> {
     let statement = match system.engine {
         Engine::Postgresql => "SELECT sum(pg_prewarm(oid)) FROM pg_class WHERE relnamespace = 'public'::regnamespace",
         Engine::Mariadb => "CHECKSUM TABLE accounts, customer, orders, new_order, order_line, item, stock",
+        Engine::Mysql => "TABLE counter",
     };
     system.session(DATABASE)?.sql(statement).map(drop)
 }
 
 /// Leaves no work for autovacuum in the next turn. Fails if a consistency condition of TPC-C is violated.
 pub fn finish_turn(system: &System) -> Result<()> {
-    if system.engine == Engine::Postgresql {
-        system.session(DATABASE)?.sql("VACUUM ANALYZE")?;
+    match system.engine {
+        Engine::Postgresql => drop(system.session(DATABASE)?.sql("VACUUM ANALYZE")?),
+        Engine::Mariadb => {}
+        Engine::Mysql => return Ok(()),
     }
     output_of(tpcc(system, Replies::Durable)?.arg("check")).map(drop)
 }

@@ -37,6 +37,7 @@ pub enum Workload {
     /// PostgreSQL only.
     BitmapScan,
     KeyList,
+    PointSelect,
     ReadOnly,
     Lag100,
     Lag300,
@@ -84,6 +85,7 @@ impl Workload {
             Workload::IndexRange => "Index range of 100 rows",
             Workload::BitmapScan => "Bitmap scan of 100 rows",
             Workload::KeyList => "`IN` list of 20 keys",
+            Workload::PointSelect => "`oltp_point_select`, 16 clients",
             Workload::ReadOnly => "`oltp_read_only`, 16 clients",
             Workload::ReadWrite => "`oltp_read_write`, 16 clients",
             Workload::WriteOnly => "`oltp_write_only`, 16 clients",
@@ -108,12 +110,25 @@ impl Workload {
     }
 
     pub fn runs_on(self, engine: Engine) -> bool {
-        engine == Engine::Postgresql || !matches!(self, Workload::Vacuum | Workload::BitmapScan)
+        match self {
+            Workload::Vacuum | Workload::BitmapScan => engine == Engine::Postgresql,
+            Workload::Commit | Workload::HotRow => true,
+            _ => engine != Engine::Mysql || self.phase() != Phase::Tpc,
+        }
+    }
+
+    pub fn belongs_to(self, suite: Suite) -> bool {
+        let is_cached = matches!(
+            self,
+            Workload::WriteOnly | Workload::WriteOnly64 | Workload::Commit | Workload::HotRow
+        );
+        self.suite() == suite || (suite == Suite::Cached && is_cached)
     }
 
     pub fn suite(self) -> Suite {
         match self {
             Workload::Clients50 | Workload::Clients500 | Workload::Clients5000 => Suite::Connections,
+            Workload::PointSelect => Suite::Cached,
             Workload::Tpcc => Suite::Reads,
             Workload::WriteOnly64 => Suite::Paper,
             _ if matches!(self.phase(), Phase::FixedRates | Phase::Tpc | Phase::Sustained) => Suite::Paper,
@@ -125,7 +140,7 @@ impl Workload {
         match self {
             Workload::Vacuum | Workload::Scan => Phase::Cold,
             Workload::Lookup | Workload::LimitOne | Workload::IndexRange | Workload::BitmapScan => Phase::Reads,
-            Workload::KeyList | Workload::ReadOnly => Phase::Reads,
+            Workload::KeyList | Workload::PointSelect | Workload::ReadOnly => Phase::Reads,
             Workload::Lag100 | Workload::Lag300 => Phase::FixedRates,
             Workload::ReadWrite | Workload::WriteOnly | Workload::WriteOnly64 | Workload::Load => Phase::Writes,
             Workload::Clients50 | Workload::Clients500 | Workload::Clients5000 => Phase::Writes,
@@ -140,7 +155,7 @@ impl Workload {
         let query = |condition: &str, options: &str| {
             let program = match system.engine {
                 Engine::Postgresql => pgbench(system, data, condition, options)?,
-                Engine::Mariadb => sysbench(system, data, condition)?,
+                Engine::Mariadb | Engine::Mysql => sysbench(system, data, condition)?,
             };
             Run::of(program, 1, seconds).measure(system, &data.database)
         };
@@ -203,6 +218,7 @@ impl Workload {
                 let keys = Vec::from_iter((0..20).map(|number| format!(":key{number}")));
                 query(&format!("id IN ({})", keys.join(", ")), "")
             }
+            Workload::PointSelect => oltp("oltp_point_select"),
             Workload::ReadOnly => oltp("oltp_read_only"),
             Workload::ReadWrite => oltp("oltp_read_write"),
             Workload::WriteOnly => oltp("oltp_write_only"),

@@ -34,7 +34,8 @@ const AREAS: &[Area] = &[
     Area::new("migration", "pg-datadir"),
     Area::new(
         "mysql",
-        "compute-innodb compute-mysql innodb-library innodb-messages innodb-page innodb-volume mysql mysql-library mysql-log mysql-redo",
+        "compute-innodb compute-mysql innodb-library innodb-messages innodb-page innodb-session innodb-volume mysql mysql-library \
+         mysql-log mysql-redo",
     ),
     Area::new("network", "pg-session proxy"),
     Area::new("operations", "borealis command-line packaging pg-settings telemetry"),
@@ -49,10 +50,7 @@ const AREAS: &[Area] = &[
     Area::new("replication", "pg-slots"),
     Area::new("scaling", "scaling"),
     Area::new("security", "audit-log audit-report server-user sigv4"),
-    Area::new(
-        "sessions",
-        "file-passing mariadb-session pg-session proxy session-codec",
-    ),
+    Area::new("sessions", "file-passing innodb-session pg-session proxy session-codec"),
     Area::new("simulation", "sim specification"),
     Area::new(
         "storage",

@@ -23,7 +23,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "Engine EngineVersion DBParameterGroupFamily Filters DefaultOnly IncludeAll ListSupportedCharacterSets \
          ListSupportedTimezones MaxRecords Marker",
     )
-    .differs("It lists one version for each installed major version. MariaDB serves `aurora-mysql`."),
+    .differs("It lists one version for each installed major version. MariaDB serves version 8.0 of `aurora-mysql`, and MySQL version 8.4."),
     Action::read(
         "DescribeOrderableDBInstanceOptions",
         describe_options,
@@ -127,7 +127,7 @@ fn describe_options(call: &Call<'_>) -> Result<Value> {
         Dialect::Mysql => "general-public-license",
     };
     let mut versions = Vec::new();
-    for series in names::offered_series().filter(|series| series.engine() == engine) {
+    for series in names::offered_series().filter(|series| series.engine().dialect() == engine.dialect()) {
         versions.extend(offer(call, series)?.map(|(_, version)| version));
     }
     let is_offered = admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);

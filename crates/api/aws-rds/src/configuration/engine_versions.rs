@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_service::{Host, Input, refuse};
+use cluster_config::agent_settings::AgentConfig;
 use cluster_config::installed;
 use cluster_records::engine_name::Series;
 use control_api::Error;
@@ -16,8 +17,10 @@ use control_api::parameters::GetEngineVersion;
 use crate::model::db_cluster::DbCluster;
 use crate::model::names::{engine_name, implied_series, offered_series, series_of};
 
-const MYSQL_PREFIX: &str = "8.0.mysql_aurora.3.";
-const MYSQL_DEFAULT: &str = "8.0.mysql_aurora.3.08.2";
+/// What the versions begin with that MariaDB serves, and the default one.
+const OF_MARIADB: [&str; 2] = ["8.0.mysql_aurora.3.", "8.0.mysql_aurora.3.08.2"];
+/// The same for MySQL.
+const OF_MYSQL: [&str; 2] = ["8.4.mysql_aurora.8.", "8.4.mysql_aurora.8.4.7"];
 /// How long descriptions use an installed version before they run the server's program again.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -28,7 +31,8 @@ struct Cache(Mutex<Vec<(Series, Instant, Option<String>)>>);
 pub(crate) fn major(series: Series) -> String {
     match series {
         Series::Postgresql(major) => major.to_string(),
-        _ => "8.0".to_owned(),
+        Series::Mariadb(_) => "8.0".to_owned(),
+        Series::Mysql => "8.4".to_owned(),
     }
 }
 
@@ -56,6 +60,10 @@ pub(crate) fn installed_release(host: &Host, series: Series) -> Result<Option<St
 /// The series of a new cluster. Without a version it is PostgreSQL 15 wherever that is installed, because the requests that follow may
 /// name groups of that family.
 pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Option<&str>) -> Result<Series> {
+    let engine = match engine.dialect() {
+        Dialect::Postgresql => engine,
+        Dialect::Mysql => AgentConfig::load(&host.home)?.mysql_server,
+    };
     if let Some(version) = requested.filter(|text| !text.is_empty()) {
         let Some(series) = series_of(engine, version) else {
             refuse!(
@@ -64,6 +72,12 @@ pub(crate) fn requested_series(host: &Host, engine: EngineName, requested: Optio
                 engine_name(engine)
             );
         };
+        if engine == EngineName::Mysql && series != Series::Mysql {
+            refuse!(
+                "InvalidParameterCombination",
+                "Cannot find version {version} for aurora-mysql. With the setting mysql-server, MySQL serves it as version 8.4."
+            );
+        }
         return Ok(series);
     }
     let oldest = implied_series(engine);
@@ -148,18 +162,19 @@ pub(crate) fn resolve(series: Series, installed: &str, requested: Option<&str>) 
             .ok()
             .filter(|_| text.len() <= 2 && !text.starts_with('+'))
     };
+    let [prefix, default] = if series == Series::Mysql { OF_MYSQL } else { OF_MARIADB };
     let version = match (
         engine.dialect(),
         requested.filter(|text| !["", major.as_str()].contains(text)),
     ) {
         (Dialect::Postgresql, None) => installed,
-        (Dialect::Mysql, None) => MYSQL_DEFAULT,
+        (Dialect::Mysql, None) => default,
         (Dialect::Postgresql, Some(version)) => {
             let minor = |text: &str| number(text.strip_prefix(major.as_str())?.strip_prefix('.')?);
             (minor(version)? <= minor(installed)?).then_some(version)?
         }
         (Dialect::Mysql, Some(version)) => {
-            let (minor, patch) = version.strip_prefix(MYSQL_PREFIX)?.split_once('.')?;
+            let (minor, patch) = version.strip_prefix(prefix)?.split_once('.')?;
             number(minor).and(number(patch)).and(Some(version))?
         }
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use api_service::listing::{Filters, page};
 use api_service::{Action, Call, Host, Input, refuse};
-use control_api::engine::EngineName;
+use control_api::engine::Dialect;
 use control_api::instances::RestartDaemons;
 use control_api::parameters::ListOutdatedInstances;
 use control_api::time::Time;
@@ -153,12 +153,12 @@ pub(crate) fn upgrade_engine(step: &Step<'_>, version: Option<&str>) -> Result<(
     {
         step.run(RestartDaemons { name: Some(name) })?;
     }
-    // An update of MariaDB does not change the version of Aurora MySQL that it stands for.
+    // An update of MariaDB or MySQL does not change the version of Aurora MySQL that it stands for.
     let kept = cluster
         .record
         .engine_version
         .as_deref()
-        .filter(|_| cluster.record.engine == EngineName::Mariadb);
+        .filter(|_| cluster.record.engine.dialect() == Dialect::Mysql);
     let version = engine_versions::choose(host, cluster.series(), version.or(kept))?;
     let updated = inventory::update(host, &cluster.name, |cluster| {
         cluster.record.engine_version = Some(version.clone());

@@ -18,7 +18,8 @@ use group::{CLUSTER, Group, INSTANCE, Level, PARAMETER_GROUPS_MAX, defaults};
 /// The length of a group's name, and of its description.
 const TEXT_BYTES_MAX: usize = 255;
 
-const FAMILIES: &str = "The families are `aurora-postgresql15` to `aurora-postgresql18`, and `aurora-mysql8.0`.";
+const FAMILIES: &str =
+    "The families are `aurora-postgresql15` to `aurora-postgresql18`, `aurora-mysql8.0` and `aurora-mysql8.4`.";
 const CHANGES: &str = "A dynamic parameter takes effect at once with either apply method. Formulas and Amazon's own parameters are refused.";
 const DEFAULTS: &str = "The parameters and their defaults are those built into the installed server.";
 

@@ -109,13 +109,10 @@ fn requested_attributes(call: &Call<'_>, source: Option<&str>) -> Result<Attribu
         return Attributes::of(host, &inventory::find(host, source)?);
     }
     let engine = names::engine(input.required("Engine")?)?;
+    let series = engine_versions::requested_series(host, engine, input.text("EngineVersion"))?;
     Ok(Attributes {
-        engine,
-        engine_version: Some(engine_versions::choose(
-            host,
-            engine_versions::requested_series(host, engine, input.text("EngineVersion"))?,
-            input.text("EngineVersion"),
-        )?),
+        engine: series.engine(),
+        engine_version: Some(engine_versions::choose(host, series, input.text("EngineVersion"))?),
         database_name: input
             .text("DatabaseName")
             .filter(|name| !name.is_empty())

@@ -7,6 +7,7 @@ use api_service::errors::Recode;
 use api_service::listing::{self, Filters};
 use api_service::{Action, Call, Input, refuse};
 use cluster_config::autoscaling;
+use cluster_records::engine_name::Series;
 use cluster_records::validation;
 use control_api::ErrorCode;
 use serde_json::{Value, json};
@@ -43,7 +44,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "StorageType EnablePerformanceInsights PreferredBackupWindow DBSubnetGroupName MonitoringInterval MonitoringRoleArn
          EnableCloudwatchLogsExports EngineLifecycleSupport CACertificateIdentifier",
     )
-    .differs("With remote access, clusters [share a port](../operate/aws-networking.md#endpoints) only with `endpoint-range`. MariaDB serves `aurora-mysql`."),
+    .differs("With remote access, clusters [share a port](../operate/aws-networking.md#endpoints) only with `endpoint-range`. MariaDB serves version 8.0 of `aurora-mysql`, and MySQL version 8.4."),
     Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
     Action::write(
         "ModifyDBCluster",
@@ -78,8 +79,8 @@ pub(crate) const ACTIONS: &[Action] = &[
 fn create(call: &Call<'_>) -> Result<Value> {
     let name = names::identifier(call.input, IDENTIFIER)?;
     let engine = names::engine(call.input.required("Engine")?)?;
-    let record = |series| ClusterRecord {
-        engine,
+    let record = |series: Series| ClusterRecord {
+        engine: series.engine(),
         engine_version: Some(engine_versions::major(series)),
         ..ClusterRecord::default()
     };

@@ -76,7 +76,7 @@ pub(crate) fn series(call: &Call<'_>, engine: EngineName) -> Result<Series> {
         .map(|name| call.input.text(name).filter(|text| !text.is_empty()));
     if let (None, Some(name)) = (version, group)
         && let Some(group) = CLUSTER.get(call.host, &name.to_ascii_lowercase())?
-        && group.series().engine() == engine
+        && group.series().engine().dialect() == engine.dialect()
     {
         return Ok(group.series());
     }

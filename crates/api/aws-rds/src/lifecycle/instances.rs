@@ -78,7 +78,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
                 new.identifier
             );
         }
-        if engine != cluster.record.engine {
+        if engine.dialect() != cluster.record.engine.dialect() {
             let [own, of_cluster] = [engine, cluster.record.engine].map(names::engine_name);
             refuse!(
                 COMBINATION,

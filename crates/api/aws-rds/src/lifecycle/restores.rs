@@ -63,7 +63,7 @@ enum RestoreType {
 fn from_snapshot(call: &Call<'_>) -> Result<Value> {
     let (_, snapshot, place) = snapshot_list::find_available(call.host, call.input.required("SnapshotIdentifier")?)?;
     let origin = snapshot.origin;
-    if names::engine(call.input.required("Engine")?)? != origin.engine {
+    if names::engine(call.input.required("Engine")?)?.dialect() != origin.engine.dialect() {
         refuse!(
             "InvalidParameterCombination",
             "The snapshot can be restored only with the engine {}.",

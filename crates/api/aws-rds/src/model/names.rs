@@ -133,7 +133,8 @@ pub(crate) const fn engine_name(engine: EngineName) -> &'static str {
 pub(crate) fn series_of(engine: EngineName, version: &str) -> Option<Series> {
     match engine.dialect() {
         Dialect::Postgresql => Series::of_version(engine, version.parse().ok()?),
-        Dialect::Mysql => Some(implied_series(engine)),
+        Dialect::Mysql if version.split('.').take(2).eq(["8", "4"]) => Some(Series::Mysql),
+        Dialect::Mysql => Some(implied_series(EngineName::Mariadb)),
     }
 }
 
@@ -147,13 +148,10 @@ pub(crate) fn implied_series(engine: EngineName) -> Series {
 
 /// One series for each of Aurora's major versions.
 pub(crate) fn offered_series() -> impl Iterator<Item = Series> {
-    let is_meant = |series: &Series| engine(engine_name(series.engine())).is_ok_and(|meant| meant == series.engine());
-    Series::all()
-        .filter(is_meant)
-        .filter(|series| series_of(series.engine(), &series.version().to_string()) == Some(*series))
+    Series::all().filter(|series| series_of(series.engine(), &series.version().to_string()) == Some(*series))
 }
 
-/// The engine that serves this value of the parameter `Engine`.
+/// The first engine that serves this value of the parameter `Engine`. The version decides between MariaDB and MySQL.
 pub(crate) fn engine(name: &str) -> Result<EngineName> {
     match EngineName::ALL.into_iter().find(|engine| engine_name(*engine) == name) {
         Some(engine) => Ok(engine),

@@ -174,7 +174,7 @@ pub(super) fn describe_pool(proxy: &Proxy, target: Option<&DbCluster>) -> Result
 
 /// Refuses a cluster of which a setting of the proxy would not be true.
 pub(super) fn check_target(host: &Host, proxy: &Proxy, cluster: &DbCluster) -> Result<()> {
-    if proxy.engine != cluster.record.engine {
+    if proxy.engine.dialect() != cluster.record.engine.dialect() {
         refuse!(
             INVALID,
             "The engine of {} does not belong to the proxy's EngineFamily.",

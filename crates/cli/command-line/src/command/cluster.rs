@@ -43,7 +43,7 @@ pub enum ClusterCommand {
     Create {
         #[command(flatten)]
         new: NewClusterArguments,
-        /// postgresql, mariadb or mysql, which is MariaDB unless the version is 8.4.
+        /// postgresql, mariadb or mysql, which follows the version or the setting mysql-server.
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
         /// Such as 17, 17.10 (or later), 11.8 or 8.4 [default: newest PostgreSQL, or the system's MariaDB]
@@ -135,7 +135,7 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
             }
             let request = CreateCluster {
                 options: new.options(),
-                engine: engine.meant_with(engine_version),
+                engine,
                 engine_version,
                 readers_count: readers,
                 writers_count: writers,

@@ -94,6 +94,7 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::ReplaceAfter => Setting::ReplaceAfter(values::timeout(text)?.seconds),
         SettingKey::Isolation => Setting::Isolation(values::on_or_off(text)?),
         SettingKey::Rebalancing => Setting::Rebalancing(values::on_or_off(text)?),
+        SettingKey::MysqlServer => Setting::MysqlServer(text.trim().parse().map_err(|_| "mariadb or mysql")?),
         SettingKey::LogFormat => Setting::LogFormat(match text.trim().to_lowercase().as_str() {
             "text" => LogFormat::Text,
             "json" => LogFormat::Json,
@@ -164,6 +165,7 @@ fn shown(setting: &Setting) -> String {
         Setting::InstanceMemory(None) | Setting::Cgroup(None) => "auto".to_owned(),
         Setting::ApiRegion(text) | Setting::Cgroup(Some(text)) => text.clone(),
         Setting::LogFormat(format) => word(format),
+        Setting::MysqlServer(engine) => word(engine),
         Setting::MaxClientConnections(count) => count.to_string(),
     }
 }

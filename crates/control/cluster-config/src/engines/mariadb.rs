@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use cluster_records::events;
-use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
 use compute::InstanceError;
-use compute_mariadb::config::Config;
+use compute_mariadb::config::{Config, Server};
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
-use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
+use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{ClientCommand, CredentialsPath};
 use tokio::sync::watch;
 use units::Lsn;
@@ -136,7 +135,7 @@ impl Engine for MariaDb {
     }
 
     fn maintenance(&self, cluster: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
-        Box::new(maintenance::Instance::new(cluster.series().mariadb_major(), config))
+        Box::new(maintenance::Instance::new(self::config(cluster, config.clone())))
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
@@ -178,41 +177,14 @@ impl Engine for MariaDb {
 
 /// MariaDB's part of an instance's configuration.
 pub fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
-    let certificates = config.directory.join(CERTIFICATES_FOLDER);
-    let layout = cluster.layout.clone();
-    let autoscales = move || {
-        let cluster = layout
-            .as_ref()
-            .map(Cluster::load)
-            .transpose()
-            .map_err(std::io::Error::other)?;
-        Ok(cluster.is_some_and(|cluster| cluster.scaling.readers.is_some()))
-    };
-    let (layout, name) = (cluster.layout.clone(), config.name.clone());
-    let report_difference = move |why: &str| {
-        compute::metrics::ROW_DIFFERENCES.increment();
-        if let Some(layout) = &layout {
-            let message = format!("{name} restarts with the writer's data, because {why}");
-            events::record_in_background(layout, "rows-differed", message);
-        }
-    };
-    Config {
-        report_difference: std::sync::Arc::new(report_difference),
-        major: cluster.series().mariadb_major(),
-        galera: None,
-        autoscales: std::sync::Arc::new(autoscales),
-        settings: parameters::source(&config),
-        memory: parameters::memory(&config),
-        name: config.name,
-        directory: config.directory,
-        listen_address: config.listen_address,
-        port: config.port,
-        password_file: config.password_file,
-        renews_password: cluster.stage() == Stage::Newborn,
-        offers_tls: config.offers_tls,
-        certificate_file: certificates.join(CERTIFICATE_FILE),
-        certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
-    }
+    option_files::instances::config(
+        cluster,
+        config,
+        Server {
+            major: cluster.series().mariadb_major(),
+            galera: None,
+        },
+    )
 }
 
 #[cfg(test)]

@@ -1,24 +1,21 @@
 //! MySQL, as commands and the agent see it.
 
+mod maintenance;
+mod parameters;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
-use cluster_records::engine_name::{EngineFacts, EngineName, Feature, Series};
-use cluster_records::layout::{Cluster, Layout, Stage};
+use cluster_records::engine_name::Series;
+use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
 use compute::InstanceError;
-use compute_mysql::accounts::ADMINISTRATOR;
-use compute_mysql::config::Config;
-use compute_mysql::maintenance;
+use compute_mysql::config::{Config, LIBRARY};
 use compute_mysql::programs::Programs;
-use compute_mysql::settings::{self, ENVIRONMENT_FILE, FILE, Settings};
-use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
+use compute_mysql::settings::{self, ENVIRONMENT_FILE, FILE, MANAGED_FILE, Settings};
+use compute_postgresql::config::InstanceConfig;
 use control_api::hosts::{ClientCommand, CredentialsPath};
-use control_api::instances::{MasterPrivileges, RotateMasterPassword, SetMasterUser};
-use control_api::{fail, require};
 use tokio::sync::watch;
 use units::Lsn;
 
@@ -40,7 +37,7 @@ const FILES: OptionFiles = OptionFiles {
     file: FILE,
     environment_file: ENVIRONMENT_FILE,
     without_jobs: "\n[mysqld]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_replica_start = ON\n",
-    roots: &[(FILE, OPTIONS), (ENVIRONMENT_FILE, OPTIONS)],
+    roots: &[(FILE, OPTIONS), (MANAGED_FILE, OPTIONS), (ENVIRONMENT_FILE, OPTIONS)],
     refusal: settings::refusal,
 };
 
@@ -59,8 +56,11 @@ impl Engine for MySql {
         &settings::QUERY_LOGS
     }
 
-    fn parameter_rules(&self, _: &Layout, _: Series) -> Result<Box<dyn ParameterRules>> {
-        Err((EngineName::Mysql.require(Feature::ManagedParameters)).expect_err("the engine's facts say so"))
+    fn parameter_rules(&self, layout: &Layout, _: Series) -> Result<Box<dyn ParameterRules>> {
+        Ok(Box::new(parameters::Rules {
+            programs: mysql_programs(layout),
+            library: layout.home().directory().join(LIBRARY),
+        }))
     }
 
     fn environment(&self) -> Result<Option<(&'static str, String)>> {
@@ -79,9 +79,8 @@ impl Engine for MySql {
         Settings::read(&mysql_programs(layout), layout.directory(), None).is_ok_and(|settings| settings.has(name))
     }
 
-    /// It never has a setting.
     fn parameters_file(&self) -> &'static str {
-        "config/mysql-parameters.cnf"
+        MANAGED_FILE
     }
 
     fn settings_roots(&self) -> &'static Roots {
@@ -125,11 +124,7 @@ impl Engine for MySql {
     }
 
     fn maintenance(&self, cluster: &Cluster, config: &InstanceConfig) -> Box<dyn Maintenance> {
-        Box::new(Instance(maintenance::Maintenance {
-            directory: config.directory.clone(),
-            folder: config.instance_directory(),
-            programs: programs_of(cluster),
-        }))
+        Box::new(maintenance::Instance::new(self::config(cluster, config.clone())))
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
@@ -177,87 +172,5 @@ fn programs_of(cluster: &Cluster) -> Programs {
 }
 
 fn config(cluster: &Cluster, config: InstanceConfig) -> Config {
-    let programs = programs_of(cluster);
-    let certificates = config.directory.join(CERTIFICATES_FOLDER);
-    let sizing = config.clone();
-    let memory_bytes = move || {
-        let of_class = sizing.latest_managed().usable_bytes();
-        of_class.unwrap_or_else(|| sizing.range_max.starting_bytes(sizing.cluster_key.is_some()))
-    };
-    Config {
-        folder: config.instance_directory(),
-        programs,
-        memory_bytes: Arc::new(memory_bytes),
-        renews_password: cluster.stage() == Stage::Newborn,
-        certificate: (config.offers_tls)
-            .then(|| [CERTIFICATE_FILE, CERTIFICATE_KEY_FILE].map(|name| certificates.join(name))),
-        name: config.name,
-        directory: config.directory,
-        listen_address: config.listen_address,
-        port: config.port,
-        password_file: config.password_file,
-    }
-}
-
-struct Instance(maintenance::Maintenance);
-
-impl Maintenance for Instance {
-    fn check_settings(&mut self) -> Result<()> {
-        Ok(self.0.check_settings()?)
-    }
-
-    fn reload(&mut self) -> Result<()> {
-        Ok(self.0.reload()?)
-    }
-
-    fn pending_restart(&mut self) -> Result<Vec<String>> {
-        Ok(self.0.pending_restart()?)
-    }
-
-    /// The shutdown rolls open transactions back.
-    fn drain(&mut self) -> Result<()> {
-        Ok(())
-    }
-
-    fn set_password(&mut self, password: &str) -> Result<bool> {
-        Ok(self.0.set_password(ADMINISTRATOR, password)?)
-    }
-
-    fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
-        require!(
-            user.privileges != MasterPrivileges::Restricted,
-            Unsupported,
-            "a cluster of MySQL has no restricted master user"
-        );
-        self.0.set_superuser(&user.name, &user.password)?;
-        Ok(user.database.iter().try_for_each(|name| self.0.create_database(name))?)
-    }
-
-    fn administrator(&mut self) -> Result<&'static str> {
-        Ok(ADMINISTRATOR)
-    }
-
-    fn rotate_password(&mut self, _: &RotateMasterPassword, _: Duration) -> Result<Option<String>> {
-        fail!(Unsupported, "a cluster of MySQL has no password rotation")
-    }
-
-    fn has_replayed(&mut self, _: &str) -> Result<bool> {
-        fail!(Unsupported, "a cluster of MySQL has no readers")
-    }
-
-    fn restore_account(&mut self, password: &str) -> Result<()> {
-        Ok(self.0.set_superuser(ADMINISTRATOR, password)?)
-    }
-
-    fn check_version(&mut self, _: Series) -> Result<()> {
-        self.check_upgrade()
-    }
-
-    fn check_upgrade(&mut self) -> Result<()> {
-        fail!(Unsupported, "Borealis supports no later series of MySQL")
-    }
-
-    fn analyze(&mut self) -> Result<Option<Vec<String>>> {
-        Ok(Some(Vec::new()))
-    }
+    option_files::instances::config(cluster, config, programs_of(cluster))
 }

@@ -1,5 +1,7 @@
 //! What MariaDB and MySQL have in common for commands and the agent: their option files, and their greeting.
 
+pub(super) mod instances;
+pub(super) mod parameters;
 mod references;
 
 use std::io::Read;

@@ -45,29 +45,29 @@ pub(crate) fn at_start(layout: &Layout) -> Result<Programs> {
 
 /// Records the programs, if they exist.
 pub(super) fn record(home: &Layout, programs: &Programs) -> Result<()> {
-    if !programs.server.is_file() || recorded(home)?.as_ref() == Some(programs) {
+    if !programs.mysqld.is_file() || recorded(home)?.as_ref() == Some(programs) {
         return Ok(());
     }
-    let server = programs.server.clone();
+    let server = programs.mysqld.clone();
     write_atomically(&file(home), &serde_json::to_vec_pretty(&Record { server })?)
 }
 
 fn named() -> Option<Programs> {
     // Only an empty value has no absolute form.
     let server = path::absolute(std::env::var_os(VARIABLE)?).ok()?;
-    Some(Programs { server })
+    Some(Programs { mysqld: server })
 }
 
 fn discover() -> Option<Programs> {
     let installed = packages::find(Series::Mysql).map(|folder| folder.join("mysqld"));
     let of_system = PathBuf::from(OF_SYSTEM).canonicalize().ok();
     let found = installed.or(of_system.filter(|server| server.ends_with("mysqld")));
-    named().or(found.map(|server| Programs { server }))
+    named().or(found.map(|server| Programs { mysqld: server }))
 }
 
 fn missing() -> Programs {
     Programs {
-        server: packages::prefix(Series::Mysql).join("bin/mysqld"),
+        mysqld: packages::prefix(Series::Mysql).join("bin/mysqld"),
     }
 }
 
@@ -82,5 +82,5 @@ fn recorded(layout: &Layout) -> Result<Option<Programs>> {
     let server = files::load_json(&file(layout))?.and_then(|Record { server }| trusted(server));
     Ok(server
         .filter(|server| server.is_file())
-        .map(|server| Programs { server }))
+        .map(|server| Programs { mysqld: server }))
 }

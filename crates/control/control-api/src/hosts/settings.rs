@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::engine::EngineName;
 use crate::error::Error;
 
 /// The longest retention period.
@@ -64,6 +65,8 @@ settings! {
     "rebalancing" Rebalancing(bool), Host, Immediately;
     /// The format of the daemons' logs.
     "log-format" LogFormat(LogFormat), Host, NextStart;
+    /// The server that new clusters get for `mysql` and `aurora-mysql` without a version: mariadb or mysql.
+    "mysql-server" MysqlServer(EngineName), Host, Immediately;
     /// Run the database servers of each cluster as a user of their own, if root starts the host.
     "isolation" Isolation(bool), Host, NextStart;
     /// The memory that serverless and fixed instances share on this host, or auto.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::{events, writer_slots};
 use compute::config::Instance;
-use compute_mariadb::config::ReportDifference;
+use compute_innodb::config::ReportDifference;
 use compute_mariadb::galera::{NextStart, Server};
 use daemon_clients::writers::{self, REPLY_TIMEOUT, Request};
 use planner::writers::policy::{Phase, Report, View};

@@ -4,12 +4,12 @@ mod loader;
 mod source;
 
 use anyhow::Result;
-use cluster_records::engine_name::{EngineFacts, Feature};
+use cluster_records::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::{DumpFinding, DumpReport, ImportDump, InspectDump};
 use control_api::{Error, ErrorCode, Plan};
 use sql_dump::config::STATEMENT_BYTES_MAX;
-use sql_dump::{Action, Dump, DumpError, Problem, Report, Step};
+use sql_dump::{Action, Dump, DumpError, Problem, Report, Server, Step};
 
 use crate::context::{Change, Context, Query};
 use loader::Loader;
@@ -17,10 +17,10 @@ use source::Source;
 
 impl Query for InspectDump {
     fn run(self, context: &Context<'_>) -> Result<DumpReport> {
-        mariadb_cluster(context)?;
+        let (_, server) = target(context)?;
         let source = Source::open(context, self.0.path.as_deref())?;
         Ok(read(
-            Dump::new(source.stream("checked")?, self.0.database, STATEMENT_BYTES_MAX),
+            Dump::new(source.stream("checked")?, server, self.0.database, STATEMENT_BYTES_MAX),
             |_, _| Ok(()),
         )?)
     }
@@ -28,20 +28,20 @@ impl Query for InspectDump {
 
 impl Change for ImportDump {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let action = format!("load a dump into the cluster {}", mariadb_cluster(context)?.name());
+        let action = format!("load a dump into the cluster {}", target(context)?.0.name());
         Ok(Plan::new(action).with_consequence(
             "Its statements run as the administrator, and usually replace the tables that it contains.",
         ))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<DumpReport> {
-        let layout = mariadb_cluster(context)?;
+        let (layout, server) = target(context)?;
         let source = Source::open(context, self.path.as_deref())?;
         let (mut loader, bytes_max) = Loader::connect(&layout)?;
         let dump = |label| {
             source
                 .stream(label)
-                .map(|stream| Dump::new(stream, self.database.clone(), bytes_max))
+                .map(|stream| Dump::new(stream, server, self.database.clone(), bytes_max))
         };
         if source.is_repeatable() {
             read(dump("checked")?, |_, _| Ok(())).map_err(|error| loader.with_state(error))?;
@@ -57,10 +57,18 @@ impl Change for ImportDump {
     }
 }
 
-fn mariadb_cluster(context: &Context<'_>) -> Result<Layout> {
+fn target(context: &Context<'_>) -> Result<(Layout, Server)> {
     let layout = context.layout()?;
-    Cluster::load(&layout)?.engine.require(Feature::DumpImport)?;
-    Ok(layout)
+    let engine = Cluster::load(&layout)?.engine;
+    engine.require(Feature::DumpImport)?;
+    Ok((
+        layout,
+        if engine == EngineName::Mysql {
+            Server::Mysql
+        } else {
+            Server::Mariadb
+        },
+    ))
 }
 
 fn read(

@@ -330,8 +330,9 @@ pub(super) fn present_volume(histories: &message::Histories) -> Result<VolumeDes
 fn pending_changes(engine: EngineName) -> String {
     let changes = match engine {
         EngineName::Postgresql => "disables all subscriptions",
-        EngineName::Mariadb => "resets the binlog, which stops its replicas, and stops replication into the cluster",
-        EngineName::Mysql => "leaves replication into the cluster stopped",
+        EngineName::Mariadb | EngineName::Mysql => {
+            "resets the binlog, which stops its replicas, and stops replication into the cluster"
+        }
     };
     format!("the next start {changes}")
 }

@@ -244,6 +244,11 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
                 "{key}: a name such as eu-west-1"
             );
         }
+        Setting::MysqlServer(server) => require!(
+            server != EngineName::Postgresql,
+            InvalidArgument,
+            "{key}: mariadb or mysql"
+        ),
         Setting::EndpointAllow(ref values) => drop(allow_list::parse(values)?),
         Setting::Pooling(false) => engine.require(Feature::ConnectionPooling)?,
         _ => drop(network::with_setting(Network::default(), setting)?),
@@ -260,6 +265,7 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         }),
         Setting::Isolation(is_on) => AgentConfig::update(&home, |agent| agent.isolation = is_on),
         Setting::LogFormat(format) => AgentConfig::update(&home, |agent| agent.log_format = format),
+        Setting::MysqlServer(engine) => AgentConfig::update(&home, |agent| agent.mysql_server = engine),
         Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
         Setting::AuditRetention(seconds) => AgentConfig::update(&home, |agent| agent.audit_retention_seconds = seconds),
         Setting::AuditMaxSize(bytes) => AgentConfig::update(&home, |agent| agent.audit_bytes_max = bytes),

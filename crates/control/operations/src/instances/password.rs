@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use cluster_config::{maintenance, passwords, setup};
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::{global, validation};
 use control_api::hosts::ConnectionString;
@@ -103,23 +102,16 @@ impl Change for SetMasterUser {
     }
 }
 
-/// The call's cluster, if its engine rotates passwords.
-fn rotating(context: &Context<'_>) -> Result<Layout> {
-    let layout = context.layout()?;
-    Cluster::load(&layout)?.engine.require(Feature::PasswordRotation)?;
-    Ok(layout)
-}
-
 impl Change for RotatePassword {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let layout = rotating(context)?;
+        let layout = context.layout()?;
         passwords::schedule(&layout)?.begin(*self, String::new(), Time::now())?;
         available_writer(&layout, &Cluster::load(&layout)?)?;
         Ok(Plan::new(format!("rotate the password of {}", layout.administrator()?)))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<PasswordRotated> {
-        let layout = rotating(context)?;
+        let layout = context.layout()?;
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordRotate { request: self })?;
         distribute(context, &layout)?;
         Ok(PasswordRotated {
@@ -131,7 +123,7 @@ impl Change for RotatePassword {
 
 impl Change for RotateMasterPassword {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let layout = rotating(context)?;
+        let layout = context.layout()?;
         self.check()?;
         available_writer(&layout, &Cluster::load(&layout)?)?;
         Ok(Plan::new(format!("rotate the password of {}", self.name)))
@@ -140,10 +132,7 @@ impl Change for RotateMasterPassword {
     fn apply(self, context: &Context<'_>) -> Result<Named> {
         self.plan(context)?;
         let name = self.name.clone();
-        agent_protocol::ask::<()>(
-            &rotating(context)?,
-            AgentRequest::MasterPasswordRotate { request: self },
-        )?;
+        agent_protocol::ask::<()>(&context.layout()?, AgentRequest::MasterPasswordRotate { request: self })?;
         Ok(Named { name })
     }
 }
@@ -157,7 +146,7 @@ impl Query for GetPasswordSchedule {
 
 impl Change for SetPasswordSchedule {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let layout = rotating(context)?;
+        let layout = context.layout()?;
         passwords::schedule(&layout)?.change(*self, Time::now())?;
         global::refuse_secondary(&layout)?;
         daemon::list(&layout)?;
@@ -168,7 +157,7 @@ impl Change for SetPasswordSchedule {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<PasswordSchedule> {
-        let layout = rotating(context)?;
+        let layout = context.layout()?;
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordSchedule { change: self })?;
         distribute(context, &layout)?;
         GetPasswordSchedule.run(context)

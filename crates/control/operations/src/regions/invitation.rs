@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_records::engine_name::{EngineFacts, Feature};
 use cluster_records::identity::random_hex;
 use cluster_records::layout::{Cluster, FIRST_NAME};
 use cluster_records::programs::Programs;
@@ -108,7 +107,6 @@ fn prepare(context: &Context<'_>, request: &CreateGlobalDatabase) -> Result<Data
     require!(cluster.serves(), InvalidState, "{name} is not running"; "`borealis cluster start {name}` starts it");
     require!(!Programs::of(home).previous.try_exists()?, Busy, "an upgrade is unfinished"; "`borealis upgrade` completes it");
     global::refuse_secondary(&layout)?;
-    cluster.engine.require(Feature::GlobalDatabase)?;
     cluster.require_single_writer("cannot be part of a global database")?;
     let store = home.store()?;
     let region = match Regions::read(&store)?

@@ -79,7 +79,6 @@ impl Change for SetCapacity {
             && context.cluster.is_some()
         {
             let cluster = Cluster::load(&layout)?;
-            cluster.engine.require(Feature::Serverless)?;
             cluster.require_single_writer("cannot be serverless")?;
         }
         if range.pause_after_seconds.is_some() {

@@ -70,8 +70,12 @@ impl Query for CollectBundle {
             for entry in std::fs::read_dir(layout.log_file("agent").with_file_name(""))? {
                 let entry = entry?;
                 let name = entry.file_name().to_string_lossy().into_owned();
-                // MariaDB's own logs consist of statements.
-                if name.ends_with(".log") && !name.starts_with("mariadb") && entry.file_type()?.is_file() {
+                // The query logs of MariaDB and MySQL consist of statements.
+                if name.ends_with(".log")
+                    && !name.starts_with("mariadb")
+                    && !name.starts_with("mysql")
+                    && entry.file_type()?.is_file()
+                {
                     let bytes = std::fs::read(entry.path())?;
                     let mut lines = Vec::from_iter(
                         String::from_utf8_lossy(&bytes)

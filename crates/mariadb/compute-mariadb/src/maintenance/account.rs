@@ -4,24 +4,13 @@
 
 use std::io;
 
-use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR};
+use compute_innodb::maintenance::{Session, administrator, literal, request};
 
 use super::built_ins;
-use super::session::{Session, literal, request};
-use crate::config::{find_administrator, is_reserved};
+use crate::config::find_administrator;
 
 pub(super) const FLUSH: &str = "FLUSH PRIVILEGES";
 pub(super) const ALL_PRIVILEGES: &str = "'access', ~0";
-
-/// The name of the administrator's account.
-pub fn administrator(session: &Session) -> io::Result<&'static str> {
-    let is_renamed = session.holds(&is_reserved(RENAMED_ADMINISTRATOR))?;
-    Ok(if is_renamed {
-        RENAMED_ADMINISTRATOR
-    } else {
-        ADMINISTRATOR
-    })
-}
 
 /// Changes only the password. Returns whether the account exists.
 pub fn set_password(session: &Session, password: &str) -> io::Result<bool> {

@@ -2,13 +2,11 @@
 //!
 //! Invariant: the statements write rows directly, and only if they are missing or outdated.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
+use compute_innodb::maintenance::procedures::{Procedure, edition};
+use compute_innodb::maintenance::{Session, literal};
 use mariadb_messages::accounts::{SUPER, SYSTEM_ACCOUNT};
 
-use super::procedures::{self, Procedure};
-use super::retention;
-use super::session::{Session, literal};
+use super::{procedures, retention};
 
 /// Without a version, MariaDB reads the bits of the privileges as those of 10.4.
 pub(super) const VERSION_ID: u32 = 101_100;
@@ -50,9 +48,7 @@ fn definer() -> String {
 }
 
 fn routines(procedures: &[Procedure]) -> String {
-    let mut edition = DefaultHasher::new();
-    procedures.hash(&mut edition);
-    let comment = format!("Built into Borealis ({:016x})", edition.finish());
+    let comment = edition(procedures);
     let rows = Vec::from_iter(procedures.iter().map(|procedure| {
         let (name, body) = (&procedure.name, literal(&procedure.body));
         format!(

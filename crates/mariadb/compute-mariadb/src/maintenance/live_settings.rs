@@ -4,32 +4,28 @@
 //! to `SET GLOBAL`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use compute::files;
+use compute_innodb::config::MemorySource;
 use compute_innodb::local::make_file;
-use compute_innodb::options::plain_name;
+use compute_innodb::maintenance::live_options::{
+    self, BUFFER_POOL, NO_VALUE, Values, by_name, changed, lock_changes, parse_values,
+};
+use compute_innodb::maintenance::{Session, literal};
+use compute_innodb::options::InstanceSource;
 use compute_innodb::process::path_argument;
-use innodb_messages::DATA;
-use mariadb_messages::Setup;
+use innodb_messages::{DATA, Setup};
 use mariadb_programs::Major;
 use server_user::impersonate;
 
 use super::built_ins;
-use super::session::{Session, literal};
-use crate::config::{LIBRARY, MemorySource};
-use crate::settings::{self, FILE, InstanceSource, Settings};
+use crate::config::LIBRARY;
+use crate::settings::{self, FILE, Settings};
 
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
-const REPLACEMENT_POLL: Duration = Duration::from_millis(100);
-/// In an instance's folder: the options that the server started with, and those that reloads have applied since.
-pub(crate) const APPLIED_OPTIONS: &str = "temporary/applied-options";
-pub(super) const BUFFER_POOL: &str = "innodb_buffer_pool_size";
 const DYNAMIC: &str = "SELECT LOWER(variable_name), variable_type FROM information_schema.system_variables
                        WHERE read_only = 'NO' AND variable_scope <> 'SESSION ONLY'";
 /// The options whose system variable has another name, each with that name.
@@ -40,14 +36,6 @@ const RENAMED: [(&str, &str); 3] = [
 ];
 /// MariaDB does not start unless it can read these.
 const FILE_SETTINGS: [&str; 4] = ["ssl_cert", "ssl_key", "ssl_ca", "init_file"];
-/// How `--help` prints a null value.
-const NO_VALUE: &str = "(No default value)";
-
-/// For each setting, its lines `--name[=value]`.
-type Options = BTreeMap<String, String>;
-/// For each setting, its value as `--help` prints it.
-type Values = BTreeMap<String, String>;
-
 /// The settings of one instance.
 pub struct LiveSettings {
     major: Major,
@@ -106,24 +94,12 @@ impl LiveSettings {
     ///
     /// It waits briefly for a server that is being replaced, as a reader's can be at any time.
     pub fn reload(&mut self) -> io::Result<()> {
-        use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, NotFound};
-        let began = Instant::now();
-        loop {
-            match self.reload_once() {
-                Err(error)
-                    if matches!(error.kind(), BrokenPipe | ConnectionReset | NotConnected | NotFound)
-                        && began.elapsed() < REPLACEMENT_TIMEOUT =>
-                {
-                    std::thread::sleep(REPLACEMENT_POLL)
-                }
-                reloaded => return reloaded,
-            }
-        }
+        live_options::across_replacement(|| self.reload_once())
     }
 
     fn reload_once(&mut self) -> io::Result<()> {
         let (_changing, settings) = (lock_changes(), self.read()?);
-        let (mut applied, wanted) = (self.applied()?, by_name(&settings.options));
+        let (mut applied, wanted) = (live_options::applied(&self.folder)?, by_name(&settings.options));
         let (values, types) = (self.values(self.major, &settings)?, self.dynamic_types()?);
         self.refused.clear();
         for name in changed(&applied, &wanted) {
@@ -152,17 +128,12 @@ impl LiveSettings {
         if let Err(error) = self.session.run(&["FLUSH NO_WRITE_TO_BINLOG SSL"]) {
             tracing::warn!(%error, "certificate.reload");
         }
-        impersonate(|| {
-            fs::write(
-                self.folder.join(APPLIED_OPTIONS),
-                applied.into_values().collect::<String>(),
-            )
-        })
+        live_options::store(&self.folder, applied)
     }
 
     /// The names of the changed settings that no reload applies, in alphabetical order.
     pub fn pending_restart(&self) -> io::Result<Vec<String>> {
-        let mut names = changed(&self.applied()?, &by_name(&self.read()?.options));
+        let mut names = changed(&live_options::applied(&self.folder)?, &by_name(&self.read()?.options));
         if !names.is_empty() {
             let types = self.dynamic_types()?;
             names.retain(|name| !types.contains_key(name) || self.refused.contains(name));
@@ -174,12 +145,6 @@ impl LiveSettings {
         let text = settings::instance_text(&self.directory, &self.source);
         text.and_then(|text| Settings::read(&self.directory, text))
             .map_err(io::Error::other)
-    }
-
-    fn applied(&self) -> io::Result<Options> {
-        Ok(by_name(&impersonate(|| {
-            fs::read_to_string(self.folder.join(APPLIED_OPTIONS))
-        })?))
     }
 
     fn dynamic_types(&self) -> io::Result<BTreeMap<String, String>> {
@@ -248,46 +213,12 @@ impl LiveSettings {
     }
 }
 
-/// Keeps a reload and a resize of the buffer pool from running at once.
-pub(super) fn lock_changes() -> MutexGuard<'static, ()> {
-    static CHANGES: Mutex<()> = Mutex::new(());
-    CHANGES.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The option that sets a system variable.
 pub fn option_name(variable: &str) -> &str {
     RENAMED
         .iter()
         .find(|(_, name)| *name == variable)
         .map_or(variable, |(option, _)| option)
-}
-
-pub(super) fn by_name(lines: &str) -> Options {
-    let mut options = Options::new();
-    for option in lines.lines().filter_map(|line| line.strip_prefix("--")) {
-        let (spelled, value) = option.split_at(option.find('=').unwrap_or(option.len()));
-        *options.entry(plain_name(spelled).0).or_default() += &format!("--{}{value}\n", spelled.replace('-', "_"));
-    }
-    options
-}
-
-fn changed(before: &Options, after: &Options) -> BTreeSet<String> {
-    let names = before.keys().chain(after.keys());
-    names
-        .filter(|name| before.get(*name) != after.get(*name))
-        .cloned()
-        .collect()
-}
-
-/// Reads the table at the end of `--help --verbose`.
-fn parse_values(help: &str) -> Values {
-    let table = help.lines().skip_while(|line| !line.starts_with("-----")).skip(1);
-    let pairs = table
-        .take_while(|line| !line.is_empty())
-        .filter_map(|line| line.split_once(' '));
-    pairs
-        .map(|(name, value)| (name.replace('-', "_"), value.trim_start().to_owned()))
-        .collect()
 }
 
 /// `name` and `kind` come from `information_schema.system_variables`.
@@ -310,17 +241,6 @@ fn assignment(name: &str, kind: &str, value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn added_removed_and_negated_settings_are_changes_and_another_spelling_is_none() {
-        let before = by_name("--max-connections=9\n--wait_timeout=1\n--general_log\n");
-        let after = by_name("--skip-general-log\n--max_connections=9\n--log_bin=a-b\n");
-        assert_eq!(
-            Vec::from_iter(changed(&before, &after)),
-            ["general_log", "log_bin", "wait_timeout"]
-        );
-        assert_eq!(by_name(&after.values().cloned().collect::<String>()), after);
-    }
 
     #[test]
     fn values_keep_their_type_and_text_stays_text() {

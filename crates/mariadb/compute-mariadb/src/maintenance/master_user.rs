@@ -4,16 +4,13 @@
 
 use std::io;
 
-use mariadb_messages::accounts::{
-    ADMINISTRATOR, PRIVILEGES_OF_10_11, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SHOW_CREATE_ROUTINE, SUPER,
-    WITHHELD_PRIVILEGES,
-};
+use compute_innodb::maintenance::{Session, administrator, is_reserved, literal};
+use innodb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
+use mariadb_messages::accounts::{PRIVILEGES_OF_10_11, SHOW_CREATE_ROUTINE, SUPER, WITHHELD_PRIVILEGES};
 use mariadb_programs::Major;
 
-use super::account::{ALL_PRIVILEGES, FLUSH, administrator, replacement};
+use super::account::{ALL_PRIVILEGES, FLUSH, replacement};
 use super::built_ins::VERSION_ID;
-use super::session::{Session, literal};
-use crate::config::is_reserved;
 
 /// Whether the cluster has a restricted master user, and this user lacks `SUPER`.
 pub fn is_restricted(session: &Session, user: &str) -> io::Result<bool> {
@@ -67,16 +64,6 @@ fn restricted_privileges(major: Major) -> (u64, u32) {
         Major::V10_11 => (common, VERSION_ID),
         Major::V11_8 => (common | SHOW_CREATE_ROUTINE, 110_800),
     }
-}
-
-/// Creates a database unless it exists.
-pub fn create_database(session: &Session, database: &str) -> io::Result<()> {
-    session
-        .run(&[&format!(
-            "CREATE DATABASE IF NOT EXISTS `{}`",
-            database.replace('`', "``")
-        )])
-        .map(drop)
 }
 
 fn copy_administrator(session: &Session) -> io::Result<()> {

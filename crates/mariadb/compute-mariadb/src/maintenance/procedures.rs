@@ -1,67 +1,24 @@
-//! The definitions of the procedures `mysql.rds_*`.
-//!
-//! Invariant: no procedure with its definer's privileges turns a text argument into SQL, or chooses the source of replication. A replica
-//! applies whatever its source sends, with all privileges.
+//! The definitions of the procedures `mysql.rds_*` that are MariaDB's own.
 
-use mariadb_messages::accounts::RENAMED_ADMINISTRATOR;
-use mariadb_messages::maintenance::RETENTION_VIEW;
+use compute_innodb::maintenance::procedures::{Procedure, SOURCE, common, refusal};
 
-use super::retention;
-
-/// Aurora's limit, which is 90 days.
-const RETENTION_HOURS_MAX: u32 = 2160;
-const RETENTION: &str = "binlog retention hours";
-const SOURCE: &str = "host_name text, host_port int, user_name text, user_password text";
-
-/// A stored procedure in the database `mysql`.
-#[derive(Clone, Hash)]
-pub(super) struct Procedure {
-    pub(super) name: String,
-    pub(super) parameters: String,
-    pub(super) body: String,
-    /// It runs with its caller's privileges.
-    pub(super) is_invoker: bool,
-}
-
-impl Procedure {
-    fn new(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
-        Procedure {
-            name: format!("rds_{name}"),
-            parameters: parameters.to_owned(),
-            body: format!("BEGIN\n  {};\nEND", statements.join(";\n  ")),
-            is_invoker: false,
-        }
-    }
-
-    fn on_writer(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
-        let guard = refusal(
-            "@@innodb_read_only",
-            "This instance is a reader. Call the procedure on the writer.",
-        );
-        Procedure::new(name, parameters, &[&[guard.as_str()], statements].concat())
-    }
-
-    /// The caller's session must not direct it to a named connection, which the administrator has made.
-    fn of_replication(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
-        let guard = refusal(
-            "LENGTH(@@default_master_connection)",
-            "default_master_connection must be empty.",
-        );
-        Procedure::on_writer(name, parameters, &[&[guard.as_str()], statements].concat())
-    }
+/// The caller's session must not direct it to a named connection, which the administrator has made.
+fn of_replication(name: &str, parameters: &str, statements: &[&str]) -> Procedure {
+    let guard = refusal(
+        "LENGTH(@@default_master_connection)",
+        "default_master_connection must be empty.",
+    );
+    Procedure::on_writer(name, parameters, &[&[guard.as_str()], statements].concat())
 }
 
 /// All procedures. Aurora MySQL 3 has `source` in the names where earlier versions have `master`.
 pub(super) fn all() -> Vec<Procedure> {
-    let mut all = vec![
-        kill("kill", "CONNECTION"),
-        kill("kill_query", "QUERY"),
-        set_configuration(),
-        show_configuration(),
+    let mut all = common(|text| format!("EXECUTE IMMEDIATE {text}"));
+    all.extend([
         rotate("slow_log"),
         rotate("general_log"),
-        Procedure::of_replication("start_replication", "", &["START SLAVE"]),
-        Procedure::of_replication("stop_replication", "", &["STOP SLAVE"]),
+        of_replication("start_replication", "", &["START SLAVE"]),
+        of_replication("stop_replication", "", &["STOP SLAVE"]),
         skip_error(),
         set_source(
             "set_external_master_gtid",
@@ -69,7 +26,7 @@ pub(super) fn all() -> Vec<Procedure> {
             "'MASTER_USE_GTID = slave_pos'",
             &["SET GLOBAL gtid_slave_pos = gtid"],
         ),
-    ];
+    ]);
     for word in ["master", "source"] {
         all.extend([
             set_source(
@@ -78,7 +35,7 @@ pub(super) fn all() -> Vec<Procedure> {
                 "'MASTER_USE_GTID = no, MASTER_LOG_FILE = ', QUOTE(log_file), ', MASTER_LOG_POS = ', log_position",
                 &[],
             ),
-            Procedure::of_replication(
+            of_replication(
                 &format!("reset_external_{word}"),
                 "",
                 &["STOP SLAVE", "RESET SLAVE ALL"],
@@ -86,51 +43,6 @@ pub(super) fn all() -> Vec<Procedure> {
         ]);
     }
     all
-}
-
-fn refusal(condition: &str, message: &str) -> String {
-    format!("IF {condition} THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = '{message}'; END IF")
-}
-
-fn kill(name: &str, what: &str) -> Procedure {
-    let is_protected = format!(
-        "EXISTS (SELECT 1 FROM information_schema.processlist WHERE id = thread_id \
-         AND user IN ('system user', 'event_scheduler', '{RENAMED_ADMINISTRATOR}'))"
-    );
-    let guard = refusal(
-        &is_protected,
-        "The threads of the server and of rdsadmin cannot be killed.",
-    );
-    Procedure::new(name, "thread_id bigint", &[&guard, &format!("KILL {what} thread_id")])
-}
-
-fn set_configuration() -> Procedure {
-    let statements: [&str; _] = [
-        &refusal(
-            &format!("NOT (name <=> '{RETENTION}')"),
-            &format!("The only setting is ''{RETENTION}''."),
-        ),
-        &refusal(
-            &format!("value NOT BETWEEN 1 AND {RETENTION_HOURS_MAX}"),
-            &format!("The value must be NULL, or from 1 to {RETENTION_HOURS_MAX}."),
-        ),
-        &format!(
-            "EXECUTE IMMEDIATE CONCAT('CREATE OR REPLACE SQL SECURITY INVOKER VIEW mysql.{RETENTION_VIEW} AS SELECT CAST(', \
-             IFNULL(value, 'NULL'), ' AS SIGNED) AS hours')"
-        ),
-        "IF value IS NOT NULL THEN SET GLOBAL binlog_expire_logs_seconds = 3600 * value; END IF",
-        "IF NOT @@log_bin THEN SIGNAL SQLSTATE '01000' SET MESSAGE_TEXT = 'The binlog is off until log_bin is set.'; END IF",
-    ];
-    Procedure::on_writer("set_configuration", "name text, value int", &statements)
-}
-
-fn show_configuration() -> Procedure {
-    let statements: [&str; _] = [
-        "DECLARE value int",
-        &retention::if_stored(|hours| format!("SET value = {hours}")),
-        &format!("SELECT '{RETENTION}' AS name, value, 'The hours for which binlog files are kept' AS description"),
-    ];
-    Procedure::new("show_configuration", "", &statements)
 }
 
 /// The caller's temporary tables would take the place of those with the same names. One with the log's own name makes the last step fail.
@@ -159,7 +71,7 @@ fn skip_error() -> Procedure {
         "SET GLOBAL sql_slave_skip_counter = 1",
         "START SLAVE",
     ];
-    Procedure::of_replication("skip_repl_error", "", &statements)
+    of_replication("skip_repl_error", "", &statements)
 }
 
 /// `position` is the last arguments of `CONCAT`.
@@ -172,6 +84,6 @@ fn set_source(name: &str, parameters: &str, position: &str, preparation: &[&str]
     let parameters = format!("{SOURCE}, {parameters}, ssl_encryption int");
     Procedure {
         is_invoker: true,
-        ..Procedure::of_replication(name, &parameters, &[preparation, &[change.as_str()]].concat())
+        ..of_replication(name, &parameters, &[preparation, &[change.as_str()]].concat())
     }
 }

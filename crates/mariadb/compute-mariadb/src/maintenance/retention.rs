@@ -1,26 +1,15 @@
 //! The binlog retention period of `mysql.rds_set_configuration`, which overrides `binlog_expire_logs_seconds`.
-//!
-//! It is stored as a view of a constant. Unlike a changed row, that statement succeeds on every replica, even outside of Borealis.
 
+use compute_innodb::config::BINLOG_RETENTION;
+use compute_innodb::maintenance::procedures;
 use compute_innodb::options::{plain_options, size};
-use mariadb_messages::maintenance::RETENTION_VIEW;
-
-use crate::config::BINLOG_RETENTION;
-
-/// A statement that runs another one if a period was ever set. That one gets an expression for the hours, which may be null.
-pub(super) fn if_stored(statement: impl FnOnce(&str) -> String) -> String {
-    format!(
-        "IF EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = 'mysql' AND table_name = '{RETENTION_VIEW}') \
-         THEN {}; END IF",
-        statement(&format!("(SELECT hours FROM mysql.{RETENTION_VIEW})"))
-    )
-}
 
 /// A statement that applies the period. If that is null, it applies the expression `seconds`.
 pub(super) fn application(seconds: &str) -> String {
-    if_stored(|hours| {
-        format!("SET GLOBAL binlog_expire_logs_seconds = CAST(IFNULL(3600 * {hours}, {seconds}) AS UNSIGNED)")
-    })
+    let [is_stored, hours] = procedures::retention();
+    format!(
+        "IF {is_stored} THEN SET GLOBAL binlog_expire_logs_seconds = CAST(IFNULL(3600 * {hours}, {seconds}) AS UNSIGNED); END IF"
+    )
 }
 
 /// The expiry that these lines `--name[=value]` set.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use super::session::Session;
+use compute_innodb::maintenance::Session;
 
 const LISTED_MAX: usize = 100;
 const DATABASES: &str = "SELECT HEX(schema_name) FROM information_schema.schemata \

@@ -10,7 +10,7 @@ pub use mariadb_messages::accounts::PREVIOUS_PASSWORDS_MAX;
 use mariadb_messages::accounts::{CURRENT_HASH, OTHER_PASSWORDS, OtherPasswords, PasswordHash};
 
 use super::account::{FLUSH, hash};
-use super::session::{Session, literal};
+use compute_innodb::maintenance::{Session, literal};
 
 /// One host's account of a user.
 struct Account {

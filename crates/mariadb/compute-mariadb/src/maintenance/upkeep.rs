@@ -5,11 +5,10 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use compute_innodb::maintenance::{APPLIED_OPTIONS, Session};
 use server_user::impersonate;
 
-use super::live_settings::APPLIED_OPTIONS;
 use super::retention;
-use super::session::Session;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The list is saved once this share of the cached pages is new, so an idle server writes nothing.

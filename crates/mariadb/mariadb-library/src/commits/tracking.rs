@@ -9,7 +9,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use early_release::Tables;
-use mariadb_messages::Role;
+use innodb_messages::Role;
 
 use super::dependencies::{self, suspend};
 use super::syncs::{self, StockSyncs};

@@ -8,9 +8,9 @@
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io;
-use std::ops::RangeInclusive;
 use std::ptr::null_mut;
 
+use innodb_library::functions::{Function, Returns};
 use service_messages::config::FRAME_BYTES_MAX;
 use service_messages::{Class, Failure, frame};
 
@@ -53,28 +53,6 @@ const BORROWED_METHODS: [(&CStr, &CStr); 6] = [
     (SLEEP_TABLE, c"_ZN15Item_func_sleep25check_vcol_func_processorEPv"),
     (c"_ZTV14Item_func_rand", c"_ZN14Item_func_rand18update_used_tablesEv"),
 ];
-
-/// An SQL function.
-pub(super) struct Function {
-    pub(super) name: &'static CStr,
-    pub(super) role: &'static CStr,
-    pub(super) arguments_count: RangeInclusive<u32>,
-    pub(super) returns: Returns,
-    pub(super) has_side_effects: bool,
-    pub(super) call: Call,
-}
-
-/// Arguments and results are text, and `None` is NULL.
-type Call = fn(&Session, &[Option<String>]) -> Result<Option<String>, Failure>;
-
-/// The SQL type of a result.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Returns {
-    /// A short word in ASCII.
-    Label,
-    Text,
-    Double,
-}
 
 /// `Plugin_function`.
 #[repr(C)]
@@ -309,10 +287,7 @@ unsafe fn evaluate<T>(item: *mut Item, convert: impl FnOnce(&str) -> Result<T, F
         if session.has_failed() {
             return Ok(None);
         }
-        (function.call)(&session, &arguments)?
-            .as_deref()
-            .map(convert)
-            .transpose()
+        (function.call)(&arguments)?.as_deref().map(convert).transpose()
     });
     let value = result.unwrap_or_else(|failure| {
         session.raise(function.name, &failure);

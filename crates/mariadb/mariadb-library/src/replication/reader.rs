@@ -6,12 +6,13 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use innodb_library::replication::comparison;
+use innodb_library::replication::settings;
 use mariadb_messages::accounts::{PRIVILEGES_OF_10_11, SHOW_CREATE_ROUTINE};
 
-use super::comparison::{self, Message};
 use super::definitions::{Changing, is_replicated_ddl};
 use super::read_only::REFUSED;
-use super::server::{self, EXECUTE, LOCK, TABLE_IS_READ_ONLY, refuse};
+use super::server::{self, EXECUTE, LOCK, TABLE_IS_READ_ONLY, message_of, refuse};
 use super::variables::{self, Assignment};
 use crate::patches::wrap_function;
 use crate::symbols::function;
@@ -100,10 +101,7 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
     unsafe {
         if (THD.is_replica)(session) {
             let changing = is_replicated_ddl(session).then(Changing::begin);
-            if let Some(name) = changing
-                .as_ref()
-                .and_then(|_| variables::changed(session, Scope::Global))
-            {
+            if let Some(name) = changing.as_ref().and_then(|_| settings::changed(Scope::Global)) {
                 refuse(&format!(
                     "DDL might have another result here, because {name} was changed"
                 ));
@@ -112,7 +110,7 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
             return EXECUTE.get()(session, is_prepared);
         }
         if audit::IS_INTERNAL.get()
-            && let Some(difference) = Message::of(session).and_then(comparison::follow_and_wait)
+            && let Some(difference) = message_of(session).and_then(comparison::follow_and_wait)
         {
             refuse(&difference);
             return 1;

@@ -1,12 +1,14 @@
 //! The functions of the server that the hooks of all roles wrap or call.
 
-use std::ffi::{CString, c_char, c_int, c_uint, c_ulong};
+use std::ffi::{c_int, c_uint};
 use std::io;
 
+use innodb_library::replication::comparison::Message;
+
 use crate::patches::Stock;
-use crate::symbols::function;
+use crate::restrictions::session::statement_of;
 use crate::tables::Handler;
-use crate::thd::Session;
+use crate::thd::{Commands, Session, raise};
 
 /// `ER_OPTION_PREVENTS_STATEMENT`, which `read_only` also raises.
 const PREVENTED: c_uint = 1290;
@@ -30,22 +32,17 @@ pub(super) fn wrap(execute: Execute, lock: Lock) -> io::Result<()> {
     }
 }
 
-/// A name as SQL, in any `sql_mode`.
-pub(super) fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
-
 /// Sets the error of this thread's statement. The caller must also make it fail.
 pub(super) fn refuse(message: &str) {
     raise(PREVENTED, message);
 }
 
-/// The same with another error number.
-pub(super) fn raise(number: c_uint, message: &str) {
-    let message = CString::new(message).unwrap_or_default();
-    // SAFETY: the symbol has this type in my_sys.h, and the format takes one C string.
-    unsafe {
-        let raise: unsafe extern "C" fn(c_uint, *const c_char, c_ulong, ...) = function(c"my_printf_error");
-        raise(number, c"%s".as_ptr(), 0, message.as_ptr());
-    }
+/// The message of the comparison that a session's statement carries.
+///
+/// # Safety
+/// The session must be this thread's.
+pub(super) unsafe fn message_of(session: Session) -> Option<Message> {
+    static DO: Commands = Commands::named(&[c"do"]);
+    // SAFETY: see above.
+    Message::of(unsafe { DO.has_statement_of(session).then(|| statement_of(session))? }.as_bytes())
 }

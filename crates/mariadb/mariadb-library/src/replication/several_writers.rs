@@ -12,10 +12,13 @@ use std::io;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use innodb_library::replication::settings;
+
+use super::server::message_of;
+
 pub(crate) use departure::departure_reason;
 use mariadb_messages::galera::is_fixed_setting;
 
-use super::comparison::{self, Message};
 use super::definitions::{self, Changing};
 use super::growth;
 use super::server::{self, EXECUTE, LOCK, TABLE_IS_READ_ONLY, refuse};
@@ -27,6 +30,7 @@ use crate::symbols::function;
 use crate::system_variables::Scope;
 use crate::tables::{self, Handler, Kind};
 use crate::thd::{Commands, Session, is_galera_applier};
+use innodb_library::replication::comparison::{self, Message};
 
 /// The instance repeats its request more often than this.
 const LEAD_TIME: Duration = Duration::from_secs(3);
@@ -73,7 +77,7 @@ pub(crate) fn lead() -> u64 {
 /// Sends a message of the comparison to all writers, if this one leads.
 pub(super) fn send(message: Message) -> Option<()> {
     locked(&LEADS_UNTIL).filter(|end| Instant::now() < *end)?;
-    let statement = mariadb_messages::comparison::statement(&message.encode());
+    let statement = innodb_messages::comparison::statement(&message.encode());
     total_order::in_session(move |run| run(&statement)).ok()
 }
 
@@ -114,10 +118,7 @@ unsafe fn apply(session: Session, is_prepared: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's, and the session is this thread's.
     unsafe {
         let changing = definitions::is_replicated_ddl(session).then(Changing::begin);
-        if let Some(name) = changing
-            .as_ref()
-            .and_then(|_| variables::changed(session, Scope::Global))
-        {
+        if let Some(name) = changing.as_ref().and_then(|_| settings::changed(Scope::Global)) {
             departure::leave_here(format!("DDL might have another result with its changed {name}"));
         }
         follow_comparison(session);
@@ -127,7 +128,7 @@ unsafe fn apply(session: Session, is_prepared: bool) -> c_int {
 
 unsafe fn follow_comparison(session: Session) {
     // SAFETY: the session is this thread's.
-    if let Some(message) = unsafe { Message::of(session) } {
+    if let Some(message) = unsafe { message_of(session) } {
         comparison::follow(message, departure::leave);
     }
 }

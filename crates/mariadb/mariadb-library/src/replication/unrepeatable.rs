@@ -11,10 +11,10 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Mutex, OnceLock};
 
-use mariadb_messages::repeatability::{Repeatability, may_ignore_duplicates};
+use innodb_library::replication::settings;
+use innodb_messages::repeatability::{Repeatability, may_ignore_duplicates};
 
 use super::comparison;
-use super::variables;
 use crate::audit;
 use crate::instance::locked;
 use crate::patches::Stock;
@@ -262,7 +262,7 @@ unsafe fn obstacle(session: Session, repeatability: Repeatability) -> Option<Str
         }
         let name = [Scope::Session, Scope::Global]
             .into_iter()
-            .find_map(|scope| variables::changed(session, scope))?;
+            .find_map(settings::changed)?;
         Some(format!("DDL has run with a changed {name}"))
     }
 }

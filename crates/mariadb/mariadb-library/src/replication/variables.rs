@@ -1,19 +1,16 @@
-//! Lets a role refuse or change the assignments of `SET`, after the server has checked them, and tells which settings were changed.
+//! Lets a role refuse or change the assignments of `SET`, after the server has checked them.
 //!
 //! Source: set_var.h of MariaDB 10.11.
 
-use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
-use mariadb_messages::repeatability::is_safe_setting;
+use innodb_library::replication::settings;
 
 use super::server::refuse;
-use crate::instance::locked;
 use crate::patches::replace_method;
 use crate::symbols::function;
-use crate::system_variables::{Scope, text};
 use crate::thd::Session;
 
 /// `OPT_GLOBAL`.
@@ -35,15 +32,6 @@ pub(super) struct Assignment {
 type Rule = fn(&str, &mut Assignment) -> Result<(), &'static str>;
 type Check = unsafe extern "C" fn(*mut Assignment, Session) -> c_int;
 
-/// A setting that may affect DDL, and that any session has assigned.
-#[derive(Clone)]
-struct Assigned {
-    /// Its value at the server's start, which the other servers have too.
-    configured: Option<Vec<u8>>,
-    is_global: bool,
-}
-
-static ASSIGNED: Mutex<BTreeMap<String, Assigned>> = Mutex::new(BTreeMap::new());
 static HOOK: OnceLock<(Check, Rule)> = OnceLock::new();
 
 impl Assignment {
@@ -65,22 +53,6 @@ pub(super) fn install(rule: Rule) -> io::Result<()> {
     }
 }
 
-/// The name of a setting that may affect DDL, and does not have its configured value in this scope.
-///
-/// # Safety
-/// The session must be this thread's.
-pub(super) unsafe fn changed(session: Session, scope: Scope) -> Option<String> {
-    let assigned = locked(&ASSIGNED).clone();
-    assigned
-        .into_iter()
-        .find_map(|(name, Assigned { configured, is_global })| {
-            // SAFETY: the server has accepted a global assignment, so the variable has that scope.
-            let differs = (is_global || matches!(scope, Scope::Session))
-                && unsafe { text(&name, session.cast(), scope) } != configured;
-            differs.then_some(name)
-        })
-}
-
 unsafe extern "C" fn check(assignment: *mut Assignment, session: Session) -> c_int {
     let (stock, rule) = HOOK.get().expect("the hook is installed");
     // SAFETY: the arguments are MariaDB's, and the assignment belongs to this thread's statement.
@@ -93,13 +65,8 @@ unsafe extern "C" fn check(assignment: *mut Assignment, session: Session) -> c_i
             refuse(&format!("{name} cannot be changed {reason}"));
             return -1;
         }
-        if error == 0 && !is_safe_setting(&name) {
-            let configured = text(&name, session.cast(), Scope::Session);
-            let first = Assigned {
-                configured,
-                is_global: false,
-            };
-            locked(&ASSIGNED).entry(name.into_owned()).or_insert(first).is_global |= (*assignment).is_global();
+        if error == 0 {
+            settings::note_assignment(&name, (*assignment).is_global());
         }
         error
     }

@@ -1,24 +1,21 @@
 //! The writer's hooks. It keeps the binlog complete, and reports the statements that do not commit together with it.
 
-mod commit_pause;
-
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::io;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use innodb_messages::{Change, Statement};
+use innodb_library::replication::writer::{NonAtomic, end_unrepeatable, renew_readers};
+use innodb_library::replication::{commit_pause, comparison};
 
-use super::comparison::{self, Message};
 use super::definitions::{Changing, is_ddl, is_replicated_ddl};
 use super::variables::{self, Assignment};
 use super::{read_only, server, unrepeatable};
-use crate::instance::{instance, locked};
+use crate::instance::locked;
+use crate::patches::Stock;
 use crate::tables::{self, Handler, Kind};
 use crate::thd::{Commands, Session, THD, XA_STEPS};
-use crate::{audit, calls, maintenance};
+use crate::{audit, maintenance};
 
 /// The only value of each variable. For the first two, 2 means `ROW` and `FULL`.
 const REQUIRED: [(&str, u64); 6] = [
@@ -37,61 +34,21 @@ static NEVER_LOGGED: Commands = Commands::named(&[
     c"alter_server",
     c"drop_server",
 ]);
-static BEGUN_COUNT: AtomicU64 = AtomicU64::new(0);
+static COMMIT: Stock<unsafe extern "C" fn(Session, bool) -> c_int> = Stock::new();
 /// The system tables that are locked for writing, by the addresses of their handlers.
 static LOCKED: Mutex<BTreeMap<usize, NonAtomic>> = Mutex::new(BTreeMap::new());
-
-thread_local! {
-    /// Open while this thread's statement is unrepeatable, so that a reader which starts meanwhile is renewed again.
-    static UNREPEATABLE: Cell<Option<NonAtomic>> = const { Cell::new(None) };
-}
-
-/// Marks a statement that changes the data and the binlog in separate steps, until it is dropped.
-struct NonAtomic(u64);
-
-impl NonAtomic {
-    fn begin() -> Option<NonAtomic> {
-        let mut order = instance()?.order();
-        order.tell(Change::Statement(Statement::Began));
-        Some(NonAtomic(BEGUN_COUNT.fetch_add(1, Ordering::Relaxed) + 1))
-    }
-}
-
-impl Drop for NonAtomic {
-    fn drop(&mut self) {
-        if let Some(instance) = instance() {
-            instance.order().tell(Change::Statement(Statement::Ended(self.0)));
-        }
-    }
-}
 
 pub(super) fn install() -> io::Result<()> {
     server::wrap(execute, lock)?;
     variables::install(check_assignment)?;
     unrepeatable::install(renew_readers)?;
-    commit_pause::install()
+    // SAFETY: this runs before `main`, and the name of the symbol encodes this type.
+    unsafe { COMMIT.wrap(c"_Z15ha_commit_transP3THDb", commit) }
 }
 
-/// Sends a message of the comparison to the readers, in order with the binlog.
-pub(super) fn send(message: Message) -> Option<()> {
-    let _paused = match message {
-        Message::Begin(round) => commit_pause::begin()
-            .inspect(|_| comparison::open_snapshot(round))
-            .map(Some)?,
-        Message::Check(..) => None,
-    };
-    instance()?.order().tell(Change::Comparison {
-        message: &message.encode(),
-    });
-    Some(())
-}
-
-fn renew_readers(why: &str) {
-    if let Some(instance) = instance() {
-        calls::note(format_args!("the readers are renewed, because {why}"));
-        UNREPEATABLE.set(NonAtomic::begin());
-        instance.order().tell(Change::Statement(Statement::Unlogged));
-    }
+unsafe extern "C" fn commit(session: Session, is_whole: bool) -> c_int {
+    // SAFETY: the arguments are MariaDB's.
+    commit_pause::around(|| unsafe { COMMIT.get()(session, is_whole) })
 }
 
 unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
@@ -107,9 +64,8 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
         if executed.has_unlogged_rows || (executed.error == 0 && NEVER_LOGGED.has_statement_of(session)) {
             renew_readers("a statement has made a change without logging it");
         }
-        let ends_unrepeatable = unrepeatable::reason().is_none() && UNREPEATABLE.take().is_some();
-        if let Some(instance) = instance().filter(|_| ends_unrepeatable) {
-            instance.sync();
+        if unrepeatable::reason().is_none() {
+            end_unrepeatable();
         }
         executed.error
     }

@@ -13,7 +13,8 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong};
 use std::io;
 use std::sync::{LazyLock, PoisonError, RwLock};
 
-use mariadb_messages::accounts::{RENAMED_ADMINISTRATOR, SYSTEM_ACCOUNT, WITHHELD_PRIVILEGES};
+use innodb_messages::accounts::RENAMED_ADMINISTRATOR;
+use mariadb_messages::accounts::{SYSTEM_ACCOUNT, WITHHELD_PRIVILEGES};
 
 use super::schemas::is_system_database;
 use super::session::Restricted;

@@ -4,8 +4,9 @@ use std::ffi::{CStr, CString, c_int, c_uint, c_ulong, c_void};
 use std::io;
 use std::sync::LazyLock;
 
-use mariadb_messages::Role;
-use mariadb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX, SUPER};
+use innodb_messages::Role;
+use innodb_messages::accounts::{ADMINISTRATOR, RENAMED_ADMINISTRATOR, RESERVATION_PREFIX};
+use mariadb_messages::accounts::SUPER;
 
 use crate::symbols::function;
 use crate::thd::command_number;

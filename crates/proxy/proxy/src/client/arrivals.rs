@@ -35,7 +35,7 @@ const AGREEMENT_PAUSE: Duration = Duration::from_millis(10);
 #[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
 enum Arrived {
     Postgresql((Notes, DetachedSession)),
-    Mysql(CancelKey, mariadb_session::DetachedSession),
+    Mysql(CancelKey, innodb_session::DetachedSession),
 }
 
 impl Endpoint {
@@ -184,7 +184,7 @@ async fn beginning(link: &mut Link, protocol: Protocol) -> io::Result<(Connectio
             Frame::Begin { connection, session } => {
                 let decoded = match protocol {
                     Protocol::Postgresql => decode(&notes, &session).map(Arrived::Postgresql),
-                    Protocol::Mysql => mariadb_session::DetachedSession::decode(&session)
+                    Protocol::Mysql => innodb_session::DetachedSession::decode(&session)
                         .and_then(|session| Ok(Arrived::Mysql(decode_key(&notes)?, session))),
                 };
                 if decoded.is_err() {

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use innodb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
-use mariadb_session::DetachedSession;
+use innodb_session::DetachedSession;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};

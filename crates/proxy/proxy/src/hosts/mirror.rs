@@ -26,7 +26,7 @@ pub(crate) enum Portable {
     /// The same for a client of MariaDB. Its notes are its key, and its session holds the input.
     Mysql {
         key: CancelKey,
-        session: Box<mariadb_session::DetachedSession>,
+        session: Box<innodb_session::DetachedSession>,
     },
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Mirror {
     notes: Option<Vec<u8>>,
     checkpoint: DetachedSession,
     /// It takes the place of that checkpoint for a client of MariaDB.
-    mysql: Option<Box<mariadb_session::DetachedSession>>,
+    mysql: Option<Box<innodb_session::DetachedSession>>,
     /// Output has followed the checkpoint, or input after it was dropped.
     is_stale: bool,
     /// The forwarded input from `position` on.
@@ -133,7 +133,7 @@ impl Mirror {
                 let input = std::mem::take(&mut self.input);
                 return Ok(Effect::End(match self.notes.take() {
                     Some(notes) if self.mysql.is_some() => {
-                        let mut session = Box::new(mariadb_session::DetachedSession::decode(&state)?);
+                        let mut session = Box::new(innodb_session::DetachedSession::decode(&state)?);
                         session.push_input(&input);
                         Some(Portable::Mysql {
                             key: decode_key(&notes)?,

@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use mariadb_session::Checkpoint;
+use innodb_session::Checkpoint;
 use metadata_store::message::Instance;
 use pg_session::{Capture, Checkpoints, DetachedSession};
 use rustix::io::ioctl_fionread;
@@ -60,7 +60,7 @@ struct State {
     key: Option<CancelKey>,
     source: Option<Source>,
     /// The source for a client of MariaDB, and what that client had been sent before it came.
-    mysql: Option<(MysqlFile, mariadb_session::Checkpoints)>,
+    mysql: Option<(MysqlFile, innodb_session::Checkpoints)>,
     output_offset: u64,
     returned: Option<Vec<u8>>,
 }

@@ -22,7 +22,7 @@ use crate::model::tasks::Task;
 /// The parameter groups of each kind, without the default ones.
 pub(crate) const PARAMETER_GROUPS_MAX: usize = 200;
 
-/// Aurora MySQL's name for MariaDB's option, and that option.
+/// Aurora MySQL's name for the server's option, and that option.
 pub(super) const TIME_ZONE: (&str, &str) = ("time_zone", "default_time_zone");
 
 /// The parameter that sets the RPO of a global database. No server reads it.
@@ -144,8 +144,8 @@ impl Group {
         let pairs = own.map(
             |(name, entry)| match (self.engine, name == TIME_ZONE.0, entry.value.as_str()) {
                 // During an upgrade, an instance of an earlier release may not know any zone by its name.
-                (EngineName::Mariadb, true, "UTC") => (TIME_ZONE.1, "+00:00"),
-                (EngineName::Mariadb, true, zone) => (TIME_ZONE.1, zone),
+                (EngineName::Mariadb | EngineName::Mysql, true, "UTC") => (TIME_ZONE.1, "+00:00"),
+                (EngineName::Mariadb | EngineName::Mysql, true, zone) => (TIME_ZONE.1, zone),
                 (.., value) => (name.as_str(), value),
             },
         );
@@ -186,7 +186,7 @@ impl Group {
             if !value.eq_ignore_ascii_case(derived) {
                 refuse!(
                     "InvalidParameterValue",
-                    "{name} must be {derived}, because MariaDB derives it from {source}."
+                    "{name} must be {derived}, because the server derives it from {source}."
                 );
             }
         }
@@ -204,17 +204,18 @@ fn limit_of(engine: EngineName, name: &str) -> Option<usize> {
     match (engine, name) {
         (EngineName::Postgresql, "max_replication_slots") => Some(SLOTS_MAX),
         (EngineName::Postgresql, "max_wal_senders") => Some(CONNECTIONS_MAX),
-        (EngineName::Mariadb, "aurora_parallel_query") => Some(0),
+        (EngineName::Mariadb | EngineName::Mysql, "aurora_parallel_query") => Some(0),
         _ => None,
     }
 }
 
-/// For a parameter of Aurora MySQL that MariaDB derives from another one: that one, and its default.
+/// For a parameter of Aurora MySQL that the server derives from another one: that one, and its default.
 fn source_of(engine: EngineName, name: &str) -> Option<(&'static str, &'static str)> {
-    match name.rsplit_once('_').filter(|_| engine == EngineName::Mariadb)? {
+    match name.rsplit_once('_').filter(|_| engine != EngineName::Postgresql)? {
         ("character_set", "client" | "connection" | "database" | "results") => {
             Some(("character_set_server", "utf8mb4"))
         }
+        ("collation", "connection") if engine == EngineName::Mysql => Some(("collation_server", "utf8mb4_0900_ai_ci")),
         ("collation", "connection") => Some(("collation_server", "utf8mb4_general_ci")),
         _ => None,
     }

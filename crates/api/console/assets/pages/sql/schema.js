@@ -14,12 +14,14 @@ const COLUMNS_MAX = 5000;
 const columnsQuery = (/** @type {string} */ type, /** @type {string} */ hidden) =>
   `SELECT table_schema, table_name, column_name, ${type} FROM information_schema.columns
    WHERE table_schema NOT IN ('information_schema', ${hidden}) ORDER BY 1, 2, ordinal_position LIMIT ${COLUMNS_MAX}`;
+const MYSQL_SCHEMA = `SHOW DATABASES; ${columnsQuery("column_type", "'mysql', 'performance_schema', 'sys'")}`;
 
 /** The path keeps a user's operators from running with the privileges of the master user. */
 export const SCHEMA_QUERIES = {
   postgresql: `SET search_path = pg_catalog; SELECT datname FROM pg_database WHERE NOT datistemplate ORDER BY 1;
     ${columnsQuery("udt_name", "'pg_catalog'")}`,
-  mariadb: `SHOW DATABASES; ${columnsQuery("column_type", "'mysql', 'performance_schema', 'sys'")}`,
+  mariadb: MYSQL_SCHEMA,
+  mysql: MYSQL_SCHEMA,
 };
 
 /** @type {(engine: Cluster["engine"], schema: ScriptOutcome | ApiError | null, choose: (sql: string) => void) => View} */
@@ -28,7 +30,7 @@ export function schemaView(engine, schema, choose) {
   if (schema instanceof ApiError) return failure(schema);
   if (schema.error) return errorView(schema.error);
   const [databases, columns] = schema.results.slice(-2).map(({ rows }) => rows);
-  const quote = engine === "mariadb" ? "`" : '"';
+  const quote = engine === "postgresql" ? '"' : "`";
   const quoted = (/** @type {string | null} */ name) => `${quote}${name?.replaceAll(quote, quote + quote)}${quote}`;
   const tables = Map.groupBy(columns, ([namespace, table]) => `${quoted(namespace)}.${quoted(table)}`);
   const items = [...tables].map(([name, own]) =>

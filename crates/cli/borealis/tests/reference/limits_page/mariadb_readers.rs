@@ -1,6 +1,6 @@
 //! The limits of MariaDB's readers.
 
-use compute_mariadb::config;
+use compute_innodb::config;
 
 use super::fixed::Row;
 use super::quantities::{size, time};

@@ -117,7 +117,7 @@ struct NetworkArguments {
 #[derive(Args)]
 #[command(next_help_heading = "Fixed when the cluster is created")]
 struct CreationArguments {
-    /// postgresql, mariadb or mysql, which is MariaDB unless the version is 8.4 [default: postgresql]
+    /// postgresql, mariadb or mysql, which follows the version or the setting mysql-server [default: postgresql]
     #[arg(long, value_name = "ENGINE")]
     engine: Option<EngineName>,
     /// Such as 17, 17.10 (or later), 11.8 or 8.4 [default: newest PostgreSQL, or the system's MariaDB]
@@ -182,7 +182,7 @@ impl UpArguments {
         let creation = self.creation;
         Ok(StartHost {
             import: creation.import.source()?,
-            engine: creation.engine.map(|engine| engine.meant_with(creation.engine_version)),
+            engine: creation.engine,
             engine_version: creation.engine_version,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,

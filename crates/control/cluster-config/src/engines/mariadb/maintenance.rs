@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_records::engine_name::{MariadbMajor, Series};
-use compute_mariadb::maintenance::{self, LiveSettings, Session, account, master_user, rotation};
-use compute_postgresql::config::InstanceConfig;
+use compute_innodb::maintenance::{self, Session};
+use compute_mariadb::config::Config;
+use compute_mariadb::maintenance::{
+    LiveSettings, account, has_other_writers, master_user, replicated_session, rotation,
+};
 use control_api::instances::{MasterPrivileges, RotateMasterPassword, RotationStep, SetMasterUser};
 use control_api::require;
 
@@ -20,19 +23,13 @@ pub(super) struct Instance {
 }
 
 impl Instance {
-    pub(super) fn new(major: MariadbMajor, config: &InstanceConfig) -> Instance {
-        let folder = config.instance_directory();
+    pub(super) fn new(config: Config) -> Instance {
+        let (major, folder) = (config.server.major, config.folder());
         Instance {
             major,
             folder: folder.clone(),
-            session: Session::replicated(&folder),
-            settings: LiveSettings::new(
-                major,
-                config.directory.clone(),
-                folder,
-                super::parameters::memory(config),
-                super::parameters::source(config),
-            ),
+            session: replicated_session(&folder),
+            settings: LiveSettings::new(major, config.directory, folder, config.memory, config.settings),
         }
     }
 }
@@ -69,13 +66,13 @@ impl Maintenance for Instance {
             false => master_user::set_superuser(&self.session, &user.name, &user.password)?,
         }
         if let Some(database) = &user.database {
-            master_user::create_database(&self.session, database)?;
+            self.session.create_database(database)?;
         }
         Ok(())
     }
 
     fn administrator(&mut self) -> Result<&'static str> {
-        Ok(account::administrator(&self.session)?)
+        Ok(maintenance::administrator(&self.session)?)
     }
 
     fn rotate_password(&mut self, request: &RotateMasterPassword, grace: Duration) -> Result<Option<String>> {
@@ -98,7 +95,7 @@ impl Maintenance for Instance {
     }
 
     fn check_upgrade(&mut self) -> Result<()> {
-        require!(!maintenance::has_other_writers(&self.folder)?, InvalidState, "the cluster has several writers";
+        require!(!has_other_writers(&self.folder)?, InvalidState, "the cluster has several writers";
             "start it with `--writers 1`, upgrade it, and add the others again");
         Ok(())
     }

@@ -4,20 +4,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use cluster_records::layout::Layout;
-use compute::capacity::CapacityFile;
-use compute::memory::Room;
-use compute_innodb::options::size;
-use compute_mariadb::config::MemorySource;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::Programs;
 use compute_mariadb::settings::early_release::{PERMISSION, PROVISIONAL, Switch};
-use compute_mariadb::settings::{AUDIT_PREFIX, InstanceSettings, InstanceSource, refusal};
+use compute_mariadb::settings::{AUDIT_PREFIX, refusal};
 use compute_mariadb::time_zones::Zone;
-use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::parallel_query;
 use control_api::audit::SqlClass;
@@ -25,7 +19,8 @@ use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
 use super::audit;
-use crate::engines::{OF_HOST, ParameterRules, require_boolean, run_trial};
+use crate::engines::option_files::parameters::{check_value, is_of_host};
+use crate::engines::{OF_HOST, ParameterRules, run_trial};
 
 /// A bootstrap run crashes if it reads the variables of replication. The second pattern lists those that have an option, although
 /// the table shows none.
@@ -59,29 +54,6 @@ const ARGUMENTS: [&str; 8] = [
 const SWITCHES: [Switch; 2] = [PERMISSION, PROVISIONAL];
 
 pub(in crate::engines) struct Rules(pub(in crate::engines) Programs);
-
-/// Reads an instance's class and parameters whenever its server needs them.
-pub(super) fn source(config: &InstanceConfig) -> InstanceSource {
-    let config = config.clone();
-    Arc::new(move || {
-        let managed = config.latest_managed();
-        InstanceSettings {
-            memory_bytes: managed.usable_bytes(),
-            lines: lines(&managed.parameters),
-        }
-    })
-}
-
-/// What the instance's buffer pool is sized from.
-pub(super) fn memory(config: &InstanceConfig) -> MemorySource {
-    MemorySource {
-        is_additional: config.cluster_key.is_some(),
-        range_max: config.range_max.clone(),
-        name: config.name.clone(),
-        local_readers: config.local_readers.clone(),
-        capacity: CapacityFile::beside(&config.status_socket()),
-    }
-}
 
 impl ParameterRules for Rules {
     fn has_audit_extension(&self) -> bool {
@@ -125,19 +97,7 @@ impl ParameterRules for Rules {
             }
             fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
         };
-        // The server takes any other word for off.
-        if definition.data_type == DataType::Boolean {
-            require_boolean(name, value)?;
-        }
-        if name == "innodb_buffer_pool_size" {
-            let fits = |bytes| 16 << 20 <= bytes && Room::of_host().is_none_or(|room| bytes <= room.bytes);
-            require!(
-                size(value).is_some_and(fits),
-                InvalidArgument,
-                "{name} is a size between 16M and the host's memory"
-            );
-        }
-        Ok(())
+        check_value(name, value, definition)
     }
 
     fn objections(&self, parameters: &Parameters, scratch: &Path, _: &Path) -> Result<Vec<String>> {
@@ -191,13 +151,4 @@ fn definition_of(switch: &Switch) -> Definition {
         is_static: false,
         refusal: None,
     }
-}
-
-fn is_of_host(Definition { name, data_type, .. }: &Definition) -> bool {
-    let is_path = name.starts_with("ssl_")
-        || ["_file", "filename", "dir", "_priv"]
-            .iter()
-            .any(|end| name.ends_with(end));
-    (is_path && *data_type == DataType::String)
-        || ["extra_port", "skip_grant_tables", "proxy_protocol_networks"].contains(&name.as_str())
 }

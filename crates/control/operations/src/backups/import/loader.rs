@@ -7,8 +7,9 @@ use sql_client::{Outcome, ScriptError, ScriptSession};
 use sql_dump::{Action, INITIAL_SETTINGS, Report, Step, Syntax};
 
 /// The session must outlast a slow source, and no default of the server may hide a warning.
-const SETTINGS: &str = "SET wait_timeout = 31536000, idle_transaction_timeout = 0, idle_write_transaction_timeout = 0, \
-                        max_statement_time = 0, max_error_count = 1024";
+/// Only MariaDB runs the first comment, and only MySQL the second.
+const SETTINGS: &str = "SET wait_timeout = 31536000, max_error_count = 1024 \
+    /*M! , idle_transaction_timeout = 0, idle_write_transaction_timeout = 0, max_statement_time = 0 */ /*!80400 , max_execution_time = 0 */";
 /// Dumps turn the strict mode off, so these are warnings: a null, a number, a character or a length did not fit its column.
 const ALTERED_VALUES: [&str; 6] = ["1048", "1263", "1264", "1366", "1406", "1977"];
 /// `WARN_DATA_TRUNCATED`, which is also given for the empty value of an `ENUM`, although that is loaded correctly.

@@ -1,9 +1,10 @@
 //! `cluster create`: a cluster that is empty, or that imports a stock PostgreSQL.
 
 use anyhow::Result;
+use cluster_config::agent_settings::AgentConfig;
 use cluster_config::installed;
 use cluster_config::setup::{additional, writers};
-use cluster_records::engine_name::{EngineFacts, Feature, Series};
+use cluster_records::engine_name::{EngineFacts, Series};
 use cluster_records::layout::Layout;
 use compute::config::READERS_MAX;
 use control_api::clusters::{CreateCluster, CreatedCluster};
@@ -16,7 +17,7 @@ use crate::transfer::import::{self, Import};
 impl Change for CreateCluster {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let (creation, source) = prepare(context, self)?;
-        let series = Series::new(self.engine, creation.major);
+        let series = Series::new(creation.engine, creation.major);
         Ok(match source {
             Some(_) => creation.plan(),
             None => Plan::new(format!("create the empty {series} cluster {}", self.options.name)),
@@ -30,7 +31,8 @@ impl Change for CreateCluster {
 }
 
 fn prepare(context: &Context<'_>, request: &CreateCluster) -> Result<(Creation, Option<Source>)> {
-    let CreateCluster { options, engine, .. } = request;
+    let (options, usual) = (&request.options, AgentConfig::load(context.home)?.mysql_server);
+    let engine = request.engine.meant_with(request.engine_version, usual);
     additional::check(context.home, &options.name, options.port)?;
     let readers_count = request.readers_count.unwrap_or(engine.facts().default_readers_count);
     require!(
@@ -38,21 +40,18 @@ fn prepare(context: &Context<'_>, request: &CreateCluster) -> Result<(Creation, 
         LimitExceeded,
         "a cluster has at most {READERS_MAX} readers"
     );
-    if readers_count != 0 {
-        engine.require(Feature::Readers)?;
-    }
-    let find = |source| Import::find(context, source, *engine, request.engine_version);
+    let find = |source| Import::find(context, source, engine, request.engine_version);
     let import = request.import.as_ref().map(find).transpose()?;
     let version = request
         .engine_version
         .or(import.as_ref().map(|import| import.series().version()));
-    let series = installed::choose(context.home, *engine, version)?;
+    let series = installed::choose(context.home, engine, version)?;
     let (origin, content) = match &import {
         Some(import) => (import.origin(), Content::Import { readers_count }),
         None => ("an empty cluster".to_owned(), Content::Empty { readers_count }),
     };
     let writers_count = request.writers_count;
-    writers::check_count(*engine, writers_count.unwrap_or(1), request.readers_count)?;
+    writers::check_count(engine, writers_count.unwrap_or(1), request.readers_count)?;
     let creation = Creation {
         writers_count,
         ..Creation::new(context, options, series, true, origin, content)?

@@ -3,10 +3,11 @@
 use std::io::ErrorKind;
 
 use anyhow::Result;
+use cluster_config::agent_settings::AgentConfig;
 use cluster_config::engines;
 use cluster_config::installed::{self, Installed};
 use cluster_config::setup::region;
-use cluster_records::engine_name::{EngineFacts, EngineName, Feature, Series};
+use cluster_records::engine_name::{Dialect, EngineFacts, EngineName, Feature, Series};
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
@@ -54,7 +55,7 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     let runs_instances = hosts.map_or(!is_join, |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
     let existing = cluster.as_ref().map(Cluster::series);
-    let engine = engine(request, existing)?;
+    let engine = engine(home, request, existing)?;
     require!(
         !is_join || request.writers.is_none(),
         Unsupported,
@@ -99,14 +100,14 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
 /// The first cluster's engine and version, which are the `existing` ones if those are known. Fails unless this host can run them.
 pub(super) fn series(context: &Context<'_>, request: &StartHost, existing: Option<Series>) -> Result<Series> {
     let (engine, wanted) = (
-        engine(request, existing)?,
+        engine(context.home, request, existing)?,
         request.engine_version.or(existing.map(Series::version)),
     );
     Installed::for_start(context.home, context.libraries)?.choose(engine, wanted)
 }
 
 /// The first cluster's engine, which is the `existing` one if that is known. Refuses options that it cannot have.
-fn engine(request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
+fn engine(home: &Layout, request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
     require!(
         request.readers <= Some(READERS_MAX),
         LimitExceeded,
@@ -117,8 +118,16 @@ fn engine(request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
         InvalidArgument,
         "--ports: a range of at least {PORTS_COUNT_MIN} ports"
     );
-    let engine = existing.map(Series::engine).or(request.engine).unwrap_or_default();
-    if let Some(wanted) = request.engine.filter(|wanted| *wanted != engine) {
+    let usual = match existing.map(Series::engine) {
+        Some(engine) if engine.dialect() == Dialect::Mysql => engine,
+        _ if request.engine == Some(EngineName::Mysql) => AgentConfig::load(home)?.mysql_server,
+        _ => EngineName::Mariadb,
+    };
+    let wanted = request
+        .engine
+        .map(|engine| engine.meant_with(request.engine_version, usual));
+    let engine = existing.map(Series::engine).or(wanted).unwrap_or_default();
+    if let Some(wanted) = wanted.filter(|wanted| *wanted != engine) {
         fail!(InvalidArgument, "the cluster runs {}, not {}", engine.facts().title, wanted.facts().title;
             "leave out --engine; `borealis cluster create NAME --engine ENGINE` adds a cluster with another engine");
     }
@@ -128,9 +137,6 @@ fn engine(request: &StartHost, existing: Option<Series>) -> Result<EngineName> {
     }
     if let Some(count) = request.writers.filter(|_| existing.is_some()) {
         cluster_config::setup::writers::check_count(engine, count, request.readers)?;
-    }
-    if Some(0) < request.readers {
-        engine.require(Feature::Readers)?;
     }
     if !request.creation.initdb_arguments.is_empty() {
         engine.require(Feature::Initdb)?;

@@ -11,11 +11,10 @@ use std::io;
 use super::{departure, total_order};
 use crate::patches::Stock;
 use crate::replication::definitions::is_ddl;
-use crate::replication::server::raise;
 use crate::replication::unrepeatable::{self, CREATE_TABLE, Executed};
 use crate::restrictions::session::statement_of;
 use crate::symbols::function;
-use crate::thd::{Session, THD};
+use crate::thd::{Session, THD, raise};
 
 const PROVIDER: &CStr = c"_ZTVN5wsrep18wsrep_provider_v26E";
 const CLIENT_SERVICE: &CStr = c"_ZTV20Wsrep_client_service";

@@ -11,13 +11,14 @@ use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+use innodb_library::replication::identifier;
+
 use super::total_order::{self, Failure};
 use crate::instance::locked;
 use crate::patches::Stock;
-use crate::replication::server::{identifier, raise};
 use crate::symbols::function;
 use crate::tables::{self, Share};
-use crate::thd::{Session, THD, is_galera_applier};
+use crate::thd::{Session, THD, is_galera_applier, raise};
 use crate::{audit, calls, series};
 
 /// The words of a `sequence_definition`, with which a `SEQUENCE` begins.

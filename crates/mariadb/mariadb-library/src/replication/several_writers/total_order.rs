@@ -5,9 +5,8 @@ use std::ffi::{c_char, c_int, c_uint};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::replication::server::raise;
 use crate::symbols::function;
-use crate::thd::{Session, THD};
+use crate::thd::{Session, THD, raise};
 use crate::{maintenance, threads};
 
 /// Only the global form of `wsrep_on` also registers a local session with Galera.

@@ -8,8 +8,8 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use innodb_messages::maintenance;
 use innodb_messages::socket::LOGIN_RULES;
-use mariadb_messages::maintenance;
 use metadata_store::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use innodb_messages::socket::RESUMED_CLIENT;
-use mariadb_session::{DetachedSession, Fate, PinReason};
+use innodb_session::{DetachedSession, Fate, PinReason};
 use metadata_store::message::Instance;
 use pg_session::fields;
 use pg_session::record::Ring;

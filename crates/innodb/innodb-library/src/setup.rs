@@ -1,0 +1,24 @@
+//! What the instance has told this server.
+
+use std::sync::OnceLock;
+
+use innodb_messages::{Role, Setup};
+
+use crate::instance;
+
+static SETUP: OnceLock<Setup> = OnceLock::new();
+
+/// Connects to the instance.
+pub fn begin(setup: Setup) {
+    instance::connect(SETUP.get_or_init(|| setup).folder.clone());
+}
+
+/// For code that runs only in a server with an instance.
+pub fn setup() -> &'static Setup {
+    SETUP.get().expect("it is set before the instance")
+}
+
+/// `None` without an instance.
+pub fn role() -> Option<Role> {
+    SETUP.get().map(|setup| setup.role)
+}

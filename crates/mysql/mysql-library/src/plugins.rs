@@ -1,0 +1,57 @@
+//! MySQL's declarations of built-in plugins. One that joins them needs no file, and cannot be uninstalled.
+
+use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
+
+use innodb_library::calls;
+use innodb_library::symbols::find;
+
+/// The number of all permissive licenses.
+const PERMISSIVE_LICENSE: c_int = 2;
+
+/// The declaration of a plugin.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(crate) struct Plugin {
+    pub(crate) kind: c_int,
+    /// The descriptor that belongs to its kind.
+    pub(crate) descriptor: *mut c_void,
+    name: *const c_char,
+    author: *const c_char,
+    description: *const c_char,
+    license: c_int,
+    callbacks: [usize; 3],
+    version: c_uint,
+    status_variables: usize,
+    pub(crate) variables: *const c_void,
+    rest: [usize; 2],
+}
+
+/// Adds a plugin. Must run after MySQL's static data is complete, and before it registers its plugins.
+///
+/// The list of built-in modules has no free place, so the declaration of the CSV engine is replaced by one of both plugins.
+pub(crate) fn add(kind: c_int, descriptor: *mut c_void, name: &'static CStr, description: &'static CStr) {
+    let csv = find::<Plugin>(c"builtin_csv_plugin");
+    // SAFETY: both lists are static, writable data that ends with null, and the process has one thread. Zeros end a module.
+    unsafe {
+        let places = [c"mysql_mandatory_plugins", c"mysql_optional_plugins"].map(find::<*mut Plugin>);
+        let mut places = places.into_iter().flat_map(|list| {
+            (0..)
+                .map(move |index| list.add(index))
+                .take_while(|place| !(**place).is_null())
+        });
+        let Some(place) = places.find(|place| **place == csv) else {
+            calls::end("this MySQL has no built-in CSV engine")
+        };
+        let own = Plugin {
+            kind,
+            descriptor,
+            name: name.as_ptr(),
+            author: c"Borealis".as_ptr(),
+            description: description.as_ptr(),
+            license: PERMISSIVE_LICENSE,
+            version: 0x0100,
+            ..std::mem::zeroed()
+        };
+        *place = Box::into_raw(Box::new([*csv, own, std::mem::zeroed()])).cast();
+    }
+}

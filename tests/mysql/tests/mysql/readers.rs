@@ -1,0 +1,106 @@
+//! Readers stay equal to the writer, whatever fails and whatever an account tries.
+
+use anyhow::{Context, Result, ensure};
+use harness::exposition::scrape;
+use harness::{Cluster, SOON};
+use mariadb_tests::readers::{endpoint, instances, renewals, wait_until_equal};
+use mariadb_tests::{Address, Connection};
+
+use crate::{error_of, replace_writer, sql, up};
+
+const SHOP: &str = "CREATE DATABASE shop; USE shop; CREATE TABLE t (n INT PRIMARY KEY) AS SELECT 1 AS n;
+    CREATE TABLE myisam (n INT) ENGINE = MyISAM; CREATE PROCEDURE wipe() DROP TABLE t";
+const ON_READER: [&str; 13] = [
+    "DELETE FROM t",
+    "DROP DATABASE shop",
+    "CALL wipe()",
+    "CREATE USER intruder",
+    "SET PASSWORD = 'other'",
+    "STOP REPLICA",
+    "RESET REPLICA ALL",
+    "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1' FOR CHANNEL 'other'",
+    "BINLOG ''",
+    "SET GLOBAL super_read_only = OFF",
+    "SET GLOBAL replica_exec_mode = IDEMPOTENT",
+    "SET gtid_next = ANONYMOUS",
+    "TABLE myisam",
+];
+const ON_WRITER: [&str; 3] = [
+    "SET binlog_format = STATEMENT",
+    "SET GLOBAL binlog_row_image = MINIMAL",
+    "SET binlog_transaction_compression = ON",
+];
+const ROWS: &str = "SELECT COUNT(*), SUM(n) FROM shop.t";
+
+#[test]
+fn a_reader_follows_through_kills_and_a_backtrack_and_no_account_makes_it_differ() -> Result<()> {
+    let Some(cluster) = up("y-readers", &[("innodb_buffer_pool_size", "16M")])? else {
+        return Ok(());
+    };
+    let url = cluster.url();
+    assert_eq!(sql(url, &format!("{SHOP}; SELECT @@log_bin"))?, "0");
+    cluster.borealis(&["reader", "add"])?;
+    let (reader, status) = (instances(&cluster)?.remove(0), cluster.status()?);
+    for (server, attempts) in [(&reader, &ON_READER[..]), (&Address::of(url)?, &ON_WRITER)] {
+        let mut session = Connection::open(server)?;
+        session.rows("USE shop")?;
+        for attempt in attempts {
+            assert_eq!(session.attempt(attempt)?, Err(1290), "{attempt}");
+        }
+    }
+    assert_eq!(
+        reader.sql("CREATE TEMPORARY TABLE shop.own AS SELECT @@innodb_read_only; TABLE shop.own")?,
+        "1"
+    );
+    // The changed pages do not fit into the buffer pool.
+    sql(url, "USE shop; INSERT myisam VALUES (1); FLUSH BINARY LOGS; CREATE TABLE wide (n INT PRIMARY KEY)
+        WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 900) SELECT n, REPEAT(MD5(n), 900) AS body FROM s")?;
+    wait_until_equal(&cluster, "CHECKSUM TABLE shop.wide")?;
+    let reasons = renewals(&cluster, "reader-1")?;
+    ensure!(reasons.iter().all(|why| why.contains("lags")), "{reasons:?}");
+    a_commit_waits_for_storage_once(&cluster)?;
+
+    let mut session = Connection::open(&endpoint(&cluster)?)?;
+    for (number, order) in [&["kill", "writer"][..], &["kill", "reader-1"], &["failover"]]
+        .into_iter()
+        .enumerate()
+    {
+        match order {
+            [_, "reader-1"] => drop(cluster.borealis(order)?),
+            _ => replace_writer(&cluster, order)?,
+        }
+        sql(
+            url,
+            &format!("INSERT shop.t (n) VALUES (1000 + {number}); ALTER TABLE shop.t ADD c{number} INT"),
+        )?;
+        wait_until_equal(&cluster, &format!("{ROWS} WHERE c{number} IS NULL"))?;
+        assert_eq!(session.attempt("DELETE FROM shop.t")?, Err(1290));
+    }
+    cluster.borealis(&[
+        "backtrack",
+        "--to",
+        status["volume"]["durable_lsn"].as_str().context("an LSN")?,
+    ])?;
+    assert_eq!(endpoint(&cluster)?.sql(ROWS)?, "1\t1");
+    sql(url, "INSERT shop.t VALUES (2)")?;
+    wait_until_equal(&cluster, ROWS)?;
+    cluster.wait_for("the reader endpoint", SOON, |_| {
+        Ok(endpoint(&cluster)?.sql("SELECT @@read_only")? == "1")
+    })?;
+    ensure!(error_of(endpoint(&cluster)?.sql("TABLE shop.myisam")).contains("Readers have only InnoDB tables"));
+    Ok(())
+}
+
+fn a_commit_waits_for_storage_once(cluster: &Cluster) -> Result<()> {
+    const COMMITS_COUNT: u32 = 200;
+    let writer = cluster.writer()?;
+    let count =
+        || anyhow::Ok(scrape(writer["metrics"].as_str().context("an address")?)?.total("volume_flush_bytes_count"));
+    let (mut session, before) = (Connection::open(&Address::of(cluster.url())?)?, count()?);
+    for number in 0..COMMITS_COUNT {
+        session.rows(&format!("INSERT shop.t VALUES (10 + {number})"))?;
+    }
+    let per_commit = (count()? - before) / f64::from(COMMITS_COUNT);
+    ensure!((1.0..1.5).contains(&per_commit), "a commit takes {per_commit} flushes");
+    Ok(())
+}
