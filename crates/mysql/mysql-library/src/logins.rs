@@ -2,7 +2,7 @@
 //!
 //! Invariant: a client without TLS is never asked for its token.
 
-use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong};
 use std::io;
 use std::ptr::null;
 use std::sync::OnceLock;
@@ -14,8 +14,7 @@ use innodb_library::{audit, iam, sessions};
 use login_messages::TokenLogin;
 
 use crate::plugins::{self, Plugin};
-use crate::system_variables::Shown;
-use crate::thd::{Session, Text, name, session};
+use crate::thd::{Session, Text, has_tls, name};
 
 const ACCEPTED: c_int = -1;
 const REFUSED: c_int = 1;
@@ -27,8 +26,6 @@ const PASSWORD_PLUGINS: [&CStr; 3] = [
 ];
 /// The challenge for a session from another server, whose response counts for nothing.
 const NO_CHALLENGE: &[u8; 21] = b"borealisnochallenge!\0";
-/// The room for the value of a status variable.
-const STATUS_BYTES: usize = 2048;
 
 type Authenticate = unsafe extern "C" fn(*mut Connection, *mut Login) -> c_int;
 
@@ -157,26 +154,6 @@ unsafe extern "C" fn check_token(connection: *mut Connection, login: *mut Login)
         let is_admitted =
             admit(Connection::socket(connection), user) && iam::verify_token(TokenLogin::new(user, name(c"ip"), token));
         if is_admitted { ACCEPTED } else { REFUSED }
-    }
-}
-
-/// Evaluates the status variable `Ssl_version`, because the plugin interface does not tell whether a connection has TLS.
-fn has_tls() -> bool {
-    type Show = unsafe extern "C" fn(Session, &mut Shown, *mut u8) -> c_int;
-    let list = find::<Shown>(c"status_vars");
-    // SAFETY: the list ends with a variable without a name. The value of this one is a function, which stores a C string in its place.
-    unsafe {
-        let mut variables = (0..)
-            .map(|index| list.add(index).read())
-            .take_while(|variable| !variable.name.is_null());
-        let found = variables.find(|variable| CStr::from_ptr(variable.name) == c"Ssl_version");
-        found.zip(session()).is_some_and(|(mut version, session)| {
-            let show =
-                std::mem::transmute::<*const c_void, Show>(std::mem::replace(&mut version.value, c"".as_ptr().cast()));
-            let mut room = [0; STATUS_BYTES];
-            show(session, &mut version, room.as_mut_ptr());
-            *version.value.cast::<u8>() != 0
-        })
     }
 }
 

@@ -56,9 +56,9 @@ pub(crate) struct Assignment {
 
 /// Something that `SHOW` shows.
 #[repr(C)]
-pub(crate) struct Shown {
-    pub(crate) name: *const c_char,
-    pub(crate) value: *const c_void,
+struct Shown {
+    name: *const c_char,
+    value: *const c_void,
     kind: c_int,
     scope: c_int,
 }

@@ -13,6 +13,8 @@ pub(crate) use innodb_library::thd::{Commands, Session};
 const UNSUPPORTED: c_uint = 1235;
 /// `ER_OPTION_PREVENTS_STATEMENT`, which `read_only` also raises.
 const PREVENTED: c_uint = 1290;
+/// `VIO_TYPE_SSL`.
+const TLS: c_int = 4;
 /// Among the flags of a kind of statement, the one that all DDL has.
 const IMPLICIT_COMMIT: c_uint = 1 << 6;
 
@@ -38,6 +40,7 @@ pub(crate) struct Accessors {
     pub(crate) is_in_transaction: unsafe extern "C" fn(Session) -> bool,
     pub(crate) skips_binlog: unsafe extern "C" fn(Session) -> bool,
     pub(crate) statement: unsafe extern "C" fn(Session) -> Text,
+    transport: unsafe extern "C" fn(Session) -> c_int,
     commits_implicitly: unsafe extern "C" fn(Session, c_uint) -> bool,
     /// The index of the first word of its database's name.
     database_at: usize,
@@ -60,6 +63,7 @@ pub(crate) static THD: LazyLock<Accessors> = LazyLock::new(|| unsafe {
         is_in_transaction: function(c"_Z36thd_in_active_multi_stmt_transactionPK3THD"),
         skips_binlog: function(c"_ZNK3THD31is_current_stmt_binlog_disabledEv"),
         statement: function(c"_Z16thd_query_unsafeP3THD"),
+        transport: function(c"_ZNK3THD12get_vio_typeEv"),
         commits_implicitly: function(c"_Z27stmt_causes_implicit_commitPK3THDj"),
         database_at: find_database(),
         context: function(c"_Z24thd_get_security_contextP3THDPP16Security_context"),
@@ -92,6 +96,12 @@ pub(crate) fn session() -> Option<Session> {
 pub(crate) fn is_replica() -> bool {
     // SAFETY: the session is this thread's.
     session().is_some_and(|session| unsafe { (THD.is_replica)(session) } != 0)
+}
+
+/// Whether this thread's client has begun TLS.
+pub(crate) fn has_tls() -> bool {
+    // SAFETY: the session is this thread's.
+    session().is_some_and(|session| unsafe { (THD.transport)(session) } == TLS)
 }
 
 /// # Safety

@@ -45,7 +45,7 @@ const RESULTS: [(&str, Result<&str, u16>, usize); 14] = [
     ("SELECT lambda_async('f', '{}')", Ok("NULL"), 1),
     ("SELECT COUNT(*) FROM t WHERE lambda_sync('f', '1') = 1", Ok("3"), 3),
     (
-        "SELECT a, a FROM (SELECT lambda_sync('f', id) a FROM t WHERE id = 2) x",
+        "SELECT /*+ NO_MERGE(x) */ a, a FROM (SELECT lambda_sync('f', id) a FROM t WHERE id = 2) x",
         Ok("2\t2"),
         1,
     ),

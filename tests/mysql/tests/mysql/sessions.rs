@@ -8,7 +8,8 @@ use mysql::prelude::Queryable;
 
 use crate::{connect, error_of, functions, replace_writer, sql, up};
 
-const SHOP: &str = "CREATE DATABASE shop; CREATE DATABASE `läden`; USE shop; CREATE TABLE t (n INT AUTO_INCREMENT PRIMARY KEY);
+const SHOP: &str =
+    "CREATE DATABASE shop; CREATE DATABASE `läden`; USE shop; CREATE TABLE t (n INT AUTO_INCREMENT PRIMARY KEY);
     CREATE TABLE undone (n INT); CREATE TABLE plain (n INT) ENGINE = MyISAM;
     CREATE ROLE clerk; CREATE PROCEDURE sets() SET group_concat_max_len = 77;
     GRANT clerk TO admin";
