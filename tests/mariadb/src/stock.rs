@@ -39,6 +39,8 @@ impl Stock {
         let mut arguments = vec![
             "--no-defaults".to_owned(),
             format!("--datadir={}/data", folder.display()),
+            // A server that starts removes the temporary tables of all others in that folder.
+            format!("--tmpdir={}", folder.display()),
         ];
         arguments.extend(rustix::process::geteuid().is_root().then(|| "--user=root".to_owned()));
         let account = ["--skip-test-db", "--auth-root-authentication-method=normal"];

@@ -109,7 +109,8 @@ impl Server {
         let mut command = Command::new(&self.program);
         command
             .arg("--no-defaults")
-            .arg(format!("--datadir={}", self.data_directory().display()));
+            .arg(format!("--datadir={}", self.data_directory().display()))
+            .env("TMPDIR", &self.directory);
         command
             .args(self.settings.split(' '))
             .stderr(File::create(self.directory.join("log"))?);

@@ -255,9 +255,34 @@ pub fn install_for_bench() -> Result<()> {
 
 /// The drivers that `drivers` tries.
 pub fn install_drivers() -> Result<()> {
-    install_all(&[DRIVERS])?;
+    install_all(&[DRIVERS, NPM])?;
     let arguments = ["install", "--silent", "--no-save", "--prefix", "target/drivers", "pg@8"];
     steps::run(&[], "npm", &arguments)
+}
+
+/// What `applications` runs. Two of Debian's packages are only unpacked, because WordPress would start a web server.
+pub fn install_applications() -> Result<()> {
+    const FOLDER: &str = "target/applications";
+    install_all(&[APPLICATIONS, MARIADB, NPM])?;
+    let unpack = format!(
+        "mkdir -p {FOLDER} && cd {FOLDER} && apt-get -qq download wordpress percona-toolkit && for file in *.deb; do dpkg -x $file .; done"
+    );
+    steps::run(&[], "sh", &["-c", &unpack])?;
+    steps::run(
+        &[],
+        "npm",
+        &["install", "--silent", "--no-save", "--prefix", FOLDER, "mysql2@3"],
+    )?;
+    steps::python(&[
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--upgrade",
+        "--target",
+        &format!("{FOLDER}/python"),
+        "mysql-connector-python==9.*",
+    ])
 }
 
 /// The extensions that `extensions` tries.

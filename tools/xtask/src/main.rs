@@ -62,6 +62,7 @@ usage: cargo xtask COMMAND
                  (--source DIR: a source tree of PostgreSQL 15, if apt has none; --compare: also every page; SUITE …: only these)
   extensions     build, then extensions that users bring, on a cluster: create, load, index, evict, restart, change, check
                  (EXTENSION …: only these; those that are packages of their own are installed first)
+  applications   build, then WordPress, Django and two drivers write to MySQL through a failover, a crash and a schema change
   drivers        build, then tenants on six drivers share few backends, through failovers and kills (--count N of each)
   up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
@@ -129,6 +130,7 @@ fn main() -> Result<()> {
         ["drivers", options @ ..] => dependencies::install_drivers()
             .and_then(|()| build::workspace())
             .and_then(|()| steps::built("drivers", options)),
+        ["applications"] => dependencies::install_applications().and_then(|()| with_mysql("applications", &[])),
         ["up", options @ ..] => up::run(options),
         ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
         ["demo-hosts", options @ ..] => dependencies::install_for_hosts()
@@ -156,16 +158,22 @@ fn bench(options: &[&str]) -> Result<()> {
     if matches!(options.first(), Some(&("mariadb" | "mysql"))) {
         dependencies::install_for_mariadb_tests()?;
     }
-    build::workspace()?;
     if matches!(options.first(), Some(&("mysql" | "zones-mysql"))) {
-        let folder = dependencies::provide_mysql()?.display().to_string();
-        return steps::run(
-            &[(test_support::MYSQL_VARIABLE, &folder)],
-            &steps::program("bench"),
-            options,
-        );
+        return with_mysql("bench", options);
     }
+    build::workspace()?;
     steps::built("bench", options)
+}
+
+/// Builds the workspace, and runs one of its programs that needs MySQL.
+fn with_mysql(name: &str, options: &[&str]) -> Result<()> {
+    let folder = dependencies::provide_mysql()?.display().to_string();
+    build::workspace()?;
+    steps::run(
+        &[(test_support::MYSQL_VARIABLE, &folder)],
+        &steps::program(name),
+        options,
+    )
 }
 
 /// It runs on the newest version of PostgreSQL, which has the best prefetching, unless another one is selected.

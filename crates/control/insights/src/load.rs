@@ -83,7 +83,7 @@ fn select(cluster: &Cluster, mut request: GetLoad) -> Result<Selection> {
     require!(
         request.order != LoadOrder::Calls || counts_calls(cluster.engine),
         Unsupported,
-        "MariaDB does not count the calls of a query"
+        "the calls of a query are counted only for PostgreSQL"
     );
     // The history of a present instance includes that of the writers that it has replaced.
     let present = request

@@ -155,7 +155,7 @@ pub const CONSOLE: &[Need] = &[Need {
 
 /// Many machines have a Node.js that is not Debian's, so this is needed only if `npm` is not on the path.
 pub const NPM: &[Need] = &[Need {
-    what: "npm, for the console's linter and type checker",
+    what: "npm, for the console's linter and type checker and for drivers",
     files: &["/usr/bin/npm"],
     package: "npm",
 }];
@@ -245,21 +245,8 @@ pub const DRIVERS: &[Need] = &[
         files: &["/usr/lib/python3/dist-packages/sqlalchemy"],
         package: "python3-sqlalchemy",
     },
-    Need {
-        what: "Django",
-        files: &["/usr/lib/python3/dist-packages/django"],
-        package: "python3-django",
-    },
-    Need {
-        what: "npm, which has node-postgres",
-        files: &["/usr/bin/npm"],
-        package: "npm",
-    },
-    Need {
-        what: "Node.js",
-        files: &["/usr/bin/node"],
-        package: "nodejs",
-    },
+    DJANGO,
+    NODE,
     Need {
         what: "JDBC",
         files: &["/usr/share/java/postgresql.jar"],
@@ -278,6 +265,42 @@ pub const CONNECTOR_J: &[Need] = &[
     JAVA,
 ];
 
+/// What `applications` needs beside.
+pub const APPLICATIONS: &[Need] = &[
+    Need {
+        what: "PHP",
+        files: &["/usr/bin/php"],
+        package: "php-cli",
+    },
+    Need {
+        what: "PHP's driver for MySQL",
+        files: &["/usr/share/doc/php-mysql"],
+        package: "php-mysql",
+    },
+    Need {
+        what: "mysqlclient, below Django",
+        files: &["/usr/lib/python3/dist-packages/MySQLdb"],
+        package: "python3-mysqldb",
+    },
+    Need {
+        what: "Perl's driver for MySQL",
+        files: &["/usr/share/doc/libdbd-mysql-perl"],
+        package: "libdbd-mysql-perl",
+    },
+    DJANGO,
+    NODE,
+];
+
+const DJANGO: Need = Need {
+    what: "Django",
+    files: &["/usr/lib/python3/dist-packages/django"],
+    package: "python3-django",
+};
+const NODE: Need = Need {
+    what: "Node.js",
+    files: &["/usr/bin/node"],
+    package: "nodejs",
+};
 const JAVA: Need = Need {
     what: "Java's compiler",
     files: &["/usr/bin/javac"],

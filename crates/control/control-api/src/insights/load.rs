@@ -112,7 +112,7 @@ pub struct LoadGroup {
 pub struct QueryStatistics {
     /// The statement, with `?` in place of its literals.
     pub text: String,
-    /// Executions. MariaDB does not count them.
+    /// Executions. They are counted only for PostgreSQL.
     pub calls: Option<u64>,
     /// The measured time of an execution, including its commit. MariaDB has none.
     pub mean_latency_ms: Option<f64>,
