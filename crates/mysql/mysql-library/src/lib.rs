@@ -6,6 +6,7 @@
 //! | `aliases` | the other names under which builds of MySQL make those calls |
 //! | `tablespaces` | reads and writes of pages, and how a file becomes a tablespace |
 //! | `index_builds` | which pages InnoDB changes without redo |
+//! | `validation` | a shorter start with many tablespaces |
 //! | `commits` | one wait for a commit with the binlog |
 //! | `refusals` | statements and settings that would bypass the volume |
 //! | `statements`, `replication` | the hooks around each statement, and what keeps readers equal to the writer |
@@ -35,6 +36,7 @@ mod system_variables;
 mod tables;
 mod tablespaces;
 mod thd;
+mod validation;
 
 use std::ffi::{c_char, c_int};
 use std::io;
@@ -72,6 +74,7 @@ fn install(setup: &Setup) -> io::Result<()> {
     local_sessions::install();
     session_state::install();
     index_builds::install()?;
+    validation::install()?;
     commits::install()?;
     refusals::install()?;
     statements::install()?;

@@ -21,8 +21,8 @@ use mysql_log::page::seal;
 use rustix::fs::{MemfdFlags, fstat, ftruncate, memfd_create};
 use rustix::io::{Errno, Result, pwrite};
 
-use crate::index_builds;
 use crate::thd::refuse;
+use crate::{index_builds, validation};
 
 const PAGE: u64 = PAGE_BYTES as u64;
 /// On a tablespace's first page.
@@ -57,7 +57,12 @@ pub(crate) fn read(instance: &Instance, (handle, space): (c_int, u32), offset: u
     let rest = fstat(borrowed(handle))?.st_size.cast_unsigned().saturating_sub(offset);
     let (skipped, count) = ((offset % PAGE) as usize, rest.min(into.len() as u64) as usize);
     let mut pages = vec![[0; PAGE_BYTES]; (skipped + count).div_ceil(PAGE_BYTES)];
-    read(block_at(offset - skipped as u64)?, &mut pages)?;
+    let needed_count = if validation::needs_one_page() {
+        pages.len().min(1)
+    } else {
+        pages.len()
+    };
+    read(block_at(offset - skipped as u64)?, &mut pages[..needed_count])?;
     into[..count].copy_from_slice(&pages.as_flattened()[skipped..][..count]);
     Ok(count)
 }

@@ -72,7 +72,8 @@ fn serve(cluster: &Cluster, line: &str) -> Result<(Process, String)> {
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let server = Process(
         command(cluster, &line.replace("ADDRESS", &address.to_string()))
-            .stdout(Stdio::null()).stderr(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
             .spawn()?,
     );
     cluster.wait_for("the web server", SOON, |_| Ok(TcpStream::connect(address).is_ok()))?;
