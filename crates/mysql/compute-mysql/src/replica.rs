@@ -14,7 +14,7 @@ use crate::server::Running;
 use crate::server_log;
 
 /// They override the cluster's settings, in which replication means that from another server into the writer.
-const ARGUMENTS: [&str; 22] = [
+const ARGUMENTS: [&str; 23] = [
     "--super-read-only=ON",
     "--event-scheduler=OFF",
     "--init-replica=",
@@ -30,6 +30,8 @@ const ARGUMENTS: [&str; 22] = [
     "--replica-skip-errors=OFF",
     "--replica-type-conversions=",
     "--replica-parallel-workers=0",
+    // A retry would begin at the stored position, which the library does not update.
+    "--replica-transaction-retries=0",
     "--replica-compressed-protocol=OFF",
     "--replica-max-allowed-packet=1G",
     "--replica-net-timeout=31536000",

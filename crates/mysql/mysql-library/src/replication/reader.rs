@@ -59,6 +59,7 @@ static IS_REPLICATING: AtomicBool = AtomicBool::new(false);
 
 static MAP_TABLE: Stock<unsafe extern "C" fn(*mut c_void, u64, *const [Handler; 2]) -> c_int> = Stock::new();
 static ADVANCE: Stock<unsafe extern "C" fn(*mut c_void, u64, bool, bool) -> c_int> = Stock::new();
+static STORE_POSITION: Stock<unsafe extern "C" fn(*mut c_void, bool) -> c_int> = Stock::new();
 static POSITION: OnceLock<File> = OnceLock::new();
 
 pub(super) fn install(folder: &Path) -> io::Result<()> {
@@ -67,6 +68,7 @@ pub(super) fn install(folder: &Path) -> io::Result<()> {
     // SAFETY: the process has one thread, and the names of the symbols encode their arguments.
     unsafe {
         MAP_TABLE.wrap(c"_ZN13table_mapping9set_tableEyP5TABLE", map_table)?;
+        STORE_POSITION.wrap(c"_ZN14Rpl_info_table13do_flush_infoEb", store_position)?;
         ADVANCE.wrap(c"_ZN14Relay_log_info23inc_group_relay_log_posEybb", advance)
     }
 }
@@ -165,4 +167,14 @@ unsafe extern "C" fn advance(state: *mut c_void, position: u64, locks: bool, is_
         calls::end(format_args!("the reader's position cannot be written: {error}"));
     }
     error
+}
+
+/// The replication threads keep their positions only in memory. They never start again, and retry no transaction.
+unsafe extern "C" fn store_position(table: *mut c_void, is_forced: bool) -> c_int {
+    // SAFETY: the arguments are MySQL's.
+    if is_replica() {
+        0
+    } else {
+        unsafe { STORE_POSITION.get()(table, is_forced) }
+    }
 }
