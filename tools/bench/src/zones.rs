@@ -137,7 +137,7 @@ fn measure_all(system: &System, sizes: &Sizes, round: usize, report: &mut Report
                 Phase::Tpc => tpc::prewarm(system)?,
                 _ => data.prewarm(system.engine, &mut system.session(&data.database)?)?,
             }
-            if kind == Phase::FixedRates {
+            if kind == Phase::FixedRates || (kind == Phase::Writes && sizes.suite == Suite::Cached) {
                 let [first, second] = system.replicas(&data.database);
                 let mut replicas = [first.connect()?, second.connect()?];
                 (replicas.iter_mut()).try_for_each(|replica| data.prewarm(system.engine, replica))?;

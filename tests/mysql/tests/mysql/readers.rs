@@ -1,5 +1,7 @@
 //! Readers stay equal to the writer, whatever fails and whatever an account tries.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::{Cluster, SOON};
@@ -60,22 +62,7 @@ fn a_reader_follows_through_kills_and_a_backtrack_and_no_account_makes_it_differ
     ensure!(reasons.iter().all(|why| why.contains("lags")), "{reasons:?}");
     a_commit_waits_for_storage_once(&cluster)?;
 
-    let mut session = Connection::open(&endpoint(&cluster)?)?;
-    for (number, order) in [&["kill", "writer"][..], &["kill", "reader-1"], &["failover"]]
-        .into_iter()
-        .enumerate()
-    {
-        match order {
-            [_, "reader-1"] => drop(cluster.borealis(order)?),
-            _ => replace_writer(&cluster, order)?,
-        }
-        sql(
-            url,
-            &format!("INSERT shop.t (n) VALUES (1000 + {number}); ALTER TABLE shop.t ADD c{number} INT"),
-        )?;
-        wait_until_equal(&cluster, &format!("{ROWS} WHERE c{number} IS NULL"))?;
-        assert_eq!(session.attempt("DELETE FROM shop.t")?, Err(1290));
-    }
+    kills_under_load_leave_the_same_rows(&cluster)?;
     cluster.borealis(&[
         "backtrack",
         "--to",
@@ -103,4 +90,42 @@ fn a_commit_waits_for_storage_once(cluster: &Cluster) -> Result<()> {
     let per_commit = (count()? - before) / f64::from(COMMITS_COUNT);
     ensure!((1.0..1.5).contains(&per_commit), "a commit takes {per_commit} flushes");
     Ok(())
+}
+
+/// A reader starts amid commits. If it applied one twice or not at all, a table without a key would differ without an error.
+fn kills_under_load_leave_the_same_rows(cluster: &Cluster) -> Result<()> {
+    let (url, is_over) = (cluster.url(), AtomicBool::new(false));
+    sql(url, "CREATE TABLE shop.a (n INT); CREATE TABLE shop.b (n INT)")?;
+    let mut session = Connection::open(&endpoint(cluster)?)?;
+    let mut order = |round: usize| {
+        match round % 3 {
+            0 => replace_writer(cluster, &["kill", "writer"])?,
+            1 => drop(cluster.borealis(&["kill", "reader-1"])?),
+            _ => replace_writer(cluster, &["failover"])?,
+        }
+        sql(url, &format!("ALTER TABLE shop.t ADD c{round} INT"))?;
+        wait_until_equal(cluster, &format!("{ROWS} WHERE c{round} IS NULL"))?;
+        assert_eq!(session.attempt("DELETE FROM shop.t")?, Err(1290));
+        anyhow::Ok(())
+    };
+    std::thread::scope(|scope| {
+        for statement in [
+            "INSERT a VALUES (RAND() * 1e9)",
+            "INSERT b VALUES (1), (2)",
+            "RENAME TABLE a TO c, b TO a, c TO b; DO SLEEP(0.3)",
+        ] {
+            let is_over = &is_over;
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    // The kills make some of them fail.
+                    drop(sql(url, &format!("USE shop; {statement}; DO SLEEP(0.01)")));
+                }
+            });
+        }
+        let outcome = (0..test_support::scaled(3, 30)).try_for_each(&mut order);
+        is_over.store(true, Ordering::Relaxed);
+        outcome
+    })?;
+    assert_eq!(sql(url, "SELECT 1 FROM shop.a, shop.b LIMIT 1")?, "1");
+    wait_until_equal(cluster, "CHECKSUM TABLE shop.a, shop.b")
 }
