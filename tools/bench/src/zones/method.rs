@@ -70,7 +70,7 @@ pub fn paragraphs(sizes: &Sizes, systems: &mut [System]) -> Result<Vec<String>> 
          {SCANNED_ROWS_COUNT} rows. The load inserts {LOADED_ROWS_COUNT} rows with their primary key."
     );
     let lag = format!(
-        "Sustained writes run once, for {} s. The fixed rates use the smallest table, which is also prewarmed on the replicas. Replica lag is the time from the acknowledgment of a heartbeat \
+        "Sustained writes run once, for {} s. The fixed rates use the smallest table, which is also prewarmed on the replicas, as it is for MySQL's writes. Replica lag is the time from the acknowledgment of a heartbeat \
          until a query on a replica returns it, so it includes one query. A heartbeat follows {HEARTBEAT_PERIOD:?} after the previous one, and \
          each of these workloads begins when the replica has caught up.",
         SUSTAINED_FACTOR * seconds

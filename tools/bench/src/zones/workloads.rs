@@ -118,10 +118,7 @@ impl Workload {
     }
 
     pub fn belongs_to(self, suite: Suite) -> bool {
-        let is_cached = matches!(
-            self,
-            Workload::WriteOnly | Workload::WriteOnly64 | Workload::Commit | Workload::HotRow
-        );
+        let is_cached = matches!(self, Workload::WriteOnly | Workload::Commit | Workload::HotRow);
         self.suite() == suite || (suite == Suite::Cached && is_cached)
     }
 
