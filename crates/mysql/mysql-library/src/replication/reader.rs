@@ -171,10 +171,9 @@ unsafe extern "C" fn advance(state: *mut c_void, position: u64, locks: bool, is_
 
 /// The replication threads keep their positions only in memory. They never start again, and retry no transaction.
 unsafe extern "C" fn store_position(table: *mut c_void, is_forced: bool) -> c_int {
-    // SAFETY: the arguments are MySQL's.
     if is_replica() {
-        0
-    } else {
-        unsafe { STORE_POSITION.get()(table, is_forced) }
+        return 0;
     }
+    // SAFETY: the arguments are MySQL's.
+    unsafe { STORE_POSITION.get()(table, is_forced) }
 }
