@@ -1,4 +1,4 @@
-"""Inserts each line of the input with Connector/Python and a prepared statement, and prints `ok` or the error's number."""
+"""Inserts each input line with a prepared statement of Connector/Python, and prints `ok` or the error number."""
 
 import os
 import sys

@@ -52,7 +52,8 @@ const DDL: [&str; 20] = [
     "ALTER TABLE ticket FORCE",
 ];
 /// A table or an index exists already, or does not; a deadlock; the server is shutting down.
-const EXPECTED_ERRORS: [u16; 8] = [1050, 1060, 1061, 1091, 1146, 1213, 1053, 1927];
+/// A session that outlives its server also learns that its transaction was rolled back, or that its outcome is unknown.
+const EXPECTED_ERRORS: [u16; 9] = [1050, 1053, 1060, 1061, 1091, 1146, 1180, 1213, 1927];
 
 #[derive(Default)]
 struct Load {
