@@ -18,7 +18,8 @@ const ER_BAD_DB_ERROR: u16 = 1049;
 /// `ER_UNSUPPORTED_PS` and `ER_CANT_CHANGE_TX_CHARACTERISTICS`.
 const NOT_PREPARABLE: u16 = 1295;
 const IN_TRANSACTION: u16 = 1568;
-const FIRST_MARIADB_MAJOR: u16 = 10;
+/// MariaDB reports a later one, or 5.5.5.
+const MYSQL_MAJOR: u16 = 8;
 const JSON_QUERY: &str = "SELECT 1 FROM information_schema.check_constraints WHERE constraint_schema = ? AND table_name = ? AND check_clause = ?";
 
 pub(crate) struct Session {
@@ -91,10 +92,7 @@ impl Session {
         }
         drop(results);
         let mut first = first?;
-        if options.has_tables
-            && FIRST_MARIADB_MAJOR <= self.connection.server_version().0
-            && columns.iter().any(may_be_json)
-        {
+        if options.has_tables && self.connection.server_version().0 != MYSQL_MAJOR && columns.iter().any(may_be_json) {
             self.mark_json(&columns, &mut first.columns)?;
         }
         Ok(first)

@@ -187,6 +187,11 @@ impl<C: Channel> Session<C> {
         server.is_stopping() || (can_move && server.is_recalled())
     }
 
+    /// Whether the proxy takes it over once the server has closed its socket.
+    pub fn is_released(&self) -> bool {
+        matches!(self.mode, Mode::Released)
+    }
+
     /// Whether it has begun on a reader. It then stays read-only on any server.
     pub fn is_read_only(&self) -> bool {
         self.profile.login.is_read_only

@@ -1,6 +1,7 @@
 //! Readers stay equal to the writer, whatever fails and whatever an account tries.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
@@ -126,6 +127,13 @@ fn kills_under_load_leave_the_same_rows(cluster: &Cluster) -> Result<()> {
         is_over.store(true, Ordering::Relaxed);
         outcome
     })?;
+    cluster.borealis(&["stop", "reader-1"])?;
+    assert_eq!(session.rows("SELECT @@read_only")?, ["0"]);
+    cluster.borealis(&["start", "reader-1"])?;
+    let began = Instant::now();
+    while session.rows("SELECT @@read_only, SLEEP(0.05)")? != ["1\t0"] {
+        ensure!(began.elapsed() < SOON, "the session does not return to the reader");
+    }
     assert_eq!(sql(url, "SELECT 1 FROM shop.a, shop.b LIMIT 1")?, "1");
     wait_until_equal(cluster, "CHECKSUM TABLE shop.a, shop.b")
 }

@@ -187,6 +187,12 @@ impl Client {
         };
     }
 
+    /// Whether it is this thread's client, and goes back to the proxy.
+    pub(super) fn is_leaving(self: &Arc<Self>) -> bool {
+        Client::own().is_some_and(|own| Arc::ptr_eq(&own, self))
+            && self.with_session(|session, _| session.is_released()) == Some(true)
+    }
+
     pub(super) fn read(&self, into: &mut [u8]) -> Result<usize> {
         let read = self.with_session(|session, server| session.read(into, server));
         read.ok_or(Errno::BADF)?.map_err(|error| errno_of(&error))

@@ -126,10 +126,10 @@ fn wait_for_input(client: &Client, socket: &mut pollfd, timeout_ms: c_int) -> ru
     }
 }
 
-/// A shutdown of the server must not end the connections that the proxy keeps.
+/// A shutdown of the server must not end the connections that the proxy keeps. MySQL also calls this before it closes any socket.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn shutdown(socket: c_int, directions: c_int) -> c_int {
-    match Client::of(socket).filter(|client| client.is_followed() && is_shutting_down()) {
+    match Client::of(socket).filter(|client| client.is_followed() && (is_shutting_down() || client.is_leaving())) {
         Some(client) => {
             client.wake();
             0
