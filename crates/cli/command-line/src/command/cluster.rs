@@ -43,7 +43,7 @@ pub enum ClusterCommand {
     Create {
         #[command(flatten)]
         new: NewClusterArguments,
-        /// postgresql, mariadb or mysql, which follows the version or the setting mysql-server.
+        /// postgresql, mariadb or mysql (MariaDB unless 8.4 or mysql-server says so).
         #[arg(long, value_name = "ENGINE", default_value = "postgresql")]
         engine: EngineName,
         /// Such as 17, 17.10 (or later), 11.8 or 8.4 [default: newest PostgreSQL, or the system's MariaDB]

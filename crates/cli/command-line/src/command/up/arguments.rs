@@ -117,7 +117,7 @@ struct NetworkArguments {
 #[derive(Args)]
 #[command(next_help_heading = "Fixed when the cluster is created")]
 struct CreationArguments {
-    /// postgresql, mariadb or mysql, which follows the version or the setting mysql-server [default: postgresql]
+    /// postgresql, mariadb or mysql (MariaDB unless 8.4 or mysql-server says so) [default: postgresql]
     #[arg(long, value_name = "ENGINE")]
     engine: Option<EngineName>,
     /// Such as 17, 17.10 (or later), 11.8 or 8.4 [default: newest PostgreSQL, or the system's MariaDB]
