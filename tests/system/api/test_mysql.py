@@ -4,10 +4,13 @@ import os
 from unittest import mock
 
 import pytest
+import test_console
 import test_data
 import test_iam
 import test_insights
+from console import Console, chromium
 from installation import Installation, refused, until
+from playwright.sync_api import expect
 from test_master_users import Master
 
 pytestmark = pytest.mark.long
@@ -77,6 +80,19 @@ def test_types_and_procedures(borealis, cluster):
 
 def test_insights_show_row_locks(borealis, cluster):
     test_insights.test_mariadb_shows_row_locks_and_redo_without_logging_its_samples(borealis, cluster)
+
+
+def test_the_console_shows_every_page_and_runs_sql(borealis, cluster):
+    with chromium() as browser:
+        console = Console(browser, borealis)
+        console.sign_in()
+        for tab in test_console.TABS:
+            console.visit(f"clusters/my/{tab}")
+            assert console.page.get_by_role("alert").filter(has_text="Error:").all_inner_texts() == [], tab
+        console.visit("clusters/my/sql")
+        test_console.run_sql(console, "SELECT @@collation_server")
+        expect(console.card("Result 1")).to_contain_text("utf8mb4_0900_ai_ci")
+        assert console.errors == []
 
 
 def test_tokens_are_passwords(borealis, cluster):
