@@ -6,6 +6,22 @@ use std::cell::Cell;
 use std::ffi::c_int;
 
 use crate::read_lease::is_volume_full;
+use crate::thd::Commands;
+
+/// The statements whose tables may be refused more room.
+pub static STATEMENTS: Commands = Commands::named(&[
+    c"insert",
+    c"insert_select",
+    c"replace",
+    c"replace_select",
+    c"load",
+    c"update",
+    c"update_multi",
+    c"create_table",
+    c"create_index",
+    c"alter_table",
+    c"optimize",
+]);
 
 /// An empty table is smaller than this.
 const SMALL_BYTES_MAX: i64 = 1 << 20;

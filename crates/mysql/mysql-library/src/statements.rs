@@ -19,19 +19,6 @@ use crate::thd::{Commands, Session, prevent};
 const TABLE_IS_READ_ONLY: c_int = 165;
 const MOVED: &str = "This session began on a reader, and is read-only; use the cluster endpoint";
 
-static GROWING: Commands = Commands::named(&[
-    c"insert",
-    c"insert_select",
-    c"replace",
-    c"replace_select",
-    c"load",
-    c"update",
-    c"update_multi",
-    c"create_table",
-    c"create_index",
-    c"alter_table",
-    c"optimize",
-]);
 static PREPARE: Commands = Commands::named(&[c"prepare_sql"]);
 static OPEN_HANDLER: Commands = Commands::named(&[c"ha_open"]);
 
@@ -67,7 +54,7 @@ unsafe extern "C" fn execute(session: Session, is_first_level: bool) -> c_int {
             sessions::pin(PinReason::Lock);
         }
         let run = || {
-            growth::around(GROWING.has_statement_of(session), || {
+            growth::around(growth::STATEMENTS.has_statement_of(session), || {
                 EXECUTE.get()(session, is_first_level)
             })
         };

@@ -5,30 +5,16 @@ use std::ffi::c_int;
 use innodb_library::growth;
 
 use super::server::EXECUTE;
-use crate::thd::{Commands, Session};
+use crate::thd::Session;
 
 /// The system tablespace and the undo tablespaces have lower numbers.
 const FIRST_TABLE_SPACE: u32 = 4;
-
-static GROWING: Commands = Commands::named(&[
-    c"insert",
-    c"insert_select",
-    c"replace",
-    c"replace_select",
-    c"load",
-    c"update",
-    c"update_multi",
-    c"create_table",
-    c"create_index",
-    c"alter_table",
-    c"optimize",
-]);
 
 /// Runs a client's statement.
 pub(super) unsafe fn execute(session: Session, is_prepared: bool) -> c_int {
     // SAFETY: the arguments are MariaDB's, and the session is this thread's.
     unsafe {
-        growth::around(GROWING.has_statement_of(session), || {
+        growth::around(growth::STATEMENTS.has_statement_of(session), || {
             EXECUTE.get()(session, is_prepared)
         })
     }
