@@ -55,6 +55,21 @@ pub fn install_mariadb() -> Result<()> {
     install_all(&[MARIADB])
 }
 
+/// Fails unless `borealis engine install` will find a package manager for conda-forge. Debian has none.
+pub fn require_conda() -> Result<()> {
+    if ["micromamba", "mamba", "conda"]
+        .into_iter()
+        .find_map(version_of)
+        .is_none()
+    {
+        bail!(
+            "MySQL comes from conda-forge, and none of micromamba, mamba, conda is in PATH: install micromamba, which is a single \
+             file, as https://mamba.readthedocs.io describes, or name your own mysqld in BOREALIS_MYSQLD"
+        );
+    }
+    Ok(())
+}
+
 /// What the program needs on several hosts in namespaces.
 pub fn install_for_hosts() -> Result<()> {
     install_with_program(&[HOSTS])

@@ -10,10 +10,14 @@ use crate::{build, dependencies, steps};
 
 /// Builds, installs and runs `borealis up`. The last line says what PATH lacks, if `borealis` cannot be typed after that.
 pub fn run(options: &[&str]) -> Result<()> {
-    dependencies::install_for_program()?;
     let words = Vec::from_iter(options.iter().flat_map(|option| option.split(['=', '.'])));
     let has = |pair: [&str; 2]| words.windows(2).any(|found| found == pair);
     let is_mysql = has(["--engine", "mysql"]) && has(["--engine-version", "8"]);
+    let installs_mysql = is_mysql && env::var_os("BOREALIS_MYSQLD").is_none();
+    if installs_mysql {
+        dependencies::require_conda()?;
+    }
+    dependencies::install_for_program()?;
     if !is_mysql && (has(["--engine", "mysql"]) || has(["--engine", "mariadb"])) {
         dependencies::install_mariadb()?;
     }
@@ -35,7 +39,7 @@ pub fn run(options: &[&str]) -> Result<()> {
         "crates/cli/borealis",
     ];
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
-    if is_mysql && env::var_os("BOREALIS_MYSQLD").is_none() {
+    if installs_mysql {
         steps::built("borealis", &["engine", "install", "mysql"])?;
     }
     steps::built("borealis", &[&["up"], options].concat())?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use innodb_messages::maintenance::{FAILURE, SEPARATOR, SOCKET, SUCCESS};
 
-/// The way to an instance's the server.
+/// A session on an instance's server.
 #[derive(Clone)]
 pub struct Session {
     socket: PathBuf,
