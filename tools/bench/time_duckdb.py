@@ -1,4 +1,4 @@
-"""Times queries in DuckDB for `bench tpch`. The arguments are the rounds, the SQL that loads the data, and the queries.
+"""Times queries in DuckDB for the analytical benchmarks. The arguments are the rounds, the SQL that loads the data, and the queries.
 
 It prints JSON: for each query and round, the milliseconds of wall time and of CPU time.
 """
@@ -12,7 +12,7 @@ import duckdb
 
 def measure(connection: duckdb.DuckDBPyConnection, query: str) -> tuple[float, float]:
     wall, cpu = time.perf_counter(), time.process_time()
-    connection.execute(query).fetchall()
+    connection.sql(query).execute()
     return 1e3 * (time.perf_counter() - wall), 1e3 * (time.process_time() - cpu)
 
 

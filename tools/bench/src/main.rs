@@ -2,6 +2,7 @@
 //!
 //! Every system lives under the temporary directory.
 
+mod analytics;
 mod clients;
 mod cpu;
 mod disk;
@@ -29,7 +30,6 @@ mod stock;
 mod system;
 mod tables;
 mod time;
-mod tpch;
 mod transfer;
 mod zones;
 
@@ -38,6 +38,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Parser;
 
+use crate::analytics::{generated, tpch};
 use crate::zones::{Engine, Suite};
 
 /// Measures Borealis beside what a user would run instead.
@@ -114,6 +115,10 @@ enum Command {
     Models(models::Sizes),
     /// Parallel query on the 22 queries derived from TPC-H, beside stock PostgreSQL and DuckDB.
     Tpch(tpch::Sizes),
+    /// The same on the reports of a shop.
+    Dashboard(generated::Sizes),
+    /// The same on ClickBench's 43 queries with generated data. `BOREALIS_CLICKBENCH` must name a checkout of ClickBench.
+    Clickbench(generated::Sizes),
 }
 
 fn main() -> Result<()> {
@@ -149,5 +154,7 @@ fn main() -> Result<()> {
         Command::Serverless(sizes) => serverless::run(sizes),
         Command::Models(sizes) => models::run(sizes),
         Command::Tpch(sizes) => tpch::run(sizes),
+        Command::Dashboard(sizes) => generated::dashboard(sizes),
+        Command::Clickbench(sizes) => generated::clickbench(sizes),
     }
 }

@@ -152,7 +152,7 @@ fn bench(options: &[&str]) -> Result<()> {
         Some(&"global") => dependencies::install_for_hosts()?,
         Some(&"hosts") => dependencies::install_for_hosts_bench()?,
         Some(&"models") => dependencies::install_for_bench().and_then(|()| dependencies::install_for_models())?,
-        Some(&"tpch") => dependencies::install_for_tpch()?,
+        Some(&("tpch" | "dashboard" | "clickbench")) => dependencies::install_for_tpch()?,
         _ => dependencies::install_for_bench()?,
     }
     if matches!(options.first(), Some(&("mariadb" | "mysql"))) {

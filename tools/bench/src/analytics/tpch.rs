@@ -1,17 +1,15 @@
-//! Parallel query on the 22 queries derived from TPC-H, beside stock PostgreSQL and DuckDB. A different answer fails the run.
-
-mod analyst;
-mod duckdb;
-mod transactions;
+//! The 22 queries derived from TPC-H, with and without caches, and what parallel query costs short transactions.
 
 use std::fmt::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
-use harness::tpch::{Dataset, QUERIES_COUNT};
+use harness::tpch::{CREATE_TABLES, Dataset, QUERIES_COUNT};
 
-use self::analyst::{Analyst, Cost, DATABASE, Reference};
+use super::analyst::{Analyst, Cost, Reference};
+use super::pair::{Pair, cells};
+use super::{duckdb, transactions};
 use crate::cpu;
 use crate::machine::Machine;
 use crate::spread::{in_turns, median};
@@ -21,8 +19,6 @@ use crate::system::System;
 const TIMED_UNCACHED: [u8; 3] = [1, 6, 14];
 /// The query that runs beside commits. It gives the storage nodes the most work in a second.
 const SCAN_BESIDE_COMMITS: usize = 6;
-/// Stock gets the values that Borealis has chosen for these. Its counterpart of the page cache is the kernel's.
-const MEMORY_SETTINGS: [&str; 3] = ["shared_buffers", "effective_cache_size", "work_mem"];
 /// How long the idle cluster is observed.
 const IDLE_TIME: Duration = Duration::from_secs(5);
 
@@ -50,87 +46,28 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let mut queries = dataset.queries();
     let scan = queries[SCAN_BESIDE_COMMITS - 1].sql.clone();
     queries.retain(|query| sizes.queries.is_empty() || sizes.queries.contains(&query.number));
-    let limits = duckdb::measure(&dataset, &queries, sizes.rounds.into())?;
-
-    let (ours, mut stock) = (System::ours()?, System::local()?);
-    let memory = copy_memory_settings(&ours, &mut stock)?;
-    for system in [&ours, &stock] {
-        load(system, &dataset)?;
-    }
+    let load = CREATE_TABLES.to_owned() + &dataset.copy_statements().join(";");
+    let limits = duckdb::measure(&load, &queries, sizes.rounds.into())?;
+    let pair = Pair::start(|psql| dataset.load(psql))?;
     drop(dataset);
     let mut report = format!(
         "The workload is derived from TPC-H, and its results are not comparable to published TPC-H results. Scale {}, with primary keys \
-         and an index on `lineitem (l_partkey, l_suppkey)`. Both servers have {memory}, and PostgreSQL's defaults for parallel workers \
-         and JIT. CPU time is that of all processes, including the storage nodes. Medians of {} alternating rounds.\n",
-        sizes.scale, sizes.rounds
+         and an index on `lineitem (l_partkey, l_suppkey)`. {}",
+        sizes.scale,
+        pair.method(sizes.rounds.into())
     );
     let references = Vec::from_iter(queries.into_iter().map(Reference::new));
     let mut add = |section: String| {
         println!("{section}");
         report += &section;
     };
-    add(cached(&stock, &ours, &references, &limits, sizes)?);
+    add(pair.compare(&references, &limits, sizes.rounds.into())?);
+    let Pair { ours, stock, .. } = pair;
     add(idle(&ours));
     drop(stock);
     add(uncached(&ours, &references, sizes)?);
     add(transactions::measure(&ours, &scan, sizes.rounds.into(), sizes.seconds)?);
     machine.publish("Parallel query", &report)
-}
-
-/// Returns the settings as the report shows them.
-fn copy_memory_settings(ours: &System, stock: &mut System) -> Result<String> {
-    let mut shown = Vec::new();
-    for name in MEMORY_SETTINGS {
-        let value = ours.sql(DATABASE, &format!("SHOW {name}"))?;
-        stock.sql(DATABASE, &format!("ALTER SYSTEM SET {name} = '{value}'"))?;
-        shown.push(format!("`{name} = {value}`"));
-    }
-    // This restarts the server.
-    stock.forget(DATABASE)?;
-    Ok(shown.join(", "))
-}
-
-/// The largest relation is read last, so that it is in shared buffers even if not everything fits.
-fn load(system: &System, dataset: &Dataset) -> Result<()> {
-    let began = Instant::now();
-    dataset.load(|command| system.sql(DATABASE, command))?;
-    system.sql(
-        DATABASE,
-        "CHECKPOINT; CREATE EXTENSION pg_prewarm;
-         SELECT pg_prewarm(oid) FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'i') ORDER BY relpages",
-    )?;
-    cpu::wait_for_rest(system.directory());
-    println!("  {}: loaded in {:.0?}", system.name(), began.elapsed());
-    Ok(())
-}
-
-fn cached(stock: &System, ours: &System, references: &[Reference], limits: &[Cost], sizes: &Sizes) -> Result<String> {
-    let mut report = "\n## Cached\n\nTimes are in milliseconds. A speedup is stock's time divided by that of Borealis.\n\n\
-        | Query | Stock, wall | Borealis, wall | Speedup, wall | Stock, CPU | Borealis, CPU | Speedup, CPU | DuckDB, wall | DuckDB, CPU |\n\
-        |---|---:|---:|---:|---:|---:|---:|---:|---:|\n"
-        .to_owned();
-    let mut write_row = |name: &str, [stock, ours, limit]: [Cost; 3]| {
-        writeln!(
-            report,
-            "| {name} | {} | {:.0} | {:.0} |",
-            cells(stock, ours),
-            limit.wall_ms,
-            limit.cpu_ms
-        )
-    };
-    let (stock, ours) = (Analyst::stock(stock)?, Analyst::borealis(ours, "on")?);
-    let mut rows = Vec::new();
-    for (reference, &limit) in references.iter().zip(limits) {
-        // The first round begins with stock, whose answer becomes the reference.
-        let rounds = in_turns(sizes.rounds.into(), [&stock, &ours], |analyst| {
-            analyst.run_cached(reference)
-        })?;
-        let [stock, ours] = Cost::summarize(&rounds, median);
-        write_row(&format!("Q{}", reference.query.number), [stock, ours, limit])?;
-        rows.push([stock, ours, limit]);
-    }
-    write_row("Geometric mean", Cost::summarize(&rows, geometric_mean))?;
-    Ok(report)
 }
 
 fn idle(ours: &System) -> String {
@@ -182,16 +119,4 @@ fn uncached(ours: &System, references: &[Reference], sizes: &Sizes) -> Result<St
         references.len()
     )?;
     Ok(report)
-}
-
-/// Six cells: both wall times and their ratio, and the same for CPU time.
-fn cells(baseline: Cost, ours: Cost) -> String {
-    let pairs = [(baseline.wall_ms, ours.wall_ms), (baseline.cpu_ms, ours.cpu_ms)];
-    pairs
-        .map(|(baseline, ours)| format!("{baseline:.0} | {ours:.0} | **{:.2}**", baseline / ours))
-        .join(" | ")
-}
-
-fn geometric_mean(values: &[f64]) -> f64 {
-    (values.iter().map(|value| value.ln()).sum::<f64>() / values.len() as f64).exp()
 }

@@ -1,6 +1,7 @@
 //! A session that times queries and checks their answers.
 
 use std::cell::OnceCell;
+use std::collections::HashSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -34,6 +35,8 @@ pub struct Cost {
 pub struct Reference {
     pub query: Query,
     rows: OnceCell<Vec<String>>,
+    /// If `LIMIT` may choose among ties, a later answer only has to have as many rows, and none but these.
+    candidates: Option<HashSet<String>>,
 }
 
 /// One session with one system.
@@ -76,7 +79,26 @@ impl Reference {
         Reference {
             query,
             rows: OnceCell::new(),
+            candidates: None,
         }
+    }
+
+    /// For a query that may end with `LIMIT n` or `LIMIT n OFFSET m`, and whose order has ties.
+    pub fn with_ties(query: Query, stock: &System) -> Result<Reference> {
+        let Some((unlimited, limit)) = query.sql.rsplit_once(" LIMIT ") else {
+            return Ok(Reference::new(query));
+        };
+        let all = match unlimited.contains(" ORDER BY ") {
+            true => format!(
+                "{unlimited} FETCH FIRST ({}) ROWS WITH TIES",
+                limit.replace("OFFSET", "+")
+            ),
+            false => unlimited.to_owned(),
+        };
+        Ok(Reference {
+            candidates: Some(HashSet::from_iter(stock.session(DATABASE)?.rows(&all, "\\N")?)),
+            ..Reference::new(query)
+        })
     }
 
     /// The order is ignored, because `ORDER BY` leaves ties in some queries.
@@ -91,7 +113,9 @@ impl Reference {
         );
         for (row, expected) in rows.iter().zip(expected) {
             ensure!(
-                row == expected,
+                self.candidates
+                    .as_ref()
+                    .map_or(row == expected, |all| all.contains(row)),
                 "the answer has the row\n{row}\nwhere stock's has\n{expected}"
             );
         }
@@ -117,6 +141,12 @@ impl<'a> Analyst<'a> {
             system,
             session,
         })
+    }
+
+    /// The output of `EXPLAIN ANALYZE`.
+    pub fn plan(&self, reference: &Reference) -> Result<String> {
+        self.session
+            .sql(&format!("EXPLAIN (ANALYZE, TIMING OFF) {}", reference.query.sql))
     }
 
     pub fn run_cached(&self, reference: &Reference) -> Result<Cost> {

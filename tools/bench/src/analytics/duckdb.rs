@@ -3,16 +3,16 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use harness::tpch::{CREATE_TABLES, Dataset, Query, python_program};
+use harness::tpch::{Query, python_program};
 
 use super::analyst::Cost;
 use crate::spread::median;
 
-/// The median cost of each query.
-pub fn measure(dataset: &Dataset, queries: &[Query], rounds_count: usize) -> Result<Vec<Cost>> {
+/// The median cost of each query, after the statements in `load`.
+pub fn measure(load: &str, queries: &[Query], rounds_count: usize) -> Result<Vec<Cost>> {
     let output = python_program("python")?
         .args(["tools/bench/time_duckdb.py", &rounds_count.to_string()])
-        .arg(CREATE_TABLES.to_owned() + &dataset.copy_statements().join(";"))
+        .arg(load)
         .args(queries.iter().map(|query| &query.sql))
         .stderr(Stdio::inherit())
         .output()
