@@ -8,6 +8,7 @@ use bytes::Bytes;
 use engine::Scanner;
 use pg_scan::answer::{Answer, PageOutcome};
 use pg_scan::context::Opening;
+use pg_scan::evaluator::Evaluator;
 use pg_scan::page::{AlignedPage, Page};
 use pg_scan::program::Program;
 use pg_scan::rows::Rows;
@@ -85,7 +86,8 @@ fn checked_scan(context: &[Bytes], compact_page: &[u8]) -> Option<Answer> {
     let program = Opening::decode(&context[0])
         .expect("the scanner has accepted it")
         .program;
-    let (answer, _) = Answer::decode(bytes, BLOCKS, &program.output).expect("the backend accepts the answer");
+    let evaluator = Evaluator::new(&program).expect("the scanner has accepted it");
+    let (answer, _) = Answer::decode(bytes, BLOCKS, evaluator.shape()).expect("the backend accepts the answer");
     // Overlapping tuples may have more datums than one page holds.
     unpacks(&answer, &program).then_some(answer)
 }

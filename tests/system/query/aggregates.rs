@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use harness::{Cluster, Major, Session, postgresql_major};
+use serde_json::Value;
 
 use super::answers::{Answer, Order, force, same_answer, same_rows};
 use super::pages::Pages;
@@ -106,12 +107,26 @@ const EVALUATED_QUERIES: &[&str] = &[
     "SELECT k, sum(x) FROM p WHERE id < 500 AND (SELECT true) GROUP BY k",
     "SELECT (SELECT sum(x) FROM p WHERE id < n) FROM unnest(ARRAY[10, -1, 2000]) n",
     "SELECT id % 4, avg(odd) FROM parent GROUP BY 1",
+    "SELECT count(DISTINCT i2), count(DISTINCT s) FILTER (WHERE b), sum(odd), count(DISTINCT price) + count(i2) FROM t",
+    "SELECT count(DISTINCT i2), sum(odd) FROM t WHERE id < 0",
+    "SELECT c, count(DISTINCT u), avg(odd), min(s) FROM t GROUP BY c HAVING count(DISTINCT i4) > 300 ORDER BY 2, 1",
+    "SELECT i2, count(DISTINCT i2), count(DISTINCT d) FROM t WHERE odd > 5 GROUP BY i2",
+    "SELECT k, count(DISTINCT id % 900), sum(x) FROM p GROUP BY k",
+    "SELECT * FROM generate_series(1, 3) k, LATERAL (SELECT b, count(DISTINCT i4 / k), sum(odd) FROM t GROUP BY b) i",
+    "SELECT id / 2, sum(x) FROM many GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT 50",
+    "SELECT e.s, date_trunc('day', t.tz), sum(t.odd), count(*) FROM t JOIN child e ON e.id = t.i2 WHERE e.id < 6 GROUP BY 1, 2",
+    "SELECT k, n, avg(x) FROM p LEFT JOIN (VALUES (1, 1), (1, 2), (2, 2)) v (k, n) USING (k) GROUP BY 1, 2",
+    "SELECT b, sum(odd) FROM t WHERE i2 IN (SELECT id FROM ONLY parent WHERE id < 4) GROUP BY b",
     "SELECT count(*), sum(x * key) FROM (SELECT id % 30000 AS key, sum(x) AS x FROM many GROUP BY 1) groups",
 ];
 
 const FAILING_QUERIES: &[&str] = &[
     "SELECT sum(10 / i2) FROM t",
     "SELECT count(i8 * 2) FROM t",
+    "SELECT count(DISTINCT 10 / i2) FROM t",
+    "SELECT i4, 1 / (count(*) - 1) FROM t GROUP BY i4 ORDER BY count(*) DESC LIMIT 1",
+    "SELECT 1 / (id - 2000) FROM t ORDER BY id LIMIT 1",
+    "SELECT sum((j ->> 'absent')::int), sum(s::int) FROM t",
     "SELECT avg(f8 * 1e160) FROM t",
     "SELECT count(*) FROM t GROUP BY (i4 * 20)::int2",
     "SELECT count(*) FROM t WHERE id = (SELECT id FROM t)",
@@ -130,6 +145,7 @@ fn aggregates_give_the_answers_of_the_executor() -> Result<()> {
     check_conditions(&session)?;
     check_queries(&session)?;
     check_parameters(&session)?;
+    check_reasons(&session)?;
     check_newer_features(&session)?;
     check_row_security(&session)
 }
@@ -222,7 +238,8 @@ fn check_queries(session: &Session) -> Result<()> {
     }
     for others in [
         "avg(f8), round(variance(f8))",
-        "count(DISTINCT i2)",
+        "sum(DISTINCT i2)",
+        "count(DISTINCT free)",
         "min(s COLLATE \"und-x-icu\")",
     ] {
         assert_eq!(
@@ -257,6 +274,46 @@ fn check_parameters(session: &Session) -> Result<()> {
     assert_eq!(Pages::of(session, "EXECUTE pruned (-1)")?.aggregate_scans, 0);
     let totals = same_rows(session, "SELECT total(n) FROM unnest(ARRAY[2, 0, 5]) n", Order::Exact)?;
     assert_eq!(totals, ["3499", "3000", "3796"]);
+    Ok(())
+}
+
+fn check_reasons(session: &Session) -> Result<()> {
+    for (query, reason) in [
+        (
+            "SELECT stddev(i4) FROM t",
+            "aggregation of t: the function stddev(integer) is not supported",
+        ),
+        (
+            "SELECT count(*) FROM t GROUP BY j",
+            "aggregation of t: the type jsonb is not supported",
+        ),
+        (
+            "SELECT count(*) FROM p GROUP BY ROLLUP (k)",
+            "aggregation of p: grouping sets are not supported",
+        ),
+        (
+            "SELECT id FROM t WHERE b AND s ~ 'a'",
+            "a condition on t: the function textregexeq(text,text) is not supported",
+        ),
+        (
+            "SELECT id FROM t ORDER BY s COLLATE folded LIMIT 1",
+            "limit on t: the collation \"folded\" does not compare bytes",
+        ),
+        (
+            "SELECT id FROM t WHERE b FOR SHARE",
+            "scan of t: the statement locks or changes rows, or is a cursor",
+        ),
+        (
+            "SELECT sum(i4 * i4) FROM t JOIN ONLY parent USING (id)",
+            "aggregation of t: the argument of an aggregate could fail for rows that the join removes",
+        ),
+    ] {
+        let plan = session.sql(&format!("EXPLAIN {query}"))?;
+        assert!(plan.contains(&format!("\nParallel Query Not Used: {reason}")), "{plan}");
+        let plans: Value = serde_json::from_str(&session.sql(&format!("EXPLAIN (ANALYZE, FORMAT JSON) {query}"))?)?;
+        assert_eq!(plans[0]["Parallel Query Not Used"][0], reason);
+    }
+    assert!(!session.sql("EXPLAIN SELECT sum(i4) FROM t")?.contains("Not Used"));
     Ok(())
 }
 
@@ -307,9 +364,13 @@ fn check_choice_by_cost(session: &Session) -> Result<()> {
     assert!(!session.sql(&format!("EXPLAIN ANALYZE {few_groups}"))?.contains("JIT"));
     session.sql("SET LOCAL jit = off")?;
     assert_eq!(
-        scans_count("SELECT id, sum(x) FROM many GROUP BY id")?,
+        check_evaluated(session, "SELECT id, sum(x) FROM many GROUP BY id")?.merges,
+        1
+    );
+    assert_eq!(
+        scans_count("SELECT x, sum(id) FROM many GROUP BY x")?,
         0,
-        "each row is a group"
+        "equal keys can differ, and each row is a group"
     );
     assert_eq!(
         scans_count("SELECT count(*) FROM p2b WHERE x = 2000")?,

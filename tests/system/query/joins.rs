@@ -161,7 +161,11 @@ fn obstacles(session: &Session) -> Result<()> {
         ),
         ("Hash Join", "guarded f JOIN few USING (n)"),
     ] {
-        unfiltered(session, node, &format!("SELECT count(*), sum(f.id) FROM {tables}"))?;
+        unfiltered(
+            session,
+            node,
+            &format!("SELECT count(*), bit_xor(f.id::int8) FROM {tables}"),
+        )?;
     }
     Ok(())
 }
@@ -231,12 +235,12 @@ fn costs(session: &Session) -> Result<()> {
 }
 
 fn parallel_hash(session: &Session) -> Result<()> {
-    const JOIN: &str = "SELECT count(*), sum(f.id) FROM facts f JOIN some_facts USING (n)";
+    const JOIN: &str = "SELECT count(*), bit_xor(f.id::int8) FROM facts f JOIN some_facts USING (n)";
     session.sql(PARALLEL)?;
     filtered(
         session,
         "Parallel Append",
-        "SELECT sum(f.id) FROM parts f JOIN some_facts USING (n)",
+        "SELECT bit_xor(f.id::int8) FROM parts f JOIN some_facts USING (n)",
     )?;
     for (setting, value, node) in [
         ("parallel_leader_participation", "on", "Parallel Hash Join"),

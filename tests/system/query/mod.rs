@@ -5,6 +5,7 @@ mod answers;
 mod differential;
 mod faults;
 mod joins;
+mod many_groups;
 mod pages;
 mod planner;
 mod scans;

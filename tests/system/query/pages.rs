@@ -13,7 +13,10 @@ pub struct Pages {
     pub row_scans: u64,
     /// The number of `Parallel Query Aggregate` nodes.
     pub aggregate_scans: u64,
-    /// How many nodes of either kind are parallel aware.
+    pub aggregate_scans_below_joins: u64,
+    /// The number of `Parallel Query Merge` nodes.
+    pub merges: u64,
+    /// How many scans are parallel aware.
     pub parallel_scans: u64,
     pub local: u64,
     pub in_storage: u64,
@@ -22,6 +25,8 @@ pub struct Pages {
     pub reasons: BTreeMap<String, u64>,
     pub storage_bytes: u64,
     pub rows_removed_by_bloom_filter: u64,
+    pub rows_removed_by_limit: u64,
+    pub groups_removed: u64,
 }
 
 impl Pages {
@@ -40,9 +45,16 @@ impl Pages {
     }
 
     fn add_node(&mut self, node: &Value) -> Result<()> {
+        let earlier_scans = self.aggregate_scans;
         for child in node["Plans"].as_array().into_iter().flatten() {
             self.add_node(child)?;
         }
+        if node["Join Type"].is_string() {
+            self.aggregate_scans_below_joins += self.aggregate_scans - earlier_scans;
+        }
+        self.merges += u64::from(node["Custom Plan Provider"] == "Parallel Query Merge");
+        self.rows_removed_by_limit += node["Rows Removed by Limit"].as_f64().unwrap_or(0.0) as u64;
+        self.groups_removed += node["Groups Removed by Filter or Limit"].as_f64().unwrap_or(0.0) as u64;
         match node["Custom Plan Provider"].as_str() {
             Some("Parallel Query") => self.row_scans += 1,
             Some("Parallel Query Aggregate") => self.aggregate_scans += 1,

@@ -243,7 +243,7 @@ fn check_local_only(session: &Session) -> Result<()> {
 
 fn check_left_alone(session: &Session) -> Result<()> {
     let is_stock =
-        |statement| -> Result<bool> { Ok(!session.sql(&format!("EXPLAIN {statement}"))?.contains("Parallel Query")) };
+        |statement| -> Result<bool> { Ok(!session.sql(&format!("EXPLAIN {statement}"))?.contains("Custom Scan")) };
     for statement in [
         "SELECT relname FROM pg_class",
         "SELECT xmin FROM item",

@@ -106,6 +106,19 @@ layout! { struct Branch { epoch, parent } }
 layout! { enum SegmentKind { 0 => Full, 1 => Tail } }
 layout! { enum Zone { 0 => A, 1 => B, 2 => C } }
 
+/// The lowest bit has the sign, so that a small magnitude takes few bytes.
+impl Element for i64 {
+    fn write(&self, out: &mut Writer) {
+        out.varint((self << 1 ^ self >> 63).cast_unsigned());
+    }
+
+    fn read(input: &mut Reader, of: &'static str) -> Result<Self, CodecError> {
+        input
+            .varint(of)
+            .map(|bits| (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed())
+    }
+}
+
 impl Element for EngineId {
     fn write(&self, out: &mut Writer) {
         out.bytes(self.name().as_bytes());

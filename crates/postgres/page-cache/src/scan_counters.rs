@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::memory::Memory;
 
 /// The names of `pg_scan::outcome::HandBack`, in its order. The library checks that both agree.
-pub const HAND_BACK_REASONS: [&str; 7] = [
+pub const HAND_BACK_REASONS: [&str; 8] = [
     "visibility",
     "toast",
     "numeric",
@@ -15,6 +15,7 @@ pub const HAND_BACK_REASONS: [&str; 7] = [
     "memory",
     "layout",
     "skipped",
+    "function",
 ];
 
 const WORDS_COUNT: usize = size_of::<ScanCounts>() / size_of::<u64>();

@@ -9,9 +9,21 @@ function! { fn AtEOXact_GUC(isCommit: bool, nestLevel: i32) }
 function! { fn BackendPidGetProc(pid: i32) -> *mut PGPROC }
 function! { fn BackgroundWorkerInitializeConnectionByOid(dboid: Oid, useroid: Oid, flags: u32) }
 function! { fn BackgroundWorkerUnblockSignals() }
+function! { fn BarrierArriveAndWait(barrier: *mut Barrier, wait_event_info: u32) -> bool }
+function! { fn BarrierAttach(barrier: *mut Barrier) -> i32 }
+function! { fn BarrierDetach(barrier: *mut Barrier) -> bool }
+function! { fn BarrierInit(barrier: *mut Barrier, num_workers: i32) }
 function! { fn BeginCopyFrom(pstate: *mut ParseState, rel: Relation, whereClause: *mut Node, filename: *const c_char, is_program: bool, data_source_cb: copy_data_source_cb, attnamelist: *mut List, options: *mut List) -> CopyFromState }
 function! { fn BeginTransactionBlock() }
 function! { fn BlessTupleDesc(tupdesc: TupleDesc) -> TupleDesc }
+function! { fn BufFileClose(file: *mut BufFile) }
+function! { fn BufFileCreateFileSet(fileset: *mut FileSet, name: *const c_char) -> *mut BufFile }
+function! { fn BufFileCreateTemp(interXact: bool) -> *mut BufFile }
+function! { fn BufFileOpenFileSet(fileset: *mut FileSet, name: *const c_char, mode: i32, missing_ok: bool) -> *mut BufFile }
+function! { fn BufFileRead(file: *mut BufFile, ptr: *mut c_void, size: usize) -> usize }
+function! { fn BufFileSeek(file: *mut BufFile, fileno_: i32, offset: off_t, whence: i32) -> i32 }
+function! { fn BufFileSize(file: *mut BufFile) -> i64 }
+function! { fn BufFileWrite(file: *mut BufFile, ptr: *mut c_void, size: usize) }
 function! { fn BufTableDelete(tagPtr: *mut BufferTag, hashcode: u32) }
 function! { fn BufTableHashCode(tagPtr: *mut BufferTag) -> u32 }
 function! { fn BufTableLookup(tagPtr: *mut BufferTag, hashcode: u32) -> i32 }
@@ -64,6 +76,7 @@ function! { fn ExecStoreAllNullTuple(slot: *mut TupleTableSlot) -> *mut TupleTab
 function! { fn ExecStoreMinimalTuple(mtup: MinimalTuple, slot: *mut TupleTableSlot, shouldFree: bool) -> *mut TupleTableSlot }
 function! { fn ExplainCloseGroup(objtype: *const c_char, labelname: *const c_char, labeled: bool, es: *mut ExplainState) }
 function! { fn ExplainOpenGroup(objtype: *const c_char, labelname: *const c_char, labeled: bool, es: *mut ExplainState) }
+function! { fn ExplainPropertyList(qlabel: *const c_char, data: *mut List, es: *mut ExplainState) }
 function! { fn ExplainPropertyText(qlabel: *const c_char, value: *const c_char, es: *mut ExplainState) }
 function! { fn ExplainPropertyUInteger(qlabel: *const c_char, unit: *const c_char, value: u64, es: *mut ExplainState) }
 function! { fn FetchPreparedStatement(stmt_name: *const c_char, throwError: bool) -> *mut PreparedStatement }
@@ -130,6 +143,8 @@ function! { fn MemoryContextSetParent(context: MemoryContext, new_parent: Memory
 function! { fn MemoryContextStrdup(context: MemoryContext, string: *const c_char) -> *mut c_char }
 function! { fn ModifyWaitEvent(set: *mut WaitEventSet, pos: i32, events: u32, latch: *mut Latch) }
 function! { fn NewGUCNestLevel() -> i32 }
+function! { fn OidFunctionCall1Coll(functionId: Oid, collation: Oid, arg1: Datum) -> Datum }
+function! { fn OidFunctionCall2Coll(functionId: Oid, collation: Oid, arg1: Datum, arg2: Datum) -> Datum }
 function! { fn OidFunctionCall3Coll(functionId: Oid, collation: Oid, arg1: Datum, arg2: Datum, arg3: Datum) -> Datum }
 function! { fn OidInputFunctionCall(functionId: Oid, str_: *mut c_char, typioparam: Oid, typmod: i32) -> Datum }
 function! { fn OidOutputFunctionCall(functionId: Oid, val: Datum) -> *mut c_char }
@@ -197,6 +212,9 @@ function! { fn SetConfigOption(name: *const c_char, value: *const c_char, contex
 function! { fn SetCurrentStatementStartTimestamp() }
 function! { fn SetLatch(latch: *mut Latch) }
 function! { fn SetUserIdAndSecContext(userid: Oid, sec_context: i32) }
+function! { fn SharedFileSetAttach(fileset: *mut SharedFileSet, seg: *mut dsm_segment) }
+function! { fn SharedFileSetDeleteAll(fileset: *mut SharedFileSet) }
+function! { fn SharedFileSetInit(fileset: *mut SharedFileSet, seg: *mut dsm_segment) }
 function! { fn ShmemInitStruct(name: *const c_char, size: usize, foundPtr: *mut bool) -> *mut c_void }
 function! { fn StartTransactionCommand() }
 function! { fn StartupReplicationSlots() }
@@ -213,6 +231,7 @@ function! { fn UnlockReleaseBuffer(buffer: Buffer) }
 function! { fn UnlockSharedObject(classid: Oid, objid: Oid, objsubid: u16, lockmode: LOCKMODE) }
 function! { fn UnlockTuple(relation: Relation, tid: ItemPointer, lockmode: LOCKMODE) }
 function! { fn UnregisterSnapshot(snapshot: Snapshot) }
+function! { fn UpdateChangedParamSet(node: *mut PlanState, newchg: *mut Bitmapset) }
 function! { fn UserAbortTransactionBlock(chain: bool) }
 function! { fn WaitEventSetWait(set: *mut WaitEventSet, timeout: i64, occurred_events: *mut WaitEvent, nevents: i32, wait_event_info: u32) -> i32 }
 function! { fn WaitForBackgroundWorkerShutdown(arg1: *mut BackgroundWorkerHandle) -> BgwHandleStatus::Type }
@@ -238,6 +257,7 @@ function! { fn addNSItemToQuery(pstate: *mut ParseState, nsitem: *mut ParseNames
 function! { fn addRangeTableEntryForRelation(pstate: *mut ParseState, rel: Relation, lockmode: i32, alias: *mut Alias, inh: bool, inFromCl: bool) -> *mut ParseNamespaceItem }
 function! { fn add_column_to_pathtarget(target: *mut PathTarget, expr: *mut Expr, sortgroupref: Index) }
 function! { fn add_new_column_to_pathtarget(target: *mut PathTarget, expr: *mut Expr) }
+function! { fn add_partial_path(parent_rel: *mut RelOptInfo, new_path: *mut Path) }
 function! { fn add_path(parent_rel: *mut RelOptInfo, new_path: *mut Path) }
 function! { fn add_to_flat_tlist(tlist: *mut List, exprs: *mut List) -> *mut List }
 function! { fn adjust_appendrel_attrs_multilevel(root: *mut PlannerInfo, node: *mut Node, child_relids: Relids, top_parent_relids: Relids) -> *mut Node }
@@ -248,6 +268,7 @@ function! { fn assign_expr_collations(pstate: *mut ParseState, expr: *mut Node) 
 function! { fn assign_synchronous_commit(newval: i32, extra: *mut c_void) }
 function! { fn before_shmem_exit(function: pg_on_exit_callback, arg: Datum) }
 function! { fn bms_add_member(a: *mut Bitmapset, x: i32) -> *mut Bitmapset }
+function! { fn bms_get_singleton_member(a: *const Bitmapset, member: *mut i32) -> bool }
 function! { fn bms_is_member(x: i32, a: *const Bitmapset) -> bool }
 function! { fn bms_next_member(a: *const Bitmapset, prevbit: i32) -> i32 }
 function! { fn bms_num_members(a: *const Bitmapset) -> i32 }
@@ -257,6 +278,7 @@ function! { fn clauselist_selectivity(root: *mut PlannerInfo, clauses: *mut List
 function! { fn coerce_to_boolean(pstate: *mut ParseState, node: *mut Node, constructName: *const c_char) -> *mut Node }
 function! { fn construct_array(elems: *mut Datum, nelems: i32, elmtype: Oid, elmlen: i32, elmbyval: bool, elmalign: c_char) -> *mut ArrayType }
 function! { fn contain_mutable_functions(clause: *mut Node) -> bool }
+function! { fn contain_subplans(clause: *mut Node) -> bool }
 function! { fn contain_volatile_functions(clause: *mut Node) -> bool }
 function! { fn copyObjectImpl(obj: *const c_void) -> *mut c_void }
 function! { fn copy_pathtarget(src: *mut PathTarget) -> *mut PathTarget }
@@ -272,10 +294,13 @@ function! { fn deconstruct_array(array: *mut ArrayType, elmtype: Oid, elmlen: i3
 function! { fn defGetString(def: *mut DefElem) -> *mut c_char }
 function! { fn dsm_attach(h: dsm_handle) -> *mut dsm_segment }
 function! { fn dsm_create(size: usize, flags: i32) -> *mut dsm_segment }
+function! { fn dsm_find_mapping(h: dsm_handle) -> *mut dsm_segment }
 function! { fn dsm_segment_address(seg: *mut dsm_segment) -> *mut c_void }
 function! { fn dsm_segment_handle(seg: *mut dsm_segment) -> dsm_handle }
+function! { fn equal(a: *const c_void, b: *const c_void) -> bool }
 function! { fn errposition(cursorpos: i32) -> i32 }
 function! { fn estimate_num_groups(root: *mut PlannerInfo, groupExprs: *mut List, input_rows: f64, pgset: *mut *mut List, estinfo: *mut EstimationInfo) -> f64 }
+function! { fn examine_variable(root: *mut PlannerInfo, node: *mut Node, varRelid: i32, vardata: *mut VariableStatData) }
 function! { fn exprCollation(expr: *const Node) -> Oid }
 function! { fn exprType(expr: *const Node) -> Oid }
 function! { fn exprTypmod(expr: *const Node) -> i32 }
@@ -286,15 +311,21 @@ function! { fn expression_tree_walker(node: *mut Node, walker: Option<unsafe ext
 function! { fn extract_actual_clauses(restrictinfo_list: *mut List, pseudoconstant: bool) -> *mut List }
 function! { fn fmgr_info(functionId: Oid, finfo: *mut FmgrInfo) }
 function! { fn forkname_to_number(forkName: *const c_char) -> ForkNumber::Type }
+function! { fn format_procedure(procedure_oid: Oid) -> *mut c_char }
+function! { fn format_type_be(type_oid: Oid) -> *mut c_char }
+function! { fn free_attstatsslot(sslot: *mut AttStatsSlot) }
 function! { fn func_volatile(funcid: Oid) -> c_char }
 function! { fn getBaseType(typid: Oid) -> Oid }
+function! { fn getBaseTypeAndTypmod(typid: Oid, typmod: *mut i32) -> Oid }
 function! { fn getTypeInputInfo(type_: Oid, typInput: *mut Oid, typIOParam: *mut Oid) }
 function! { fn getTypeOutputInfo(type_: Oid, typOutput: *mut Oid, typIsVarlena: *mut bool) }
 function! { fn get_agg_clause_costs(root: *mut PlannerInfo, aggsplit: AggSplit::Type, agg_costs: *mut AggClauseCosts) }
 function! { fn get_attgenerated(relid: Oid, attnum: AttrNumber) -> c_char }
+function! { fn get_attstatsslot(sslot: *mut AttStatsSlot, statstuple: HeapTuple, reqkind: i32, reqop: Oid, flags: i32) -> bool }
 function! { fn get_base_element_type(typid: Oid) -> Oid }
 function! { fn get_call_result_type(fcinfo: FunctionCallInfo, resultTypeId: *mut Oid, resultTupleDesc: *mut TupleDesc) -> TypeFuncClass::Type }
 function! { fn get_collation_isdeterministic(colloid: Oid) -> bool }
+function! { fn get_collation_name(colloid: Oid) -> *mut c_char }
 function! { fn get_database_name(dbid: Oid) -> *mut c_char }
 function! { fn get_database_oid(dbname: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_element_type(typid: Oid) -> Oid }
@@ -306,6 +337,7 @@ function! { fn get_func_namespace(funcid: Oid) -> Oid }
 function! { fn get_func_signature(funcid: Oid, argtypes: *mut *mut Oid, nargs: *mut i32) -> Oid }
 function! { fn get_func_support(funcid: Oid) -> RegProcedure }
 function! { fn get_guc_variables() -> *mut *mut config_generic }
+function! { fn get_hash_memory_limit() -> usize }
 function! { fn get_namespace_name(nspid: Oid) -> *mut c_char }
 function! { fn get_opcode(opno: Oid) -> RegProcedure }
 function! { fn get_opfamily_proc(opfamily: Oid, lefttype: Oid, righttype: Oid, procnum: i16) -> Oid }
@@ -314,8 +346,8 @@ function! { fn get_role_oid(rolename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_role_password(role: *const c_char, logdetail: *mut *const c_char) -> *mut c_char }
 function! { fn get_rolespec_oid(role: *const RoleSpec, missing_ok: bool) -> Oid }
 function! { fn get_share_path(my_exec_path_: *const c_char, ret_path: *mut c_char) }
+function! { fn get_sort_group_operators(argtype: Oid, needLT: bool, needEQ: bool, needGT: bool, ltOpr: *mut Oid, eqOpr: *mut Oid, gtOpr: *mut Oid, isHashable: *mut bool) }
 function! { fn get_sortgroupclause_expr(sgClause: *mut SortGroupClause, targetList: *mut List) -> *mut Node }
-function! { fn get_sortgroupref_clause_noerr(sortref: Index, clauses: *mut List) -> *mut SortGroupClause }
 function! { fn get_tablespace_oid(tablespacename: *const c_char, missing_ok: bool) -> Oid }
 function! { fn get_typisdefined(typid: Oid) -> bool }
 function! { fn get_typlenbyvalalign(typid: Oid, typlen: *mut i16, typbyval: *mut bool, typalign: *mut c_char) }
@@ -345,9 +377,10 @@ function! { fn is_projection_capable_plan(plan: *mut Plan) -> bool }
 function! { fn lappend(list: *mut List, datum: *mut c_void) -> *mut List }
 function! { fn lappend_int(list: *mut List, datum: i32) -> *mut List }
 function! { fn lappend_oid(list: *mut List, datum: Oid) -> *mut List }
+function! { fn list_concat_unique(list1: *mut List, list2: *const List) -> *mut List }
+function! { fn list_copy_head(oldlist: *const List, len: i32) -> *mut List }
 function! { fn list_delete_ptr(list: *mut List, datum: *mut c_void) -> *mut List }
 function! { fn list_insert_nth(list: *mut List, pos: i32, datum: *mut c_void) -> *mut List }
-function! { fn list_member(list: *const List, datum: *const c_void) -> bool }
 function! { fn load_external_function(filename: *const c_char, funcname: *const c_char, signalNotFound: bool, filehandle: *mut *mut c_void) -> *mut c_void }
 function! { fn load_file(filename: *const c_char, restricted: bool) }
 function! { fn log_newpage(rnode: *mut RelFileNode, forkNum: ForkNumber::Type, blk: BlockNumber, page: *mut c_char, page_std: bool) -> XLogRecPtr }
@@ -358,6 +391,7 @@ function! { fn makeConst(consttype: Oid, consttypmod: i32, constcollid: Oid, con
 function! { fn makeDefElem(name: *mut c_char, arg: *mut Node, location: i32) -> *mut DefElem }
 function! { fn makeNullConst(consttype: Oid, consttypmod: i32, constcollid: Oid) -> *mut Const }
 function! { fn makeString(str_: *mut c_char) -> *mut String }
+function! { fn makeTargetEntry(expr: *mut Expr, resno: AttrNumber, resname: *mut c_char, resjunk: bool) -> *mut TargetEntry }
 function! { fn makeVarFromTargetEntry(varno: i32, tle: *mut TargetEntry) -> *mut Var }
 function! { fn make_ands_implicit(clause: *mut Expr) -> *mut List }
 function! { fn make_parsestate(parentParseState: *mut ParseState) -> *mut ParseState }
@@ -387,10 +421,12 @@ function! { fn pg_database_ownercheck(db_oid: Oid, roleid: Oid) -> bool }
 function! { fn pg_detoast_datum(datum: *mut varlena) -> *mut varlena }
 function! { fn pg_detoast_datum_packed(datum: *mut varlena) -> *mut varlena }
 function! { fn pg_listening_channels(fcinfo: FunctionCallInfo) -> Datum }
+function! { fn pg_localtime(timep: *const pg_time_t, tz: *const pg_tz) -> *mut pg_tm }
 function! { fn pg_next_dst_boundary(timep: *const pg_time_t, before_gmtoff: *mut i64, before_isdst: *mut i32, boundary: *mut pg_time_t, after_gmtoff: *mut i64, after_isdst: *mut i32, tz: *const pg_tz) -> i32 }
 function! { fn pg_parse_query(query_string: *const c_char) -> *mut List }
 function! { fn pg_server_to_any(s: *const c_char, len: i32, encoding: i32) -> *mut c_char }
 function! { fn pg_tablespace_aclcheck(spc_oid: Oid, roleid: Oid, mode: AclMode) -> AclResult::Type }
+function! { fn pg_tzset(tzname_: *const c_char) -> *mut pg_tz }
 function! { fn pgstat_clear_snapshot() }
 function! { fn pgstat_fetch_stat_dbentry(dbid: Oid) -> *mut PgStat_StatDBEntry }
 function! { fn pgstat_fetch_stat_local_beentry(beid: i32) -> *mut LocalPgBackendStatus }
@@ -402,6 +438,8 @@ function! { fn pq_buffer_has_data() -> bool }
 function! { fn pqsignal(signo: i32, func: pqsigfunc) -> pqsigfunc }
 function! { fn proc_exit(code: i32) }
 function! { fn pstrdup(in_: *const c_char) -> *mut c_char }
+function! { fn pull_paramids(expr: *mut Expr) -> *mut Bitmapset }
+function! { fn pull_var_clause(node: *mut Node, flags: i32) -> *mut List }
 function! { fn pull_varattnos(node: *mut Node, varno: Index, varattnos: *mut *mut Bitmapset) }
 function! { fn raw_parser(str_: *const c_char, mode: RawParseMode::Type) -> *mut List }
 function! { fn relation_close(relation: Relation, lockmode: LOCKMODE) }
@@ -436,6 +474,7 @@ function! { fn tlist_member(node: *mut Expr, targetlist: *mut List) -> *mut Targ
 function! { fn transformExpr(pstate: *mut ParseState, expr: *mut Node, exprKind: ParseExprKind::Type) -> *mut Node }
 function! { fn try_relation_open(relationId: Oid, lockmode: LOCKMODE) -> Relation }
 function! { fn tuplestore_puttuple(state: *mut Tuplestorestate, tuple: HeapTuple) }
+function! { fn type_is_enum(typid: Oid) -> bool }
 function! { fn visibilitymap_clear(rel: Relation, heapBlk: BlockNumber, vmbuf: Buffer, flags: u8) -> bool }
 function! { fn visibilitymap_get_status(rel: Relation, heapBlk: BlockNumber, vmbuf: *mut Buffer) -> u8 }
 function! { fn visibilitymap_pin(rel: Relation, heapBlk: BlockNumber, vmbuf: *mut Buffer) }
@@ -447,6 +486,7 @@ pub const ACL_SELECT: u32 = 2;
 pub const ACL_USAGE: u32 = 256;
 pub const ALLOCSET_DEFAULT_INITSIZE: u32 = 8192;
 pub const ALLOCSET_SMALL_INITSIZE: u32 = 1024;
+pub const ATTSTATSSLOT_VALUES: u32 = 1;
 pub const AccessExclusiveLock: u32 = 8;
 pub const AccessShareLock: u32 = 1;
 pub const Anum_pg_collation_collcollate: u32 = 8;
@@ -463,6 +503,7 @@ pub const BGW_NEVER_RESTART: i32 = -1;
 pub const BLCKSZ: u32 = 8192;
 pub const BM_DIRTY: u32 = 8388608;
 pub const BM_LOCKED: u32 = 4194304;
+pub const BM_MAX_USAGE_COUNT: u32 = 5;
 pub const BM_PERMANENT: u32 = 2147483648;
 pub const BM_TAG_VALID: u32 = 33554432;
 pub const BM_VALID: u32 = 16777216;
@@ -529,10 +570,17 @@ pub const F_BPCHARLT: u32 = 1049;
 pub const F_BPCHARNE: u32 = 1053;
 pub const F_BPCHARNLIKE: u32 = 1632;
 pub const F_BPCHAR_BPCHAR_INT4_BOOL: u32 = 668;
+pub const F_BTRIM_TEXT: u32 = 885;
+pub const F_CHARACTER_LENGTH_BPCHAR: u32 = 1367;
+pub const F_CHARACTER_LENGTH_TEXT: u32 = 1369;
+pub const F_CHAR_LENGTH_BPCHAR: u32 = 1372;
+pub const F_CHAR_LENGTH_TEXT: u32 = 1381;
 pub const F_COUNT_: u32 = 2803;
 pub const F_COUNT_ANY: u32 = 2147;
 pub const F_CURRENT_SETTING_TEXT: u32 = 2077;
 pub const F_CURRENT_SETTING_TEXT_BOOL: u32 = 3294;
+pub const F_DATE_BIN_INTERVAL_TIMESTAMPTZ_TIMESTAMPTZ: u32 = 6178;
+pub const F_DATE_BIN_INTERVAL_TIMESTAMP_TIMESTAMP: u32 = 6177;
 pub const F_DATE_EQ: u32 = 1086;
 pub const F_DATE_EQ_TIMESTAMP: u32 = 2340;
 pub const F_DATE_EQ_TIMESTAMPTZ: u32 = 2353;
@@ -554,12 +602,21 @@ pub const F_DATE_MI_INTERVAL: u32 = 2072;
 pub const F_DATE_NE: u32 = 1091;
 pub const F_DATE_NE_TIMESTAMP: u32 = 2343;
 pub const F_DATE_NE_TIMESTAMPTZ: u32 = 2356;
+pub const F_DATE_PART_TEXT_TIMESTAMP: u32 = 2021;
+pub const F_DATE_PART_TEXT_TIMESTAMPTZ: u32 = 1171;
 pub const F_DATE_PLI: u32 = 1141;
 pub const F_DATE_PL_INTERVAL: u32 = 2071;
 pub const F_DATE_TIMESTAMP: u32 = 2029;
 pub const F_DATE_TIMESTAMPTZ: u32 = 1178;
 pub const F_DATE_TRUNC_TEXT_TIMESTAMP: u32 = 2020;
 pub const F_DATE_TRUNC_TEXT_TIMESTAMPTZ: u32 = 1217;
+pub const F_DATE_TRUNC_TEXT_TIMESTAMPTZ_TEXT: u32 = 1284;
+pub const F_ENUM_EQ: u32 = 3508;
+pub const F_ENUM_GE: u32 = 3513;
+pub const F_ENUM_GT: u32 = 3511;
+pub const F_ENUM_LE: u32 = 3512;
+pub const F_ENUM_LT: u32 = 3510;
+pub const F_ENUM_NE: u32 = 3509;
 pub const F_EVERY: u32 = 2519;
 pub const F_EXTRACT_TEXT_DATE: u32 = 6199;
 pub const F_EXTRACT_TEXT_TIMESTAMP: u32 = 6202;
@@ -648,6 +705,7 @@ pub const F_INT2PL: u32 = 176;
 pub const F_INT2UM: u32 = 213;
 pub const F_INT2_INT4: u32 = 314;
 pub const F_INT2_INT8: u32 = 714;
+pub const F_INT2_NUMERIC: u32 = 1783;
 pub const F_INT42DIV: u32 = 173;
 pub const F_INT42EQ: u32 = 159;
 pub const F_INT42GE: u32 = 169;
@@ -724,8 +782,14 @@ pub const F_INTERVAL_MI: u32 = 1170;
 pub const F_INTERVAL_MUL: u32 = 1618;
 pub const F_INTERVAL_PL: u32 = 1169;
 pub const F_INTERVAL_UM: u32 = 1168;
+pub const F_JSONB_OBJECT_FIELD: u32 = 3478;
+pub const F_JSONB_OBJECT_FIELD_TEXT: u32 = 3214;
+pub const F_LEFT: u32 = 3060;
+pub const F_LENGTH_BPCHAR: u32 = 1318;
+pub const F_LENGTH_TEXT: u32 = 1317;
 pub const F_LIKE_ESCAPE_TEXT_TEXT: u32 = 1637;
 pub const F_LOWER_TEXT: u32 = 870;
+pub const F_LTRIM_TEXT: u32 = 881;
 pub const F_MAKE_DATE: u32 = 3846;
 pub const F_MAKE_INTERVAL: u32 = 3464;
 pub const F_MAX_BPCHAR: u32 = 2244;
@@ -771,8 +835,20 @@ pub const F_NUMERIC_NE: u32 = 1719;
 pub const F_NUMERIC_NUMERIC_INT4: u32 = 1703;
 pub const F_NUMERIC_SUB: u32 = 1725;
 pub const F_NUMERIC_UMINUS: u32 = 1771;
+pub const F_OCTET_LENGTH_BPCHAR: u32 = 1375;
+pub const F_OCTET_LENGTH_TEXT: u32 = 1374;
 pub const F_OIDEQ: u32 = 184;
 pub const F_PG_LISTENING_CHANNELS: u32 = 3035;
+pub const F_POSITION_TEXT_TEXT: u32 = 849;
+pub const F_RIGHT: u32 = 3061;
+pub const F_RTRIM_TEXT: u32 = 882;
+pub const F_SPLIT_PART: u32 = 2088;
+pub const F_STARTS_WITH: u32 = 3696;
+pub const F_STRPOS: u32 = 868;
+pub const F_SUBSTRING_TEXT_INT4: u32 = 937;
+pub const F_SUBSTRING_TEXT_INT4_INT4: u32 = 936;
+pub const F_SUBSTR_TEXT_INT4: u32 = 883;
+pub const F_SUBSTR_TEXT_INT4_INT4: u32 = 877;
 pub const F_SUM_FLOAT4: u32 = 2110;
 pub const F_SUM_FLOAT8: u32 = 2111;
 pub const F_SUM_INT2: u32 = 2109;
@@ -854,7 +930,6 @@ pub const FirstGenbkiObjectId: u32 = 10000;
 pub const FirstLowInvalidHeapAttributeNumber: i32 = -7;
 pub const FirstNormalObjectId: u32 = 16384;
 pub const GLOBALTABLESPACE_OID: Oid = Oid::from_u32(1664);
-pub const GROUPING_CAN_PARTIAL_AGG: u32 = 4;
 pub const GUC_CUSTOM_PLACEHOLDER: u32 = 128;
 pub const GUC_EXPLAIN: u32 = 1048576;
 pub const GUC_NO_SHOW_ALL: u32 = 4;
@@ -871,6 +946,7 @@ pub const INTEGER_BTREE_FAM_OID: Oid = Oid::from_u32(1976);
 pub const INTERVALOID: Oid = Oid::from_u32(1186);
 pub const Int4LessOperator: u32 = 97;
 pub const InvalidBuffer: u32 = 0;
+pub const JSONBOID: Oid = Oid::from_u32(3802);
 pub const LOG: u32 = 15;
 pub const LOG_SERVER_ONLY: u32 = 16;
 pub const MAXIMUM_ALIGNOF: u32 = 8;
@@ -898,6 +974,8 @@ pub const PROGRESS_VACUUM_PHASE_SCAN_HEAP: u32 = 1;
 pub const PROGRESS_VACUUM_PHASE_VACUUM_HEAP: u32 = 3;
 pub const PROVOLATILE_IMMUTABLE: u8 = 105u8;
 pub const PROVOLATILE_VOLATILE: u8 = 118u8;
+pub const PVC_INCLUDE_PLACEHOLDERS: u32 = 16;
+pub const PVC_RECURSE_AGGREGATES: u32 = 2;
 pub const PublicationRelationId: Oid = Oid::from_u32(6104);
 pub const RECORDOID: Oid = Oid::from_u32(2249);
 pub const RELKIND_INDEX: u8 = 105u8;
@@ -922,6 +1000,7 @@ pub const SK_ROW_HEADER: u32 = 4;
 pub const SK_SEARCHARRAY: u32 = 32;
 pub const SK_SEARCHNOTNULL: u32 = 128;
 pub const SK_SEARCHNULL: u32 = 64;
+pub const STATISTIC_KIND_HISTOGRAM: u32 = 2;
 pub const STATUS_EOF: i32 = -2;
 pub const STATUS_ERROR: i32 = -1;
 pub const STATUS_OK: u32 = 0;
@@ -978,6 +1057,7 @@ unsafe extern "C" { pub static mut ExecutorEnd_hook: ExecutorEnd_hook_type; }
 unsafe extern "C" { pub static mut ExecutorRun_hook: ExecutorRun_hook_type; }
 unsafe extern "C" { pub static mut ExecutorStart_hook: ExecutorStart_hook_type; }
 unsafe extern "C" { pub static mut ExitOnAnyError: bool; }
+unsafe extern "C" { pub static mut ExplainOneQuery_hook: ExplainOneQuery_hook_type; }
 unsafe extern "C" { pub static mut FirstSnapshotSet: bool; }
 unsafe extern "C" { pub static mut HbaFileName: *mut c_char; }
 unsafe extern "C" { pub static mut IdleInTransactionSessionTimeout: i32; }
@@ -1101,7 +1181,9 @@ values! { mod AclResult: u32;
 record! { struct Agg, align 8, size 184;
     pub plan: Plan = 0,
     pub aggstrategy: AggStrategy::Type = 104,
-    pub _gap108: Gap<36> = 108,
+    pub aggsplit: AggSplit::Type = 108,
+    pub numCols: i32 = 112,
+    pub _gap116: Gap<28> = 116,
     pub numGroups: i64 = 144,
     pub _gap152: Gap<16> = 152,
     pub groupingSets: *mut List = 168,
@@ -1116,7 +1198,7 @@ record! { struct AggPath, align 8, size 120;
     pub path: Path = 0,
     pub subpath: *mut Path = 72,
     pub aggstrategy: AggStrategy::Type = 80,
-    pub _gap84: Gap<4> = 84,
+    pub aggsplit: AggSplit::Type = 84,
     pub numGroups: Cardinality = 88,
     pub _gap96: Gap<8> = 96,
     pub groupClause: *mut List = 104,
@@ -1138,14 +1220,19 @@ record! { struct Aggref, align 8, size 96;
     pub inputcollid: Oid = 16,
     pub _gap20: Gap<20> = 20,
     pub args: *mut List = 40,
-    pub _gap48: Gap<16> = 48,
+    pub aggorder: *mut List = 48,
+    pub aggdistinct: *mut List = 56,
     pub aggfilter: *mut Expr = 64,
-    pub _gap72: Gap<20> = 72,
+    pub _gap72: Gap<8> = 72,
+    pub aggsplit: AggSplit::Type = 80,
+    pub aggno: i32 = 84,
+    pub aggtransno: i32 = 88,
     pub location: i32 = 92,
 }
 record! { struct Alias, align 8, size 24;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<20> = 4,
+    pub aliasname: *mut c_char = 8,
+    pub _gap16: Gap<8> = 16,
 }
 record! { struct AlterDatabaseSetStmt, align 8, size 24;
     pub type_: NodeTag = 0,
@@ -1201,7 +1288,8 @@ record! { struct Append, align 8, size 136;
 record! { struct AppendPath, align 8, size 96;
     pub path: Path = 0,
     pub subpaths: *mut List = 72,
-    pub _gap80: Gap<16> = 80,
+    pub _gap80: Gap<8> = 80,
+    pub limit_tuples: Cardinality = 88,
 }
 record! { struct AppendRelInfo, align 8, size 56;
     pub type_: NodeTag = 0,
@@ -1238,6 +1326,13 @@ record! { struct ArrayMetaState, align 8, size 72;
 }
 record! { struct ArrayType, align 4, size 16;
     pub _gap0: Gap<16> = 0,
+}
+record! { struct AttStatsSlot, align 8, size 64;
+    pub _gap0: Gap<16> = 0,
+    pub values: *mut Datum = 16,
+    pub nvalues: i32 = 24,
+    pub numbers: *mut float4 = 32,
+    pub _gap40: Gap<24> = 40,
 }
 pub type AttrNumber = i16;
 record! { struct BTArrayKeyInfo, align 8, size 24;
@@ -1311,6 +1406,13 @@ record! { struct BackgroundWorker, align 8, size 544;
 record! { struct BackgroundWorkerHandle, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
+record! { struct Barrier, align 4, size 36;
+    pub mutex: slock_t = 0,
+    pub phase: i32 = 4,
+    pub participants: i32 = 8,
+    pub arrived: i32 = 12,
+    pub _gap16: Gap<20> = 16,
+}
 values! { mod BgWorkerStartTime: u32;
     BgWorkerStart_ConsistentState = 1,
     BgWorkerStart_RecoveryFinished = 2,
@@ -1355,6 +1457,9 @@ record! { struct BooleanTest, align 8, size 24;
     pub arg: *mut Expr = 8,
     pub booltesttype: BoolTestType::Type = 16,
     pub location: i32 = 20,
+}
+record! { struct BufFile, align 1, size 0;
+    pub _gap0: Gap<0> = 0,
 }
 pub type Buffer = i32;
 pub type BufferAccessStrategy = *mut BufferAccessStrategyData;
@@ -1719,6 +1824,7 @@ pub type ExecutorStart_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query
 values! { mod ExplainFormat: u32;
     EXPLAIN_FORMAT_TEXT = 0,
 }
+pub type ExplainOneQuery_hook_type = Option<unsafe extern "C-unwind" fn(*mut Query, i32, *mut IntoClause, *mut ExplainState, *const c_char, ParamListInfo, *mut QueryEnvironment)>;
 record! { struct ExplainState, align 8, size 88;
     pub _gap0: Gap<9> = 0,
     pub analyze: bool = 9,
@@ -1754,12 +1860,17 @@ record! { struct ExprEvalStep, align 8, size 64;
     pub d: ExprEvalStep__bindgen_ty_1 = 24,
 }
 record! { union ExprEvalStep__bindgen_ty_1, align 8, size 40;
+    pub fetch: ExprEvalStep__bindgen_ty_1__bindgen_ty_1 = 0,
     pub var: ExprEvalStep__bindgen_ty_1__bindgen_ty_2 = 0,
     pub func: ExprEvalStep__bindgen_ty_1__bindgen_ty_7 = 0,
     pub jump: ExprEvalStep__bindgen_ty_1__bindgen_ty_10 = 0,
     pub row: ExprEvalStep__bindgen_ty_1__bindgen_ty_21 = 0,
     pub subplan: ExprEvalStep__bindgen_ty_1__bindgen_ty_37 = 0,
     pub _gap0: Gap<40> = 0,
+}
+record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_1, align 8, size 24;
+    pub _gap0: Gap<16> = 0,
+    pub kind: *const TupleTableSlotOps = 16,
 }
 record! { struct ExprEvalStep__bindgen_ty_1__bindgen_ty_10, align 4, size 4;
     pub _gap0: Gap<4> = 0,
@@ -1799,6 +1910,12 @@ record! { struct ExprState, align 8, size 112;
 pub type ExprStateEvalFunc = Option<unsafe extern "C-unwind" fn(*mut ExprState, *mut ExprContext, *mut bool) -> Datum>;
 record! { struct FdwRoutine, align 1, size 0;
     pub _gap0: Gap<0> = 0,
+}
+record! { struct FileSet, align 4, size 44;
+    pub _gap0: Gap<4> = 0,
+    pub number: u32 = 4,
+    pub _gap8: Gap<4> = 8,
+    pub tablespaces: [Oid; 8] = 12,
 }
 values! { mod FmgrHookEventType: u32;
     FHET_START = 0,
@@ -1878,6 +1995,12 @@ record! { struct FormData_pg_database, align 4, size 96;
     pub datconnlimit: i32 = 80,
     pub _gap84: Gap<8> = 84,
     pub dattablespace: Oid = 92,
+}
+record! { struct FormData_pg_enum, align 4, size 76;
+    pub oid: Oid = 0,
+    pub _gap4: Gap<4> = 4,
+    pub enumsortorder: float4 = 8,
+    pub enumlabel: NameData = 12,
 }
 record! { struct FormData_pg_event_trigger, align 4, size 144;
     pub oid: Oid = 0,
@@ -2035,6 +2158,9 @@ pub type HashJoinTable = *mut HashJoinTableData;
 record! { struct HashJoinTableData, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
+record! { struct HashPath, align 8, size 128;
+    pub _gap0: Gap<128> = 0,
+}
 record! { struct HashState, align 8, size 240;
     pub ps: PlanState = 0,
     pub _gap200: Gap<8> = 200,
@@ -2162,13 +2288,31 @@ record! { struct Instrumentation, align 8, size 448;
     pub running: bool = 4,
     pub _gap5: Gap<19> = 5,
     pub counter: instr_time = 24,
-    pub _gap40: Gap<184> = 40,
+    pub _gap40: Gap<8> = 40,
+    pub tuplecount: f64 = 48,
+    pub _gap56: Gap<168> = 56,
     pub startup: f64 = 224,
     pub total: f64 = 232,
     pub _gap240: Gap<16> = 240,
     pub nloops: f64 = 256,
     pub nfiltered1: f64 = 264,
-    pub _gap272: Gap<176> = 272,
+    pub nfiltered2: f64 = 272,
+    pub _gap280: Gap<168> = 280,
+}
+record! { struct Interval, align 8, size 16;
+    pub time: TimeOffset = 0,
+    pub day: i32 = 8,
+    pub month: i32 = 12,
+}
+record! { struct IntoClause, align 8, size 72;
+    pub type_: NodeTag = 0,
+    pub rel: *mut RangeVar = 8,
+    pub _gap16: Gap<16> = 16,
+    pub options: *mut List = 32,
+    pub _gap40: Gap<32> = 40,
+}
+record! { struct ItemIdData, align 4, size 4;
+    pub _gap0: Gap<4> = 0,
 }
 pub type ItemPointer = *mut ItemPointerData;
 record! { struct ItemPointerData, align 2, size 6;
@@ -2180,6 +2324,14 @@ record! { struct Join, align 8, size 120;
     pub jointype: JoinType::Type = 104,
     pub inner_unique: bool = 108,
     pub joinqual: *mut List = 112,
+}
+record! { struct JoinPath, align 8, size 104;
+    pub path: Path = 0,
+    pub jointype: JoinType::Type = 72,
+    pub inner_unique: bool = 76,
+    pub outerjoinpath: *mut Path = 80,
+    pub innerjoinpath: *mut Path = 88,
+    pub joinrestrictinfo: *mut List = 96,
 }
 record! { struct JoinState, align 8, size 216;
     pub ps: PlanState = 0,
@@ -2272,6 +2424,7 @@ record! { struct LocalPgBackendStatus, align 8, size 440;
     pub _gap432: Gap<8> = 432,
 }
 pub type LocalTransactionId = u32;
+pub type LocationIndex = u16;
 values! { mod LockAcquireResult: u32;
     LOCKACQUIRE_NOT_AVAIL = 0,
 }
@@ -2298,7 +2451,8 @@ pub type LogicalOutputPluginWriterUpdateProgress = Option<unsafe extern "C-unwin
 pub type LogicalOutputPluginWriterWrite = Option<unsafe extern "C-unwind" fn(*mut LogicalDecodingContext, XLogRecPtr, TransactionId, bool)>;
 record! { struct Memoize, align 8, size 152;
     pub plan: Plan = 0,
-    pub _gap104: Gap<24> = 104,
+    pub _gap104: Gap<16> = 104,
+    pub collations: *mut Oid = 120,
     pub param_exprs: *mut List = 128,
     pub _gap136: Gap<16> = 136,
 }
@@ -2332,7 +2486,11 @@ record! { struct MergeAppend, align 8, size 168;
     pub plan: Plan = 0,
     pub _gap104: Gap<8> = 104,
     pub mergeplans: *mut List = 112,
-    pub _gap120: Gap<40> = 120,
+    pub numCols: i32 = 120,
+    pub sortColIdx: *mut AttrNumber = 128,
+    pub sortOperators: *mut Oid = 136,
+    pub collations: *mut Oid = 144,
+    pub nullsFirst: *mut bool = 152,
     pub part_prune_info: *mut PartitionPruneInfo = 160,
 }
 record! { struct MergeJoin, align 8, size 168;
@@ -2340,6 +2498,9 @@ record! { struct MergeJoin, align 8, size 168;
     pub _gap120: Gap<8> = 120,
     pub mergeclauses: *mut List = 128,
     pub _gap136: Gap<32> = 136,
+}
+record! { struct MergePath, align 8, size 136;
+    pub _gap0: Gap<136> = 0,
 }
 pub type MinimalTuple = *mut MinimalTupleData;
 record! { struct MinimalTupleData, align 4, size 16;
@@ -2357,6 +2518,9 @@ record! { struct NestLoopParam, align 8, size 16;
     pub type_: NodeTag = 0,
     pub paramno: i32 = 4,
     pub paramval: *mut Var = 8,
+}
+record! { struct NestPath, align 8, size 104;
+    pub _gap0: Gap<104> = 0,
 }
 record! { struct Node, align 4, size 4;
     pub type_: NodeTag = 0,
@@ -2402,6 +2566,7 @@ values! { struct NodeTag: u32;
     T_SetOp = 52,
     T_LockRows = 53,
     T_Limit = 54,
+    T_ResultState = 63,
     T_ModifyTableState = 65,
     T_AppendState = 66,
     T_SeqScanState = 72,
@@ -2412,6 +2577,8 @@ values! { struct NodeTag: u32;
     T_NestLoopState = 90,
     T_HashJoinState = 92,
     T_MemoizeState = 94,
+    T_SortState = 95,
+    T_AggState = 98,
     T_LimitState = 106,
     T_Var = 110,
     T_Const = 111,
@@ -2444,7 +2611,11 @@ values! { struct NodeTag: u32;
     T_BooleanTest = 145,
     T_CoerceToDomain = 146,
     T_TargetEntry = 152,
+    T_Path = 169,
     T_CustomPath = 178,
+    T_NestPath = 179,
+    T_MergePath = 180,
+    T_HashPath = 181,
     T_AppendPath = 182,
     T_GatherPath = 188,
     T_GatherMergePath = 189,
@@ -2506,6 +2677,7 @@ values! { struct NodeTag: u32;
     T_CallStmt = 353,
     T_RangeTblEntry = 381,
     T_RangeTblFunction = 382,
+    T_SortGroupClause = 385,
     T_ReturnSetInfo = 422,
     T_SupportRequestSimplify = 432,
 }
@@ -2616,6 +2788,12 @@ record! { struct PROC_HDR, align 8, size 104;
     pub _gap36: Gap<68> = 36,
 }
 pub type Page = Pointer;
+record! { struct PageHeaderData, align 4, size 24;
+    pub _gap0: Gap<12> = 0,
+    pub pd_lower: LocationIndex = 12,
+    pub _gap14: Gap<10> = 14,
+    pub pd_linp: FlexibleArray<ItemIdData> = 24,
+}
 record! { struct ParallelBlockTableScanWorkerData, align 8, size 16;
     pub _gap0: Gap<16> = 0,
 }
@@ -2706,7 +2884,7 @@ record! { struct Path, align 8, size 72;
     pub pathtarget: *mut PathTarget = 16,
     pub param_info: *mut ParamPathInfo = 24,
     pub parallel_aware: bool = 32,
-    pub _gap33: Gap<3> = 33,
+    pub parallel_safe: bool = 33,
     pub parallel_workers: i32 = 36,
     pub rows: Cardinality = 40,
     pub startup_cost: Cost = 48,
@@ -2793,7 +2971,7 @@ record! { struct PgStat_TableCounts, align 8, size 104;
     pub t_tuples_returned: PgStat_Counter = 8,
     pub _gap16: Gap<72> = 16,
     pub t_blocks_fetched: PgStat_Counter = 88,
-    pub _gap96: Gap<8> = 96,
+    pub t_blocks_hit: PgStat_Counter = 96,
 }
 record! { struct PgStat_TableStatus, align 8, size 128;
     pub _gap0: Gap<16> = 0,
@@ -2815,7 +2993,8 @@ record! { struct Plan, align 8, size 104;
     pub plan_rows: Cardinality = 24,
     pub _gap32: Gap<4> = 32,
     pub parallel_aware: bool = 36,
-    pub _gap37: Gap<3> = 37,
+    pub parallel_safe: bool = 37,
+    pub _gap38: Gap<2> = 38,
     pub plan_node_id: i32 = 40,
     pub targetlist: *mut List = 48,
     pub qual: *mut List = 56,
@@ -2883,7 +3062,8 @@ record! { struct PlannerInfo, align 8, size 624;
     pub append_rel_list: *mut List = 232,
     pub _gap240: Gap<8> = 240,
     pub rowMarks: *mut List = 248,
-    pub _gap256: Gap<16> = 256,
+    pub placeholder_list: *mut List = 256,
+    pub _gap264: Gap<8> = 264,
     pub query_pathkeys: *mut List = 272,
     pub group_pathkeys: *mut List = 280,
     pub _gap288: Gap<168> = 288,
@@ -2892,7 +3072,10 @@ record! { struct PlannerInfo, align 8, size 624;
     pub planner_cxt: MemoryContext = 488,
     pub _gap496: Gap<8> = 496,
     pub tuple_fraction: Selectivity = 504,
-    pub _gap512: Gap<112> = 512,
+    pub limit_tuples: Cardinality = 512,
+    pub _gap520: Gap<5> = 520,
+    pub hasLateralRTEs: bool = 525,
+    pub _gap526: Gap<98> = 526,
 }
 pub type Pointer = *mut c_char;
 record! { struct Port, align 8, size 472;
@@ -2987,14 +3170,18 @@ record! { struct Query, align 8, size 248;
     pub utilityStmt: *mut Node = 32,
     pub _gap40: Gap<4> = 40,
     pub hasAggs: bool = 44,
-    pub _gap45: Gap<19> = 45,
+    pub hasWindowFuncs: bool = 45,
+    pub hasTargetSRFs: bool = 46,
+    pub _gap47: Gap<17> = 47,
     pub rtable: *mut List = 64,
     pub _gap72: Gap<56> = 72,
     pub groupClause: *mut List = 128,
     pub _gap136: Gap<8> = 136,
     pub groupingSets: *mut List = 144,
     pub havingQual: *mut Node = 152,
-    pub _gap160: Gap<24> = 160,
+    pub _gap160: Gap<8> = 160,
+    pub distinctClause: *mut List = 168,
+    pub sortClause: *mut List = 176,
     pub limitOffset: *mut Node = 184,
     pub limitCount: *mut Node = 192,
     pub limitOption: LimitOption::Type = 200,
@@ -3030,7 +3217,7 @@ record! { struct RangeTblEntry, align 8, size 248;
     pub relkind: c_char = 12,
     pub _gap13: Gap<11> = 13,
     pub tablesample: *mut TableSampleClause = 24,
-    pub _gap32: Gap<8> = 32,
+    pub subquery: *mut Query = 32,
     pub security_barrier: bool = 40,
     pub jointype: JoinType::Type = 44,
     pub _gap48: Gap<40> = 48,
@@ -3040,7 +3227,8 @@ record! { struct RangeTblEntry, align 8, size 248;
     pub values_lists: *mut List = 112,
     pub _gap120: Gap<56> = 120,
     pub alias: *mut Alias = 176,
-    pub _gap184: Gap<9> = 184,
+    pub eref: *mut Alias = 184,
+    pub lateral: bool = 192,
     pub inh: bool = 193,
     pub _gap194: Gap<2> = 194,
     pub requiredPerms: AclMode = 196,
@@ -3098,9 +3286,10 @@ record! { struct RelOptInfo, align 8, size 416;
     pub relid: Index = 112,
     pub reltablespace: Oid = 116,
     pub rtekind: RTEKind::Type = 120,
-    pub _gap124: Gap<2> = 124,
+    pub min_attr: AttrNumber = 124,
     pub max_attr: AttrNumber = 126,
-    pub _gap128: Gap<48> = 128,
+    pub attr_needed: *mut Relids = 128,
+    pub _gap136: Gap<40> = 136,
     pub pages: BlockNumber = 176,
     pub tuples: Cardinality = 184,
     pub _gap192: Gap<32> = 192,
@@ -3117,6 +3306,7 @@ record! { struct RelOptInfo, align 8, size 416;
 }
 values! { mod RelOptKind: u32;
     RELOPT_BASEREL = 0,
+    RELOPT_JOINREL = 1,
     RELOPT_OTHER_MEMBER_REL = 2,
 }
 record! { struct RelabelType, align 8, size 40;
@@ -3354,6 +3544,11 @@ pub type Selectivity = f64;
 record! { struct SeqScan, align 8, size 112;
     pub scan: Scan = 0,
 }
+record! { struct SharedFileSet, align 4, size 52;
+    pub fs: FileSet = 0,
+    pub mutex: slock_t = 44,
+    pub _gap45: Gap<7> = 45,
+}
 record! { struct SharedInvalRelcacheMsg, align 4, size 12;
     pub id: i8 = 0,
     pub _gap1: Gap<11> = 1,
@@ -3400,14 +3595,32 @@ record! { struct SockAddr, align 8, size 136;
     pub addr: sockaddr_storage = 0,
     pub salen: socklen_t = 128,
 }
+record! { struct Sort, align 8, size 144;
+    pub plan: Plan = 0,
+    pub numCols: i32 = 104,
+    pub sortColIdx: *mut AttrNumber = 112,
+    pub sortOperators: *mut Oid = 120,
+    pub collations: *mut Oid = 128,
+    pub nullsFirst: *mut bool = 136,
+}
 record! { struct SortGroupClause, align 4, size 20;
     pub type_: NodeTag = 0,
     pub tleSortGroupRef: Index = 4,
-    pub _gap8: Gap<12> = 8,
+    pub eqop: Oid = 8,
+    pub sortop: Oid = 12,
+    pub _gap16: Gap<1> = 16,
+    pub hashable: bool = 17,
 }
 record! { struct SortPath, align 8, size 80;
     pub path: Path = 0,
     pub subpath: *mut Path = 72,
+}
+record! { struct SortState, align 8, size 280;
+    pub ss: ScanState = 0,
+    pub _gap224: Gap<1> = 224,
+    pub bounded: bool = 225,
+    pub bound: i64 = 232,
+    pub _gap240: Gap<40> = 240,
 }
 record! { struct SpecialJoinInfo, align 8, size 64;
     pub type_: NodeTag = 0,
@@ -3431,7 +3644,9 @@ record! { struct SubPlan, align 8, size 96;
     pub plan_id: i32 = 24,
     pub _gap28: Gap<24> = 28,
     pub useHashTable: bool = 52,
-    pub _gap53: Gap<19> = 53,
+    pub _gap53: Gap<1> = 53,
+    pub parallel_safe: bool = 54,
+    pub _gap55: Gap<17> = 55,
     pub args: *mut List = 72,
     pub startup_cost: Cost = 80,
     pub _gap88: Gap<8> = 88,
@@ -3443,7 +3658,9 @@ record! { struct SubPlanState, align 8, size 208;
     pub parent: *mut PlanState = 24,
     pub _gap32: Gap<8> = 32,
     pub args: *mut List = 40,
-    pub _gap48: Gap<160> = 48,
+    pub _gap48: Gap<88> = 48,
+    pub numCols: i32 = 136,
+    pub _gap140: Gap<68> = 140,
 }
 record! { struct SubqueryScan, align 8, size 128;
     pub scan: Scan = 0,
@@ -3474,6 +3691,7 @@ values! { mod SysCacheIdentifier: u32;
     COLLOID = 16,
     CONSTROID = 19,
     DATABASEOID = 21,
+    ENUMTYPOIDNAME = 24,
     EVENTTRIGGEROID = 26,
     LANGOID = 34,
     PROCNAMEARGSNSP = 44,
@@ -3530,7 +3748,9 @@ record! { struct TableScanDescData, align 8, size 56;
 record! { struct TargetEntry, align 8, size 48;
     pub xpr: Expr = 0,
     pub expr: *mut Expr = 8,
-    pub _gap16: Gap<32> = 16,
+    pub _gap16: Gap<16> = 16,
+    pub ressortgroupref: Index = 32,
+    pub _gap36: Gap<12> = 36,
 }
 record! { struct TidRangeScan, align 8, size 120;
     pub scan: Scan = 0,
@@ -3541,6 +3761,7 @@ record! { struct TidScan, align 8, size 120;
     pub tidquals: *mut List = 112,
 }
 pub type TimeLineID = u32;
+pub type TimeOffset = i64;
 values! { mod TimeoutId: u32;
     STARTUP_PACKET_TIMEOUT = 0,
     STATEMENT_TIMEOUT = 3,
@@ -3647,6 +3868,16 @@ record! { struct VariableSetStmt, align 8, size 32;
     pub name: *mut c_char = 8,
     pub args: *mut List = 16,
     pub is_local: bool = 24,
+}
+record! { struct VariableStatData, align 8, size 48;
+    pub var: *mut Node = 0,
+    pub rel: *mut RelOptInfo = 8,
+    pub statsTuple: HeapTuple = 16,
+    pub freefunc: Option<unsafe extern "C-unwind" fn(HeapTuple)> = 24,
+    pub vartype: Oid = 32,
+    pub _gap36: Gap<4> = 36,
+    pub atttypmod: i32 = 40,
+    pub _gap44: Gap<4> = 44,
 }
 record! { struct WALOpenSegment, align 8, size 24;
     pub _gap0: Gap<24> = 0,
@@ -3762,6 +3993,7 @@ record! { struct _DestReceiver, align 8, size 40;
 record! { struct __jmp_buf_tag, align 8, size 200;
     pub _gap0: Gap<200> = 0,
 }
+pub type __off_t = i64;
 pub type __pid_t = i32;
 pub type __sig_atomic_t = i32;
 pub type __socklen_t = u32;
@@ -3855,6 +4087,7 @@ record! { struct dsm_segment, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
 pub type emit_log_hook_type = Option<unsafe extern "C-unwind" fn(*mut ErrorData)>;
+pub type float4 = f32;
 pub type fmNodePtr = *mut Node;
 pub type fmgr_hook_type = Option<unsafe extern "C-unwind" fn(FmgrHookEventType::Type, *mut FmgrInfo, *mut Datum)>;
 record! { struct guc_stack, align 8, size 72;
@@ -3874,6 +4107,7 @@ record! { struct nameData, align 1, size 64;
 }
 pub type needs_fmgr_hook_type = Option<unsafe extern "C-unwind" fn(Oid) -> bool>;
 pub type object_access_hook_type = Option<unsafe extern "C-unwind" fn(ObjectAccessType::Type, Oid, Oid, i32, *mut c_void)>;
+pub type off_t = __off_t;
 record! { struct pg_atomic_uint32, align 4, size 4;
     pub value: u32 = 0,
 }
@@ -3887,6 +4121,12 @@ record! { struct pg_prng_state, align 8, size 16;
     pub s1: u64 = 8,
 }
 pub type pg_time_t = i64;
+record! { struct pg_tm, align 8, size 56;
+    pub tm_sec: i32 = 0,
+    pub _gap4: Gap<36> = 4,
+    pub tm_gmtoff: i64 = 40,
+    pub _gap48: Gap<8> = 48,
+}
 record! { struct pg_tz, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }

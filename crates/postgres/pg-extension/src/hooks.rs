@@ -11,6 +11,7 @@ pub mod epoll_wait;
 pub mod executor_end;
 pub mod executor_run;
 pub mod executor_start;
+pub mod explain_one_query;
 pub mod file_io;
 pub mod fmgr;
 pub mod fopen;

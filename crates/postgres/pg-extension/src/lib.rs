@@ -144,6 +144,8 @@ fn install_hooks() {
     hooks::set_rel_pathlist::install();
     hooks::create_upper_paths::install();
     hooks::executor_start::install();
+    hooks::executor_end::install();
+    hooks::explain_one_query::install();
     hooks::process_utility::install();
     hooks::object_access::install();
     hooks::needs_fmgr::install();
@@ -152,6 +154,5 @@ fn install_hooks() {
     hooks::transaction::install();
     if handover::is_enabled() {
         hooks::tls_init::install();
-        hooks::executor_end::install();
     }
 }

@@ -3,6 +3,7 @@
 pub mod aggregate;
 pub mod bloom;
 pub mod conditions;
+pub mod consumers;
 pub mod cost;
 pub mod counters;
 pub mod eligibility;
@@ -11,7 +12,9 @@ pub mod handed_back;
 pub mod jit;
 pub mod node;
 pub mod page_scan;
+pub mod refusals;
 pub mod rows;
 pub mod settings;
+pub mod sort_bound;
 pub mod storage;
 pub mod translate;

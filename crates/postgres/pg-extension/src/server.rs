@@ -16,6 +16,7 @@ pub mod nodes;
 pub mod own_transaction;
 pub mod parent_death;
 pub mod pending_error;
+pub mod plans;
 pub mod postmaster;
 pub mod process;
 pub mod process_local;

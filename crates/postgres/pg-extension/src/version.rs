@@ -6,6 +6,7 @@ pub mod caches;
 pub mod copy;
 pub mod current;
 pub mod executor;
+pub mod explain;
 pub mod flush_wakeup;
 pub mod heap_scans;
 pub mod indexes;

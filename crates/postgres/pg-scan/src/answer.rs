@@ -6,8 +6,8 @@ use bytes::Bytes;
 use wire_format::codec::{Reader, Writer};
 use wire_format::{CodecError, Element, layout};
 
-use crate::outcome::{Group, HandBack, RowCounts};
-use crate::program::Output;
+use crate::groups::{Records, Shape};
+use crate::outcome::{HandBack, RowCounts};
 
 /// The result of consecutive blocks.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -15,7 +15,7 @@ pub struct Answer {
     /// Every block, in ascending order.
     pub pages: Vec<(u32, PageOutcome)>,
     /// The partial aggregates of the evaluated pages. A key may appear more than once.
-    pub groups: Vec<Group>,
+    pub groups: Records,
     /// The rows of the evaluated pages.
     pub counts: RowCounts,
 }
@@ -43,22 +43,26 @@ impl Answer {
         }
     }
 
-    /// Reads a node's answer for exactly these blocks, and the numbers of the tiles that the node has lacked.
-    pub fn decode(bytes: Bytes, blocks: Range<u32>, output: &Output) -> Result<(Answer, Vec<u32>), CodecError> {
+    /// Reads a node's answer for exactly these blocks, and the numbers of the tiles that the node has lacked. A program
+    /// with groups has a `shape`.
+    pub fn decode(bytes: Bytes, blocks: Range<u32>, shape: Option<&Shape>) -> Result<(Answer, Vec<u32>), CodecError> {
         let mut input = Reader::new(bytes);
         if (input.u32("first block")?, input.count(1, "pages")?) != (blocks.start, blocks.len()) {
             return Err(CodecError::Malformed("range of blocks"));
         }
         let pages = blocks.map(|block| Ok((block, PageOutcome::read(&mut input, "page")?)));
-        let answer = Answer {
-            pages: pages.collect::<Result<_, CodecError>>()?,
-            groups: Vec::read(&mut input, "groups")?,
-            counts: RowCounts::read(&mut input, "counts")?,
+        let pages = pages.collect::<Result<_, CodecError>>()?;
+        let (groups, counts) = (input.bytes("groups")?, RowCounts::read(&mut input, "counts")?);
+        let groups = match shape {
+            None if !groups.is_empty() => return Err(CodecError::Malformed("groups")),
+            None => Records::default(),
+            Some(shape) => Records::decode(&groups, shape, counts.visible)?,
         };
+        let answer = Answer { pages, groups, counts };
         let missing_tiles = Vec::read(&mut input, "missing tiles")?;
         input.finish()?;
         answer
-            .matches(output)
+            .is_possible(shape.is_some())
             .then_some((answer, missing_tiles))
             .ok_or(CodecError::Malformed("result"))
     }
@@ -67,7 +71,7 @@ impl Answer {
         let mut out = Writer::default();
         self.pages.first().map_or(0, |(block, _)| *block).write(&mut out);
         out.list(&self.pages, |(_, outcome), out| outcome.write(out));
-        self.groups.write(&mut out);
+        out.bytes(self.groups.0.as_flattened());
         self.counts.write(&mut out);
         out.list(missing_tiles, u32::write);
         out.finish()
@@ -76,7 +80,7 @@ impl Answer {
     /// Adds the answer for the blocks that follow.
     pub(crate) fn followed_by(mut self, next: Answer) -> Answer {
         self.pages.extend(next.pages);
-        self.groups.extend(next.groups);
+        self.groups.0.extend(next.groups.0);
         self.count(next.counts);
         self
     }
@@ -85,6 +89,7 @@ impl Answer {
         self.counts.visible += counts.visible;
         self.counts.removed_by_conditions += counts.removed_by_conditions;
         self.counts.removed_by_bloom_filters += counts.removed_by_bloom_filters;
+        self.counts.removed_by_bound += counts.removed_by_bound;
     }
 
     pub(crate) fn declined_count(&self) -> usize {
@@ -94,29 +99,22 @@ impl Answer {
             .count()
     }
 
-    /// Whether a program with this output can have given the answer.
-    fn matches(&self, output: &Output) -> bool {
+    /// Whether a program with or without groups can have given the answer.
+    fn is_possible(&self, has_groups: bool) -> bool {
         let RowCounts {
             visible,
             removed_by_conditions,
             removed_by_bloom_filters,
+            removed_by_bound,
         } = self.counts;
-        let has_shape = match output {
-            Output::Rows(_) => self.groups.is_empty(),
-            Output::Groups { keys, aggregates } => {
-                let fits = |group: &Group| {
-                    (group.keys.len(), group.states.len()) == (keys.len(), aggregates.len())
-                        && group.states.iter().all(|state| state.count <= visible)
-                };
-                self.groups.iter().all(fits)
-                    && !self
-                        .pages
-                        .iter()
-                        .any(|(_, outcome)| matches!(outcome, PageOutcome::Rows(_)))
-            }
+        let has_rows = || {
+            self.pages
+                .iter()
+                .any(|(_, outcome)| matches!(outcome, PageOutcome::Rows(_)))
         };
-        has_shape
-            && removed_by_conditions.saturating_add(removed_by_bloom_filters) <= visible
+        let removed = [removed_by_conditions, removed_by_bloom_filters, removed_by_bound];
+        !(has_groups && has_rows())
+            && removed.into_iter().fold(0, u64::saturating_add) <= visible
             && visible <= (self.pages.len() * crate::page::ITEMS_MAX) as u64
     }
 }

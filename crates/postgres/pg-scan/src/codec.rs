@@ -6,13 +6,16 @@ use wire_format::codec::{Reader, Writer};
 use wire_format::{CodecError, Element, layout};
 
 use crate::config::DEPTH_MAX;
-use crate::outcome::{Group, HandBack, RowCounts, State};
+use crate::outcome::{HandBack, RowCounts};
 use crate::program::{
-    Aggregate, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program,
+    Aggregate, Bound, Call, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program,
+    TextFunction,
 };
+use crate::time::{TimeFunction, Unit, Zone};
 use crate::value::{Decimal, Type, Value};
 
-layout! { struct Program { columns, conditions, join_keys, output } }
+layout! { struct Program { columns, conditions, join_keys, bound, output } }
+layout! { struct Bound { rows_count, is_descending, has_nulls_first } }
 layout! { enum Output { 0 => Rows(projection), 1 => Groups { keys, aggregates } } }
 layout! { struct Aggregate { function, argument } }
 layout! { enum Function { 0 => Count, 1 => Sum, 2 => Min, 3 => Max } }
@@ -25,11 +28,28 @@ layout! {
         9 => Uuid, 10 => Text,
     }
 }
-layout! { struct Group { keys, states } }
-layout! { struct State { count, value } }
-layout! { struct RowCounts { visible, removed_by_conditions, removed_by_bloom_filters } }
+layout! { enum Call { 0 => Time { function, zone }, 1 => Text { function, encoding }, 2 => JsonText(path), 3 => Parse(of) } }
+layout! { struct Zone { changes, end } }
 layout! {
-    enum HandBack { 0 => Visibility, 1 => Toast, 2 => Numeric, 3 => Arithmetic, 4 => Memory, 5 => Layout, 6 => Skipped }
+    enum TimeFunction { 0 => Truncate(unit), 1 => Extract(unit), 2 => Bin { stride, origin }, 3 => ToLocal, 4 => ToUtc }
+}
+layout! {
+    enum Unit {
+        0 => Second, 1 => Minute, 2 => Hour, 3 => Day, 4 => Week, 5 => Month, 6 => Quarter, 7 => Year, 8 => Dow, 9 => Isodow,
+        10 => Doy, 11 => Isoyear, 12 => Epoch,
+    }
+}
+layout! {
+    enum TextFunction {
+        0 => Length, 1 => Position(part), 2 => Slice { skipped, taken }, 3 => Suffix(count), 4 => TrimStart,
+        5 => Part { delimiter, skipped }, 6 => Lower, 7 => Upper,
+    }
+}
+layout! { struct RowCounts { visible, removed_by_conditions, removed_by_bloom_filters, removed_by_bound } }
+layout! {
+    enum HandBack {
+        0 => Visibility, 1 => Toast, 2 => Numeric, 3 => Arithmetic, 4 => Memory, 5 => Layout, 6 => Skipped, 7 => Function,
+    }
 }
 
 /// Writes the number of a variant and its fields.
@@ -84,7 +104,7 @@ impl Element for Value {
     fn write(&self, out: &mut Writer) {
         match self {
             Value::Null => out.u8(0),
-            Value::Integer(integer) => variant!(out, 1, zigzag((*integer).into()) as u64),
+            Value::Integer(integer) => variant!(out, 1, integer),
             Value::Float(float) => {
                 out.u8(2);
                 out.raw(&float.to_le_bytes());
@@ -104,7 +124,7 @@ impl Element for Value {
     fn read(input: &mut Reader, of: &'static str) -> Result<Self, CodecError> {
         Ok(match input.u8(of)? {
             0 => Value::Null,
-            1 => Value::Integer(from_zigzag(input.varint(of)?.into()) as i64),
+            1 => Value::Integer(i64::read(input, of)?),
             2 => Value::Float(f64::from_le_bytes(input.array(of)?)),
             3 => Value::Numeric(Decimal {
                 unscaled: from_zigzag(u128::from(input.varint(of)?) | u128::from(input.varint(of)?) << 64),
@@ -138,6 +158,8 @@ impl Element for Expression {
             Expression::And(operands) => variant!(out, 12, operands),
             Expression::Or(operands) => variant!(out, 13, operands),
             Expression::Case(arms, otherwise) => variant!(out, 14, arms, otherwise),
+            Expression::Call(call, operand) => variant!(out, 15, call, operand),
+            Expression::Lookup(operand, pairs, kind) => variant!(out, 16, operand, pairs, kind),
         }
     }
 
@@ -171,6 +193,8 @@ fn read_expression(input: &mut Reader, of: &'static str, depth: usize) -> Result
             input.list(of, |input| Ok((operand(input)?, operand(input)?)))?,
             boxed(input)?,
         ),
+        15 => Expression::Call(Call::read(input, of)?, boxed(input)?),
+        16 => Expression::Lookup(boxed(input)?, Vec::read(input, of)?, Type::read(input, of)?),
         _ => return Err(CodecError::Malformed(of)),
     })
 }
@@ -201,7 +225,7 @@ mod tests {
     #[test]
     fn every_expression_has_its_released_bytes() {
         let leaf = || Box::new(Expression::ColumnIsNull(ColumnIndex(7)));
-        let cases: [(Expression, &[u8]); 14] = [
+        let cases: [(Expression, &[u8]); 16] = [
             (Expression::Column(ColumnIndex(300), Type::Uuid), &[0, 172, 2, 9]),
             (Expression::Constant(Value::Integer(-2), Type::Date), &[2, 1, 3, 7]),
             (Expression::Cast(leaf(), Type::Int4), &[3, 1, 7, 2]),
@@ -230,6 +254,11 @@ mod tests {
             (
                 Expression::Case(vec![(*leaf(), Expression::Not(leaf()))], leaf()),
                 &[14, 1, 1, 7, 11, 1, 7, 1, 7],
+            ),
+            (Expression::Call(Call::Parse(Type::Int8), leaf()), &[15, 3, 3, 1, 7]),
+            (
+                Expression::Lookup(leaf(), vec![(-2, Value::Null)], Type::Text),
+                &[16, 1, 7, 1, 3, 0, 10],
             ),
         ];
         for (expression, bytes) in cases {

@@ -12,7 +12,7 @@ pub const STEPS_MAX: usize = 1024;
 /// The keys and aggregates of a program together, and also its joins.
 pub const OUTPUTS_MAX: usize = 128;
 
-/// The elements of all `IN` lists of a program.
+/// The elements of all `IN` lists of a program, with the values of its enums and the changes of its time zones.
 pub const LIST_ELEMENTS_MAX: usize = 16_384;
 
 /// The text and UUID constants of a program together.
@@ -24,13 +24,22 @@ pub const PAGE_TEXT_BYTES_MAX: usize = 16 << 20;
 /// The display scale of a `numeric`. A page with a larger one is handed back.
 pub const SCALE_MAX: u8 = 38;
 
-/// The groups at which an evaluator is full. The page that fills it may exceed this by its rows.
-pub const GROUPS_MAX: usize = 16_384;
+/// The changes of a time zone's offset that a program lists.
+pub const ZONE_CHANGES_MAX: usize = 512;
 
-/// The size of the keys and states at which an evaluator is full.
+/// The size of the groups at which the evaluator of a storage node is full. The page that fills it may exceed this by its rows.
 pub const GROUPS_BYTES_MAX: usize = 2 << 20;
 
-/// The text that one page may add to the keys and states. A page with more is handed back.
+/// The size of a table of groups in a backend, whatever `work_mem` allows.
+pub const TABLE_BYTES_MAX: usize = 1 << 30;
+
+/// The partitions into which a merge divides the groups that exceed its memory.
+pub const MERGE_PARTITIONS: usize = 64;
+
+/// The rows of `LIMIT` and `OFFSET` up to which a sort's bound is applied below it.
+pub const BOUND_ROWS_MAX: u32 = 16_384;
+
+/// The text that one page may add to the keys and states, or compute in one expression. A page with more is handed back.
 pub const PAGE_GROUPS_BYTES_MAX: usize = 256 << 10;
 
 /// The rows over which the effect of a Bloom filter is measured.

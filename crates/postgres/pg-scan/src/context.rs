@@ -10,7 +10,7 @@ use crate::program::Program;
 use crate::verdicts::Horizon;
 
 /// Covers the formats of parts and answers, and what the evaluator computes from them. A node refuses any other version.
-pub const SCAN_VERSION: u8 = 1;
+pub const SCAN_VERSION: u8 = 2;
 
 /// The first part.
 #[derive(Clone, PartialEq, Debug)]

@@ -8,17 +8,16 @@
 //! - A step that can fail runs for every row for which PostgreSQL would run it, so no error is lost.
 //! - A page that is handed back leaves the groups and the counts as they were.
 
-mod aggregate;
 mod arithmetic;
 mod batch;
 mod branch;
 mod budget;
+mod calls;
 mod compare;
 mod compiler;
 mod formula;
 mod groups;
 mod join_filter;
-mod keys;
 mod like;
 mod load;
 #[cfg(test)]
@@ -37,7 +36,10 @@ use groups::Groups;
 use join_filter::JoinFilter;
 
 use crate::bloom::BloomFilter;
-use crate::outcome::{Group, HandBack, RowCounts};
+use crate::bound::Leaders;
+use crate::config::{GROUPS_BYTES_MAX, TABLE_BYTES_MAX};
+use crate::groups::{Records, Shape};
+use crate::outcome::{HandBack, RowCounts};
 use crate::page::Page;
 use crate::program::{ColumnIndex, Output, Program};
 use crate::rows::Rows;
@@ -47,7 +49,9 @@ pub struct Evaluator {
     batch: Batch,
     conditions: Vec<(Formula, Operand)>,
     join_filters: Vec<JoinFilter>,
+    bound: Option<(Formula, Operand, Leaders)>,
     sink: Sink,
+    groups_bytes_max: usize,
     rows: Rows,
     counts: RowCounts,
 }
@@ -75,6 +79,12 @@ impl Evaluator {
             .iter()
             .map(|keys| JoinFilter::new(Compiler::new(columns, &mut budget), keys));
         let join_filters = join_filters.collect::<Result<_, _>>()?;
+        let bound = program.bound.as_ref().map(|(key, bound)| {
+            let mut compiler = Compiler::new(columns, &mut budget);
+            let key = compiler.expression(key)?;
+            Ok((compiler.finish(), key, Leaders::new(*bound)))
+        });
+        let bound = bound.transpose()?;
         let sink = match &program.output {
             Output::Rows(projection) => Sink::Rows(projection.clone()),
             Output::Groups { keys, aggregates } => Sink::Groups(Box::new(Groups::new(
@@ -87,7 +97,9 @@ impl Evaluator {
             batch: Batch::new(columns),
             conditions,
             join_filters,
+            bound,
             sink,
+            groups_bytes_max: GROUPS_BYTES_MAX,
             rows: Rows::new(program),
             counts: RowCounts::default(),
         })
@@ -110,6 +122,14 @@ impl Evaluator {
         for filter in &mut self.join_filters {
             filter.apply(page, batch);
         }
+        let joined_count = batch.len();
+        if let Some((formula, key, leaders)) = &mut self.bound {
+            formula.run(page, batch)?;
+            let (keys, texts) = (formula.vector(*key), formula.texts(page));
+            batch.retain(
+                (0..joined_count).map(|row| leaders.admits(keys.get(row).field(key.kind(), texts), key.data_type)),
+            );
+        }
         match &mut self.sink {
             _ if batch.len() == 0 => {}
             Sink::Rows(projection) => batch.project(page, projection, &mut self.rows)?,
@@ -117,7 +137,8 @@ impl Evaluator {
         }
         self.counts.visible += visible_count as u64;
         self.counts.removed_by_conditions += (visible_count - passed_count) as u64;
-        self.counts.removed_by_bloom_filters += (passed_count - batch.len()) as u64;
+        self.counts.removed_by_bloom_filters += (passed_count - joined_count) as u64;
+        self.counts.removed_by_bound += (joined_count - batch.len()) as u64;
         Ok(())
     }
 
@@ -127,16 +148,29 @@ impl Evaluator {
         &self.rows
     }
 
-    /// Whether the groups have reached a limit. Every page is handed back until they are taken.
+    /// The shape of the groups, if the program has any.
+    pub fn shape(&self) -> Option<&Shape> {
+        match &self.sink {
+            Sink::Rows(_) => None,
+            Sink::Groups(groups) => Some(groups.table.shape()),
+        }
+    }
+
+    /// Replaces the limit of a storage node on the size of the groups.
+    pub fn set_groups_bytes_max(&mut self, bytes_count: usize) {
+        self.groups_bytes_max = bytes_count.min(TABLE_BYTES_MAX);
+    }
+
+    /// Whether the groups exceed their limit. Every page is handed back until they are taken.
     pub fn is_full(&self) -> bool {
-        matches!(&self.sink, Sink::Groups(groups) if groups.is_full())
+        matches!(&self.sink, Sink::Groups(groups) if self.groups_bytes_max < groups.table.bytes_count())
     }
 
     /// Removes the groups, in the order of their first rows.
-    pub fn take_groups(&mut self) -> Vec<Group> {
+    pub fn take_groups(&mut self) -> Records {
         match &mut self.sink {
-            Sink::Rows(_) => Vec::new(),
-            Sink::Groups(groups) => groups.take(),
+            Sink::Rows(_) => Records::default(),
+            Sink::Groups(groups) => groups.table.take(|_, _| true),
         }
     }
 

@@ -10,11 +10,15 @@
 
 pub mod answer;
 pub mod bloom;
+mod bound;
 pub mod codec;
 pub mod config;
 pub mod context;
 mod datum;
 pub mod evaluator;
+pub mod groups;
+mod jsonb;
+pub mod merge;
 pub mod numeric;
 pub mod outcome;
 pub mod page;
@@ -25,6 +29,7 @@ pub mod pushdown;
 pub mod rows;
 mod scanner;
 pub mod snapshot;
+pub mod time;
 pub mod value;
 pub mod verdicts;
 mod visibility;

@@ -144,6 +144,16 @@ impl Decimal {
         }
     }
 
+    /// The nearest integer, with halves away from zero (`round_var`). The digits must have at most 64 bits.
+    #[inline]
+    pub(crate) fn rounded(self) -> i128 {
+        match power_of_ten(self.scale) {
+            Some(1) => self.unscaled,
+            Some(unit) => (self.unscaled + self.unscaled.signum() * (unit / 2)) / unit,
+            None => 0,
+        }
+    }
+
     /// The digits at any scale, rounded down and rounded up. They saturate.
     pub(crate) fn floor_and_ceiling(self, scale: u8) -> (i128, i128) {
         if self.scale <= scale {
@@ -157,6 +167,16 @@ impl Decimal {
             }
             None => (self.unscaled.signum().min(0), self.unscaled.signum().max(0)),
         }
+    }
+}
+
+/// An integer that sorts as the float does in PostgreSQL: -0 equals 0, and all NaNs are equal and largest.
+#[inline]
+pub(crate) fn float_rank(bits: i64) -> i64 {
+    match bits {
+        _ if f64::from_bits(bits.cast_unsigned()).is_nan() => i64::MAX,
+        ..0 => -(bits & i64::MAX),
+        _ => bits,
     }
 }
 

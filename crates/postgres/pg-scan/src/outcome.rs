@@ -1,7 +1,5 @@
 //! What the evaluator returns.
 
-use crate::value::Value;
-
 /// Why a page is left to PostgreSQL's executor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandBack {
@@ -19,11 +17,13 @@ pub enum HandBack {
     Layout,
     /// The evaluator was not tried, because it cannot represent a parameter or has handed back most recent pages.
     Skipped,
+    /// A function has an argument for which only PostgreSQL knows the result.
+    Function,
 }
 
 impl HandBack {
     /// Every reason, in the order of its number.
-    pub const ALL: [HandBack; 7] = [
+    pub const ALL: [HandBack; 8] = [
         HandBack::Visibility,
         HandBack::Toast,
         HandBack::Numeric,
@@ -31,6 +31,7 @@ impl HandBack {
         HandBack::Memory,
         HandBack::Layout,
         HandBack::Skipped,
+        HandBack::Function,
     ];
 
     /// Its name in `EXPLAIN ANALYZE` and in metrics.
@@ -43,6 +44,7 @@ impl HandBack {
             HandBack::Memory => "memory",
             HandBack::Layout => "layout",
             HandBack::Skipped => "skipped",
+            HandBack::Function => "function",
         }
     }
 }
@@ -56,22 +58,6 @@ pub struct RowCounts {
     pub removed_by_conditions: u64,
     /// The rows that failed a Bloom filter.
     pub removed_by_bloom_filters: u64,
-}
-
-/// The partial aggregates of one key, over at least one row.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Group {
-    /// One value for each key of the program.
-    pub keys: Vec<Value>,
-    /// One state for each aggregate of the program.
-    pub states: Vec<State>,
-}
-
-/// The partial result of one aggregate.
-#[derive(Clone, PartialEq, Debug)]
-pub struct State {
-    /// The number of inputs that were not NULL.
-    pub count: u64,
-    /// NULL for `count`, and without inputs. A sum of integers or `numeric` is a `numeric` with the largest scale of its inputs.
-    pub value: Value,
+    /// The rows that the bound of a sort has removed.
+    pub removed_by_bound: u64,
 }

@@ -81,11 +81,7 @@ impl<'a> HeapPage<'a> {
         if state != LP_NORMAL {
             return Ok(None);
         }
-        let end = start + length;
-        match self.bytes.get(start..end).and_then(<[u8]>::first_chunk) {
-            Some(header) if start.is_multiple_of(ALIGNMENT_MAX) => Ok(Some(Tuple { header, start, end })),
-            _ => Err(HandBack::Layout),
-        }
+        Tuple::at(self.bytes, start, start + length).map(Some)
     }
 }
 
@@ -99,7 +95,15 @@ pub struct Tuple<'a> {
     pub(crate) end: usize,
 }
 
-impl Tuple<'_> {
+impl<'a> Tuple<'a> {
+    #[inline]
+    pub(crate) fn at(page: &'a Page, start: usize, end: usize) -> Result<Tuple<'a>, HandBack> {
+        match page.get(start..end).and_then(<[u8]>::first_chunk) {
+            Some(header) if start.is_multiple_of(ALIGNMENT_MAX) => Ok(Tuple { header, start, end }),
+            _ => Err(HandBack::Layout),
+        }
+    }
+
     /// The raw `t_xmin`, which freezing does not change.
     #[inline]
     pub fn xmin(&self) -> u32 {

@@ -25,8 +25,6 @@ const UNCACHED_PAGES_MIN: usize = 4;
 const SAMPLE_PAGES: u32 = 16;
 /// How often its pause may double.
 const DOUBLINGS_MAX: u32 = 5;
-/// PostgreSQL merges about this many partial groups in the time that fetching a page takes.
-const GROUPS_PER_FETCH: usize = 24;
 /// The tables that [`PushedTables`] remembers.
 const TABLES_MAX: usize = 4096;
 
@@ -64,13 +62,6 @@ pub fn first_uncached(blocks: Range<u32>, is_cached: impl Fn(u32) -> bool) -> Op
     let mut windows = starts.map(|start| start..start.saturating_add(WINDOW_PAGES).min(blocks.end));
     let first = windows.find(is_pushed)?;
     Some(first.start..windows.take_while(is_pushed).last().map_or(first.end, |last| last.end))
-}
-
-/// The cost of merging the groups of a storage node's answer, in fetched pages.
-///
-/// A short run may have as many groups as a full one, so it is charged only its share.
-pub fn merge_cost_pages(groups_count: usize, run_pages: usize) -> usize {
-    groups_count * run_pages / (RUN_PAGES_MAX as usize * GROUPS_PER_FETCH)
 }
 
 /// Pauses work that fails for most pages, and tries it again later. Its clock is the number of pages scanned.

@@ -1,5 +1,8 @@
 //! What a scan computes. A backend writes the program when the scan starts, so parameters appear as constants.
 
+use bytes::Bytes;
+
+use crate::time::{TimeFunction, Zone};
 use crate::value::{Type, Value};
 
 /// One scan of one table.
@@ -11,8 +14,21 @@ pub struct Program {
     pub conditions: Vec<Expression>,
     /// For each hash join above the scan, its keys. They are tested after the conditions, once the join's Bloom filter is set.
     pub join_keys: Vec<Vec<Expression>>,
+    /// The first key of a sort above the scan that keeps only its first rows. It is tested last.
+    pub bound: Option<(Expression, Bound)>,
     /// What becomes of the rows that pass.
     pub output: Output,
+}
+
+/// How many rows a sort keeps, and how it orders its first key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Bound {
+    /// `LIMIT` plus `OFFSET`, from 1 to [`BOUND_ROWS_MAX`](crate::config::BOUND_ROWS_MAX).
+    pub rows_count: u32,
+    /// `DESC`.
+    pub is_descending: bool,
+    /// `NULLS FIRST`.
+    pub has_nulls_first: bool,
 }
 
 /// A position in [`Program::columns`], which is the attribute's number minus one.
@@ -75,7 +91,7 @@ pub enum Expression {
     ColumnIsNull(ColumnIndex),
     /// A constant.
     Constant(Value, Type),
-    /// A conversion between integers, from an integer to a float or `numeric`, from `real` to `double precision`, from `boolean` to
+    /// A conversion between integers and `numeric`, from an integer to a float, from `real` to `double precision`, from `boolean` to
     /// `integer`, or between `date` and `timestamp` without time zone.
     Cast(Box<Expression>, Type),
     /// Arithmetic on integers, floats or `numeric`, a date plus or minus an `integer`, or the difference of two dates.
@@ -100,6 +116,64 @@ pub enum Expression {
     Or(Vec<Expression>),
     /// A searched `CASE`: pairs of a condition and a result, and the `ELSE` result.
     Case(Vec<(Expression, Expression)>, Box<Expression>),
+    /// A function, which gives NULL for NULL.
+    Call(Call, Box<Expression>),
+    /// The counterpart of an `integer` in a list, such as the label of an enum's value. An integer that is not listed hands its page back.
+    Lookup(Box<Expression>, Vec<(i64, Value)>, Type),
+}
+
+/// A function with all its arguments but one.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Call {
+    /// A function of a timestamp.
+    Time {
+        /// Which one.
+        function: TimeFunction,
+        /// The zone in which it counts.
+        zone: Zone,
+    },
+    /// A function of a text.
+    Text {
+        /// Which one.
+        function: TextFunction,
+        /// The encoding in which it counts characters.
+        encoding: Encoding,
+    },
+    /// `->` for each of these keys, and `->>` for the last. The operand is a `jsonb` column that is read as text.
+    JsonText(Vec<Bytes>),
+    /// A conversion of a text to a number or a boolean.
+    Parse(Type),
+}
+
+/// A function of a text.
+#[derive(Clone, PartialEq, Debug)]
+pub enum TextFunction {
+    /// `length`.
+    Length,
+    /// `strpos` of this text.
+    Position(Bytes),
+    /// `substring` and `left`.
+    Slice {
+        /// The characters before the result.
+        skipped: u32,
+        /// The most characters in it.
+        taken: u32,
+    },
+    /// `right`.
+    Suffix(u32),
+    /// `ltrim`.
+    TrimStart,
+    /// `split_part`.
+    Part {
+        /// What divides the parts.
+        delimiter: Bytes,
+        /// The parts before the result.
+        skipped: u32,
+    },
+    /// `lower` of ASCII text.
+    Lower,
+    /// `upper` of ASCII text.
+    Upper,
 }
 
 /// An arithmetic operator.
@@ -134,7 +208,22 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-/// The database's encoding, which decides how many bytes `_` matches.
+impl Comparison {
+    /// Whether it is true for operands in this order.
+    #[inline]
+    pub(crate) fn holds(self, ordering: std::cmp::Ordering) -> bool {
+        match self {
+            Comparison::Equal => ordering.is_eq(),
+            Comparison::NotEqual => ordering.is_ne(),
+            Comparison::Less => ordering.is_lt(),
+            Comparison::LessOrEqual => ordering.is_le(),
+            Comparison::Greater => ordering.is_gt(),
+            Comparison::GreaterOrEqual => ordering.is_ge(),
+        }
+    }
+}
+
+/// The database's encoding, which decides how many bytes a character has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
     /// Any encoding with one byte for each character.

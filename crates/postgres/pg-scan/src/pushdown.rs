@@ -17,7 +17,9 @@ use crate::bloom::BloomFilter;
 use crate::codec;
 use crate::config::{MISSING_TILES_MAX, RUNS_IN_FLIGHT_MAX};
 use crate::context::{Opening, Part};
-use crate::program::{Output, Program};
+use crate::evaluator::Evaluator;
+use crate::groups::Shape;
+use crate::program::Program;
 use crate::snapshot::{Snapshot, TILES_COUNT, Transactions};
 use crate::verdicts::TILE_IDS;
 
@@ -42,7 +44,7 @@ const TILE_BYTES_MAX: usize = units::PAGE_BYTES + 16;
 pub struct Pushdown<T> {
     fork: ForkKey,
     needed: Lsn,
-    output: Output,
+    shape: Option<Shape>,
     snapshot: Snapshot,
     transactions: T,
     commands: Vec<ScanCommand>,
@@ -71,7 +73,7 @@ impl<T: Transactions> Pushdown<T> {
         let mut pushdown = Pushdown {
             fork,
             needed,
-            output: program.output.clone(),
+            shape: Evaluator::new(program).ok()?.shape().cloned(),
             snapshot,
             transactions,
             commands: Vec::new(),
@@ -144,7 +146,7 @@ impl<T: Transactions> Pushdown<T> {
         let index = index.ok_or(CodecError::Malformed("range of blocks"))?;
         let blocks = reply.first_block..reply.first_block + reply.count;
         let (answer, missing_tiles) = match reply.answer {
-            Some(bytes) => Answer::decode(bytes, blocks.clone(), &self.output)?,
+            Some(bytes) => Answer::decode(bytes, blocks.clone(), self.shape.as_ref())?,
             None => (Answer::declined(blocks.clone()), Vec::new()),
         };
         let has_new_tiles = self.supply(&missing_tiles, reply.number);

@@ -100,6 +100,27 @@ impl Rows {
         }
     }
 
+    /// Copies the rows' datums to the same places in another page.
+    #[inline]
+    pub fn copy_datums(&self, page: &Page, copy: &mut Page) {
+        /// With more, it is faster to copy the page as a whole.
+        const FIELDS_MAX: usize = 32;
+        if FIELDS_MAX < self.offsets.len() {
+            return copy.copy_from_slice(page);
+        }
+        for (&offset, layout) in self
+            .offsets
+            .iter()
+            .zip(self.layouts.iter().cycle())
+            .filter(|(offset, _)| STORED <= **offset)
+        {
+            let datum = layout
+                .datum(&page[usize::from(offset)..])
+                .expect("a field lies within its page");
+            copy[usize::from(offset)..][..datum.len()].copy_from_slice(datum);
+        }
+    }
+
     /// Replaces the rows with those of one call of [`Rows::pack`], and lays out their datums in `page`.
     pub fn unpack(&mut self, mut packed: &[u8], page: &mut AlignedPage) -> Result<(), CodecError> {
         self.clear();

@@ -4,22 +4,26 @@ use bytes::Bytes;
 use pg_scan::bloom::KeyHash;
 use pg_scan::page::Page;
 use pg_scan::program::{
-    Aggregate, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program,
+    Aggregate, Bound, Call, Column, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program,
+    TextFunction,
 };
 use pg_scan::pushdown::Pushdown;
 use pg_scan::snapshot::{Snapshot, Transactions};
+use pg_scan::time::{DAY, TimeFunction, Unit, Zone};
 use pg_scan::value::{Decimal, Type, Value};
 use pg_scan::verdicts::Horizon;
 use units::{Lsn, PAGE_BYTES, RelationKey};
 use wire_format::scan::ScanCommand;
 
+/// The position of the `jsonb` column.
+const DOCUMENT: ColumnIndex = ColumnIndex(7);
 /// One program of rows and one of groups for each column.
 pub(super) const PROGRAMS_COUNT: u8 = 2 * COLUMNS.len() as u8;
 /// The page header and the line pointers.
 pub(super) const PAGE_HEAD_BYTES: usize = 24 + 4 * TUPLES.len();
 
 /// The type, the alignment and a stored datum. In this order, no datum needs padding.
-const COLUMNS: [(Type, u8, &[u8]); 11] = [
+const COLUMNS: [(Type, u8, &[u8]); 12] = [
     (Type::Int8, 8, &7_i64.to_le_bytes()),
     (Type::Float8, 8, &1.5_f64.to_le_bytes()),
     (Type::Timestamp, 8, &(1_i64 << 50).to_le_bytes()),
@@ -27,6 +31,8 @@ const COLUMNS: [(Type, u8, &[u8]); 11] = [
     (Type::Float4, 4, &0.25_f32.to_le_bytes()),
     (Type::Date, 4, &9000_i32.to_le_bytes()),
     (Type::Text, 4, b"\x30\0\0\0ab\xC3\xA4cd  "),
+    // The `jsonb` document `{"k": "1.5"}`.
+    (Type::Text, 4, b"\x29\x01\0\0\x20\x01\0\0\x80\x03\0\0\0k1.5\0\0\0"),
     (Type::Int2, 2, &[3, 0]),
     (Type::Bool, 1, &[1]),
     (Type::Uuid, 1, &[9; 16]),
@@ -35,8 +41,8 @@ const COLUMNS: [(Type, u8, &[u8]); 11] = [
 
 /// The xmin, the xmax, the number of columns, and the bitmap of those that are not NULL.
 const TUPLES: [(u32, u32, u16, u16); 4] = [
-    (100, 0, 11, 0x7FF),
-    (101, 150, 11, 0x2A5),
+    (100, 0, 12, 0xFFF),
+    (101, 150, 12, 0x525),
     (2, 0, 4, 0xF),
     (100, 102, 1, 1),
 ];
@@ -130,7 +136,16 @@ pub(super) fn program(number: u8) -> Program {
     let data_type = COLUMNS[usize::from(index.0)].0;
     let column = || Box::new(Expression::Column(index, data_type));
     let constant = || Box::new(Expression::Constant(value_of(data_type), data_type));
-    let (derived, function) = derived_from(column, constant, data_type);
+    let (derived, function) = match index {
+        DOCUMENT => {
+            let member = Expression::Call(Call::JsonText(vec!["k".into()]), column());
+            (
+                Expression::Call(Call::Parse(Type::Numeric), member.into()),
+                Function::Sum,
+            )
+        }
+        _ => derived_from(column, constant, data_type),
+    };
     let is_less = Expression::Compare(Comparison::Less, column(), constant());
     let condition = Expression::Or(vec![
         Expression::And(vec![is_less.clone(), Expression::IsNull(derived.clone().into())]),
@@ -146,12 +161,20 @@ pub(super) fn program(number: u8) -> Program {
     let stored = |(data_type, alignment, datum): (Type, u8, &[u8])| Column {
         fixed_bytes: (!matches!(data_type, Type::Text | Type::Numeric)).then_some(datum.len() as u16),
         alignment,
-        missing: Some(value_of(data_type)),
+        missing: Some(value_of(data_type))
+            .filter(|_| !datum.contains(&b'k'))
+            .or(Some(Value::Null)),
+    };
+    let bound = Bound {
+        rows_count: 2,
+        is_descending: true,
+        has_nulls_first: false,
     };
     Program {
         columns: COLUMNS.map(stored).into(),
         conditions: vec![condition],
         join_keys: vec![vec![Expression::Column(ColumnIndex(0), Type::Int8)]],
+        bound: number.is_multiple_of(2).then(|| (*column(), bound)),
         output: match number % 2 {
             0 => Output::Rows((index.0..COLUMNS.len() as u16).map(ColumnIndex).collect()),
             _ => Output::Groups {
@@ -178,23 +201,41 @@ fn derived_from(
     };
     match data_type {
         Type::Int2 => arithmetic(Operator::Modulo),
-        Type::Int4 => (Expression::Cast(column(), Type::Numeric), Function::Sum),
+        Type::Int4 => {
+            let rank = Expression::Lookup(
+                column(),
+                vec![(-40_000, Value::Integer(2)), (1, Value::Integer(1))],
+                Type::Int4,
+            );
+            (Expression::Cast(rank.into(), Type::Numeric), Function::Sum)
+        }
         Type::Int8 | Type::Float8 => arithmetic(Operator::Divide),
         Type::Float4 | Type::Numeric => arithmetic(Operator::Multiply),
         Type::Date => (
             Expression::Arithmetic(Operator::Subtract, column(), constant()),
             Function::Min,
         ),
-        Type::Timestamp => (Expression::Cast(column(), Type::Date), Function::Min),
+        Type::Timestamp => {
+            let zone = Zone {
+                changes: vec![(-900 * DAY, DAY / 24), (13_000 * DAY, DAY / 12)],
+                end: 20_000 * DAY,
+            };
+            let function = TimeFunction::Truncate(Unit::Month);
+            let month = Expression::Call(Call::Time { function, zone }, column());
+            (Expression::Cast(month.into(), Type::Date), Function::Min)
+        }
         Type::Bool | Type::Uuid => (*column(), Function::Count),
-        Type::Text => (
-            Expression::Like(
+        Type::Text => {
+            let (function, encoding) = (TextFunction::Slice { skipped: 1, taken: 5 }, Encoding::Utf8);
+            let part = Expression::Call(
+                Call::Text { function, encoding },
                 Expression::TrimPadding(column()).into(),
-                b"a%_\\c%d".into(),
-                Encoding::Utf8,
-            ),
-            Function::Count,
-        ),
+            );
+            (
+                Expression::Like(part.into(), b"b%_\\c%d".into(), encoding),
+                Function::Count,
+            )
+        }
     }
 }
 

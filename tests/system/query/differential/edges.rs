@@ -30,7 +30,7 @@ const COMPARISONS: [&str; 3] = [
 ];
 
 /// Types that can be compared with each other, and their other operations.
-const FAMILIES: [(&[&str], &[&str]); 6] = [
+const FAMILIES: [(&[&str], &[&str]); 7] = [
     (
         &["int2", "int4", "int8"],
         &[
@@ -60,10 +60,25 @@ const FAMILIES: [(&[&str], &[&str]); 6] = [
             "a::date + 1",
             "a::date - 1",
             "a::timestamp",
+            "a::timestamptz",
+            "date_trunc(''week'', a)",
+            "extract(year FROM a), extract(epoch FROM a)",
+            "date_part(''dow'', a)",
+            "date_bin(''5 h'', a::timestamp, $2::timestamp)",
             "min(a), max(b)",
         ],
     ),
-    (&["text", "bpchar"], &["a LIKE $2", "a::text, b", "min(a), max(b)"]),
+    (
+        &["text", "bpchar"],
+        &[
+            "a LIKE $2",
+            "a::text, b",
+            "min(a), max(b)",
+            "length(a), octet_length(a), strpos(a, $2), starts_with(a, $2), split_part(a, $2, 2)",
+            "upper(a), btrim(a), right(a, 2)",
+        ],
+    ),
+    (&["mood"], &["a::text, b"]),
     (&["uuid"], &["a, b"]),
 ];
 

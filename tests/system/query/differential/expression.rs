@@ -2,7 +2,7 @@
 
 use chaos::random::Random;
 
-use super::grammar::{COMPARISONS, GENERIC, PATTERN_PARTS, rules};
+use super::grammar::{COMPARISONS, GENERIC, PATTERN_PARTS, UNITS, rules};
 use super::table::{Column, Table};
 use super::types::{BYTEWISE_COLLATIONS, COLLATIONS, NONDETERMINISTIC, Type, pick};
 
@@ -77,7 +77,7 @@ impl<'a> Expressions<'a> {
     }
 
     pub fn comparable_column(&mut self) -> &'a Column {
-        self.column_where(|of| of.base != "other")
+        self.column_where(|of| !matches!(of.base, "other" | "jsonb"))
             .expect("a table has summands")
     }
 
@@ -134,6 +134,9 @@ impl<'a> Expressions<'a> {
                 "pattern" => self.pattern(),
                 "T" => self.expression(generic, depth),
                 "=T" => self.constant(generic),
+                "unit" => format!("'{}'", pick(self.random, &UNITS[..8])),
+                "field" => pick(self.random, &UNITS).to_owned(),
+                "jsonb" => self.expression(part, 0),
                 _ if part.starts_with('=') => self.constant(&part[1..]),
                 _ => self.expression(part, depth),
             };

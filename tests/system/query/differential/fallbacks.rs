@@ -16,7 +16,8 @@ const TABLE: &str = "CREATE TABLE edges AS SELECT id, word(id),
     FROM generate_series(1, 1000) id";
 
 /// A query for each reason that depends on a page's values.
-const HANDED_BACK: [(&str, &str); 6] = [
+const HANDED_BACK: [(&str, &str); 7] = [
+    ("function", "SELECT upper(word), count(*) FROM edges GROUP BY 1"),
     ("toast", "SELECT id FROM edges WHERE compressed LIKE '%b'"),
     ("toast", "SELECT count(*) FROM edges WHERE external LIKE '%b%'"),
     ("numeric", "SELECT id % 2, sum(amount) FROM edges GROUP BY 1"),
@@ -68,10 +69,42 @@ pub fn check(servers: &Servers) -> Result<()> {
             );
         }
     }
+    add_enum_values(servers)?;
     for query in ["SELECT count(*) FROM edges", "SELECT id FROM edges WHERE id < 0"] {
         // A write finds the predicate lock of an earlier scan, and a scan finds the row of an earlier write.
         write_skew(servers, query, true)?;
         write_skew(servers, query, false)?;
+    }
+    Ok(())
+}
+
+/// A prepared statement follows the values that are added to an enum or renamed, on the writer and on the reader.
+fn add_enum_values(servers: &Servers) -> Result<()> {
+    servers.admin.sql(
+        "CREATE TYPE size AS ENUM ('small', 'large');
+         CREATE TABLE sizes AS SELECT (enum_range(NULL::size))[n % 2 + 1] AS size FROM generate_series(1, 500) n",
+    )?;
+    servers.catch_up()?;
+    let sessions = [&servers.writer, &servers.reader];
+    for session in sessions {
+        force(session, "storage")?;
+        session.sql("PREPARE sizes AS SELECT size::text, size < 'large', count(*) FROM sizes GROUP BY 1, 2")?;
+    }
+    for (change, expected) in [
+        ("ADD VALUE 'medium' BEFORE 'large'", "medium|t|1"),
+        ("ADD VALUE 'huge'", "huge|f|1"),
+        ("RENAME VALUE 'medium' TO 'regular'", "regular|t|2"),
+    ] {
+        let label = expected.split('|').next().unwrap_or_default();
+        servers.admin.sql(&format!("ALTER TYPE size {change}"))?;
+        servers.admin.sql(&format!("INSERT INTO sizes VALUES ('{label}')"))?;
+        servers.catch_up()?;
+        for session in sessions {
+            let rows = session.rows("EXECUTE sizes", "")?;
+            ensure!(rows.iter().any(|row| row == expected), "{change}: {rows:?}");
+            same_rows(session, "EXECUTE sizes", Order::Any)?;
+            ensure!(Pages::of(session, "EXECUTE sizes")?.aggregate_scans == 1);
+        }
     }
     Ok(())
 }

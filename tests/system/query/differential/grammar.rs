@@ -9,6 +9,11 @@ pub const PATTERN_PARTS: [&str; 16] = [
     "%", "%", "%", "%", "_", "_", "a", "a", "b", "ab", "A", "é", "本", " ", r"\_", r"\%",
 ];
 
+/// The fields of `extract`. The first eight are also units of `date_trunc`.
+pub const UNITS: [&str; 13] = [
+    "second", "minute", "hour", "day", "week", "month", "quarter", "year", "dow", "isodow", "doy", "isoyear", "epoch",
+];
+
 /// The rules for a result of any type.
 pub const GENERIC: &[&str] = &[
     "CASE WHEN {bool} THEN {T} ELSE {T} END",
@@ -52,6 +57,10 @@ const CONDITIONS: &[&str] = &[
     "!{bpchar} {|NOT} LIKE {pattern}",
     "!{text} {LIKE|LIKE|ILIKE} {pattern} {||ESCAPE 'b'|ESCAPE ''}?",
     "!{text} LIKE {=text}",
+    "!starts_with({text}, {=text})",
+    "{jsonb} ->> '{word|n|absent}' IS {|NOT} NULL",
+    "!({jsonb} -> 'in' ->> 'b')::bool",
+    "{timestamptz} {compare} {timestamp}?",
 ];
 
 /// The rules for a result of this type.
@@ -74,7 +83,11 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "!{int8}::int4",
             "{T} % {7|-1}",
             "{bool}::int4",
-            "length({text})?",
+            "{length|octet_length}({text})",
+            "{length|octet_length}({bpchar})",
+            "!strpos({text}, {=text})",
+            "!({jsonb} ->> 'n')::int4",
+            "!extract({field} FROM {timestamptz})::int4",
         ],
         "int8" => &[
             "!{T} {+|-|*|/|%} {T}",
@@ -96,6 +109,8 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "- {T}",
             "{float4}::float8",
             "{int8}::float8",
+            "!date_part('{field}', {timestamptz})?",
+            "!({jsonb} -> 'in' ->> 'x')::float8",
         ],
         "numeric" => &[
             "{T} {+|-|*} {T}",
@@ -104,21 +119,48 @@ pub fn rules(base: &str) -> &'static [&'static str] {
             "{int4} {+|-|*} {T}",
             "- {T}",
             "{int8}::numeric",
+            "!extract({field} FROM {timestamp})",
+            "!extract({field} FROM {timestamptz})",
+            "!extract({day|week|year|doy|epoch} FROM {date})",
+            "!({jsonb} -> 'in' ->> 'x')::numeric",
             "!{T} {/ 3|% 2|::numeric(12, 1)}?",
         ],
         "date" => &[
             "!{T} {+|-} {int4}",
             "!{=int4} + {T}?",
             "{timestamp}::date",
-            "!{timestamptz}::date?",
+            "!{timestamptz}::date",
         ],
         "timestamp" => &[
             "!{date}::timestamp",
             "!{=T} + interval '1 month'",
             "!{T}::timestamp(0)?",
+            "!date_trunc({unit}, {T})",
+            "!date_bin('{7 min|1 day|36 h}', {T}, {=T})",
+            "!{timestamptz}::timestamp",
+            "!{timestamptz} AT TIME ZONE '{UTC|Pacific/Auckland|Asia/Kathmandu}'",
         ],
-        "timestamptz" => &["!{=T} - interval '1 day'", "!{timestamp}::timestamptz?"],
-        "text" => &["{bpchar}::text", "{T}::{varchar|varchar(2)}::text?"],
+        "timestamptz" => &[
+            "!{=T} - interval '1 day'",
+            "!{timestamp}::timestamptz",
+            "!{date}::timestamptz",
+            "!date_trunc({unit}, {T}{||, 'Pacific/Auckland'})",
+            "!date_bin('{7 min|1 day|36 h}', {T}, {=T})",
+            "!{timestamp} AT TIME ZONE '{UTC|Pacific/Auckland}'",
+            "!{timestamp} AT TIME ZONE '{NZST|+3}'?",
+        ],
+        "text" => &[
+            "{bpchar}::text",
+            "{T}::{varchar|varchar(2)}::text?",
+            "{lower|upper|btrim|ltrim|rtrim}({T})",
+            "{left|right}({T}, {0|1|3})",
+            "{left|right}({T}, -1)?",
+            "substr({T}, {-1|0|1|2|9}{|, 0|, 2|, 2147483647})",
+            "!substr({T}, {=int4}, {=int4})?",
+            "!split_part({T}, {=T}, {1|2|3})",
+            "{mood}::text",
+            "{jsonb} {->> 'word'|->> 'n'|->> 'in'|-> 'in' ->> 'x'|-> 'in' ->> 'b'|-> 'n' ->> 'n'}",
+        ],
         "bpchar" => &["{text}::bpchar", "{text}::char(3)?"],
         _ => GENERIC,
     }

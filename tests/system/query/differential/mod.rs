@@ -10,6 +10,7 @@ mod round;
 mod servers;
 mod statement;
 mod table;
+mod times;
 mod types;
 mod visibility;
 mod writes;
@@ -45,6 +46,7 @@ fn answers_do_not_depend_on_parallel_query() -> Result<()> {
     coverage.check()?;
     visibility::check(&servers)?;
     fallbacks::check(&servers)?;
+    times::check(&servers)?;
     edges::check(&servers.admin)?;
     // A scan that panics in a storage node falls back to the backend, and its answer would not show that.
     Ok(())

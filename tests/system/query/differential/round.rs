@@ -215,13 +215,15 @@ impl Coverage {
         ensure!(2 * total(|pages| pages.handed_back) < total(|pages| pages.local + pages.in_storage));
         ensure!(0 < total(|pages| pages.parallel_scans));
         ensure!(0 < total(|pages| pages.rows_removed_by_bloom_filter));
+        ensure!(0 < total(|pages| pages.rows_removed_by_limit) && 0 < total(|pages| pages.groups_removed));
+        ensure!(0 < total(|pages| pages.merges) && 0 < total(|pages| pages.aggregate_scans_below_joins));
         ensure!((1..self.comparisons / 3).contains(&self.errors.values().sum()));
         Ok(())
     }
 }
 
-/// Whether it is a data exception, or the refusal of `LIKE` under a nondeterministic collation.
+/// Whether it is a data exception, a search under a nondeterministic collation, or a cast of infinity to an integer.
 fn is_row_error(answer: &Answer) -> bool {
     matches!(answer, Answer::Error(code, text) if code.code().starts_with("22")
-        || (*code == SqlState::FEATURE_NOT_SUPPORTED && text.contains("nondeterministic")))
+        || (*code == SqlState::FEATURE_NOT_SUPPORTED && (text.contains("nondeterministic") || text.contains("cannot convert"))))
 }

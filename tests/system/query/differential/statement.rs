@@ -28,11 +28,14 @@ impl Query {
         from.parameters = from.random.percent(25).then(Vec::new);
         let scan_order = if has_workers { Order::Any } else { Order::Exact };
         let (sql, order) = match from.random.below(100) {
-            0..25 => (rows(&mut from, scan_order), scan_order),
-            25..40 => (groups(&mut from, 0), scan_order),
-            40..65 => (groups(&mut from, 1), Order::Any),
-            65..75 => (groups(&mut from, 3), Order::Any),
-            75..82 => (rescans(&mut from), scan_order),
+            0..18 => (rows(&mut from, scan_order), scan_order),
+            18..28 => (first_rows(&mut from), scan_order),
+            28..38 => (groups(&mut from, 0, None), scan_order),
+            38..60 => (groups(&mut from, 1, None), Order::Any),
+            60..68 => (groups(&mut from, 3, None), Order::Any),
+            68..74 => (largest_groups(&mut from), Order::Any),
+            74..80 => (rescans(&mut from), scan_order),
+            80..88 => (groups(&mut from, 1, Some(other)), Order::Any),
             _ => (join(&mut from, other), Order::Any),
         };
         let Some(parameters) = from.parameters.filter(|parameters| !parameters.is_empty()) else {
@@ -57,7 +60,11 @@ impl Query {
 
 /// `FROM` and `WHERE`.
 fn source(from: &mut Expressions) -> String {
-    let mut sql = format!("FROM {} WHERE true", from.table.name);
+    joined_source(from, "")
+}
+
+fn joined_source(from: &mut Expressions, join: &str) -> String {
+    let mut sql = format!("FROM {} {join} WHERE true", from.table.name);
     for _ in 0..pick(from.random, &[0, 1, 1, 1, 2, 3]) {
         sql += &format!(" AND {}", from.condition());
     }
@@ -84,7 +91,47 @@ fn rows(from: &mut Expressions, order: Order) -> String {
     format!("SELECT {outputs} {} LIMIT {limit}", source(from))
 }
 
-fn groups(from: &mut Expressions, keys_count: usize) -> String {
+fn first_rows(from: &mut Expressions) -> String {
+    let (key, output) = (from.key().sql, &from.table.column(from.random).name);
+    format!(
+        "SELECT id, {output} {} ORDER BY ({key}) {}",
+        source(from),
+        direction_and_limit(from, "id")
+    )
+}
+
+fn largest_groups(from: &mut Expressions) -> String {
+    let key = pick(from.random, &["link", "link % 300", "id / 3"]);
+    let measure = match from.random.below(4) {
+        0 => "count(*)".to_owned(),
+        1 => format!("count(DISTINCT {})", from.key().sql),
+        2 => format!("sum({})", from.value("int4")),
+        _ => format!("sum({})", from.value("numeric")),
+    };
+    let having = pick(
+        from.random,
+        &[
+            "",
+            "",
+            "HAVING count(*) > 1",
+            "HAVING sum(id) <= 2000.5",
+            "HAVING max(id) > 9",
+        ],
+    );
+    let (source, order) = (source(from), direction_and_limit(from, "1"));
+    format!("SELECT {key}, {measure} {source} GROUP BY 1 {having} ORDER BY 2 {order}")
+}
+
+fn direction_and_limit(from: &mut Expressions, unique_key: &str) -> String {
+    let direction = pick(from.random, &["", "DESC", "NULLS FIRST", "DESC NULLS LAST"]);
+    format!(
+        "{direction}, {unique_key} LIMIT {}",
+        pick(from.random, &["1", "10", "5 OFFSET 40"])
+    )
+}
+
+/// With a dimension, the table is joined with that one's rows, and they add a key.
+fn groups(from: &mut Expressions, mut keys_count: usize, dimension: Option<&Table>) -> String {
     let mut outputs = Vec::new();
     for _ in 0..keys_count {
         // With a group for each row, the answer shows every value that the evaluator has computed.
@@ -95,6 +142,18 @@ fn groups(from: &mut Expressions, keys_count: usize) -> String {
             (key.sql, key.canonical)
         });
     }
+    let join = dimension.map_or_else(String::new, |dimension| {
+        outputs.push(("kind".to_owned(), "#"));
+        keys_count += 1;
+        let (kind, on) = (
+            pick(from.random, &["", "LEFT"]),
+            pick(from.random, &["link", "link % 7", "id / 100"]),
+        );
+        format!(
+            "{kind} JOIN (SELECT id / 2, id % 3 FROM {} WHERE id < 300) d (number, kind) ON number = {on}",
+            dimension.name
+        )
+    });
     outputs.extend((0..=from.random.below(3)).map(|_| aggregate(from)));
     let named = |(index, (sql, canonical)): (usize, &(String, &str))| {
         (
@@ -103,7 +162,7 @@ fn groups(from: &mut Expressions, keys_count: usize) -> String {
         )
     };
     let (inner, outer): (Vec<_>, Vec<_>) = outputs.iter().enumerate().map(named).unzip();
-    let mut sql = format!("SELECT {} {}", inner.join(", "), source(from));
+    let mut sql = format!("SELECT {} {}", inner.join(", "), joined_source(from, &join));
     if 0 < keys_count {
         let positions: Vec<_> = (1..=keys_count).map(|position| position.to_string()).collect();
         sql += &format!(" GROUP BY {}", positions.join(", "));
@@ -120,7 +179,7 @@ fn aggregate(from: &mut Expressions) -> (String, &'static str) {
     let (mut call, canonical) = match from.random.below(30) {
         0..3 => ("count(*)".to_owned(), "#"),
         3..5 => (format!("count({})", from.table.column(from.random).name), "#"),
-        5 => (format!("count(DISTINCT {})", from.key().sql), "#"),
+        5 | 20..23 => (format!("count(DISTINCT {})", from.key().sql), "#"),
         6..9 => (format!("{sum}(summand_float{})", pick(from.random, &[4, 8])), "#"),
         9..20 => {
             let base = pick(from.random, &["int2", "int4", "int8", "numeric", "numeric"]);

@@ -21,6 +21,9 @@ pub const DEFINITIONS: &str = r"
     CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
     CREATE DOMAIN quantity AS int4;
     CREATE TYPE pair AS (a int, b int);
+    CREATE TYPE mood AS ENUM ('sad', 'glad');
+    ALTER TYPE mood ADD VALUE 'calm' BEFORE 'glad';
+    ALTER TYPE mood ADD VALUE 'éperdu' BEFORE 'sad';
     CREATE FUNCTION word(n int) RETURNS text IMMUTABLE PARALLEL SAFE RETURN
       (ARRAY['a', 'A', 'ab', 'B', 'é', 'a ', 'Éa', '日本', 'a_b', 'abababab', 'z%', '😀b'])[n % 12 + 1]
       || (ARRAY['', 'b', 'ß', ' a'])[n / 12 % 4 + 1];
@@ -44,7 +47,7 @@ const TEXT_EDGES: &str =
     r"'';' ';'\';E'a\t';U&'e\0301';repeat('a', 126);repeat('é', 64);repeat('ab', 2000);incompressible()";
 const SUMMAND_EDGES: &str = "'NaN';'Infinity';'-Infinity';'-0'";
 
-pub static TYPES: [Type; 27] = [
+pub static TYPES: [Type; 31] = [
     Type::new("bool", "bool", "# % 2 = 0", "NULL"),
     Type::new("int2", "int2", "# % 150 + 1", "0;-1;32767;-32768;182"),
     Type::new("int4", "int4", "# - 3", INT4_EDGES),
@@ -116,6 +119,32 @@ pub static TYPES: [Type; 27] = [
     Type::new("char(1)", "bpchar", "word(#)", "''"),
     Type::new("char(9)", "bpchar", "word(#)", r"'';E'a\t';' a'"),
     Type::new("bpchar", "bpchar", "word(#)", TEXT_EDGES),
+    // New Zealand ends its daylight saving time at the 28th of these.
+    Type::new(
+        "timestamptz",
+        "timestamptz",
+        "to_timestamp(1712361600 + # * 1807.25)",
+        TIMESTAMP_EDGES,
+    ),
+    // It begins it at the 8th.
+    Type::new(
+        "timestamp",
+        "timestamp",
+        "timestamp '2024-09-28 22:00' + # * interval '1807.25 s'",
+        TIMESTAMP_EDGES,
+    ),
+    Type::new(
+        "mood",
+        "mood",
+        "(ARRAY['sad', 'glad', 'calm', 'éperdu'])[# % 4 + 1]",
+        "NULL",
+    ),
+    Type::new(
+        "jsonb",
+        "jsonb",
+        "jsonb_build_object('word', word(#), 'n', nullif(# % 9, 0), 'in', jsonb_build_object('x', # * -0.25, 'b', # % 2 = 0))",
+        r#"'null';'7';'["n"]';'{}';'{"n": 1e40, "in": [], "word": {}}';jsonb_build_object('word', incompressible())"#,
+    ),
     Type::new("interval", "other", "# * interval '1 h'", "'0'"),
     Type::new(
         "timetz",

@@ -1,7 +1,9 @@
 //! `ExecutorEnd_hook`: a planned statement has run to its end.
 
+use crate::binding::guarded;
 use crate::binding::pg_sys::{self, QueryDesc};
-use crate::session::pooling;
+use crate::query::refusals;
+use crate::session::{handover, pooling};
 
 static mut PREVIOUS: pg_sys::ExecutorEnd_hook_type = None;
 
@@ -23,7 +25,12 @@ pub fn install() {
 unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc) {
     // SAFETY: `PREVIOUS` was set in `install`. The query is PostgreSQL's, and has its plan and its state until the second call.
     unsafe {
-        pooling::note_completion(query);
+        if handover::is_enabled() {
+            pooling::note_completion(query);
+        }
+        if refusals::is_explaining() {
+            guarded(|| refusals::show((*query).plannedstmt));
+        }
         PREVIOUS.unwrap_or(standard_ExecutorEnd)(query);
     }
 }

@@ -7,7 +7,7 @@ use crate::binding::pg_sys::{self, QueryDesc};
 use crate::load::accounting;
 use crate::memory::sizing;
 use crate::prefetch::plans;
-use crate::query::bloom;
+use crate::query::{bloom, consumers};
 use crate::session::early_release::tracking;
 use crate::session::{drain, pooling, read_lease};
 use crate::version::read_streams;
@@ -43,6 +43,9 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
         PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
         if bloom::has_starting_scans() {
             guarded(|| bloom::connect(&*query));
+        }
+        if consumers::has_starting_nodes() {
+            guarded(|| consumers::connect(&*query));
         }
         if flags & pg_sys::EXEC_FLAG_EXPLAIN_ONLY as c_int == 0 {
             guarded(|| plans::observe((*query).planstate));

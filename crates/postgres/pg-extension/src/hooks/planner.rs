@@ -5,7 +5,7 @@ use std::ffi::{c_char, c_int};
 use crate::aws::ml;
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, ParamListInfo, PlannedStmt, Query};
-use crate::query::{eligibility, jit};
+use crate::query::{aggregate, eligibility, jit, refusals};
 use crate::session::pooling;
 
 static mut PREVIOUS: pg_sys::planner_hook_type = None;
@@ -40,10 +40,13 @@ unsafe extern "C-unwind" fn dispatch(
     let plan = || unsafe { PREVIOUS.unwrap_or(standard_planner)(query, text, options, parameters) };
     // SAFETY: PostgreSQL calls this frame.
     unsafe { guarded(pooling::before_planning) };
-    let model_calls = ml::support::planned_calls();
-    let statement = eligibility::while_planning(options.cast_unsigned(), plan);
+    let (model_calls, merges_count) = (ml::support::planned_calls(), aggregate::merges_count());
+    let statement = refusals::while_planning(query, || eligibility::while_planning(options.cast_unsigned(), plan));
     // SAFETY: the planner has just returned the statement, which nothing else refers to yet.
     unsafe {
+        if aggregate::merges_count() != merges_count {
+            guarded(|| aggregate::finish_merges(&*statement));
+        }
         if (*statement).jitFlags != 0 {
             guarded(|| jit::reconsider(&mut *statement));
         }

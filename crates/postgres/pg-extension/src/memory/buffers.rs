@@ -111,6 +111,13 @@ fn usage_count(state: u32) -> usize {
 struct Buffer(usize);
 
 impl Buffer {
+    fn of(number: pg_sys::Buffer) -> Option<Buffer> {
+        usize::try_from(number - 1)
+            .ok()
+            .filter(|index| *index < count())
+            .map(Buffer)
+    }
+
     fn descriptor(self) -> *mut BufferDesc {
         // SAFETY: PostgreSQL's array has a descriptor for each buffer.
         unsafe { pg_sys::BufferDescriptors.add(self.0).cast() }
@@ -233,6 +240,34 @@ pub fn index_of(page: PageKey) -> Option<usize> {
         pg_sys::LWLockRelease(mapping_lock(hash));
         usize::try_from(index).ok()
     }
+}
+
+/// Pins a page without a lookup if it is in this buffer. Its usage count must already be as high as a read would make it, with or
+/// without a ring, so that the same pages are evicted as after a read.
+///
+/// # Safety
+/// A transaction must be open, and must keep the page from being removed.
+#[inline]
+pub unsafe fn pin_if_in(number: pg_sys::Buffer, key: PageKey, has_ring: bool) -> bool {
+    let usage_min = if has_ring {
+        1
+    } else {
+        pg_sys::BM_MAX_USAGE_COUNT as usize
+    };
+    let is_likely = |buffer: Buffer| {
+        usage_min <= usage_count(buffer.state().load(Ordering::Relaxed)) && page_of(buffer.tag()) == key
+    };
+    let locator = relations::locator(key.fork.relation);
+    // SAFETY: `ReadRecentBuffer` checks the tag again, with the header locked.
+    Buffer::of(number).is_some_and(is_likely)
+        && unsafe { pg_sys::ReadRecentBuffer(locator, key.fork.fork.into(), key.block, number) }
+}
+
+/// The address of a buffer, if it seems to have this page. Without a pin, that can change at any time.
+#[inline]
+pub fn address_if_in(number: pg_sys::Buffer, key: PageKey) -> Option<*const u8> {
+    let buffer = Buffer::of(number).filter(|buffer| page_of(buffer.tag()) == key)?;
+    Some(address_of(buffer.0) as *const u8)
 }
 
 /// Pins a page that is in the volume, without opening its relation.

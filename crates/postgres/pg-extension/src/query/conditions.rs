@@ -3,7 +3,7 @@
 //! Invariant: a condition that could fail or have an effect sees exactly the rows that it sees in a sequential scan.
 
 use crate::binding::pg_sys::{self, Index, List, Node, NodeTag, RestrictInfo};
-use crate::query::translate;
+use crate::query::translate::{self, Obstacle, Stage};
 use crate::server::{lists, nodes};
 
 /// The conditions that are tested for each row. The planner tests the others once, above the scan.
@@ -44,6 +44,18 @@ pub unsafe fn evaluated(conditions: &[&RestrictInfo], relid: Index) -> Vec<usize
         }
     }
     positions
+}
+
+/// Why a condition is not among those.
+///
+/// # Safety
+/// The condition must be one of the relation `relid`.
+pub unsafe fn obstacle(condition: &RestrictInfo, relid: Index) -> Obstacle {
+    // SAFETY: see above.
+    let translated = unsafe { Stage::Planning(relid).value(condition.clause.cast()) };
+    translated.err().unwrap_or(Obstacle::Other(
+        "an earlier condition that PostgreSQL evaluates has to come first",
+    ))
 }
 
 /// Whether an expression can neither fail nor have an effect, so that it may be evaluated for more or fewer rows.

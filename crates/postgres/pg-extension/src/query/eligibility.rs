@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::binding::pg_sys::{self, CmdType, Index, List, PlannerInfo, RTEKind, RelOptInfo, RelOptKind};
 use crate::query::settings;
+use crate::query::translate::Obstacle;
 use crate::server::nodes;
 use crate::version::heap_scans;
 
@@ -45,29 +46,57 @@ pub fn is_forced() -> bool {
 /// # Safety
 /// `rel` must be a relation of `root`, with its size estimated.
 pub unsafe fn is_eligible(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> bool {
+    // SAFETY: see above.
+    unsafe { is_large_table(root, rel) && check_query(root, rel).is_ok() }
+}
+
+/// Whether the feature is on, and the relation is a table for it.
+///
+/// # Safety
+/// As for [`is_eligible`].
+pub unsafe fn is_large_table(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> bool {
     // SAFETY: the planner's structures are valid, and a simple relation has an entry in the range table.
     unsafe {
-        let is_supplied = |number| {
-            0 <= number || [pg_sys::SelfItemPointerAttributeNumber, pg_sys::TableOidAttributeNumber].contains(&number)
-        };
         settings::is_enabled()
             && settings::min_table_blocks() <= (*rel).pages
-            && pg_sys::enable_seqscan
-            && !heap_scans::snapshots_expire()
             && matches!(
                 (*rel).reloptkind,
                 RelOptKind::RELOPT_BASEREL | RelOptKind::RELOPT_OTHER_MEMBER_REL
             )
-            && (*rel).lateral_relids.is_null()
-            && only_reads_forward(&*root)
             && is_user_heap(nodes::range_table_entry(root, (*rel).relid))
             && !pg_sys::is_dummy_rel(rel)
-            && {
-                let conditions = pg_sys::extract_actual_clauses((*rel).baserestrictinfo, false);
-                attributes(&[(*(*rel).reltarget).exprs, conditions], (*rel).relid)
-                    .into_iter()
-                    .all(is_supplied)
-            }
+    }
+}
+
+/// Succeeds if the statement allows parallel query for such a table.
+///
+/// # Safety
+/// As for [`is_eligible`].
+pub unsafe fn check_query(root: *mut PlannerInfo, rel: *mut RelOptInfo) -> Result<(), Obstacle> {
+    let is_supplied = |number| {
+        0 <= number || [pg_sys::SelfItemPointerAttributeNumber, pg_sys::TableOidAttributeNumber].contains(&number)
+    };
+    // SAFETY: the planner's structures are valid.
+    unsafe {
+        let used = || {
+            [
+                (*(*rel).reltarget).exprs,
+                pg_sys::extract_actual_clauses((*rel).baserestrictinfo, false),
+            ]
+        };
+        Err(Obstacle::Other(if !pg_sys::enable_seqscan {
+            "enable_seqscan is off"
+        } else if heap_scans::snapshots_expire() {
+            "old_snapshot_threshold is set"
+        } else if !(*rel).lateral_relids.is_null() {
+            "the table's columns have lateral references"
+        } else if !only_reads_forward(&*root) {
+            "the statement locks or changes rows, or is a cursor"
+        } else if !attributes(&used(), (*rel).relid).into_iter().all(is_supplied) {
+            "of the system columns, only ctid and tableoid are supported"
+        } else {
+            return Ok(());
+        }))
     }
 }
 

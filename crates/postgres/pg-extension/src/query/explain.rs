@@ -37,6 +37,7 @@ pub unsafe fn show(node: &PlanState, counts: ScanCounts, output: *mut ExplainSta
             );
         }
         detail(c"Rows Removed by Bloom Filter", counts.bloom_filtered_rows);
+        show_removed(node, c"Rows Removed by Limit", output);
         number(c"Pages Evaluated Locally", counts.local_pages);
         number(c"Pages Evaluated in Storage", counts.storage_pages);
         number(c"Pages Handed Back", counts.handed_back_pages.iter().sum());
@@ -59,5 +60,22 @@ pub unsafe fn show(node: &PlanState, counts: ScanCounts, output: *mut ExplainSta
         }
         detail(c"Pages Declined by Storage", counts.declined_pages);
         detail(c"Storage Bytes", counts.storage_bytes);
+    }
+}
+
+/// Shows what a node has dropped for the nodes above it, unless that is nothing.
+///
+/// # Safety
+/// PostgreSQL must be explaining this node.
+pub unsafe fn show_removed(node: &PlanState, label: &CStr, output: *mut ExplainState) {
+    // SAFETY: the node and the output are valid.
+    unsafe {
+        if let Some(instrument) = node
+            .instrument
+            .as_ref()
+            .filter(|instrument| (*output).analyze && 0.0 < instrument.nfiltered2)
+        {
+            pg_sys::ExplainPropertyUInteger(label.as_ptr(), null(), instrument.nfiltered2 as u64, output);
+        }
     }
 }

@@ -8,6 +8,7 @@ use crate::binding::pg_sys::{
 use crate::binding::{give_to_context, pg_guard};
 use crate::query::explain;
 use crate::query::page_scan::{PageScan, Shared};
+use crate::server::lists;
 
 /// A table of callbacks that can be a `static`.
 pub struct Methods<T>(pub T);
@@ -65,17 +66,49 @@ pub const fn methods(
 /// # Safety
 /// The current memory context must be the query's, as it is in `CreateCustomScanState`.
 pub unsafe fn create<T>(methods: &'static Methods<CustomExecMethods>, state: T) -> *mut pg_sys::Node {
-    let mut base = CustomScanState::default();
-    base.ss.ps.type_ = pg_sys::NodeTag::T_CustomScanState;
-    base.methods = &methods.0;
     let node = Node {
-        base,
+        base: base(methods),
         pages: PageScan::default(),
         serial_plan: None,
         state,
     };
     // SAFETY: the current context exists.
     unsafe { give_to_context(pg_sys::CurrentMemoryContext, node) }.cast()
+}
+
+/// The beginning of a node with these callbacks.
+pub fn base(methods: &'static Methods<CustomExecMethods>) -> CustomScanState {
+    let mut base = CustomScanState::default();
+    base.ss.ps.type_ = pg_sys::NodeTag::T_CustomScanState;
+    base.methods = &methods.0;
+    base
+}
+
+/// Whether any node is a custom scan with these callbacks.
+///
+/// # Safety
+/// The node must exist.
+pub unsafe fn has_methods(node: *mut pg_sys::PlanState, methods: &Methods<CustomExecMethods>) -> bool {
+    // SAFETY: the tag is checked before the cast.
+    unsafe {
+        (*node).type_ == pg_sys::NodeTag::T_CustomScanState
+            && std::ptr::eq((*node.cast::<CustomScanState>()).methods, &methods.0)
+    }
+}
+
+/// The expressions of a target list.
+///
+/// # Safety
+/// The list must consist of target entries.
+pub unsafe fn expressions(targets: *mut pg_sys::List) -> Vec<*mut pg_sys::Node> {
+    // SAFETY: see above.
+    unsafe {
+        Vec::from_iter(
+            lists::pointers::<pg_sys::TargetEntry>(targets)
+                .into_iter()
+                .map(|entry| (*entry).expr.cast()),
+        )
+    }
 }
 
 /// Connects the node with its table.

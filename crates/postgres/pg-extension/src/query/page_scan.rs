@@ -5,6 +5,7 @@
 //! - Dropping a scan touches neither PostgreSQL nor dynamic shared memory, so it is safe after an error.
 
 mod heap;
+mod prefetch;
 mod runs;
 
 use std::mem::take;
@@ -15,7 +16,8 @@ use page_cache::scan_counters::{ScanCounters, ScanCounts};
 use pg_scan::answer::PageOutcome;
 use pg_scan::bloom::BloomFilter;
 use pg_scan::evaluator::Evaluator;
-use pg_scan::outcome::{Group, HandBack, RowCounts};
+use pg_scan::groups::Records;
+use pg_scan::outcome::{HandBack, RowCounts};
 use pg_scan::page::AlignedPage;
 use pg_scan::placement::Backoff;
 use pg_scan::program::Program;
@@ -26,7 +28,7 @@ use crate::binding::pg_sys::{self, PlanState, Relation};
 use crate::query::bloom::JoinFilters;
 use crate::query::{counters, eligibility};
 use crate::server::errors;
-use heap::Heap;
+use heap::{Found, Heap};
 use runs::{Demand, Pass, Run, Runs};
 
 /// A pass that is abandoned within this many pages, as by `EXISTS`, is faster row by row. The next pass starts in that way.
@@ -37,7 +39,7 @@ pub enum Step {
     /// [`PageScan::rows`] has at least one row of this block.
     Rows(u32),
     /// Partial aggregates of some pages.
-    Groups(Vec<Group>),
+    Groups(Records),
     /// PostgreSQL's executor must process all of this block.
     HandedBack(u32),
 }
@@ -94,6 +96,8 @@ pub struct PageScan {
     /// The hash joins above the scan, which supply the `join_keys` of its program, and their filters in this pass.
     pub joins: JoinFilters,
     filters: Vec<Option<BloomFilter>>,
+    /// The size at which the groups are passed on.
+    pub groups_bytes_max: usize,
     progress: Progress,
     unpublished: ScanCounts,
     published: ScanCounters,
@@ -269,6 +273,7 @@ impl PageScan {
             })
             && let Ok(mut evaluator) = Evaluator::new(&program)
         {
+            evaluator.set_groups_bytes_max(self.groups_bytes_max);
             for (index, filter) in self.filters.iter().enumerate() {
                 evaluator.set_bloom_filter(index, filter.clone());
             }
@@ -330,9 +335,13 @@ impl PageScan {
         let (Some(evaluation), Some(heap), false) = (self.evaluation.as_deref_mut(), &mut self.heap, is_paused) else {
             return Some(self.hand_back(block, HandBack::Skipped));
         };
-        let visible = heap.read(block, &mut evaluation.page.0);
         let evaluator = &mut evaluation.evaluator;
-        let result = evaluator.evaluate(&evaluation.page.0, visible);
+        let result = heap.visit(block, &mut evaluation.page.0, |page, visible| match page {
+            Found::Copied(page) => evaluator.evaluate(page, visible),
+            Found::Buffered { page, copy } => {
+                (evaluator.evaluate(page, visible)).inspect(|()| evaluator.rows().copy_datums(page, copy))
+            }
+        });
         if !eligibility::is_forced() {
             progress
                 .backoff
@@ -391,6 +400,7 @@ impl PageScan {
         // SAFETY: the executor runs the node.
         if let Some(instrument) = unsafe { (*self.node).instrument.as_mut() } {
             instrument.nfiltered1 += counts.removed_by_conditions as f64;
+            instrument.nfiltered2 += counts.removed_by_bound as f64;
         }
     }
 

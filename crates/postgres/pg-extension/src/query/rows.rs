@@ -5,4 +5,5 @@ pub mod expressions;
 mod path;
 pub mod slot;
 
+pub use executor::set_sort;
 pub use path::{evaluates_all_conditions, is_path, register, replace_sequential_paths};

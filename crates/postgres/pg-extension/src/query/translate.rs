@@ -9,10 +9,18 @@
 //! - The translation performs every fallible step that PostgreSQL performs for a row.
 
 mod constants;
+mod enums;
 mod functions;
 mod locale;
+mod obstacle;
+mod properties;
+mod texts;
+mod times;
 mod tree;
 mod values;
+mod zones;
+
+use std::cell::Cell;
 
 use pg_scan::config::{DEPTH_MAX, STEPS_MAX};
 use pg_scan::program::{ColumnIndex, Comparison, Expression};
@@ -20,12 +28,15 @@ use pg_scan::value::{Type, Value};
 
 use constants::Constant;
 use functions::Operation;
+pub use functions::comparison;
 pub use locale::{is_deterministic, orders_by_bytes};
+pub use obstacle::Obstacle;
+pub use properties::{cannot_fail, require_identity};
 use tree::{Call, Kind, Tree};
 
 use crate::binding::pg_sys::{self, BoolExprType, BoolTestType, Datum, EState, Index, Node, NullTestType, Oid};
 
-pub use values::{columns, type_of};
+pub use values::{columns, contents, type_of};
 
 /// One of PostgreSQL's nodes becomes at most this many levels of the evaluator's.
 const EXPANSION_MAX: usize = 3;
@@ -45,7 +56,7 @@ pub enum Stage {
 /// `node` must be an expression of the query that is being planned.
 pub unsafe fn is_supported(node: *mut Node, relid: Index) -> bool {
     // SAFETY: see above.
-    unsafe { Stage::Planning(relid).value(node) }.is_some()
+    unsafe { Stage::Planning(relid).value(node) }.is_ok()
 }
 
 /// Translates a supported expression with the current values of its parameters.
@@ -56,24 +67,24 @@ pub unsafe fn is_supported(node: *mut Node, relid: Index) -> bool {
 /// `node` must be an expression of a running scan of this execution.
 pub unsafe fn expression(node: *mut Node, execution: *mut EState) -> Option<Expression> {
     // SAFETY: see above.
-    unsafe { Stage::Execution(execution).value(node) }
+    unsafe { Stage::Execution(execution).value(node) }.ok()
 }
 
 impl Stage {
     /// # Safety
     /// `node` must be an expression of the scan that is at this stage.
-    pub unsafe fn value(self, node: *mut Node) -> Option<Expression> {
+    pub unsafe fn value(self, node: *mut Node) -> Result<Expression, Obstacle> {
         // SAFETY: see above.
-        Translator::new(self).value(unsafe { Tree::new(node) })
+        Translator::run(self, |translator| translator.value(unsafe { Tree::new(node) }))
     }
 
     /// Whether an expression is NULL. This is possible for a column of any type.
     ///
     /// # Safety
     /// As for [`Stage::value`].
-    pub unsafe fn null_test(self, node: *mut Node) -> Option<Expression> {
+    pub unsafe fn null_test(self, node: *mut Node) -> Result<Expression, Obstacle> {
         // SAFETY: see above.
-        Translator::new(self).null_test(unsafe { Tree::new(node) })
+        Translator::run(self, |translator| translator.null_test(unsafe { Tree::new(node) }))
     }
 }
 
@@ -83,29 +94,39 @@ struct Translator<'a> {
     nodes_count: usize,
     depth: usize,
     case_operands: Vec<Tree<'a>>,
+    /// The first reason for a failure, which is the most specific.
+    obstacle: Cell<Option<Obstacle>>,
 }
 
 impl<'a> Translator<'a> {
-    fn new(stage: Stage) -> Self {
-        Translator {
+    fn run(stage: Stage, translate: impl FnOnce(&mut Self) -> Option<Expression>) -> Result<Expression, Obstacle> {
+        let mut translator = Translator {
             stage,
             nodes_count: 0,
             depth: 0,
             case_operands: Vec::new(),
-        }
+            obstacle: Cell::new(None),
+        };
+        translate(&mut translator).ok_or_else(|| translator.obstacle.get().unwrap_or(Obstacle::SIZE))
+    }
+
+    fn refuse<T>(&self, obstacle: Obstacle) -> Option<T> {
+        self.obstacle.update(|first| first.or(Some(obstacle)));
+        None
     }
 
     fn value(&mut self, tree: Tree<'a>) -> Option<Expression> {
         self.nodes_count += 1;
         self.depth += 1;
-        require(self.nodes_count * EXPANSION_MAX <= STEPS_MAX && self.depth * EXPANSION_MAX <= DEPTH_MAX)?;
-        let result = result_type(tree)?;
-        let translated = match Constant::of(tree) {
-            Some(_) => Expression::Constant(self.scalar(tree)?, result),
-            None => self.varying(tree, result)?,
-        };
+        if STEPS_MAX < self.nodes_count * EXPANSION_MAX || DEPTH_MAX < self.depth * EXPANSION_MAX {
+            return self.refuse(Obstacle::SIZE);
+        }
+        let translated = result_type(tree).and_then(|result| match Constant::of(tree) {
+            Some(_) => Some(Expression::Constant(self.scalar(tree)?, result)),
+            None => self.varying(tree, result),
+        });
         self.depth -= 1;
-        Some(translated)
+        translated.or_else(|| self.refuse(obstacle_of(tree)))
     }
 
     fn varying(&mut self, tree: Tree<'a>, result: Type) -> Option<Expression> {
@@ -113,6 +134,7 @@ impl<'a> Translator<'a> {
             Kind::Var(var) => Expression::Column(self.column(var)?, result),
             Kind::Relabel(operand) if result_type(operand)? == result => self.value(operand)?,
             Kind::Call(call) => self.call(&call, result)?,
+            Kind::ViaText(operand) => self.via_text(operand, tree)?,
             Kind::Any(call) => self.membership(&call, Comparison::Equal)?,
             Kind::All(call) => not(self.membership(&call, Comparison::NotEqual)?),
             Kind::NullIf(call) => when(
@@ -162,10 +184,11 @@ impl<'a> Translator<'a> {
     }
 
     fn column(&self, var: &pg_sys::Var) -> Option<ColumnIndex> {
-        if let Stage::Planning(relid) = self.stage {
-            require(var.varno as Index == relid && var.varlevelsup == 0)?;
-        }
-        u16::try_from(var.varattno - 1).map(ColumnIndex).ok()
+        let is_own =
+            !matches!(self.stage, Stage::Planning(relid) if var.varno as Index != relid || var.varlevelsup != 0);
+        let index = u16::try_from(var.varattno - 1).ok().filter(|_| is_own);
+        (index.map(ColumnIndex))
+            .or_else(|| self.refuse(Obstacle::Other("system columns and whole rows are not supported")))
     }
 
     fn null_test(&mut self, tree: Tree<'a>) -> Option<Expression> {
@@ -182,6 +205,16 @@ impl<'a> Translator<'a> {
                 let (left, right) = self.compared(comparison, left, right, call.collation)?;
                 Expression::Compare(comparison, left.into(), right.into())
             }
+            (Operation::CompareEnums(comparison), &[left, right]) => {
+                let members = enums::members(left.base_type()).into_iter();
+                let ranks = Vec::from_iter(members.zip(0..).map(|((value, _), rank)| (value, Value::Integer(rank))));
+                let mut rank =
+                    |tree| Some(Expression::Lookup(self.value(tree)?.into(), ranks.clone(), Type::Int4).into());
+                Expression::Compare(comparison, rank(left)?, rank(right)?)
+            }
+            (Operation::Time(function), arguments) => self.time(function, arguments, result)?,
+            (Operation::Text(function), _) => self.text(function, call)?,
+            (Operation::JsonText, &[document, key]) => self.json_text(document, key)?,
             (Operation::Arithmetic(operator), &[left, right]) => Expression::Arithmetic(
                 operator,
                 self.cast(left, result)?.into(),
@@ -220,7 +253,9 @@ impl<'a> Translator<'a> {
         collation: Oid,
     ) -> Option<(Expression, Expression)> {
         let common = common_type(result_type(left)?, result_type(right)?);
-        require(common != Type::Text || compares_bytes(comparison, collation))?;
+        if common == Type::Text {
+            self.require_bytewise(comparison, collation)?;
+        }
         Some(if has_time_zone(left) == has_time_zone(right) {
             (self.comparable(left, common)?, self.comparable(right, common)?)
         } else if Constant::of(left).is_some() {
@@ -243,8 +278,8 @@ impl<'a> Translator<'a> {
         let Value::Integer(time) = self.scalar(tree)? else {
             return Some(null(Type::Timestamp));
         };
-        let time = locale::ordinary_timestamp(time, tree.base_type())?;
-        let offset = locale::steady_utc_offset(time)?;
+        let time = zones::ordinary_timestamp(time, tree.base_type())?;
+        let offset = zones::steady_utc_offset(time)?;
         let converted = if has_time_zone(tree) {
             time + offset
         } else {
@@ -263,7 +298,9 @@ impl<'a> Translator<'a> {
         let common = common_type(result_type(operand)?, element);
         // Integers and floats keep their `Value` in a wider type, but dates and timestamps do not.
         require(common != Type::Timestamp || element_oid == operand.base_type())?;
-        require(common != Type::Text || compares_bytes(expected, call.collation))?;
+        if common == Type::Text {
+            self.require_bytewise(expected, call.collation)?;
+        }
         // SAFETY: the datum is that of the array.
         let mut list = self.constant(array, |datum| unsafe { values::elements(datum, element) })?;
         if operand.base_type() == pg_sys::BPCHAROID {
@@ -273,8 +310,8 @@ impl<'a> Translator<'a> {
     }
 
     fn like(&mut self, text: Tree<'a>, pattern: Tree<'a>, collation: Oid) -> Option<Expression> {
-        require(compares_bytes(Comparison::Equal, collation))?;
-        let encoding = locale::encoding()?;
+        self.require_bytewise(Comparison::Equal, collation)?;
+        let encoding = self.encoding()?;
         let text = self.value(text)?.into();
         let Value::Bytes(pattern) = self.scalar(pattern)? else {
             return Some(Expression::In(text, vec![Value::Null]));
@@ -283,6 +320,23 @@ impl<'a> Translator<'a> {
         let final_backslashes_count = pattern.iter().rev().take_while(|&&byte| byte == b'\\').count();
         require(final_backslashes_count % 2 == 0)?;
         Some(Expression::Like(text, pattern, encoding))
+    }
+
+    fn require_bytewise(&self, comparison: Comparison, collation: Oid) -> Option<()> {
+        // SAFETY: expressions are translated in a transaction.
+        let is_bytewise = unsafe {
+            match comparison {
+                Comparison::Equal | Comparison::NotEqual => is_deterministic(collation),
+                _ => orders_by_bytes(collation),
+            }
+        };
+        require(is_bytewise).or_else(|| self.refuse(Obstacle::Collation(collation)))
+    }
+
+    /// An argument that has to be constant and not NULL. `placeholder` stands for one that the planner does not know yet.
+    fn argument<T>(&self, tree: Tree<'a>, placeholder: T, read: impl FnOnce(Datum) -> Option<T>) -> Option<T> {
+        let is_unknown = matches!(self.stage, Stage::Planning(_)) && !matches!(tree.kind(), Kind::Const(_));
+        self.constant(tree, |datum| datum.map_or(is_unknown.then_some(placeholder), read))
     }
 
     fn scalar(&self, tree: Tree<'a>) -> Option<Value> {
@@ -300,6 +354,23 @@ impl<'a> Translator<'a> {
             (Stage::Planning(_), _) => None,
         };
         copy(datum)
+    }
+}
+
+/// Why a node was not translated, if its operands are not the reason.
+fn obstacle_of(tree: Tree) -> Obstacle {
+    match tree.kind() {
+        Kind::Call(call) | Kind::Any(call) | Kind::All(call) | Kind::NullIf(call) => {
+            match functions::operation(call.function) {
+                Some(Operation::JsonMember) => Obstacle::Type(tree.base_type()),
+                Some(_) => Obstacle::Arguments(call.function.into()),
+                None => Obstacle::Function(call.function.into()),
+            }
+        }
+        _ if result_type(tree).is_none() => Obstacle::Type(tree.base_type()),
+        Kind::Const(_) => Obstacle::Other("a constant is too large, or is NaN or infinite"),
+        Kind::ViaText(_) => Obstacle::Other("a conversion through text is not supported"),
+        _ => Obstacle::Other("a subquery or another kind of expression is not supported"),
     }
 }
 
@@ -350,16 +421,6 @@ fn common_type(left: Type, right: Type) -> Type {
 
 fn has_time_zone(tree: Tree) -> bool {
     tree.base_type() == pg_sys::TIMESTAMPTZOID
-}
-
-fn compares_bytes(comparison: Comparison, collation: Oid) -> bool {
-    // SAFETY: expressions are translated in a transaction.
-    unsafe {
-        match comparison {
-            Comparison::Equal | Comparison::NotEqual => is_deterministic(collation),
-            _ => orders_by_bytes(collation),
-        }
-    }
 }
 
 fn without_padding(mut value: Value) -> Value {

@@ -19,6 +19,8 @@ pub static READ_LEASE: OwnEvent = OwnEvent::new("IPC", c"ReadLease");
 pub static DURABLE_WAL: OwnEvent = OwnEvent::new("IO", c"DurableWal");
 /// A parallel query waits for the storage nodes.
 pub static STORAGE_SCAN: OwnEvent = OwnEvent::new("IO", c"ParallelQuery");
+/// A process of a parallel query waits until the others have collected their groups.
+pub static GROUP_MERGE: OwnEvent = OwnEvent::new("IPC", c"ParallelQueryMerge");
 /// A statement waits for a model, a Lambda function or S3.
 pub static MODEL_GATEWAY: OwnEvent = OwnEvent::new("Extension", c"ModelGateway");
 /// A process waits for a page from a storage node, where stock PostgreSQL reads a file.
@@ -27,6 +29,7 @@ pub const STORAGE_READ: u32 = pg_sys::WaitEventIO::WAIT_EVENT_DATA_FILE_READ;
 static OWN_EVENTS: &[&OwnEvent] = &[
     &OVERLAY_SPACE,
     &STORAGE_SCAN,
+    &GROUP_MERGE,
     &MODEL_GATEWAY,
     &SWITCHOVER,
     &READ_LEASE,

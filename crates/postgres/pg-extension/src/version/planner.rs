@@ -46,6 +46,20 @@ pub fn copy_estimates(from: &Path, to: &mut Path) {
     }
 }
 
+/// The order of the grouping keys. From 16 on, the planner appends the arguments of an aggregate with `DISTINCT`.
+///
+/// # Safety
+/// `root` must be planning a grouping.
+pub unsafe fn group_pathkeys(root: &PlannerInfo) -> *mut List {
+    #[cfg(not(since_16))]
+    return root.group_pathkeys;
+    #[cfg(since_16)]
+    // SAFETY: see above.
+    unsafe {
+        pg_sys::list_copy_head(root.group_pathkeys, root.num_groupby_pathkeys)
+    }
+}
+
 /// `ROW() < ROW()`, without operands.
 pub fn row_is_less() -> pg_sys::RowCompareExpr {
     pg_sys::RowCompareExpr {

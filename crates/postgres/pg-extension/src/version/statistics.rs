@@ -4,17 +4,23 @@ use std::ffi::{CStr, c_int};
 
 use crate::binding::pg_sys::{self, PgBackendStatus, PgStat_StatDBEntry, PgStat_TableStatus};
 
-/// Adds to a table's `seq_tup_read` and `heap_blks_read`.
-pub fn count_reads(table: &mut PgStat_TableStatus, rows: i64, pages: i64) {
+/// Adds to a table's `seq_tup_read`, and to its pages, of which `hits` were in shared buffers.
+pub fn count_reads(table: &mut PgStat_TableStatus, rows: i64, pages: i64, hits: i64) {
     #[cfg(not(since_16))]
-    let (returned, fetched) = (
+    let (returned, fetched, hit) = (
         &mut table.t_counts.t_tuples_returned,
         &mut table.t_counts.t_blocks_fetched,
+        &mut table.t_counts.t_blocks_hit,
     );
     #[cfg(since_16)]
-    let (returned, fetched) = (&mut table.counts.tuples_returned, &mut table.counts.blocks_fetched);
+    let (returned, fetched, hit) = (
+        &mut table.counts.tuples_returned,
+        &mut table.counts.blocks_fetched,
+        &mut table.counts.blocks_hit,
+    );
     *returned += rows;
     *fetched += pages;
+    *hit += hits;
 }
 
 /// Commits, rollbacks, deadlocks, buffer hits and buffer misses.

@@ -7,9 +7,9 @@ use crate::config::SCALE_MAX;
 use crate::numeric::power_of_ten;
 use crate::outcome::HandBack;
 use crate::program::Operator;
+use crate::time::DAY;
 use crate::value::{Decimal, Type};
 
-const DAY_MICROSECONDS: i64 = 86_400_000_000;
 const EPOCH_JULIAN_DAY: i64 = 2_451_545;
 /// `IS_VALID_DATE`.
 const DATES: Range<i64> = -EPOCH_JULIAN_DAY..2_147_483_494 - EPOCH_JULIAN_DAY;
@@ -80,6 +80,7 @@ impl Binary {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Unary {
     NarrowInteger(Type),
+    RoundNumeric(Type),
     IntegerToFloat4,
     IntegerToFloat8,
     DateToTimestamp,
@@ -95,10 +96,17 @@ impl Unary {
                 let range = integer_range(data_type);
                 convert(input, result, |value| range.contains(&value).then_some(value))?;
             }
+            Unary::RoundNumeric(data_type) => result.try_fill(|position| match input.get(position) {
+                null @ Scalar { is_null: true, .. } => Ok(null),
+                scalar => (i64::try_from(scalar.decimal().rounded()).ok())
+                    .filter(|value| integer_range(data_type).contains(value))
+                    .map(Scalar::new)
+                    .ok_or(HandBack::Arithmetic),
+            })?,
             Unary::IntegerToFloat4 => result.map(input, |value| from_float(f64::from(value as f32))),
             Unary::IntegerToFloat8 => result.map(input, |value| from_float(value as f64)),
             Unary::DateToTimestamp => convert(input, result, |date| match date {
-                _ if TIMESTAMP_DATES.contains(&date) => Some(date * DAY_MICROSECONDS),
+                _ if TIMESTAMP_DATES.contains(&date) => Some(date * DAY),
                 DATE_MINUS_INFINITY => Some(i64::MIN),
                 DATE_INFINITY => Some(i64::MAX),
                 _ => None,
@@ -106,7 +114,7 @@ impl Unary {
             Unary::TimestampToDate => convert(input, result, |timestamp| match timestamp {
                 i64::MIN => Some(DATE_MINUS_INFINITY),
                 i64::MAX => Some(DATE_INFINITY),
-                _ => Some(timestamp.div_euclid(DAY_MICROSECONDS)).filter(|date| TIMESTAMP_DATES.contains(date)),
+                _ => Some(timestamp.div_euclid(DAY)).filter(|date| TIMESTAMP_DATES.contains(date)),
             })?,
             Unary::NegateFloat => result.map(input, |bits| from_float(-to_float(bits))),
             Unary::Not => result.map(input, |value| value ^ 1),

@@ -11,7 +11,7 @@ use units::PAGE_BYTES;
 
 use crate::datum::{Layout, short_varlena_bytes, word_at};
 use crate::outcome::HandBack;
-use crate::page::{ALIGNMENT_MAX, HeapPage, ITEMS_MAX, PAGE_HEADER_BYTES, Page, TUPLE_HEADER_BYTES};
+use crate::page::{ALIGNMENT_MAX, HeapPage, ITEMS_MAX, PAGE_HEADER_BYTES, Page, TUPLE_HEADER_BYTES, Tuple};
 use crate::program::{Column, ColumnIndex};
 use crate::rows::{MISSING, NULL, Rows};
 
@@ -54,6 +54,7 @@ pub(super) struct Batch {
 struct Tuples {
     count: usize,
     items: PerRow,
+    starts: PerRow,
     columns_counts: PerRow,
     /// The offset of the NULL bitmap, or zero without one.
     bitmaps: PerRow,
@@ -72,6 +73,7 @@ impl Batch {
             tuples: Box::new(Tuples {
                 count: 0,
                 items: [0; _],
+                starts: [0; _],
                 columns_counts: [0; _],
                 bitmaps: [0; _],
                 cursors: [0; _],
@@ -89,9 +91,9 @@ impl Batch {
     pub fn start(&mut self, page: &Page, visible: Visible<'_>) -> Result<(), HandBack> {
         let heap_page = HeapPage::new(page)?;
         match visible {
-            Visible::All => self.tuples.read(page, heap_page, heap_page.items())?,
+            Visible::All => self.tuples.list(heap_page, heap_page.items())?,
             Visible::Items(items) => {
-                self.tuples.read(page, heap_page, items.iter().copied())?;
+                self.tuples.list(heap_page, items.iter().copied())?;
                 check(self.tuples.count == items.len())?;
             }
         }
@@ -116,6 +118,9 @@ impl Batch {
     /// Locates all columns up to this one.
     pub fn locate(&mut self, page: &Page, last: ColumnIndex) -> Result<(), HandBack> {
         let count = usize::from(last.0) + 1;
+        if self.located_count == 0 {
+            self.tuples.read_headers(page)?;
+        }
         if self.offsets.len() < count {
             self.offsets.resize(count, [NULL; _]);
         }
@@ -155,31 +160,40 @@ impl Batch {
 }
 
 impl Tuples {
-    fn read(&mut self, page: &Page, heap_page: HeapPage<'_>, items: impl Iterator<Item = u16>) -> Result<(), HandBack> {
-        let mut row = 0;
-        let mut used_bytes = PAGE_HEADER_BYTES;
-        self.nullable = 0;
+    /// Reads only the line pointers, which is all that `count(*)` needs.
+    fn list(&mut self, page: HeapPage<'_>, items: impl Iterator<Item = u16>) -> Result<(), HandBack> {
+        let (mut row, mut used_bytes) = (0, PAGE_HEADER_BYTES);
         for item in items {
-            let Some(tuple) = heap_page.tuple(item)? else { continue };
+            let Some(tuple) = page.tuple(item)? else { continue };
+            check(row < ITEMS_MAX)?;
+            (self.items[row], self.starts[row], self.ends[row]) = (item, tuple.start as u16, tuple.end as u16);
+            used_bytes += tuple.end - tuple.start;
+            row += 1;
+        }
+        self.count = row;
+        self.ends[row..row.next_multiple_of(CHUNK_ROWS)].fill(u16::MAX);
+        check(used_bytes <= PAGE_BYTES)
+    }
+
+    fn read_headers(&mut self, page: &Page) -> Result<(), HandBack> {
+        self.nullable = 0;
+        for row in 0..self.count.min(ITEMS_MAX) {
+            let tuple = Tuple::at(page, self.starts[row].into(), self.ends[row].into())?;
             let (bitmap, data) = (tuple.start + TUPLE_HEADER_BYTES, tuple.start + tuple.header_bytes());
-            check(row < ITEMS_MAX && bitmap <= data && data.is_multiple_of(ALIGNMENT_MAX))?;
+            check(bitmap <= data && data.is_multiple_of(ALIGNMENT_MAX))?;
             self.bitmaps[row] = 0;
             if tuple.has_nulls() {
                 check(bitmap + usize::from(tuple.columns_count()).div_ceil(8) <= data && data <= tuple.end)?;
                 self.bitmaps[row] = bitmap as u16;
                 self.nullable |= !word_at(page, bitmap) | 1 << 63;
             }
-            self.items[row] = item;
-            self.columns_counts[row] = tuple.columns_count();
-            self.cursors[row] = data as u16;
-            self.ends[row] = tuple.end as u16;
-            used_bytes += tuple.end - tuple.start;
-            row += 1;
+            (self.columns_counts[row], self.cursors[row]) = (tuple.columns_count(), data as u16);
         }
-        self.count = row;
-        self.ends[row..row.next_multiple_of(CHUNK_ROWS)].fill(u16::MAX);
-        self.columns_count_min = self.columns_counts[..row].iter().copied().fold(u16::MAX, u16::min);
-        check(used_bytes <= PAGE_BYTES)
+        self.columns_count_min = self.columns_counts[..self.count]
+            .iter()
+            .copied()
+            .fold(u16::MAX, u16::min);
+        Ok(())
     }
 
     fn all_store(&self, column: usize) -> bool {

@@ -2,9 +2,11 @@
 
 use units::PAGE_BYTES;
 
-use crate::config::{COLUMNS_MAX, CONSTANTS_BYTES_MAX, LIST_ELEMENTS_MAX, OUTPUTS_MAX, PAGE_TEXT_BYTES_MAX, STEPS_MAX};
+use crate::config::{
+    BOUND_ROWS_MAX, COLUMNS_MAX, CONSTANTS_BYTES_MAX, LIST_ELEMENTS_MAX, OUTPUTS_MAX, PAGE_TEXT_BYTES_MAX, STEPS_MAX,
+};
 use crate::page::ITEMS_MAX;
-use crate::program::{Column, Output, Program};
+use crate::program::{Bound, Call, Column, Output, Program, TextFunction};
 use crate::value::Value;
 
 /// Why the evaluator refuses a program. PostgreSQL's executor then runs the whole scan.
@@ -37,6 +39,8 @@ impl Budget {
         within(program.join_keys.len(), OUTPUTS_MAX, "joins")?;
         let is_valid = |column: &Column| matches!(column.alignment, 1 | 2 | 4 | 8) && column.fixed_bytes != Some(0);
         require(program.columns.iter().all(is_valid), "column layout")?;
+        let is_valid = |(_, bound): &(_, Bound)| (1..=BOUND_ROWS_MAX).contains(&bound.rows_count);
+        require(program.bound.iter().all(is_valid), "bound")?;
         match &program.output {
             Output::Rows(projection) => {
                 let exists = projection
@@ -66,8 +70,30 @@ impl Budget {
     }
 
     pub fn add_list(&mut self, elements: &[Value]) -> Result<(), ProgramError> {
-        self.list_elements += elements.len();
         self.constants_bytes += elements.iter().map(Value::text_bytes).sum::<usize>();
+        self.add_elements(elements.len())
+    }
+
+    pub fn add_elements(&mut self, count: usize) -> Result<(), ProgramError> {
+        self.list_elements += count;
+        self.check()
+    }
+
+    pub fn add_call(&mut self, call: &Call) -> Result<(), ProgramError> {
+        let texts = match call {
+            Call::Time { zone, .. } => return self.add_elements(zone.changes.len()),
+            Call::Text {
+                function: TextFunction::Position(text) | TextFunction::Part { delimiter: text, .. },
+                ..
+            } => std::slice::from_ref(text),
+            Call::JsonText(path) => path,
+            Call::Text { .. } | Call::Parse(_) => &[],
+        };
+        for text in texts {
+            self.steps += 1;
+            self.constants_bytes += text.len();
+            self.repeated_bytes = self.repeated_bytes.max(text.len());
+        }
         self.check()
     }
 

@@ -3,9 +3,10 @@
 use std::cmp::Ordering;
 
 use super::text::{self, PREFIX_BYTES, Texts};
-use super::vector::{Kind, Scalar, Vector, from_float, to_float};
+use super::vector::{Kind, Scalar, Vector, from_float};
 use crate::config::SCALE_MAX;
 use crate::datum::word_at;
+use crate::numeric::float_rank;
 use crate::program::Comparison;
 use crate::value::{Decimal, Value};
 
@@ -16,14 +17,8 @@ pub(super) fn compare(
     [left, right]: [&Vector; 2],
     result: &mut Vector,
 ) {
-    let outcomes: [i64; 3] = match comparison {
-        Comparison::Less => [1, 0, 0],
-        Comparison::LessOrEqual => [1, 1, 0],
-        Comparison::Equal => [0, 1, 0],
-        Comparison::NotEqual => [1, 0, 1],
-        Comparison::GreaterOrEqual => [0, 1, 1],
-        Comparison::Greater => [0, 0, 1],
-    };
+    let outcomes =
+        [Ordering::Less, Ordering::Equal, Ordering::Greater].map(|ordering| i64::from(comparison.holds(ordering)));
     let outcome = |ordering: Ordering| outcomes[(ordering as isize + 1) as usize];
     match kind {
         Kind::Numeric if left.shared_scale().is_none() || left.shared_scale() != right.shared_scale() => {
@@ -39,16 +34,6 @@ pub(super) fn compare(
         Kind::Bytes => result.combine(left, right, |left, right| {
             outcome(texts.get(left).cmp(texts.get(right)))
         }),
-    }
-}
-
-/// An integer that sorts as the float does in PostgreSQL: -0 equals 0, and all NaNs are equal and largest.
-#[inline]
-pub(super) fn float_rank(bits: i64) -> i64 {
-    match bits {
-        _ if to_float(bits).is_nan() => i64::MAX,
-        ..0 => -(bits & i64::MAX),
-        _ => bits,
     }
 }
 

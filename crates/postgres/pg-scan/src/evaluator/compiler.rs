@@ -5,6 +5,7 @@ use units::PAGE_BYTES;
 use super::arithmetic::{Binary, Unary, integer_range};
 use super::branch::Branch;
 use super::budget::{Budget, ProgramError, require, within};
+use super::calls;
 use super::compare::{Bounds, Set};
 use super::formula::{Formula, Operand, Operation, Register, Scope, Step};
 use super::like::Pattern;
@@ -111,6 +112,13 @@ impl<'a> Compiler<'a> {
             Expression::And(operands) => self.connect(Branch::NotFalse, operands),
             Expression::Or(operands) => self.connect(Branch::NotTrue, operands),
             Expression::Case(arms, otherwise) => self.case(arms, otherwise),
+            Expression::Call(call, operand) => {
+                let (from, to) = calls::signature(call).ok_or(ProgramError::Unsupported("function"))?;
+                let input = self.typed(operand, from)?;
+                self.budget.add_call(call)?;
+                self.emit(Operation::Call(call.clone(), input.register), to)
+            }
+            Expression::Lookup(operand, pairs, data_type) => self.lookup(operand, pairs, *data_type),
         };
         self.depth -= 1;
         result
@@ -176,6 +184,7 @@ impl<'a> Compiler<'a> {
                 });
             }
             (Int4 | Int8, Int2 | Int4) => Unary::NarrowInteger(target),
+            (Numeric, Int2 | Int4 | Int8) => Unary::RoundNumeric(target),
             (Int2 | Int4 | Int8, Float4) => Unary::IntegerToFloat4,
             (Int2 | Int4 | Int8, Float8) => Unary::IntegerToFloat8,
             (Date, Timestamp) => Unary::DateToTimestamp,
@@ -183,6 +192,18 @@ impl<'a> Compiler<'a> {
             _ => return Err(ProgramError::Unsupported("conversion")),
         };
         self.emit(Operation::Unary(function, input.register), target)
+    }
+
+    fn lookup(&mut self, operand: &Expression, pairs: &[(i64, Value)], data_type: Type) -> Compiled {
+        let input = self.typed(operand, Type::Int4)?;
+        self.budget.add_elements(pairs.len())?;
+        let mut scalars = Vec::new();
+        for (known, value) in pairs {
+            let scalar = self.scalar(value, data_type)?;
+            scalars.push((*known, scalar.ok_or(ProgramError::Unsupported("constant"))?));
+        }
+        scalars.sort_by_key(|(known, _)| *known);
+        self.emit(Operation::Lookup(scalars, input.register), data_type)
     }
 
     fn arithmetic(&mut self, operator: Operator, left: Operand, right: Operand) -> Compiled {

@@ -5,14 +5,15 @@
 use super::arithmetic::{Binary, Unary};
 use super::batch::Batch;
 use super::branch::{self, Branch};
+use super::calls;
 use super::compare::{self, Bounds, Set};
 use super::like::Pattern;
 use super::load::{self, Load};
-use super::text::Texts;
+use super::text::{NewTexts, Texts};
 use super::vector::{Kind, Scalar, Vector};
 use crate::outcome::HandBack;
 use crate::page::Page;
-use crate::program::{ColumnIndex, Comparison};
+use crate::program::{Call, ColumnIndex, Comparison};
 use crate::value::Type;
 
 /// The position of a step, and of its result.
@@ -62,11 +63,14 @@ pub(super) enum Operation {
     Narrow(Branch, Register),
     Connect(Branch, Register, Register),
     Choose([Register; 3]),
+    Call(Call, Register),
+    Lookup(Vec<(i64, Scalar)>, Register),
 }
 
 pub(super) struct Formula {
     steps: Vec<Step>,
     constants: Vec<u8>,
+    new_texts: NewTexts,
     last_column: Option<ColumnIndex>,
     vectors: Vec<Vector>,
     selections: Vec<Vec<u16>>,
@@ -87,6 +91,10 @@ impl Formula {
             vectors: vectors.collect(),
             selections: vec![Vec::new(); steps.len()],
             steps,
+            new_texts: NewTexts {
+                constants_bytes: constants.len(),
+                ..NewTexts::default()
+            },
             constants,
         }
     }
@@ -99,6 +107,7 @@ impl Formula {
         if let Some(column) = self.last_column {
             batch.locate(page, column)?;
         }
+        self.constants.truncate(self.new_texts.constants_bytes);
         (0..self.steps.len()).try_for_each(|index| self.run_step(index, page, batch))
     }
 
@@ -157,6 +166,13 @@ impl Formula {
             }
             Operation::Connect(branch, left, right) => branch.connect(input(left), input(right), result),
             Operation::Choose(operands) => branch::choose(operands.each_ref().map(input), result),
+            Operation::Call(call, operand) => {
+                self.new_texts.base = self.constants.len();
+                self.new_texts.bytes.clear();
+                calls::run(call, input(operand), texts, &mut self.new_texts, result)?;
+                self.constants.extend_from_slice(&self.new_texts.bytes);
+            }
+            Operation::Lookup(pairs, operand) => calls::look_up(pairs, input(operand), result)?,
         }
         Ok(())
     }

@@ -1,47 +1,37 @@
-//! Partial aggregation. A page's rows are sorted by group, so that each aggregate adds up a group in CPU registers.
+//! Partial aggregation of a page's rows.
 //!
-//! Invariant: the states that a page changes are saved first, and restored if the page is handed back.
+//! Invariant: everything that can hand a page back happens before the first group changes.
 
-use super::aggregate::Accumulator;
-use super::batch::{ALL_ROWS, Batch, PerRow};
-use super::budget::ProgramError;
+use super::batch::Batch;
+use super::budget::{ProgramError, require};
 use super::compiler::Compiler;
-use super::formula::Formula;
-use super::keys::Keys;
-use crate::config::{GROUPS_BYTES_MAX, GROUPS_MAX, PAGE_GROUPS_BYTES_MAX};
-use crate::outcome::{Group, HandBack, State};
+use super::formula::{Formula, Operand};
+use super::text::{self, Texts};
+use super::vector::{Kind, Vector, to_float};
+use crate::config::PAGE_GROUPS_BYTES_MAX;
+use crate::groups::{Entry, Field, Fold, Shape, State, Table, Word, key};
+use crate::outcome::HandBack;
 use crate::page::{ITEMS_MAX, Page};
 use crate::program::{Aggregate, Expression, Function};
-use crate::value::Value;
+use crate::value::{Decimal, Type};
 
-const EMPTY_STATE: State = State {
-    count: 0,
-    value: Value::Null,
-};
+/// A table has fewer than 2⁴¹ rows. Up to these magnitudes neither their sum can overflow, nor its square, which
+/// `float8_accum` computes for `avg`.
+const FLOAT4_ADDEND_MAX: f64 = 1e25;
+const FLOAT8_ADDEND_MAX: f64 = 1e135;
 
 pub(super) struct Groups {
     formula: Formula,
-    keys: Keys,
-    accumulators: Vec<Accumulator>,
-    /// The accumulator of each aggregate. `sum` and `avg` of one argument share theirs.
-    outputs: Vec<usize>,
-    count: usize,
-    text_bytes: usize,
-    /// The states of the first group, then those of the second, and so on.
-    states: Vec<State>,
-    /// The same for the groups of `partition`, as they were before the page.
-    saved: Vec<State>,
-    partition: Partition,
-}
-
-/// The rows of one page by group.
-struct Partition {
-    /// Each group of the page, in the order of its first row, and its number of rows.
-    groups: Vec<(usize, usize)>,
-    /// The positions of the first group's rows in ascending order, then those of the second, and so on.
-    positions: PerRow,
-    /// Working memory for each group of the table. It is zero between pages.
-    counters: Vec<u16>,
+    keys: Vec<Operand>,
+    arguments: Vec<Operand>,
+    pub table: Table,
+    /// The keys of the page's rows, and where each begins. The last position is the end of the last key.
+    row_keys: Vec<Word>,
+    starts: [usize; ITEMS_MAX + 1],
+    /// How much of each key has been written.
+    ends: [usize; ITEMS_MAX],
+    hashes: [u32; ITEMS_MAX],
+    entries: [Entry; ITEMS_MAX],
 }
 
 impl Groups {
@@ -50,149 +40,170 @@ impl Groups {
         keys: &[Expression],
         aggregates: &[Aggregate],
     ) -> Result<Groups, ProgramError> {
-        let keys = keys
+        use Type::{Float4, Float8, Int2, Int4, Int8, Numeric};
+        let keys: Vec<_> = keys
             .iter()
             .map(|key| compiler.expression(key))
             .collect::<Result<_, _>>()?;
-        let (mut accumulators, mut outputs) = (Vec::new(), Vec::new());
-        for aggregate in aggregates {
-            let accumulator = Accumulator::new(aggregate.function, compiler.expression(&aggregate.argument)?)?;
-            let shared = accumulators
-                .iter()
-                .position(|&other| aggregate.function == Function::Sum && accumulator == other);
-            outputs.push(shared.unwrap_or(accumulators.len()));
-            if shared.is_none() {
-                accumulators.push(accumulator);
-            }
+        let (mut arguments, mut folds) = (Vec::new(), Vec::new());
+        for &Aggregate { function, ref argument } in aggregates {
+            let argument @ Operand { data_type, .. } = compiler.expression(argument)?;
+            let is_number = matches!(data_type, Int2 | Int4 | Int8 | Float4 | Float8 | Numeric);
+            require(function != Function::Sum || is_number, "aggregate")?;
+            arguments.push(argument);
+            folds.push(Fold { function, data_type });
         }
         Ok(Groups {
             formula: compiler.finish(),
-            keys: Keys::new(keys),
-            accumulators,
-            outputs,
-            count: 0,
-            text_bytes: 0,
-            states: Vec::new(),
-            saved: Vec::new(),
-            partition: Partition {
-                groups: Vec::new(),
-                positions: ALL_ROWS,
-                counters: Vec::new(),
-            },
+            table: Table::new(Shape::new(keys.iter().map(|key| key.data_type).collect(), folds)),
+            keys,
+            arguments,
+            row_keys: Vec::new(),
+            starts: [0; _],
+            ends: [0; _],
+            hashes: [0; _],
+            entries: [Entry::default(); _],
         })
-    }
-
-    pub fn is_full(&self) -> bool {
-        let group_bytes = self.keys.group_bytes() + self.outputs.len() * size_of::<State>();
-        GROUPS_MAX <= self.count || GROUPS_BYTES_MAX <= self.count * group_bytes + self.text_bytes
     }
 
     /// Adds the selected rows, of which there is at least one.
     pub fn add(&mut self, page: &Page, batch: &mut Batch) -> Result<(), HandBack> {
         self.formula.run(page, batch)?;
-        self.saved.clear();
         let rows_count = batch.len();
-        let outcome = self
-            .assign(page, rows_count)
-            .and_then(|key_bytes| self.accumulate(page, key_bytes));
-        outcome.inspect_err(|_| self.restore())
-    }
-
-    pub fn take(&mut self) -> Vec<Group> {
-        let width = self.accumulators.len();
-        let groups = (0..self.count).map(|group| Group {
-            keys: self.keys.take(group),
-            states: self
-                .outputs
-                .iter()
-                .map(|output| self.states[group * width + output].clone())
-                .collect(),
-        });
-        let groups = groups.collect();
-        self.keys.truncate(0);
-        self.states.clear();
-        (self.count, self.text_bytes) = (0, 0);
-        groups
-    }
-
-    /// Partitions the rows, and returns the size of the text in the new keys.
-    fn assign(&mut self, page: &Page, rows_count: usize) -> Result<usize, HandBack> {
-        self.partition.groups.clear();
-        if self.keys.columns_count() == 0 {
-            self.partition.groups.push((0, rows_count));
-            return Ok(0);
+        let text_bytes = self.check_arguments(rows_count)? + self.place_keys(rows_count);
+        if PAGE_GROUPS_BYTES_MAX < text_bytes {
+            return Err(HandBack::Memory);
         }
-        let row_groups = &mut [0; ITEMS_MAX][..rows_count];
-        let key_bytes = self.keys.assign(&self.formula, page, row_groups)?;
-        self.partition.sort(row_groups, self.count + rows_count);
-        Ok(key_bytes)
-    }
-
-    fn accumulate(&mut self, page: &Page, key_bytes: usize) -> Result<(), HandBack> {
-        let (width, texts) = (self.accumulators.len(), self.formula.texts(page));
-        let (mut count, mut text_bytes) = (self.count, self.text_bytes + key_bytes);
-        let mut rest = self.partition.positions.as_slice();
-        for &(group, rows_count) in &self.partition.groups {
-            let positions;
-            (positions, rest) = rest.split_at(rows_count);
-            if group == count {
-                count += 1;
-                self.states.resize(count * width, EMPTY_STATE);
-            }
-            let states = &mut self.states[group * width..][..width];
-            self.saved.extend_from_slice(states);
-            for (state, accumulator) in states.iter_mut().zip(&self.accumulators) {
-                text_bytes -= state.value.text_bytes();
-                accumulator.advance(state, self.formula.vector(accumulator.argument), positions, texts)?;
-                text_bytes += state.value.text_bytes();
-            }
-            if self.text_bytes + PAGE_GROUPS_BYTES_MAX < text_bytes {
-                return Err(HandBack::Memory);
+        self.find_entries(page, rows_count);
+        let (texts, entries) = (self.formula.texts(page), &self.entries[..rows_count]);
+        let is_one_group = self.keys.is_empty() || entries.iter().all(|entry| *entry == entries[0]);
+        for (index, &argument) in self.arguments.iter().enumerate() {
+            let (fold, input) = (self.table.shape().folds()[index], self.formula.vector(argument));
+            match total(fold.0, input, rows_count).filter(|_| is_one_group) {
+                Some(total) => self.table.add_state(entries[0], fold, total()),
+                None => add_rows(&mut self.table, entries, fold, input, texts),
             }
         }
-        (self.count, self.text_bytes) = (count, text_bytes);
         Ok(())
     }
 
-    fn restore(&mut self) {
-        let width = self.accumulators.len();
-        let indexes = self
-            .partition
-            .groups
-            .iter()
-            .flat_map(|&(group, _)| group * width..(group + 1) * width);
-        for (index, state) in indexes.zip(self.saved.drain(..)) {
-            self.states[index] = state;
+    /// Returns the size of the texts that the states might keep.
+    fn check_arguments(&self, rows_count: usize) -> Result<usize, HandBack> {
+        let mut text_bytes = 0;
+        for (&(fold, _), &argument) in self.table.shape().folds().iter().zip(&self.arguments) {
+            let values = || self.formula.vector(argument).values()[..rows_count].iter().copied();
+            let addend_max = match (fold.function, fold.data_type) {
+                (Function::Sum, Type::Float4) => FLOAT4_ADDEND_MAX,
+                (Function::Sum, Type::Float8) => FLOAT8_ADDEND_MAX,
+                _ if fold.keeps_text() => {
+                    text_bytes += values().map(text::length).sum::<usize>();
+                    continue;
+                }
+                _ => continue,
+            };
+            if values().any(|bits| addend_max < to_float(bits).abs()) {
+                return Err(HandBack::Arithmetic);
+            }
         }
-        self.states.truncate(self.count * width);
-        self.keys.truncate(self.count);
+        Ok(text_bytes)
+    }
+
+    /// Sets `starts`, and returns the size of the keys' texts.
+    fn place_keys(&mut self, rows_count: usize) -> usize {
+        if self.keys.is_empty() {
+            return 0;
+        }
+        let fixed_words = key::fixed_words(self.keys.len());
+        let lengths = &mut self.starts[1..=rows_count];
+        lengths.fill(fixed_words);
+        for &key in self.keys.iter().filter(|key| key.kind() == Kind::Bytes) {
+            for (length, &text) in lengths.iter_mut().zip(self.formula.vector(key).values()) {
+                *length += key::text_words(text::length(text));
+            }
+        }
+        let mut end = 0;
+        for length in lengths {
+            end += *length;
+            *length = end;
+        }
+        (end - rows_count * fixed_words) * size_of::<Word>()
+    }
+
+    /// Each step has a loop of its own, so that the CPU overlaps the rows.
+    fn find_entries(&mut self, page: &Page, rows_count: usize) {
+        if self.keys.is_empty() {
+            return self.entries[..rows_count].fill(self.table.entry(key::hash(&[]), &[]));
+        }
+        let (texts, starts) = (self.formula.texts(page), &self.starts[..=rows_count]);
+        self.row_keys.clear();
+        self.row_keys.resize(starts[rows_count], Word::default());
+        let (words, ends) = (self.row_keys.as_mut_slice(), &mut self.ends[..rows_count]);
+        ends.fill(key::fixed_words(self.keys.len()));
+        for (index, &key) in self.keys.iter().enumerate() {
+            let (input, place) = (self.formula.vector(key), (index, self.keys.len()));
+            let rows = starts.iter().zip(input.values()).zip(ends.iter_mut());
+            match (key.kind(), input.shared_scale().filter(|_| !input.has_nulls())) {
+                (Kind::Bytes, Some(_)) => rows.for_each(|((&start, &text), end)| {
+                    key::put(&mut words[start..], place, Field::Bytes(texts.get(text)), end)
+                }),
+                (_, Some(scale)) => rows.for_each(|((&start, &bits), end)| {
+                    key::put(&mut words[start..], place, Field::Number { bits, scale }, end)
+                }),
+                (kind, None) => rows.enumerate().for_each(|(row, ((&start, _), end))| {
+                    key::put(&mut words[start..], place, input.get(row).field(kind, texts), end)
+                }),
+            }
+        }
+        let keys = || starts.windows(2).map(|pair| &words[pair[0]..pair[1]]);
+        for (hash, key) in self.hashes.iter_mut().zip(keys()) {
+            *hash = key::hash(key);
+        }
+        for ((entry, &hash), key) in self.entries.iter_mut().zip(&self.hashes).zip(keys()) {
+            *entry = self.table.entry(hash, key);
+        }
     }
 }
 
-impl Partition {
-    /// A counting sort, whose time depends only on the number of rows.
-    fn sort(&mut self, row_groups: &[u16], groups_count_max: usize) {
-        self.counters.resize(groups_count_max.max(self.counters.len()), 0);
-        let counters = self.counters.as_mut_slice();
-        let row_groups = row_groups.iter().map(|&group| usize::from(group));
-        for group in row_groups.clone() {
-            if counters[group] == 0 {
-                self.groups.push((group, 0));
-            }
-            counters[group] += 1;
+/// How all rows add up in CPU registers, if the aggregate allows that.
+fn total(fold: Fold, input: &Vector, rows_count: usize) -> Option<impl FnOnce() -> State<'static>> {
+    let is_exact = fold.function == Function::Sum && Kind::of(fold.data_type) != Kind::Float;
+    let scale = input
+        .shared_scale()
+        .filter(|_| is_exact || fold.function == Function::Count)?;
+    Some(move || {
+        let count = match input.has_nulls() {
+            true => input.nulls()[..rows_count].iter().filter(|is_null| !**is_null).count(),
+            false => rows_count,
+        };
+        if !is_exact {
+            return State::Count(count as u64);
         }
-        let mut start = 0;
-        for (group, rows_count) in &mut self.groups {
-            let count = std::mem::replace(&mut counters[*group], start);
-            *rows_count = usize::from(count);
-            start += count;
+        // The 64-bit values of one page cannot overflow 128 bits.
+        let values = input.values()[..rows_count].iter();
+        let unscaled = values.fold(0_i128, |sum, &value| sum.wrapping_add(value.into()));
+        State::Sum(count as u64, Decimal { unscaled, scale })
+    })
+}
+
+/// Adds in the order of the rows, so a sum of floats rounds as in PostgreSQL.
+fn add_rows(table: &mut Table, entries: &[Entry], fold: (Fold, usize), input: &Vector, texts: Texts<'_>) {
+    let kind = Kind::of(fold.0.data_type);
+    let rows = entries
+        .iter()
+        .copied()
+        .enumerate()
+        .map(|(row, entry)| (entry, input.get(row)));
+    let rows = rows.filter(|(_, scalar)| !scalar.is_null);
+    match (fold.0.function, kind) {
+        (Function::Count, _) => rows.for_each(|(entry, _)| table.add_state(entry, fold, State::Count(1))),
+        (Function::Sum, Kind::Float) => {
+            rows.for_each(|(entry, scalar)| table.add_state(entry, fold, State::FloatSum(1, to_float(scalar.bits))))
         }
-        for (position, group) in row_groups.enumerate() {
-            self.positions[usize::from(counters[group])] = position as u16;
-            counters[group] += 1;
+        (Function::Sum, _) => {
+            rows.for_each(|(entry, scalar)| table.add_state(entry, fold, State::Sum(1, scalar.decimal())))
         }
-        for &(group, _) in &self.groups {
-            counters[group] = 0;
+        (Function::Min | Function::Max, _) => {
+            rows.for_each(|(entry, scalar)| table.add_state(entry, fold, State::Extreme(scalar.field(kind, texts))))
         }
     }
 }

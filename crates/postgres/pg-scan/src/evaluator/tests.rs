@@ -5,21 +5,20 @@ mod model;
 mod seeded;
 mod table;
 
-use table::{COMPRESSED, EXTERNAL, Row, Table, arithmetic, compare, numeric, text};
-
 use super::{Evaluator, ProgramError, Visible};
 use crate::bloom::KeyHash;
 use crate::config::{
-    BLOOM_PAUSE_ROWS, BLOOM_SAMPLE_ROWS, DEPTH_MAX, GROUPS_BYTES_MAX, GROUPS_MAX, LIST_ELEMENTS_MAX, SCALE_MAX,
-    STEPS_MAX,
+    BLOOM_PAUSE_ROWS, BLOOM_SAMPLE_ROWS, DEPTH_MAX, GROUPS_BYTES_MAX, LIST_ELEMENTS_MAX, SCALE_MAX, STEPS_MAX,
 };
+use crate::groups::key;
 use crate::outcome::HandBack;
 use crate::page::{ITEMS_MAX, Page};
 use crate::program::Expression::{self, Constant};
 use crate::program::Operator::{Add, Divide, Modulo, Multiply, Subtract};
-use crate::program::{ColumnIndex, Comparison, Encoding, Function};
+use crate::program::{Bound, ColumnIndex, Comparison, Encoding, Function};
 use crate::value::Value::{self, Float, Integer, Null};
 use crate::value::{Decimal, Type};
+use table::{COMPRESSED, EXTERNAL, Row, Table, arithmetic, compare, numeric, text};
 
 fn single(values: impl IntoIterator<Item = Value>) -> Vec<Row> {
     values.into_iter().map(|value| vec![value]).collect()
@@ -39,7 +38,7 @@ fn filter(table: &Table, conditions: Vec<Expression>, page: &Page) -> Result<Vec
 fn aggregate(table: &Table, function: Function, argument: Expression, rows: &[Row]) -> Result<Value, HandBack> {
     let mut evaluator = Evaluator::new(&table.group(vec![], vec![(function, argument)])).unwrap();
     evaluator.evaluate(&table.page(rows), Visible::All)?;
-    Ok(evaluator.take_groups()[0].states[0].value.clone())
+    Ok(model::take_groups(&mut evaluator)[0].states[0].1.clone())
 }
 
 #[test]
@@ -172,10 +171,13 @@ fn pages_may_be_new_or_full_or_have_dead_items() {
 }
 
 #[test]
-fn groups_are_limited_in_number_and_size() {
+fn groups_are_limited_in_size() {
     let table = Table::new(&[Type::Text]);
     let mut evaluator = Evaluator::new(&table.group(vec![table.column(0)], vec![])).unwrap();
-    for (width, rows_count, limit) in [(6, 128, GROUPS_MAX), (4_096, 1, GROUPS_BYTES_MAX / 4_096)] {
+    for (width, rows_count, limit) in [
+        (6, 128, GROUPS_BYTES_MAX / 48 + 128),
+        (4_096, 1, GROUPS_BYTES_MAX / 4_096),
+    ] {
         let mut keys = Vec::new();
         while !evaluator.is_full() {
             let rows = single(
@@ -191,25 +193,68 @@ fn groups_are_limited_in_number_and_size() {
             evaluator.evaluate(&table.page(&keys[..1]), Visible::All),
             Err(HandBack::Memory)
         );
-        assert!(evaluator.take_groups().into_iter().map(|group| group.keys).eq(keys));
+        assert!(
+            model::take_groups(&mut evaluator)
+                .into_iter()
+                .map(|group| group.keys)
+                .eq(keys)
+        );
     }
 }
 
 #[test]
 fn different_keys_with_one_hash_do_not_share_a_group() {
     let table = Table::new(&[Type::Int8; 2]);
-    let row = |first: u64| {
-        [first, super::keys::mix(0, first)]
+    let tags = key::mix(0, 0x0101);
+    let rows = [1, 2].map(|first| {
+        [first, key::mix(tags, first)]
             .map(|key| Integer(key.cast_signed()))
             .to_vec()
-    };
+    });
     let mut evaluator = Evaluator::new(&table.group(vec![table.column(0), table.column(1)], vec![])).unwrap();
-    assert_eq!(
-        evaluator.evaluate(&table.page(&[row(1), row(2)]), Visible::All),
-        Err(HandBack::Memory)
-    );
-    assert_eq!(evaluator.evaluate(&table.page(&[row(2)]), Visible::All), Ok(()));
-    assert!(evaluator.take_groups().into_iter().map(|group| group.keys).eq([row(2)]));
+    evaluator.evaluate(&table.page(&rows), Visible::All).unwrap();
+    let (records, shape) = (evaluator.take_groups(), evaluator.shape().unwrap());
+    let hashes = Vec::from_iter(records.iter(shape).map(|record| record.hash()));
+    assert_eq!(hashes, [hashes[0]; 2]);
+}
+
+#[test]
+fn a_sum_with_too_many_digits_continues_in_another_record() {
+    let table = Table::new(&[Type::Numeric]);
+    let values = ["9000000000000000000", "0.000000000000000000000000000001"].map(numeric);
+    let mut evaluator = Evaluator::new(&table.group(vec![], vec![(Function::Sum, table.column(0))])).unwrap();
+    evaluator
+        .evaluate(&table.page(&single(values.clone())), Visible::All)
+        .unwrap();
+    let states = model::take_groups(&mut evaluator)
+        .into_iter()
+        .flat_map(|group| group.states);
+    assert!(states.eq(values.map(|value| (1, value))));
+}
+
+#[test]
+fn a_bound_keeps_the_best_rows_so_far_and_their_ties() {
+    let table = Table::new(&[Type::Numeric]);
+    let mut values = ["5", "7.0", "8", "7", "1", "5.00"].map(numeric).to_vec();
+    values.insert(3, Null);
+    let kept = |is_descending, has_nulls_first| {
+        let mut program = table.select(&[], vec![]);
+        let bound = Bound {
+            rows_count: 2,
+            is_descending,
+            has_nulls_first,
+        };
+        program.bound = Some((table.column(0), bound));
+        items(
+            &mut Evaluator::new(&program).unwrap(),
+            &table.page(&single(values.clone())),
+        )
+        .unwrap()
+    };
+    assert_eq!(kept(false, false), [1, 2, 5, 6, 7]);
+    assert_eq!(kept(false, true), [1, 2, 4, 6]);
+    assert_eq!(kept(true, false), [1, 2, 3, 5]);
+    assert_eq!(kept(true, true), [1, 2, 3, 4]);
 }
 
 #[test]

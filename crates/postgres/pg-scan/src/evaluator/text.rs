@@ -1,8 +1,12 @@
-//! Text and UUIDs in a vector. They are never copied: a value is a span of the page or of a formula's constants.
+//! Text and UUIDs in a vector. A value is a span of the page, or of the constants and computed texts of its formula.
+
+use std::ops::Range;
 
 use units::PAGE_BYTES;
 
+use crate::config::PAGE_GROUPS_BYTES_MAX;
 use crate::datum::word_at;
+use crate::outcome::HandBack;
 use crate::page::Page;
 
 /// The length up to which a prefix identifies its text.
@@ -60,6 +64,36 @@ impl<'a> Texts<'a> {
             Some(start) => (self.constants, start),
         }
     }
+}
+
+/// The texts that one step computes. Its formula then appends them to its constants, until the next page.
+#[derive(Default)]
+pub(super) struct NewTexts {
+    /// The size of the constants, and of what earlier steps have computed.
+    pub base: usize,
+    /// The size of the constants.
+    pub constants_bytes: usize,
+    pub bytes: Vec<u8>,
+}
+
+impl NewTexts {
+    /// The span of the text that `write` appends.
+    #[inline]
+    pub fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Result<i64, HandBack> {
+        let start = self.bytes.len();
+        write(&mut self.bytes);
+        if self.constants_bytes + PAGE_GROUPS_BYTES_MAX < self.base + self.bytes.len() {
+            return Err(HandBack::Memory);
+        }
+        Ok(span(PAGE_BYTES + self.base + start, self.bytes.len() - start))
+    }
+}
+
+/// A part of a text.
+#[inline]
+pub(super) fn within(text: i64, part: Range<usize>) -> i64 {
+    // The end of a page would pass for the beginning of the constants, which is just as empty.
+    span(offset(text) + part.start, part.len())
 }
 
 #[inline]

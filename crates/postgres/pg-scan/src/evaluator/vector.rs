@@ -4,8 +4,9 @@
 
 use super::text::Texts;
 use crate::config::SCALE_MAX;
+use crate::groups::Field;
 use crate::page::ITEMS_MAX;
-use crate::value::{Decimal, Type, Value};
+use crate::value::{Decimal, Type};
 
 /// What the bits of a value mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,13 +74,12 @@ impl Scalar {
         }
     }
 
-    pub fn value(self, kind: Kind, texts: Texts<'_>) -> Value {
-        match kind {
-            _ if self.is_null => Value::Null,
-            Kind::Integer => Value::Integer(self.bits),
-            Kind::Float => Value::Float(to_float(self.bits)),
-            Kind::Numeric => Value::Numeric(self.decimal()),
-            Kind::Bytes => Value::Bytes(texts.get(self.bits).to_vec()),
+    #[inline]
+    pub fn field(self, kind: Kind, texts: Texts<'_>) -> Field<'_> {
+        match self {
+            Scalar { is_null: true, .. } => Field::Null,
+            Scalar { bits, .. } if kind == Kind::Bytes => Field::Bytes(texts.get(bits)),
+            Scalar { bits, scale, .. } => Field::Number { bits, scale },
         }
     }
 }
@@ -183,7 +183,7 @@ impl Vector {
         &mut self,
         left: &Vector,
         right: &Vector,
-        function: impl Fn(i64, i64) -> Option<i64>,
+        mut function: impl FnMut(i64, i64) -> Option<i64>,
     ) -> Option<()> {
         for (position, result) in self.values_mut().iter_mut().enumerate() {
             match function(left.values[position], right.values[position]) {

@@ -45,13 +45,6 @@ fn a_request_covers_the_windows_with_enough_uncached_pages() {
 }
 
 #[test]
-fn many_groups_count_against_the_storage() {
-    assert_eq!(merge_cost_pages(4, 256), 0);
-    assert!(256 < merge_cost_pages(8000, 256));
-    assert!(merge_cost_pages(1000, 16) < 8);
-}
-
-#[test]
 fn failing_work_is_paused_and_resumes_when_it_succeeds() {
     let mut backoff = Backoff::EVALUATION;
     let mut attempts = |pages: Range<u32>, fails: fn(u32) -> bool| {

@@ -7,6 +7,7 @@ use super::*;
 use crate::answer::PageOutcome;
 use crate::outcome::HandBack;
 use crate::page::Page;
+use crate::program::Output;
 use crate::scanner::HeapScanner;
 use crate::verdicts::Horizon;
 
@@ -41,6 +42,7 @@ impl Scan {
             columns: Vec::new(),
             conditions: Vec::new(),
             join_keys: Vec::new(),
+            bound: None,
             output: Output::Rows(Vec::new()),
         };
         let horizon = Horizon {

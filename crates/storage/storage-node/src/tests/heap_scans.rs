@@ -59,6 +59,7 @@ fn opening() -> Opening {
             columns: vec![column(Some(4)), column(None)],
             conditions: vec![condition],
             join_keys: Vec::new(),
+            bound: None,
             output: Output::Rows(vec![ColumnIndex(1)]),
         },
     }
@@ -127,7 +128,7 @@ async fn mutated_programs_and_pages_never_stop_a_node() {
     let Response::Scanned { count, answer } = scan(0, program).await else {
         panic!("the unchanged program is refused");
     };
-    let (answer, _) = Answer::decode(answer, 0..count, &opening().program.output).unwrap();
+    let (answer, _) = Answer::decode(answer, 0..count, None).unwrap();
     assert!(matches!(&answer.pages[0].1, PageOutcome::Rows(row) if row.windows(3).any(|text| text == b"abc")));
     node.end().unwrap();
 }

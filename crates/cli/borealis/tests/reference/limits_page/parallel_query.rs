@@ -35,7 +35,7 @@ fn evaluator() -> Vec<Row> {
             NOT_EVALUATED,
         ),
         (
-            "Elements of a scan's `IN` lists",
+            "Elements of a scan's `IN` lists, with the values of its enums and the changes of its time zones",
             scan::LIST_ELEMENTS_MAX.to_string(),
             NOT_EVALUATED,
         ),
@@ -51,14 +51,24 @@ fn evaluator() -> Vec<Row> {
             HANDED_BACK,
         ),
         (
-            "Text that one page adds to the groups",
+            "Text that one page adds to the groups, or that one expression computes for it",
             size(scan::PAGE_GROUPS_BYTES_MAX as u64),
             HANDED_BACK,
         ),
         (
-            "Groups that a scan holds",
-            format!("{}, or {}", scan::GROUPS_MAX, size(scan::GROUPS_BYTES_MAX as u64)),
+            "Groups that a storage node holds for one request",
+            size(scan::GROUPS_BYTES_MAX as u64),
             "They are passed on as partial aggregates.",
+        ),
+        (
+            "Groups that a process holds for one aggregation",
+            "`work_mem` × `hash_mem_multiplier`".to_owned(),
+            "They are merged through temporary files.",
+        ),
+        (
+            "Rows of `LIMIT` and `OFFSET` that bound a scan or a merge",
+            scan::BOUND_ROWS_MAX.to_string(),
+            "PostgreSQL's sort gets all rows.",
         ),
         (
             "Size of a Bloom filter",

@@ -4,8 +4,8 @@
 
 use super::expressions;
 use crate::binding::pg_sys::AggStrategy::{AGG_HASHED, AGG_PLAIN};
-use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan};
-use crate::server::{lists, nodes};
+use crate::binding::pg_sys::{self, Node, NodeTag, Plan};
+use crate::server::{lists, nodes, plans};
 
 #[derive(Clone, Copy)]
 pub struct Effects {
@@ -55,7 +55,7 @@ impl Effects {
                     self.in_tree(child)
                 }
             };
-            self.in_node(plan) || !reads_all_first && children(plan).into_iter().any(|child| in_child(*child))
+            self.in_node(plan) || !reads_all_first && plans::children(plan).into_iter().any(|child| in_child(*child))
         }
     }
 
@@ -63,7 +63,7 @@ impl Effects {
         // SAFETY: see the module.
         unsafe {
             pg_sys::check_stack_depth();
-            self.in_node(plan) || children(plan).into_iter().any(|child| self.in_tree(*child))
+            self.in_node(plan) || plans::children(plan).into_iter().any(|child| self.in_tree(*child))
         }
     }
 
@@ -123,25 +123,4 @@ impl Effects {
             in_own_fields || in_fields!(pg_sys::Plan: targetlist, qual)
         }
     }
-}
-
-/// The places in which a node refers to the plans whose rows it reads.
-pub unsafe fn children(plan: *mut Plan) -> Vec<*mut *mut Plan> {
-    // SAFETY: the plan is cast to the type of its tag.
-    unsafe {
-        let mut children = match nodes::tag(plan) {
-            NodeTag::T_Append => places((*nodes::cast::<pg_sys::Append>(plan)).appendplans),
-            NodeTag::T_MergeAppend => places((*nodes::cast::<pg_sys::MergeAppend>(plan)).mergeplans),
-            NodeTag::T_SubqueryScan => vec![&raw mut (*nodes::cast::<pg_sys::SubqueryScan>(plan)).subplan],
-            _ => vec![&raw mut (*plan).lefttree, &raw mut (*plan).righttree],
-        };
-        children.retain(|child| !(**child).is_null());
-        children
-    }
-}
-
-/// The cells of a list of plans.
-pub unsafe fn places(plans: *mut List) -> Vec<*mut *mut Plan> {
-    // SAFETY: a cell is a union that begins with its pointer.
-    unsafe { Vec::from_iter((0..lists::cells(plans).len()).map(|index| lists::place(plans, index))) }
 }

@@ -8,14 +8,14 @@
 
 use std::ptr::null_mut;
 
-use super::effects::{self, Effects};
+use super::effects::Effects;
 use super::{executor, expressions, setting};
 use crate::binding::pg_sys::{
     self, CustomScan, FuncExpr, INDEX_VAR, List, Node, NodeTag, OUTER_VAR, Plan, TargetEntry, Var,
 };
 use crate::query::eligibility;
 use crate::query::node::allocate;
-use crate::server::{lists, nodes};
+use crate::server::{lists, nodes, plans};
 use crate::version::planner;
 
 /// Parallel workers report their statistics by the node's ID. The planner counts its own from zero.
@@ -42,7 +42,7 @@ pub unsafe fn rewrite(statement: &mut pg_sys::PlannedStmt, cursor_options: u32) 
             next_node_id: FIRST_NODE_ID,
             statement,
         };
-        for place in effects::places(statement.subplans)
+        for place in plans::places(statement.subplans)
             .into_iter()
             .chain([&raw mut statement.planTree])
         {
@@ -62,7 +62,7 @@ impl Rewriter {
             if let Some(pruning) = planner::pruning(self.statement, plan) {
                 defer_pruning(self.statement, &pruning);
             }
-            for place in effects::children(plan) {
+            for place in plans::children(plan) {
                 let is_child_marked = match nodes::tag(plan) {
                     NodeTag::T_MergeJoin => *place == (*plan).righttree,
                     tag => is_marked && tag == NodeTag::T_Result,

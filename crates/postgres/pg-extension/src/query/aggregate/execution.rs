@@ -2,20 +2,19 @@
 
 use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
+use std::rc::Rc;
 
-use pg_scan::outcome::Group;
+use pg_scan::groups::{Records, Shape};
 
 use super::outputs::Outputs;
-use crate::binding::pg_sys::{
-    self, CustomScan, CustomScanState, Datum, EState, PlanState, TargetEntry, TupleTableSlot,
-};
+use crate::binding::pg_sys::{self, CustomScan, CustomScanState, EState, NodeTag, PlanState, TupleTableSlot};
 use crate::binding::{guarded, pg_guard};
 use crate::query::handed_back;
 use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::slot;
 use crate::query::translate::Stage;
-use crate::server::lists;
+use crate::server::{lists, nodes, plans};
 
 pub const NAME: &CStr = c"Parallel Query Aggregate";
 
@@ -26,15 +25,27 @@ const PASS_PAGES_MAX: usize = 16_384;
 /// factor, because each one returns its groups again.
 const PASS_GROWTH: usize = 128;
 
+/// Above this size, a table of groups leaves the CPU's caches. A merge combines what a smaller one does not.
+const MERGED_GROUPS_BYTES_MAX: usize = 512 << 10;
+/// The table grows while a page is locked, which takes some milliseconds at this size.
+const GROUPS_BYTES_MAX: usize = 64 << 20;
+
 static METHODS: Methods<pg_sys::CustomExecMethods> = node::methods(NAME, begin, next_row, end, rescan);
+
+/// Takes the evaluator's groups in place of the node's parent.
+pub trait Receiver {
+    fn receive(&self, records: &Records, shape: &Shape);
+}
 
 #[derive(Default)]
 struct Aggregation {
     /// The `Partial Aggregate` above the `Seq Scan` of handed-back pages.
     fallback: *mut PlanState,
     outputs: Outputs,
-    /// The evaluator's groups that have not been returned yet.
-    groups: std::vec::IntoIter<Group>,
+    shape: Shape,
+    receiver: Option<Rc<dyn Receiver>>,
+    /// The evaluator's groups, and the position of the first that has not been returned yet.
+    groups: (Records, usize),
     /// The pages of the next pass.
     handed_back: Vec<u32>,
     last_pass_pages_count: usize,
@@ -58,7 +69,36 @@ unsafe extern "C-unwind" fn begin(scan: *mut CustomScanState, execution: *mut ES
         let fallback = pg_sys::ExecInitNode(lists::pointers(plan.custom_plans)[0], execution, flags);
         (*execution).es_jit_flags = jit_flags;
         (*scan).custom_ps = lists::from_pointers([fallback]);
-        Node::<Aggregation>::of(scan).state.fallback = fallback;
+        let expressions = node::expressions(plan.custom_scan_tlist);
+        let (columns, coarser_keys) = expressions.split_at(lists::cells((*(*fallback).plan).targetlist).len());
+        let node = Node::<Aggregation>::of(scan);
+        node.pages.groups_bytes_max = (pg_sys::get_hash_memory_limit() / 2).min(GROUPS_BYTES_MAX);
+        node.state.outputs = Outputs::new(columns, coarser_keys)
+            .ok()
+            .expect("the planner has accepted the columns");
+        node.state.shape = node.state.outputs.shape([]);
+        node.state.fallback = fallback;
+    }
+}
+
+/// Diverts the groups of the evaluators whose rows reach this node unchanged.
+///
+/// # Safety
+/// The node must have been initialized.
+pub unsafe fn set_receiver(input: *mut PlanState, receiver: &Rc<dyn Receiver>) {
+    // SAFETY: see above. Each node is cast to the type of its tag.
+    unsafe {
+        if nodes::tag(input) == NodeTag::T_AppendState {
+            plans::appended(input)
+                .iter()
+                .for_each(|&input| set_receiver(input, receiver));
+        } else if nodes::tag(input) == NodeTag::T_ResultState && !(*input).lefttree.is_null() {
+            set_receiver((*input).lefttree, receiver);
+        } else if node::has_methods(input, &METHODS) {
+            let node = Node::<Aggregation>::of(input.cast());
+            node.pages.groups_bytes_max = (pg_sys::get_hash_memory_limit() / 8).min(MERGED_GROUPS_BYTES_MAX);
+            node.state.receiver = Some(receiver.clone());
+        }
     }
 }
 
@@ -94,19 +134,26 @@ unsafe fn next_group(node: &mut Node<Aggregation>) -> *mut TupleTableSlot {
     unsafe {
         let rows = (*state.fallback).lefttree;
         while state.handed_back.len() < (PASS_GROWTH * state.last_pass_pages_count).clamp(1, PASS_PAGES_MAX) {
-            if let Some(group) = state.groups.next() {
-                return store(&scan.ps, state.outputs.datums(&group));
+            if let Some(group) = state.groups.0.next(&mut state.groups.1, &state.shape) {
+                return slot::store_with(&scan.ps, |store| state.outputs.datums(group, 0, store));
             }
+            let stage = Stage::Execution(scan.ps.state);
             let mut translate = || {
-                let stage = Stage::Execution(scan.ps.state);
-                let columns = lists::pointers::<TargetEntry>((*scan.ps.plan.cast::<CustomScan>()).custom_scan_tlist);
-                state.outputs = Outputs::translate(columns.into_iter().map(|entry| (*entry).expr.cast()), stage)?;
                 state
                     .outputs
                     .program(scan.ss_currentRelation, (*(*rows).plan).qual, stage)
+                    .ok()
             };
             match node.pages.next(&mut translate) {
-                Some(Step::Groups(groups)) => state.groups = groups.into_iter(),
+                Some(Step::Groups(groups)) => match &state.receiver {
+                    None => state.groups = (groups, 0),
+                    Some(receiver) => {
+                        receiver.receive(&groups, &state.shape);
+                        if let Some(instrument) = scan.ps.instrument.as_mut() {
+                            instrument.tuplecount += groups.iter(&state.shape).count() as f64;
+                        }
+                    }
+                },
                 Some(Step::HandedBack(block)) => state.handed_back.push(block),
                 Some(Step::Rows(_)) => unreachable!("an aggregation returns no rows of the table"),
                 None => break,
@@ -119,27 +166,6 @@ unsafe fn next_group(node: &mut Node<Aggregation>) -> *mut TupleTableSlot {
             state.is_in_pass = true;
         }
         null_mut()
-    }
-}
-
-/// Makes a row in the node's result slot. Its datums are allocated in memory that the next row reuses.
-///
-/// # Safety
-/// The node must have begun, and the datums must be those of its columns.
-unsafe fn store(node: &PlanState, datums: impl Iterator<Item = Option<Datum>>) -> *mut TupleTableSlot {
-    // SAFETY: see above. The slot is virtual.
-    unsafe {
-        let (slot, memory) = (node.ps_ResultTupleSlot, (*node.ps_ExprContext).ecxt_per_tuple_memory);
-        slot::clear(slot);
-        pg_sys::MemoryContextReset(memory);
-        let previous = pg_sys::MemoryContextSwitchTo(memory);
-        for (at, datum) in datums.enumerate() {
-            *(*slot).tts_values.add(at) = datum.unwrap_or(Datum::null());
-            *(*slot).tts_isnull.add(at) = datum.is_none();
-        }
-        pg_sys::MemoryContextSwitchTo(previous);
-        slot::mark_stored(slot);
-        slot
     }
 }
 

@@ -1,27 +1,28 @@
-//! The paths of an aggregation whose partial step is done by the evaluator.
+//! The paths of an aggregation whose partial step is done by the evaluator. They replace those that scan its table sequentially.
 
 use std::ptr::null_mut;
 
-use super::outputs::Outputs;
-use super::{plan, tables, target};
+use super::joins::Star;
+use super::scans::{self, Scans};
+use super::target::{self, Needs, Partial};
+use super::{estimates, outputs, plan, tables};
 use crate::binding::pg_sys::{
-    self, AggClauseCosts, AggSplit, AggStrategy, GroupPathExtraData, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo,
+    self, AggSplit, AggStrategy, GroupPathExtraData, List, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo,
 };
-use crate::query::translate::Stage;
-use crate::query::{cost, eligibility, settings};
+use crate::query::refusals::{self, Work};
+use crate::query::translate::{self, Obstacle};
+use crate::query::{eligibility, settings};
 use crate::server::{lists, nodes};
 use crate::version::planner;
 
-/// The evaluator's cost of grouping and aggregating a row, relative to the executor's.
-const AGGREGATION_COST_SHARE: f64 = 0.25;
+/// Up to this many groups, it costs less to send each process's groups to the leader than to merge them first. The limit is low,
+/// because the planner often expects far too few values of a skewed column.
+const GATHERED_GROUPS_MAX: f64 = 1024.0;
 
 /// With smaller groups, converting and merging the partial states costs about as much as the evaluator saves.
 const GROUP_ROWS_MIN: f64 = 8.0;
 
-/// The initial size of the hash table for handed-back pages, which is allocated even if there are none.
-const FALLBACK_GROUPS_MAX: f64 = 256.0;
-
-/// Offers the planner paths that evaluate the aggregation of one table, which may have partitions or children.
+/// Gives a grouping the paths that evaluate its aggregation, if there are any.
 ///
 /// # Safety
 /// The arguments must be those of `create_upper_paths_hook` for a grouping.
@@ -31,146 +32,220 @@ pub unsafe fn add_paths(
     grouped: *mut RelOptInfo,
     extra: &GroupPathExtraData,
 ) {
-    if !settings::is_enabled() || extra.flags as u32 & pg_sys::GROUPING_CAN_PARTIAL_AGG == 0 {
-        return;
-    }
     // SAFETY: see above.
-    match unsafe { Grouping::new(root, input, grouped, extra) } {
-        Some(grouping) if eligibility::is_forced() => grouping.replace_paths(),
-        Some(grouping) => grouping.offer_paths(),
-        None => {}
+    unsafe {
+        let Some(table) = settings::is_enabled()
+            .then(|| tables::largest_candidate(root, input))
+            .flatten()
+        else {
+            return;
+        };
+        match Grouping::new(root, table, input, grouped, extra) {
+            Ok(grouping) if eligibility::is_forced() => grouping.replace_each_path(),
+            Ok(grouping) => grouping.replace_paths(),
+            Err(obstacle) => refusals::note(root, (*table).relid, Work::Aggregation, obstacle),
+        }
     }
 }
 
-/// An aggregation that the evaluator can do for at least one table. Its pointers are the planner's, and stay valid during the hook.
+/// An aggregation that the evaluator takes part in. Its pointers are the planner's, and stay valid during the hook.
 struct Grouping {
     root: *mut PlannerInfo,
-    input: *mut RelOptInfo,
     grouped: *mut RelOptInfo,
-    keys: *mut pg_sys::List,
-    having: *mut pg_sys::List,
-    input_columns: *mut PathTarget,
-    partial: *mut PathTarget,
+    keys: *mut List,
+    having: *mut List,
     groups_count: f64,
-    /// The tables that the evaluator takes, each with its estimated number of groups.
-    evaluated: Vec<(*mut RelOptInfo, f64)>,
-    /// Partitions that are small, or better read by an index. They share one ordinary `Partial Aggregate`.
-    others: Vec<*mut RelOptInfo>,
+    source: Source,
+}
+
+/// Where the partial groups come from.
+enum Source {
+    Table {
+        scans: Scans,
+        /// The columns of a merge of the groups, if the keys allow one.
+        merged: Option<*mut PathTarget>,
+        has_distinct: bool,
+    },
+    Join(Star),
 }
 
 impl Grouping {
     /// # Safety
-    /// As for [`add_paths`].
+    /// As for [`add_paths`]. `table` must be the input or one of its relations.
     unsafe fn new(
         root: *mut PlannerInfo,
+        table: *mut RelOptInfo,
         input: *mut RelOptInfo,
         grouped: *mut RelOptInfo,
         extra: &GroupPathExtraData,
-    ) -> Option<Grouping> {
+    ) -> Result<Grouping, Obstacle> {
         // SAFETY: see above.
         unsafe {
-            let (candidates, mut others): (Vec<_>, Vec<_>) = tables::leaves(root, input)?
-                .into_iter()
-                .partition(|&table| tables::is_candidate(root, table));
             let keys = (*(*root).parse).groupClause;
-            if candidates.is_empty() || !pg_sys::grouping_is_hashable(keys) || !pg_sys::grouping_is_sortable(keys) {
-                return None;
+            if !(*(*root).parse).groupingSets.is_null() {
+                return Err(Obstacle::Other("grouping sets are not supported"));
             }
-            let input_columns = target::input(root, &*input)?;
-            let partial = target::partial(root, &*(*grouped).reltarget, extra.havingQual)?;
-            let outputs = Outputs::translate(lists::pointers((*partial).exprs), Stage::Planning((*input).relid))?;
-            let mut evaluated = Vec::new();
-            for table in candidates {
-                let columns = target::inherited(root, partial, input, table);
-                let groups_count = estimate_groups(root, table, columns, &outputs);
-                let groups_max = outputs
-                    .groups_capacity((*partial).width as usize)
-                    .min((*table).rows / GROUP_ROWS_MIN);
-                let gains = keys.is_null() || groups_count <= groups_max || eligibility::is_forced();
-                // Parallel workers change the order of the additions too.
-                let may_reorder = (*grouped).consider_parallel && (*table).rel_parallel_workers != 0;
-                if outputs.sums_floats() && !may_reorder {
-                    return None;
-                }
-                if gains && tables::can_evaluate(root, table, columns) {
-                    evaluated.push((table, groups_count));
-                } else {
-                    others.push(table);
-                }
+            let needs = Needs::of(root, &*input, &*(*grouped).reltarget, extra.havingQual)?;
+            if !pg_sys::grouping_is_hashable(keys) || !pg_sys::grouping_is_sortable(keys) {
+                return Err(Obstacle::Other("a grouping key cannot be both hashed and sorted"));
             }
-            let groups_count = estimate_groups(root, input, partial, &outputs);
-            let having = extra.havingQual.cast();
-            (!evaluated.is_empty()).then_some(Grouping {
+            if needs.keys.is_empty() && needs.aggregates.is_empty() && needs.distinct.is_empty() {
+                return Err(Obstacle::Other("no aggregate is used"));
+            }
+            let groups_count = estimates::groups(root, needs.keys.iter().map(|key| key.expression), (*input).rows);
+            Ok(Grouping {
+                source: match table == input {
+                    true => Source::of_table(root, table, grouped, needs, groups_count)?,
+                    false => Source::Join(Star::new(root, table, input, grouped, needs)?),
+                },
                 root,
-                input,
                 grouped,
                 keys,
-                having,
-                input_columns,
-                partial,
+                having: extra.havingQual.cast(),
                 groups_count,
-                evaluated,
-                others,
             })
         }
     }
 
-    fn offer_paths(&self) {
-        for workers_count in [Some(0), self.workers_count()].into_iter().flatten() {
-            let partial = self.partial_path(workers_count);
-            let sorted = (!self.keys.is_null()).then_some(AggStrategy::AGG_SORTED);
-            for strategy in sorted.into_iter().chain([self.unsorted_strategy()]) {
-                // SAFETY: the path produces the grouped relation.
-                unsafe { pg_sys::add_path(self.grouped, self.final_path(partial, strategy, self.groups_count)) };
+    fn replace_paths(&self) {
+        // SAFETY: the lists are the planner's, and the new paths produce the grouped relation.
+        unsafe {
+            let mut kept = lists::pointers::<Path>((*self.grouped).pathlist);
+            kept.retain(|&stock| !self.replaces(stock));
+            (*self.grouped).pathlist = lists::from_pointers(kept);
+            for is_parallel in [false, true] {
+                if self.is_merged(GATHERED_GROUPS_MAX < self.groups_count) {
+                    let Some((path, partial)) = self.merged_path(is_parallel) else {
+                        continue;
+                    };
+                    pg_sys::add_path(self.grouped, path);
+                    // A sort with a limit can then run in the workers. The Gather keeps its own input, since this list frees paths.
+                    if partial.is_some()
+                        && let Some((_, Some(partial))) = self.merged_path(true)
+                    {
+                        pg_sys::add_partial_path(self.grouped, partial);
+                    }
+                } else if let Some(partial) = self.partial_path(is_parallel) {
+                    let sorted = (!self.keys.is_null()).then_some(AggStrategy::AGG_SORTED);
+                    for strategy in sorted.into_iter().chain([scans::unsorted_strategy(self.keys)]) {
+                        pg_sys::add_path(self.grouped, self.final_path(partial, strategy, self.groups_count));
+                    }
+                }
             }
         }
     }
 
-    /// Replaces each aggregation of a sequential scan. Strategy and estimates are kept, so that the rest of the plan stays the same.
-    fn replace_paths(&self) {
+    /// Keeps the order and the estimates of each path, so that the rest of the plan stays the same.
+    fn replace_each_path(&self) {
         // SAFETY: the tag names a path's type. The list stays in the order of its costs.
         unsafe {
             let replacement = |stock: *mut Path| {
                 let (strategy, groups_count) = match nodes::tag(stock) {
-                    _ if !tables::scans_sequentially(stock) => return stock,
+                    _ if !self.replaces(stock) => return None,
                     NodeTag::T_AggPath => {
                         let stock = &*nodes::cast::<pg_sys::AggPath>(stock);
                         (stock.aggstrategy, stock.numGroups)
                     }
                     NodeTag::T_GroupPath => (AggStrategy::AGG_SORTED, self.groups_count),
-                    _ => return stock,
+                    _ => return None,
                 };
-                let workers_count = self.workers_count().filter(|_| tables::gathers(stock)).unwrap_or(0);
-                let path = self.final_path(self.partial_path(workers_count), strategy, groups_count);
+                let either = |path: &dyn Fn(bool) -> Option<_>| {
+                    tables::gathers(stock)
+                        .then(|| path(true))
+                        .flatten()
+                        .or_else(|| path(false))
+                };
+                let path = match self.is_merged(strategy == AggStrategy::AGG_SORTED) {
+                    true => self.sorted(either(&|is_parallel| Some(self.merged_path(is_parallel)?.0))?),
+                    false => self.final_path(
+                        either(&|is_parallel| self.partial_path(is_parallel))?,
+                        strategy,
+                        groups_count,
+                    ),
+                };
                 planner::copy_estimates(&*stock, &mut *path);
-                path
+                Some(path)
             };
-            let paths = lists::pointers((*self.grouped).pathlist);
-            (*self.grouped).pathlist = lists::from_pointers(paths.into_iter().map(replacement));
+            let paths = lists::pointers((*self.grouped).pathlist).into_iter();
+            (*self.grouped).pathlist = lists::from_pointers(paths.map(|stock| replacement(stock).unwrap_or(stock)));
         }
     }
 
-    /// The number of workers with which PostgreSQL would scan the input, if all its tables can be scanned in parallel.
-    fn workers_count(&self) -> Option<i32> {
-        // SAFETY: these are the planner's relations and paths.
+    fn replaces(&self, stock: *mut Path) -> bool {
+        // SAFETY: the path is the planner's.
+        matches!(self.source, Source::Join(_)) || unsafe { tables::scans_sequentially(stock) }
+    }
+
+    fn is_merged(&self, is_preferred: bool) -> bool {
+        matches!(self.source, Source::Table { merged: Some(_), has_distinct, .. } if has_distinct || is_preferred)
+    }
+
+    /// The partial groups of all processes.
+    fn partial_path(&self, is_parallel: bool) -> Option<*mut Path> {
+        let path = match &self.source {
+            Source::Table { scans, .. } => scans.path(if is_parallel { scans.workers_count()? } else { 0 }),
+            Source::Join(star) => star.path(is_parallel)?,
+        };
+        Some(if is_parallel { self.gather(path) } else { path })
+    }
+
+    /// The final groups by way of a merge. If workers finalize them, the second path has those of one worker.
+    fn merged_path(&self, is_parallel: bool) -> Option<(*mut Path, Option<*mut Path>)> {
+        let Source::Table { scans, merged, .. } = &self.source else {
+            return None;
+        };
+        let workers_count = if is_parallel { scans.workers_count()? } else { 0 };
+        let rows_count = (self.groups_count / f64::from(workers_count + 1)).ceil();
+        // SAFETY: the merge has the columns for this input.
+        let path = unsafe { plan::merge_path(self.grouped, scans.path(workers_count), (*merged)?, rows_count) };
+        // The rows of a group are adjacent, which is all that `AGG_SORTED` needs.
+        Some(match (self.keys.is_null(), is_parallel) {
+            (true, true) => (self.finalize(self.gather(path), AggStrategy::AGG_PLAIN, 1.0), None),
+            (true, false) => (self.finalize(path, AggStrategy::AGG_PLAIN, 1.0), None),
+            (false, false) => (self.finalize(path, AggStrategy::AGG_SORTED, rows_count), None),
+            (false, true) => {
+                let partial = self.finalize(path, AggStrategy::AGG_SORTED, rows_count);
+                (self.gather(partial), Some(partial))
+            }
+        })
+    }
+
+    fn gather(&self, path: *mut Path) -> *mut Path {
+        // SAFETY: the path is a partial one of this query.
         unsafe {
-            let mut tables = self.evaluated.iter().map(|(table, _)| table).chain(&self.others);
-            let is_possible =
-                (*self.grouped).consider_parallel && tables.all(|&table| !(*table).partial_pathlist.is_null());
-            let cheapest = *lists::pointers::<Path>((*self.input).partial_pathlist).first()?;
-            is_possible.then_some((*cheapest).parallel_workers)
+            let mut rows_count = (*path).rows * f64::from((*path).parallel_workers);
+            pg_sys::create_gather_path(
+                self.root,
+                self.grouped,
+                path,
+                (*path).pathtarget,
+                null_mut(),
+                &mut rows_count,
+            )
+            .cast()
         }
     }
 
-    fn unsorted_strategy(&self) -> AggStrategy::Type {
-        if self.keys.is_null() {
-            AggStrategy::AGG_PLAIN
+    fn sorted(&self, path: *mut Path) -> *mut Path {
+        // SAFETY: the path returns the grouping keys.
+        unsafe {
+            match planner::group_pathkeys(&*self.root) {
+                keys if keys.is_null() => path,
+                keys => pg_sys::create_sort_path(self.root, self.grouped, path, keys, -1.0).cast(),
+            }
+        }
+    }
+
+    fn final_path(&self, partial: *mut Path, strategy: AggStrategy::Type, groups_count: f64) -> *mut Path {
+        let input = if strategy == AggStrategy::AGG_SORTED {
+            self.sorted(partial)
         } else {
-            AggStrategy::AGG_HASHED
-        }
+            partial
+        };
+        self.finalize(input, strategy, groups_count)
     }
 
-    fn final_path(&self, mut partial: *mut Path, strategy: AggStrategy::Type, groups_count: f64) -> *mut Path {
+    fn finalize(&self, input: *mut Path, strategy: AggStrategy::Type, groups_count: f64) -> *mut Path {
         let Grouping {
             root,
             grouped,
@@ -179,16 +254,13 @@ impl Grouping {
             ..
         } = *self;
         let split = AggSplit::AGGSPLIT_FINAL_DESERIAL;
-        // SAFETY: the input returns the partial target, as in `add_paths_to_grouping_rel`.
+        // SAFETY: the input returns the keys and the partial aggregates, as in `add_paths_to_grouping_rel`.
         unsafe {
-            if strategy == AggStrategy::AGG_SORTED && !(*root).group_pathkeys.is_null() {
-                partial = pg_sys::create_sort_path(root, grouped, partial, (*root).group_pathkeys, -1.0).cast();
-            }
-            let (target, costs) = ((*grouped).reltarget, self.costs(split));
+            let (target, costs) = ((*grouped).reltarget, scans::costs(root, split));
             pg_sys::create_agg_path(
                 root,
                 grouped,
-                partial,
+                input,
                 target,
                 strategy,
                 split,
@@ -200,180 +272,60 @@ impl Grouping {
             .cast()
         }
     }
-
-    /// The partial groups of all tables, from all processes.
-    fn partial_path(&self, workers_count: i32) -> *mut Path {
-        let scans: Vec<_> = self
-            .evaluated
-            .iter()
-            .map(|&(table, groups_count)| self.evaluated_path(table, groups_count, workers_count))
-            .collect();
-        // SAFETY: the paths are new, and all that are appended or gathered here return the partial target.
-        unsafe {
-            let mut path = match scans[..] {
-                [only] if (*only).parent == self.input => only,
-                _ => self.append(self.input, &scans, self.partial, workers_count),
-            };
-            if !self.others.is_empty() {
-                path = self.append(
-                    self.grouped,
-                    &[path, self.others_path(workers_count)],
-                    self.partial,
-                    workers_count,
-                );
-            }
-            if workers_count == 0 {
-                return path;
-            }
-            let mut rows_count = (*path).rows * f64::from(workers_count);
-            pg_sys::create_gather_path(self.root, self.grouped, path, self.partial, null_mut(), &mut rows_count).cast()
-        }
-    }
-
-    fn evaluated_path(&self, table: *mut RelOptInfo, groups_count: f64, workers_count: i32) -> *mut Path {
-        // SAFETY: the table is a leaf of the input, and the paths that are changed are new. A sequential scan can project.
-        unsafe {
-            let scan = pg_sys::create_seqscan_path(self.root, table, null_mut(), workers_count);
-            (*scan).parallel_aware = false;
-            (*scan).pathtarget = target::inherited(self.root, self.input_columns, self.input, table);
-            let partial = target::inherited(self.root, self.partial, self.input, table);
-            let fallback = self.partial_aggregate(scan, partial, groups_count.min(FALLBACK_GROUPS_MAX));
-
-            let costs = self.costs(AggSplit::AGGSPLIT_INITIAL_SERIAL);
-            let hashing_cost = pg_sys::cpu_operator_cost * f64::from(self.keys.as_ref().map_or(0, |keys| keys.length));
-            let row_cost = AGGREGATION_COST_SHARE * (costs.transCost.per_tuple + hashing_cost);
-            let startup_cost = cost::scan(self.root, table, workers_count) + row_cost * (*scan).rows;
-            let estimates = Path {
-                rows: groups_count,
-                startup_cost,
-                total_cost: startup_cost + (pg_sys::cpu_tuple_cost + costs.finalCost.per_tuple) * groups_count,
-                ..*scan
-            };
-            let mut path = Path {
-                parent: table,
-                parallel_aware: 0 < workers_count,
-                ..*fallback
-            };
-            planner::copy_estimates(&estimates, &mut path);
-            plan::custom_path(path, fallback)
-        }
-    }
-
-    fn others_path(&self, workers_count: i32) -> *mut Path {
-        // SAFETY: the tables are leaves of the input, and have partial paths if there are workers.
-        unsafe {
-            let columns = self.input_columns;
-            let scan = |&table: &*mut RelOptInfo| {
-                let cheapest = match workers_count {
-                    0 => (*table).cheapest_total_path,
-                    _ => lists::pointers((*table).partial_pathlist)[0],
-                };
-                let columns = target::inherited(self.root, columns, self.input, table);
-                pg_sys::create_projection_path(self.root, table, cheapest, columns).cast()
-            };
-            let scans: Vec<_> = self.others.iter().map(scan).collect();
-            let rows = self.append(self.input, &scans, columns, workers_count);
-            self.partial_aggregate(rows, self.partial, self.groups_count.min((*rows).rows))
-        }
-    }
-
-    fn partial_aggregate(&self, rows: *mut Path, target: *mut PathTarget, groups_count: f64) -> *mut Path {
-        let Grouping {
-            root, grouped, keys, ..
-        } = *self;
-        let (strategy, split) = (self.unsorted_strategy(), AggSplit::AGGSPLIT_INITIAL_SERIAL);
-        let costs = self.costs(split);
-        // SAFETY: the rows have the labeled keys and the aggregates' inputs, as in `create_partial_grouping_paths`.
-        unsafe {
-            pg_sys::create_agg_path(
-                root,
-                grouped,
-                rows,
-                target,
-                strategy,
-                split,
-                keys,
-                null_mut(),
-                &costs,
-                groups_count,
-            )
-        }
-        .cast()
-    }
-
-    /// If `parent` is a partitioned table and the paths belong to its partitions, PostgreSQL prunes them at run time.
-    fn append(
-        &self,
-        parent: *mut RelOptInfo,
-        paths: &[*mut Path],
-        target: *mut PathTarget,
-        workers_count: i32,
-    ) -> *mut Path {
-        let list = lists::from_pointers(paths.iter().copied());
-        let (whole, partial) = if workers_count == 0 {
-            (list, null_mut())
-        } else {
-            (null_mut(), list)
-        };
-        // SAFETY: the paths are unparameterized, return the columns of the target, and are partial if there are workers.
-        unsafe {
-            let is_aware = 0 < workers_count && pg_sys::enable_parallel_append;
-            let append = pg_sys::create_append_path(
-                self.root,
-                parent,
-                whole,
-                partial,
-                null_mut(),
-                null_mut(),
-                workers_count,
-                is_aware,
-                -1.0,
-            );
-            (*append).path.pathtarget = target;
-            // An `Append` takes over the order of its only input, which is not needed.
-            (*append).path.pathkeys = null_mut();
-            append.cast()
-        }
-    }
-
-    fn costs(&self, split: AggSplit::Type) -> AggClauseCosts {
-        let mut costs = AggClauseCosts::default();
-        // SAFETY: the planner has preprocessed the aggregates, and the costs start at zero.
-        unsafe { pg_sys::get_agg_clause_costs(self.root, split, &mut costs) };
-        costs
-    }
 }
 
-/// # Safety
-/// The partial target must refer to the columns of the relation, which `root` is planning.
-unsafe fn estimate_groups(
-    root: *mut PlannerInfo,
-    relation: *mut RelOptInfo,
-    partial: *mut PathTarget,
-    outputs: &Outputs,
-) -> f64 {
-    // SAFETY: see above.
-    unsafe {
-        let estimate = |keys: Vec<*mut pg_sys::Node>| {
-            pg_sys::estimate_num_groups(
-                root,
-                lists::from_pointers(keys),
-                (*relation).rows,
-                null_mut(),
-                null_mut(),
-            )
-        };
-        let (mut all, mut unbounded, mut bounded_count) = (Vec::new(), Vec::new(), 1.0);
-        for (key, values_max) in lists::pointers((*partial).exprs)
-            .into_iter()
-            .zip(outputs.key_values_max())
-        {
-            all.push(key);
-            match values_max {
-                Some(values_max) => bounded_count *= values_max,
-                None => unbounded.push(key),
-            }
+impl Source {
+    /// # Safety
+    /// As for [`Grouping::new`], with the table as the input.
+    unsafe fn of_table(
+        root: *mut PlannerInfo,
+        table: *mut RelOptInfo,
+        grouped: *mut RelOptInfo,
+        mut needs: Needs,
+        groups_count: f64,
+    ) -> Result<Source, Obstacle> {
+        if !needs.dependent.is_empty() {
+            return Err(Obstacle::Other("a column is neither a grouping key nor aggregated"));
         }
-        estimate(all).min(estimate(unbounded) * bounded_count)
+        // SAFETY: see above. An aggregate with `DISTINCT` has a clause for each argument.
+        unsafe {
+            let mut keys = needs.keys.clone();
+            for call in needs.distinct.clone() {
+                if (*call).aggfnoid.to_u32() != pg_sys::F_COUNT_ANY || !(*call).aggorder.is_null() {
+                    return Err(Obstacle::Other(
+                        "of the aggregates with DISTINCT, only count is supported",
+                    ));
+                }
+                let value = outputs::input(&*call).expect("count has an argument");
+                outputs::type_of(value)?;
+                translate::require_identity(
+                    value,
+                    (*lists::pointers::<pg_sys::SortGroupClause>((*call).aggdistinct)[0]).eqop,
+                )?;
+                keys.push(needs.new_key(target::counted_value(&*call)));
+            }
+            let scans = Scans::new(root, table, grouped, Partial::new(root, &keys, &needs.aggregates))?;
+            let has_distinct = !needs.distinct.is_empty();
+            let are_few = groups_count <= GATHERED_GROUPS_MAX
+                || groups_count * GROUP_ROWS_MIN <= (*table).rows && scans.fits(groups_count)
+                || eligibility::is_forced();
+            let merged = match needs
+                .keys
+                .iter()
+                .try_for_each(|key| translate::require_identity(key.expression, (*key.clause).eqop))
+            {
+                Ok(()) => {
+                    needs.aggregates.extend(needs.distinct.iter().map(|call| call.cast()));
+                    Some(target::target(root, &needs.keys, &needs.aggregates))
+                }
+                Err(_) if are_few && !has_distinct => None,
+                Err(obstacle) => return Err(obstacle),
+            };
+            Ok(Source::Table {
+                scans,
+                merged,
+                has_distinct,
+            })
+        }
     }
 }

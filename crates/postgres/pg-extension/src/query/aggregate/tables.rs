@@ -3,8 +3,8 @@
 use pg_scan::evaluator::Evaluator;
 
 use super::outputs::Outputs;
-use crate::binding::pg_sys::{self, NodeTag, Path, PathTarget, PlannerInfo, RelOptInfo};
-use crate::query::translate::Stage;
+use crate::binding::pg_sys::{self, NodeTag, Path, PlannerInfo, RelOptInfo, RelOptKind};
+use crate::query::translate::{Obstacle, Stage};
 use crate::query::{eligibility, rows};
 use crate::server::{lists, nodes};
 
@@ -47,21 +47,44 @@ pub unsafe fn is_candidate(root: *mut PlannerInfo, table: *mut RelOptInfo) -> bo
     unsafe { scans_sequentially((*table).cheapest_total_path) && eligibility::is_eligible(root, table) }
 }
 
-/// Whether the evaluator accepts a partial target together with all conditions of the table.
+/// The relation itself or, of a join, the one with the most rows, provided that it has a candidate among its leaves.
 ///
 /// # Safety
-/// The table must be a candidate, and the target must refer to its columns.
-pub unsafe fn can_evaluate(root: *mut PlannerInfo, table: *mut RelOptInfo, partial: *mut PathTarget) -> bool {
+/// `root` must have made the paths of the relation.
+pub unsafe fn largest_candidate(root: *mut PlannerInfo, relation: *mut RelOptInfo) -> Option<*mut RelOptInfo> {
+    // SAFETY: see above. From 16 on, a join's set also has numbers that belong to no relation.
+    unsafe {
+        let next =
+            |previous: &i32| Some(pg_sys::bms_next_member((*relation).relids, *previous)).filter(|member| 0 <= *member);
+        let members = std::iter::successors(next(&-1), next).filter_map(|relid| nodes::live_relation(root, relid as _));
+        let largest = match (*relation).reloptkind {
+            RelOptKind::RELOPT_JOINREL if !pg_sys::is_dummy_rel(relation) => {
+                members.max_by(|&one, &other| (*one).rows.total_cmp(&(*other).rows))?
+            }
+            _ => relation,
+        };
+        leaves(root, largest)?
+            .into_iter()
+            .any(|table| is_candidate(root, table))
+            .then_some(largest)
+    }
+}
+
+/// Succeeds if the evaluator accepts an aggregation together with all conditions of the table.
+///
+/// # Safety
+/// The table must be a candidate, and the aggregation must refer to its columns.
+pub unsafe fn check_program(root: *mut PlannerInfo, table: *mut RelOptInfo, outputs: &Outputs) -> Result<(), Obstacle> {
     // SAFETY: see above. The planner has locked the table.
     unsafe {
-        let stage = Stage::Planning((*table).relid);
-        let outputs = Outputs::translate(lists::pointers((*partial).exprs), stage);
         let conditions = pg_sys::extract_actual_clauses((*table).baserestrictinfo, false);
-        let entry = nodes::range_table_entry(root, (*table).relid);
-        let opened = pg_sys::table_open(entry.relid, pg_sys::NoLock as _);
-        let program = outputs.and_then(|outputs| outputs.program(opened, conditions, stage));
+        let opened = pg_sys::table_open(
+            nodes::range_table_entry(root, (*table).relid).relid,
+            pg_sys::NoLock as _,
+        );
+        let program = outputs.program(opened, conditions, Stage::Planning((*table).relid));
         pg_sys::table_close(opened, pg_sys::NoLock as _);
-        program.is_some_and(|program| Evaluator::new(&program).is_ok())
+        Evaluator::new(&program?).map(drop).or(Err(Obstacle::SIZE))
     }
 }
 

@@ -11,7 +11,7 @@ use super::keys::Key;
 use crate::binding::pg_sys::JoinType::{JOIN_ANTI, JOIN_INNER, JOIN_LEFT, JOIN_SEMI};
 use crate::binding::pg_sys::{self, List, Node, NodeTag, Plan, PlanState, Var};
 use crate::query::conditions;
-use crate::server::{lists, nodes};
+use crate::server::{lists, nodes, plans};
 use crate::version::planner;
 
 /// A custom scan that supplies at least one key of a join.
@@ -53,7 +53,7 @@ pub unsafe fn from_join(join: *mut pg_sys::HashJoinState) -> Vec<Route> {
 
 /// `keys` has variables of the node's parent.
 unsafe fn descend(node: *mut PlanState, keys: &[(Key, Var)], routes: &mut Vec<Route>) {
-    // SAFETY: each node is cast to the type of its tag, and an Append has as many children as it says.
+    // SAFETY: each node is cast to the type of its tag.
     unsafe {
         pg_sys::check_stack_depth();
         let plan = (*node).plan;
@@ -80,12 +80,9 @@ unsafe fn descend(node: *mut PlanState, keys: &[(Key, Var)], routes: &mut Vec<Ro
                     routes.push(Route { scan: node, columns });
                 }
             }
-            NodeTag::T_Append => {
-                let append = &*nodes::cast::<pg_sys::AppendState>(node);
-                for index in 0..append.as_nplans as usize {
-                    descend(*append.appendplans.add(index), &keys, routes);
-                }
-            }
+            NodeTag::T_Append => plans::appended(node)
+                .iter()
+                .for_each(|&input| descend(input, &keys, routes)),
             _ if passes_outer_rows(plan) => descend((*node).lefttree, &keys, routes),
             _ => {}
         }

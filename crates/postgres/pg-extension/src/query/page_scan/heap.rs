@@ -1,4 +1,4 @@
-//! Copies a table's pages on this host, each with the rows that the snapshot sees.
+//! Reads a table's pages on this host, each with the rows that the snapshot sees.
 //!
 //! Invariant: PostgreSQL decides visibility, unless it would do nothing but trust `PD_ALL_VISIBLE`.
 
@@ -8,12 +8,21 @@ use pg_scan::evaluator::Visible;
 use pg_scan::page::Page;
 use units::{ForkKey, fork};
 
+use super::prefetch;
 use crate::binding::pg_sys::{
     self, Buffer, ForkNumber, HeapScanDescData, Relation, ScanOptions, Snapshot, TableScanDesc,
 };
 use crate::memory::buffers;
 use crate::storage::{cache, overlay, page};
 use crate::version::{heap_scans, relations, statistics};
+
+/// Where a page lies while it is evaluated.
+pub enum Found<'a> {
+    /// In the caller's copy.
+    Copied(&'a Page),
+    /// In a buffer, which is locked meanwhile. What the caller needs afterwards, it must put in its copy.
+    Buffered { page: &'a Page, copy: &'a mut Page },
+}
 
 /// An open scan of a heap. After an error, PostgreSQL releases what it holds.
 pub struct Heap {
@@ -22,6 +31,8 @@ pub struct Heap {
     trusts_all_visible: bool,
     /// Whether the previous page was all-visible, which predicts the next.
     was_all_visible: bool,
+    /// The buffer of the previous page. A table that was read in order has its next page in the next buffer.
+    previous_buffer: Buffer,
 }
 
 impl Heap {
@@ -40,6 +51,7 @@ impl Heap {
                     && pg_sys::XactIsoLevel != pg_sys::XACT_SERIALIZABLE as i32
                     && !(*snapshot).takenDuringRecovery,
                 was_all_visible: true,
+                previous_buffer: pg_sys::InvalidBuffer as Buffer,
             }
         }
     }
@@ -78,45 +90,69 @@ impl Heap {
         cache::has(&key) || self.is_buffered(block) || overlay::has(&key)
     }
 
-    /// Copies a page, and returns its visible rows. No buffer stays pinned, so neither VACUUM nor replay waits for a slow client.
-    pub fn read(&mut self, block: u32, copy: &mut Page) -> Visible<'_> {
+    /// Calls `evaluate`, which must be brief and raise no error, with a page and its visible rows. No buffer stays pinned, so neither
+    /// VACUUM nor replay waits for a slow client.
+    pub fn visit<R>(
+        &mut self,
+        block: u32,
+        copy: &mut Page,
+        mut evaluate: impl FnMut(Found<'_>, Visible<'_>) -> R,
+    ) -> R {
         if self.trusts_all_visible && self.was_all_visible {
-            self.copy_unchecked(block, copy);
-            if page::is_all_visible(copy) {
-                return Visible::All;
+            let result = match self.pin_or_copy(block, copy) {
+                // SAFETY: the buffer is pinned.
+                Some(buffer) => unsafe {
+                    prefetch::tuples(buffer + 1, self.fork.page(block + 1));
+                    lock_and_release(buffer, |page| {
+                        page::is_all_visible(page).then(|| evaluate(Found::Buffered { page, copy }, Visible::All))
+                    })
+                },
+                None => page::is_all_visible(copy).then(|| evaluate(Found::Copied(copy), Visible::All)),
+            };
+            if let Some(result) = result {
+                return result;
             }
         }
         // SAFETY: the scan is open. `heapgetpage` leaves the buffer pinned, which keeps the visible rows in their places.
         unsafe {
             heap_scans::read_page(self.scan, block);
-            copy_and_release(
-                std::mem::replace(&mut (*self.scan).rs_cbuf, pg_sys::InvalidBuffer as Buffer),
-                copy,
-            );
+            let scan = &mut *self.scan;
+            let buffer = std::mem::replace(&mut scan.rs_cbuf, pg_sys::InvalidBuffer as Buffer);
+            prefetch::tuples(buffer + 1, self.fork.page(block + 1));
+            let visible = Visible::Items(&scan.rs_vistuples[..scan.rs_ntuples as usize]);
+            lock_and_release(buffer, |page| {
+                self.was_all_visible = page::is_all_visible(page);
+                evaluate(Found::Buffered { page, copy }, visible)
+            })
         }
-        self.was_all_visible = page::is_all_visible(copy);
-        let scan = self.descriptor();
-        Visible::Items(&scan.rs_vistuples[..scan.rs_ntuples as usize])
     }
 
     /// Adds to the table's `seq_tup_read`.
     pub fn count_rows(&mut self, rows: u64) {
         if let Some(counts) = self.statistics() {
-            statistics::count_reads(counts, rows.cast_signed(), 0);
+            statistics::count_reads(counts, rows.cast_signed(), 0, 0);
         }
     }
 
     /// Adds a page that has bypassed the buffers to the table's `heap_blks_read`.
     pub fn count_read(&mut self) {
         if let Some(counts) = self.statistics() {
-            statistics::count_reads(counts, 0, 1);
+            statistics::count_reads(counts, 0, 1, 0);
         }
     }
 
-    /// Copies a version of the page that has all changes from before this call.
-    fn copy_unchecked(&mut self, block: u32, copy: &mut Page) {
+    /// Pins or else copies a version of the page that has all changes from before this call.
+    fn pin_or_copy(&mut self, block: u32, copy: &mut Page) -> Option<Buffer> {
         let (table, ring) = (self.descriptor().rs_base.rs_rd, self.descriptor().rs_strategy);
         let key = self.fork.page(block);
+        // SAFETY: the executor runs in a transaction, which has locked the table.
+        if unsafe { buffers::pin_if_in(self.previous_buffer + 1, key, !ring.is_null()) } {
+            self.previous_buffer += 1;
+            if let Some(counts) = self.statistics() {
+                statistics::count_reads(counts, 0, 1, 1);
+            }
+            return Some(self.previous_buffer);
+        }
         // The ring would not keep the page, so the buffers are bypassed. A dirty page is written before its buffer is unmapped.
         if !ring.is_null()
             && !self.is_buffered(block)
@@ -125,16 +161,13 @@ impl Heap {
             // SAFETY: a plain counter of this process.
             unsafe { pg_sys::pgBufferUsage.shared_blks_read += 1 };
             self.count_read();
-            return;
+            return None;
         }
         let mode = pg_sys::ReadBufferMode::RBM_NORMAL;
-        // SAFETY: the table is open and has this block. The buffer is returned pinned.
-        unsafe {
-            copy_and_release(
-                pg_sys::ReadBufferExtended(table, ForkNumber::MAIN_FORKNUM, block, mode, ring),
-                copy,
-            )
-        }
+        // SAFETY: the table is open and has this block.
+        self.previous_buffer =
+            unsafe { pg_sys::ReadBufferExtended(table, ForkNumber::MAIN_FORKNUM, block, mode, ring) };
+        Some(self.previous_buffer)
     }
 
     fn is_buffered(&self, block: u32) -> bool {
@@ -154,13 +187,12 @@ pub fn main_fork(table: &pg_sys::RelationData) -> ForkKey {
 
 /// # Safety
 /// The buffer must be pinned and not locked.
-unsafe fn copy_and_release(buffer: Buffer, copy: &mut Page) {
-    // SAFETY: under the lock, others change only hint bits, which the evaluator does not read.
+unsafe fn lock_and_release<R>(buffer: Buffer, read: impl FnOnce(&Page) -> R) -> R {
+    // SAFETY: under the lock, others change only hint bits, on which no result of the evaluator depends.
     unsafe {
         pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
-        pg_sys::BufferGetPage(buffer)
-            .cast::<Page>()
-            .copy_to_nonoverlapping(copy, 1);
+        let result = read(&*pg_sys::BufferGetPage(buffer).cast::<Page>());
         pg_sys::UnlockReleaseBuffer(buffer);
+        result
     }
 }

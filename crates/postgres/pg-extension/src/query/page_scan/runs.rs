@@ -123,10 +123,8 @@ impl Runs {
             let outcomes = answer.pages.iter().map(|(_, outcome)| outcome);
             let returned =
                 outcomes.filter(|outcome| matches!(outcome, PageOutcome::HandedBack(_) | PageOutcome::Declined));
-            // A page's worth of rows in the answer costs as much as a page that has to be fetched.
-            let wasted_pages = returned.count()
-                + bytes as usize / PAGE_BYTES
-                + placement::merge_cost_pages(answer.groups.len(), blocks.len());
+            // A page's worth of rows or groups in the answer costs as much as a page that has to be fetched.
+            let wasted_pages = returned.count() + bytes as usize / PAGE_BYTES;
             self.backoff
                 .note_attempt(demand.scanned_pages, blocks.len() as u32, wasted_pages as u32);
         }

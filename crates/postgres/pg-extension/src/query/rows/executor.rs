@@ -7,7 +7,7 @@ use std::ffi::{CStr, c_int};
 use std::ops::Range;
 use std::ptr::null_mut;
 
-use pg_scan::program::{ColumnIndex, Output, Program};
+use pg_scan::program::{Bound, ColumnIndex, Expression, Output, Program};
 
 use crate::binding::pg_sys::{
     self, CustomScan, CustomScanState, List, NodeTag, ScanDirection, TableScanDesc, TupleTableSlot,
@@ -18,7 +18,8 @@ use crate::query::node::{self, Methods, Node};
 use crate::query::page_scan::Step;
 use crate::query::rows::expressions;
 use crate::query::rows::slot::{self, Filler};
-use crate::query::{eligibility, translate};
+use crate::query::sort_bound::Sort;
+use crate::query::{conditions, eligibility, translate};
 use crate::server::lists;
 use crate::version::tuples;
 
@@ -43,6 +44,9 @@ struct RowScan {
     tuple_slot: *mut TupleTableSlot,
     tuple_conditions: *mut pg_sys::ExprState,
     source: Source,
+    /// Whether PostgreSQL tests no further condition, so that the evaluator knows which rows are returned.
+    is_exact: bool,
+    sort: Option<Sort>,
 }
 
 /// Where the rows of the current page come from.
@@ -103,6 +107,7 @@ unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sy
 
         if remaining.is_null() {
             Node::<RowScan>::of(node).pages.joins = JoinFilters::new(node);
+            Sort::request();
         }
         Node::of(node).state = RowScan {
             evaluated: positions.iter().map(|&position| all[position]).collect(),
@@ -110,8 +115,38 @@ unsafe extern "C-unwind" fn begin(node: *mut CustomScanState, estate: *mut pg_sy
             filler,
             tuple_slot: pg_sys::table_slot_create(table, &raw mut (*estate).es_tupleTable),
             tuple_conditions,
+            is_exact: remaining.is_null(),
             ..RowScan::default()
         };
+    }
+}
+
+/// Tells any node which sort reads its rows, if it is a scan that can use the sort's bound.
+///
+/// # Safety
+/// Both nodes must have been initialized.
+pub unsafe fn set_sort(node: *mut pg_sys::PlanState, sort: Sort) {
+    // SAFETY: see above.
+    unsafe {
+        if node::has_methods(node, &METHODS) {
+            let scan = &mut Node::<RowScan>::of(node.cast()).state;
+            scan.sort = scan.is_exact.then_some(sort);
+        }
+    }
+}
+
+/// The sort's key and bound. PostgreSQL would compute all columns for each row, so the others must not be able to fail.
+unsafe fn bound(sort: Sort, node: &pg_sys::PlanState) -> Option<(Expression, Bound)> {
+    // SAFETY: the sort is fetching a row from the node.
+    unsafe {
+        let columns = (*node.plan).targetlist;
+        let (bound, key) = sort.bound(columns)?;
+        let is_harmless = |column| column == key || conditions::is_harmless(column, &[]);
+        let key = node::expressions(columns)
+            .into_iter()
+            .all(is_harmless)
+            .then(|| translate::expression(key, node.state))??;
+        Some((key, bound))
     }
 }
 
@@ -189,6 +224,7 @@ unsafe fn next_page(node: *mut CustomScanState) -> bool {
                 conditions: conditions.collect::<Option<_>>()?,
                 columns: translate::columns((*table).rd_att),
                 join_keys: Vec::new(),
+                bound: scan.sort.and_then(|sort| bound(sort, &(*node).ss.ps)),
                 output: Output::Rows(scan.projection.clone()),
             })
         });
@@ -215,8 +251,9 @@ unsafe extern "C-unwind" fn rescan(node: *mut CustomScanState) {
         slot::clear(node.base.ss.ss_ScanTupleSlot);
         // As for an index scan's keys, a stable function is called again. The statement may have changed a setting that it reads.
         let is_mutable = |&condition| pg_sys::contain_mutable_functions(condition);
-        node.pages
-            .rescan(!node.base.ss.ps.chgParam.is_null() || node.state.evaluated.iter().any(is_mutable));
+        let has_changed = !node.base.ss.ps.chgParam.is_null() || node.state.evaluated.iter().any(is_mutable);
+        // The rows of the previous pass say nothing about the bound in the next one.
+        node.pages.rescan(has_changed || node.state.sort.is_some());
     }
 }
 

@@ -8,6 +8,7 @@ use std::ptr::null_mut;
 use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, Cost, CustomPath, CustomScan, List, NodeTag, Path, PlannerInfo, RelOptInfo};
 use crate::query::node::{self, Methods};
+use crate::query::refusals::{self, Work};
 use crate::query::rows::executor;
 use crate::query::{conditions, cost, eligibility};
 use crate::server::{lists, nodes};
@@ -74,10 +75,13 @@ pub unsafe fn replace_sequential_paths(root: *mut PlannerInfo, rel: *mut RelOptI
         let partial = find((*rel).partial_pathlist, &|path| {
             is_sequential(path) && path.total_cost <= cost_max
         });
-        if serial.or(partial).is_none() || !eligibility::is_eligible(root, rel) {
+        if serial.or(partial).is_none() || !eligibility::is_large_table(root, rel) {
             return;
         }
-        let Some(saving) = cost::saving(root, rel) else { return };
+        let saving = match eligibility::check_query(root, rel).and_then(|()| cost::saving(root, rel)) {
+            Ok(saving) => saving,
+            Err(obstacle) => return refusals::note(root, (*rel).relid, Work::Scan, obstacle),
+        };
         if let Some(serial) = serial {
             (*rel).pathlist = insert_replacement((*rel).pathlist, serial, saving);
             // A parameterized Append needs `reparameterize_path` for a child without an index, and that knows no custom paths.
@@ -116,7 +120,7 @@ unsafe fn insert_replacement(paths: *mut List, sequential: *mut Path, saving: Co
 
 #[pg_guard]
 unsafe extern "C-unwind" fn plan(
-    _root: *mut PlannerInfo,
+    root: *mut PlannerInfo,
     rel: *mut RelOptInfo,
     path: *mut CustomPath,
     targets: *mut List,
@@ -126,7 +130,21 @@ unsafe extern "C-unwind" fn plan(
     // SAFETY: `create_customscan_plan` passes the relation's restrictions in their order of execution.
     unsafe {
         let conditions = conditions::per_row(restrictions);
-        let positions = conditions::evaluated(&conditions, (*rel).relid).into_iter();
+        let positions = conditions::evaluated(&conditions, (*rel).relid);
+        if refusals::is_collecting() {
+            for (_, condition) in conditions
+                .iter()
+                .enumerate()
+                .filter(|(position, _)| !positions.contains(position))
+            {
+                let obstacle = conditions::obstacle(condition, (*rel).relid);
+                refusals::note(root, (*rel).relid, Work::Condition, obstacle);
+            }
+            if let Some(Err(obstacle)) = cost::limit(root, positions.len() == conditions.len()) {
+                refusals::note(root, (*rel).relid, Work::Limit, obstacle);
+            }
+        }
+        let positions = positions.into_iter();
         let mut plan = CustomScan {
             flags: (*path).flags,
             custom_private: positions.fold(null_mut(), |list, position| pg_sys::lappend_int(list, position as i32)),

@@ -1,6 +1,6 @@
 //! Fills a virtual slot with the columns that a plan needs. The slot's other columns stay NULL.
 //!
-//! The functions for each row have no guard and no destructor.
+//! The functions of a [`Filler`] for each row have no guard and no destructor.
 
 use std::ffi::c_int;
 
@@ -8,7 +8,7 @@ use pg_scan::page::AlignedPage;
 use pg_scan::program::ColumnIndex;
 use pg_scan::rows::{Field, Rows};
 
-use crate::binding::pg_sys::{self, Datum, TupleDesc, TupleTableSlot};
+use crate::binding::pg_sys::{self, Datum, PlanState, TupleDesc, TupleTableSlot};
 use crate::version::tuples;
 
 // Declared without the binding's error guard.
@@ -153,5 +153,43 @@ pub unsafe fn mark_stored(slot: *mut TupleTableSlot) {
     unsafe {
         (*slot).tts_flags &= !(pg_sys::TTS_FLAG_EMPTY as u16);
         (*slot).tts_nvalid = (*(*slot).tts_tupleDescriptor).natts as i16;
+    }
+}
+
+/// Makes a row in a node's result slot. `fill` stores the datum or NULL of each column, in memory that the next row reuses.
+///
+/// # Safety
+/// The node must have begun, its result slot must be virtual, and the datums must be those of its columns.
+#[inline]
+pub unsafe fn store_with(
+    node: &PlanState,
+    fill: impl FnOnce(&mut dyn FnMut(usize, Option<Datum>)),
+) -> *mut TupleTableSlot {
+    // SAFETY: see above.
+    unsafe {
+        let slot = node.ps_ResultTupleSlot;
+        clear(slot);
+        let previous = enter_row_memory(node);
+        fill(&mut |at, datum| {
+            (*(*slot).tts_values.add(at), *(*slot).tts_isnull.add(at)) =
+                (datum.unwrap_or(Datum::null()), datum.is_none())
+        });
+        pg_sys::MemoryContextSwitchTo(previous);
+        mark_stored(slot);
+        slot
+    }
+}
+
+/// Empties the node's memory for one row, and makes it current. Returns the previous context.
+///
+/// # Safety
+/// The node must have begun.
+#[inline]
+pub unsafe fn enter_row_memory(node: &PlanState) -> pg_sys::MemoryContext {
+    // SAFETY: see above.
+    unsafe {
+        let memory = (*node.ps_ExprContext).ecxt_per_tuple_memory;
+        pg_sys::MemoryContextReset(memory);
+        pg_sys::MemoryContextSwitchTo(memory)
     }
 }

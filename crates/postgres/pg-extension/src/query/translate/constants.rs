@@ -27,8 +27,10 @@ impl<'a> Constant<'a> {
     }
 
     fn accept(&mut self, tree: Tree, depth: usize) -> bool {
-        let has_harmless_text_form =
-            |tree: Tree| tree.base_type() == pg_sys::INTERVALOID || values::of_base_type(tree.base_type()).is_some();
+        let has_harmless_text_form = |tree: Tree| match tree.base_type() {
+            pg_sys::INTERVALOID => true,
+            of => values::of_base_type(of).is_some() && !values::is_enum(of),
+        };
         let operands = match tree.kind() {
             Kind::Const(_) | Kind::CurrentTime => return true,
             Kind::Param(parameter) if parameter.paramkind == ParamKind::PARAM_EXEC => {

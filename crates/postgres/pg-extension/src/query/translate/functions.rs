@@ -8,6 +8,8 @@ use crate::binding::pg_sys::*;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Compare(Comparison),
+    /// By the enum's order.
+    CompareEnums(Comparison),
     /// The operands are first converted to the type of the result.
     Arithmetic(Operator),
     DateArithmetic(Operator),
@@ -17,6 +19,39 @@ pub enum Operation {
     Like {
         is_negated: bool,
     },
+    Time(Time),
+    Text(Text),
+    /// `->`, which is supported only below `->>`.
+    JsonMember,
+    /// `->>`.
+    JsonText,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Time {
+    Truncate,
+    Extract,
+    Bin,
+    /// A cast to or from `timestamptz`, or `AT TIME ZONE`.
+    Convert,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Text {
+    Length,
+    /// The length of a `char(n)`.
+    UnpaddedLength,
+    OctetLength,
+    Substring,
+    Left,
+    Right,
+    Trim,
+    TrimStart,
+    Position,
+    StartsWith,
+    SplitPart,
+    Lower,
+    Upper,
 }
 
 #[rustfmt::skip]
@@ -25,13 +60,13 @@ const OPERATIONS: &[(Operation, &[u32])] = &[
         F_INT2EQ, F_INT4EQ, F_INT8EQ, F_INT24EQ, F_INT42EQ, F_INT28EQ, F_INT82EQ, F_INT48EQ, F_INT84EQ, F_FLOAT4EQ,
         F_FLOAT8EQ, F_FLOAT48EQ, F_FLOAT84EQ, F_BOOLEQ, F_NUMERIC_EQ, F_UUID_EQ, F_BPCHAREQ, F_TEXTEQ, F_DATE_EQ,
         F_DATE_EQ_TIMESTAMP, F_DATE_EQ_TIMESTAMPTZ, F_TIMESTAMP_EQ_DATE, F_TIMESTAMP_EQ, F_TIMESTAMP_EQ_TIMESTAMPTZ,
-        F_TIMESTAMPTZ_EQ_DATE, F_TIMESTAMPTZ_EQ_TIMESTAMP, F_TIMESTAMPTZ_EQ,
+        F_TIMESTAMPTZ_EQ_DATE, F_TIMESTAMPTZ_EQ_TIMESTAMP, F_TIMESTAMPTZ_EQ, F_ENUM_EQ,
     ]),
     (Operation::Compare(Comparison::NotEqual), &[
         F_INT2NE, F_INT4NE, F_INT8NE, F_INT24NE, F_INT42NE, F_INT28NE, F_INT82NE, F_INT48NE, F_INT84NE, F_FLOAT4NE,
         F_FLOAT8NE, F_FLOAT48NE, F_FLOAT84NE, F_BOOLNE, F_NUMERIC_NE, F_UUID_NE, F_BPCHARNE, F_TEXTNE, F_DATE_NE,
         F_DATE_NE_TIMESTAMP, F_DATE_NE_TIMESTAMPTZ, F_TIMESTAMP_NE_DATE, F_TIMESTAMP_NE, F_TIMESTAMP_NE_TIMESTAMPTZ,
-        F_TIMESTAMPTZ_NE_DATE, F_TIMESTAMPTZ_NE_TIMESTAMP, F_TIMESTAMPTZ_NE,
+        F_TIMESTAMPTZ_NE_DATE, F_TIMESTAMPTZ_NE_TIMESTAMP, F_TIMESTAMPTZ_NE, F_ENUM_NE,
     ]),
     (Operation::Compare(Comparison::Less), &[
         F_INT2LT, F_INT4LT, F_INT8LT, F_INT24LT, F_INT42LT, F_INT28LT, F_INT82LT, F_INT48LT, F_INT84LT, F_FLOAT4LT,
@@ -82,11 +117,44 @@ const OPERATIONS: &[(Operation, &[u32])] = &[
     (Operation::Cast, &[
         F_INT2_INT4, F_INT2_INT8, F_INT4_INT2, F_INT4_INT8, F_INT8_INT2, F_INT8_INT4, F_FLOAT4_INT2, F_FLOAT4_INT4,
         F_FLOAT4_INT8, F_FLOAT8_INT2, F_FLOAT8_INT4, F_FLOAT8_INT8, F_NUMERIC_INT2, F_NUMERIC_INT4, F_NUMERIC_INT8,
-        F_FLOAT8_FLOAT4, F_INT4_BOOL, F_TIMESTAMP_DATE, F_DATE_TIMESTAMP,
+        F_FLOAT8_FLOAT4, F_INT4_BOOL, F_TIMESTAMP_DATE, F_DATE_TIMESTAMP, F_INT2_NUMERIC, F_INT4_NUMERIC, F_INT8_NUMERIC,
     ]),
-    (Operation::TrimPadding, &[F_TEXT_BPCHAR]),
+    (Operation::TrimPadding, &[F_TEXT_BPCHAR, F_RTRIM_TEXT]),
     (Operation::Like { is_negated: false }, &[F_TEXTLIKE, F_BPCHARLIKE]),
     (Operation::Like { is_negated: true }, &[F_TEXTNLIKE, F_BPCHARNLIKE]),
+    (Operation::CompareEnums(Comparison::Less), &[F_ENUM_LT]),
+    (Operation::CompareEnums(Comparison::LessOrEqual), &[F_ENUM_LE]),
+    (Operation::CompareEnums(Comparison::Greater), &[F_ENUM_GT]),
+    (Operation::CompareEnums(Comparison::GreaterOrEqual), &[F_ENUM_GE]),
+    (Operation::Time(Time::Truncate), &[
+        F_DATE_TRUNC_TEXT_TIMESTAMP, F_DATE_TRUNC_TEXT_TIMESTAMPTZ, F_DATE_TRUNC_TEXT_TIMESTAMPTZ_TEXT,
+    ]),
+    (Operation::Time(Time::Extract), &[
+        F_EXTRACT_TEXT_DATE, F_EXTRACT_TEXT_TIMESTAMP, F_EXTRACT_TEXT_TIMESTAMPTZ, F_DATE_PART_TEXT_TIMESTAMP,
+        F_DATE_PART_TEXT_TIMESTAMPTZ,
+    ]),
+    (Operation::Time(Time::Bin), &[F_DATE_BIN_INTERVAL_TIMESTAMP_TIMESTAMP, F_DATE_BIN_INTERVAL_TIMESTAMPTZ_TIMESTAMPTZ]),
+    (Operation::Time(Time::Convert), &[
+        F_DATE_TIMESTAMPTZ, F_TIMESTAMPTZ_DATE, F_TIMESTAMP_TIMESTAMPTZ, F_TIMESTAMPTZ_TIMESTAMP, F_TIMEZONE_TEXT_TIMESTAMP,
+        F_TIMEZONE_TEXT_TIMESTAMPTZ,
+    ]),
+    (Operation::Text(Text::Length), &[F_LENGTH_TEXT, F_CHAR_LENGTH_TEXT, F_CHARACTER_LENGTH_TEXT]),
+    (Operation::Text(Text::UnpaddedLength), &[F_LENGTH_BPCHAR, F_CHAR_LENGTH_BPCHAR, F_CHARACTER_LENGTH_BPCHAR]),
+    (Operation::Text(Text::OctetLength), &[F_OCTET_LENGTH_TEXT, F_OCTET_LENGTH_BPCHAR]),
+    (Operation::Text(Text::Substring), &[
+        F_SUBSTRING_TEXT_INT4, F_SUBSTRING_TEXT_INT4_INT4, F_SUBSTR_TEXT_INT4, F_SUBSTR_TEXT_INT4_INT4,
+    ]),
+    (Operation::Text(Text::Left), &[F_LEFT]),
+    (Operation::Text(Text::Right), &[F_RIGHT]),
+    (Operation::Text(Text::Trim), &[F_BTRIM_TEXT]),
+    (Operation::Text(Text::TrimStart), &[F_LTRIM_TEXT]),
+    (Operation::Text(Text::Position), &[F_STRPOS, F_POSITION_TEXT_TEXT]),
+    (Operation::Text(Text::StartsWith), &[F_STARTS_WITH]),
+    (Operation::Text(Text::SplitPart), &[F_SPLIT_PART]),
+    (Operation::Text(Text::Lower), &[F_LOWER_TEXT]),
+    (Operation::Text(Text::Upper), &[F_UPPER_TEXT]),
+    (Operation::JsonMember, &[F_JSONB_OBJECT_FIELD]),
+    (Operation::JsonText, &[F_JSONB_OBJECT_FIELD_TEXT]),
 ];
 
 /// Stable or immutable functions that the evaluator lacks, and that often compute the value with which a column is compared.
@@ -96,16 +164,21 @@ const OTHER_HARMLESS: &[u32] = &[
     F_DATE_MI_INTERVAL, F_TIMESTAMP_PL_INTERVAL, F_TIMESTAMP_MI_INTERVAL, F_TIMESTAMPTZ_PL_INTERVAL,
     F_TIMESTAMPTZ_MI_INTERVAL, F_TIMESTAMP_MI, F_TIMESTAMPTZ_MI, F_INTERVAL_PL, F_INTERVAL_MI, F_INTERVAL_UM,
     F_INTERVAL_MUL, F_MUL_D_INTERVAL, F_INTERVAL_DIV, F_MAKE_INTERVAL, F_MAKE_DATE, F_TO_DATE, F_TO_TIMESTAMP_FLOAT8,
-    F_TO_TIMESTAMP_TEXT_TEXT, F_DATE_TRUNC_TEXT_TIMESTAMP, F_DATE_TRUNC_TEXT_TIMESTAMPTZ, F_TIMEZONE_TEXT_TIMESTAMP,
-    F_TIMEZONE_TEXT_TIMESTAMPTZ, F_DATE_TIMESTAMPTZ, F_TIMESTAMPTZ_DATE, F_TIMESTAMP_TIMESTAMPTZ,
-    F_TIMESTAMPTZ_TIMESTAMP, F_EXTRACT_TEXT_DATE, F_EXTRACT_TEXT_TIMESTAMP, F_EXTRACT_TEXT_TIMESTAMPTZ, F_NUMERIC_DIV,
-    F_NUMERIC_NUMERIC_INT4, F_NUMERIC_FLOAT8, F_FLOAT8_NUMERIC, F_INT4_NUMERIC, F_INT8_NUMERIC, F_TEXTCAT,
-    F_LOWER_TEXT, F_UPPER_TEXT, F_LIKE_ESCAPE_TEXT_TEXT, F_BPCHAR_BPCHAR_INT4_BOOL, F_VARCHAR_VARCHAR_INT4_BOOL,
+    F_TO_TIMESTAMP_TEXT_TEXT, F_NUMERIC_DIV, F_NUMERIC_NUMERIC_INT4, F_NUMERIC_FLOAT8, F_FLOAT8_NUMERIC, F_TEXTCAT,
+    F_LIKE_ESCAPE_TEXT_TEXT, F_BPCHAR_BPCHAR_INT4_BOOL, F_VARCHAR_VARCHAR_INT4_BOOL,
 ];
 
 pub fn operation(function: u32) -> Option<Operation> {
     let (operation, _) = OPERATIONS.iter().find(|(_, functions)| functions.contains(&function))?;
     Some(*operation)
+}
+
+/// What a function is, if it compares two values of one of the evaluator's types.
+pub fn comparison(function: Oid) -> Option<Comparison> {
+    match operation(function.to_u32())? {
+        Operation::Compare(comparison) => Some(comparison),
+        _ => None,
+    }
 }
 
 /// Whether a function has no side effect, and holds nothing but memory when it rejects its arguments.

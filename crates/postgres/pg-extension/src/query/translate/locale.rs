@@ -1,15 +1,12 @@
-//! When the collation, the encoding and the time zone allow the evaluator to ignore them.
+//! When the collation and the encoding allow the evaluator to ignore them.
 
 use pg_scan::program::Encoding;
 
+use super::tree::Call;
+use super::values;
 use crate::binding::pg_sys::{self, Oid, SysCacheIdentifier};
 use crate::server::{c_string, catalog};
 use crate::version::planner;
-
-const DAY_SECONDS: i64 = 86_400;
-const SECOND_MICROS: i64 = 1_000_000;
-/// 2000-01-01, as a Unix time.
-const EPOCH_SECONDS: i64 = 946_684_800;
 
 /// Whether texts are equal only if their bytes are. Without a collation, PostgreSQL raises an error.
 ///
@@ -75,38 +72,14 @@ pub fn encoding() -> Option<Encoding> {
     }
 }
 
-/// The session's offset from UTC in microseconds, if it is the same for four days on either side of a timestamp.
-///
-/// A comparison of a local time with a `timestamptz` may then use this offset for all rows. It is exact for the nearby ones, and
-/// the others are further away than any two offsets differ (PostgreSQL 15, `DetermineTimeZoneOffsetInternal`).
-pub fn steady_utc_offset(timestamp: i64) -> Option<i64> {
-    const MARGIN_SECONDS: i64 = 4 * DAY_SECONDS;
-    let from = timestamp / SECOND_MICROS + EPOCH_SECONDS - MARGIN_SECONDS;
-    let (mut offset, mut change) = (0, 0);
-    // SAFETY: a session always has a time zone, and the other pointers are to local values.
-    let found = unsafe {
-        pg_sys::pg_next_dst_boundary(
-            &from,
-            &mut offset,
-            &mut 0,
-            &mut change,
-            &mut 0,
-            &mut 0,
-            pg_sys::session_timezone,
-        )
-    };
-    let is_steady = found == 0 || (found == 1 && from + 2 * MARGIN_SECONDS < change);
-    (is_steady && offset.abs() < DAY_SECONDS).then_some(offset * SECOND_MICROS)
-}
-
-/// A date or a timestamp as a timestamp, unless it is infinite or so far from today that a conversion could overflow.
-pub fn ordinary_timestamp(value: i64, type_oid: Oid) -> Option<i64> {
-    const DAY_MICROS: i64 = DAY_SECONDS * SECOND_MICROS;
-    const DAYS_MAX: i64 = 2_000_000;
-    let timestamp = if type_oid == pg_sys::DATEOID {
-        value.checked_mul(DAY_MICROS)?
-    } else {
-        value
-    };
-    ((timestamp / DAY_MICROS).abs() < DAYS_MAX).then_some(timestamp)
+/// Whether a call of `lower` or `upper` changes ASCII text in this way under its collation. A Turkish one does not.
+pub fn maps_ascii(call: &Call, map: fn(&u8) -> u8) -> bool {
+    let all = Vec::from_iter(1..=0x7F_u8);
+    // SAFETY: the function takes a text, returns one, and accepts any that has a collation.
+    call.collation != Oid::INVALID
+        && unsafe {
+            let text = pg_sys::cstring_to_text_with_len(all.as_ptr().cast(), all.len() as i32);
+            let mapped = pg_sys::OidFunctionCall1Coll(call.function.into(), call.collation, text.into());
+            values::contents(mapped).iter().copied().eq(all.iter().map(map))
+        }
 }

@@ -32,8 +32,24 @@ pub fn of_base_type(type_oid: Oid) -> Option<Type> {
         pg_sys::TIMESTAMPOID | pg_sys::TIMESTAMPTZOID => Type::Timestamp,
         pg_sys::UUIDOID => Type::Uuid,
         pg_sys::TEXTOID | pg_sys::VARCHAROID | pg_sys::BPCHAROID => Type::Text,
+        // An enum's value is the OID of its label.
+        _ if is_enum(type_oid) => Type::Int4,
         _ => return None,
     })
+}
+
+pub fn is_enum(type_oid: Oid) -> bool {
+    // SAFETY: types are looked up only in a transaction.
+    pg_sys::FirstNormalObjectId <= type_oid.to_u32() && unsafe { pg_sys::type_is_enum(type_oid) }
+}
+
+/// The bytes of a varlena without its header. They are detoasted into the current memory context.
+///
+/// # Safety
+/// The datum must be a varlena, and the result must outlive neither it nor that context.
+pub unsafe fn contents<'a>(datum: Datum) -> &'a [u8] {
+    // SAFETY: see above.
+    unsafe { <&[u8]>::from_datum(datum, false) }.expect("the datum is not NULL")
 }
 
 /// A datum's value, if the evaluator can represent it.
@@ -42,8 +58,8 @@ pub fn of_base_type(type_oid: Oid) -> Option<Type> {
 /// The datum must have this type. `None` stands for NULL.
 pub unsafe fn value(datum: Option<Datum>, of: Type) -> Option<Value> {
     let Some(datum) = datum else { return Some(Value::Null) };
-    // SAFETY: only called for varlenas, which `from_datum` detoasts.
-    let contents = || unsafe { <&[u8]>::from_datum(datum, false) }.filter(|bytes| bytes.len() <= CONSTANTS_BYTES_MAX);
+    // SAFETY: only called for varlenas.
+    let contents = || Some(unsafe { contents(datum) }).filter(|bytes| bytes.len() <= CONSTANTS_BYTES_MAX);
     let bits = datum.value();
     Some(match of {
         Type::Bool => Value::Integer((bits != 0).into()),
@@ -99,7 +115,11 @@ pub unsafe fn columns(descriptor: pg_sys::TupleDesc) -> Vec<Column> {
             }
             let mut is_null = false;
             let datum = pg_sys::getmissingattr(descriptor, attribute.attnum.into(), &mut is_null);
-            value((!is_null).then_some(datum), type_of(attribute.atttypid)?)
+            let is_json = pg_sys::getBaseType(attribute.atttypid) == pg_sys::JSONBOID;
+            value(
+                (!is_null).then_some(datum),
+                is_json.then_some(Type::Text).or(type_of(attribute.atttypid))?,
+            )
         };
         let column = |attribute: &pg_sys::FormData_pg_attribute| Column {
             fixed_bytes: u16::try_from(attribute.attlen).ok(),

@@ -4,7 +4,7 @@ use super::model::DAY;
 use super::table::{COMPRESSED, EXTERNAL, Row, Table, arithmetic, compare};
 use crate::program::Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual, NotEqual};
 use crate::program::Operator::{Add, Divide, Modulo, Multiply, Subtract};
-use crate::program::{ColumnIndex, Encoding, Expression, Function, Program};
+use crate::program::{Call, ColumnIndex, Encoding, Expression, Function, Program, TextFunction};
 use crate::value::Type::{Bool, Date, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Timestamp, Uuid};
 use crate::value::{Decimal, Type, Value};
 
@@ -217,6 +217,11 @@ impl Generator {
                 Expression::Case(arms, self.expression(data_type, depth).into())
             }
             (Bool, _) => self.predicate(depth),
+            (Text, 1..=3) | (Int4, 4) => self.text_call(data_type, depth),
+            (Text, 4) => {
+                let pairs = Vec::from_iter((-6..=6).map(|value| (value, Value::Bytes(self.text()))));
+                Expression::Lookup(self.expression(Int4, depth).into(), pairs, Text)
+            }
             (Text, _) => Expression::TrimPadding(self.expression(Text, depth).into()),
             (Timestamp, _) => cast(self, &[Date]),
             (Date, 1 | 2) => cast(self, &[Timestamp]),
@@ -230,6 +235,26 @@ impl Generator {
             (Float4 | Float8, _) => binary(self, data_type, &[Add, Subtract, Multiply, Divide], data_type),
             _ => binary(self, data_type, &[Add, Subtract, Multiply, Divide, Modulo], data_type),
         }
+    }
+
+    fn text_call(&mut self, result: Type, depth: usize) -> Expression {
+        let (skipped, taken) = (self.below(4) as u32, self.pick(&[0, 1, 3, u32::MAX]));
+        let part = self.pick(&["", "a", "aa", "€"]).into();
+        let function = match (result, self.below(10)) {
+            (Int4, 0..5) => TextFunction::Length,
+            (Int4, _) => TextFunction::Position(part),
+            (_, 0) => TextFunction::Lower,
+            (_, 1) => TextFunction::Upper,
+            (_, 2) => TextFunction::TrimStart,
+            (_, 3 | 4) => TextFunction::Suffix(taken),
+            (_, 5 | 6) => TextFunction::Part {
+                delimiter: part,
+                skipped,
+            },
+            _ => TextFunction::Slice { skipped, taken },
+        };
+        let encoding = Encoding::Utf8;
+        Expression::Call(Call::Text { function, encoding }, self.expression(Text, depth).into())
     }
 
     fn predicate(&mut self, depth: usize) -> Expression {

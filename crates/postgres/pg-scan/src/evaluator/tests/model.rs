@@ -3,12 +3,39 @@
 use std::cmp::Ordering;
 
 use super::table::{COMPRESSED, EXTERNAL, Row};
-use crate::outcome::{Group, State};
-use crate::program::{ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program};
+use crate::evaluator::Evaluator;
+use crate::groups;
+use crate::program::{
+    Call, ColumnIndex, Comparison, Encoding, Expression, Function, Operator, Output, Program, TextFunction,
+};
 use crate::value::Value::{Bytes, Float, Integer, Null, Numeric};
 use crate::value::{Decimal, Type, Value};
 
 pub const DAY: i64 = 86_400_000_000;
+
+#[derive(Clone, Debug)]
+pub struct Group {
+    pub keys: Row,
+    /// The number of each aggregate's inputs, except for a minimum or a maximum, and its value.
+    pub states: Vec<(u64, Value)>,
+}
+
+/// Takes the evaluator's groups. A sum that has too many digits for one record is in several.
+pub fn take_groups(evaluator: &mut Evaluator) -> Vec<Group> {
+    let (records, shape) = (evaluator.take_groups(), evaluator.shape().cloned().unwrap_or_default());
+    let state = |(state, (fold, _)): (groups::State, &(groups::Fold, _))| match state {
+        groups::State::Count(count) | groups::State::Sum(count @ 0, _) | groups::State::FloatSum(count @ 0, _) => {
+            (count, Null)
+        }
+        groups::State::Sum(count, sum) => (count, Numeric(sum)),
+        groups::State::FloatSum(count, sum) => (count, Float(sum)),
+        groups::State::Extreme(field) => (0, field.to_value(fold.data_type)),
+    };
+    Vec::from_iter(records.iter(&shape).map(|record| Group {
+        keys: Vec::from_iter(record.fields().zip(shape.keys()).map(|(field, of)| field.to_value(*of))),
+        states: Vec::from_iter(record.states().zip(shape.folds()).map(state)),
+    }))
+}
 
 /// Adds a row to the groups, and returns whether it passes.
 pub fn scan(program: &Program, row: &Row, groups: &mut Vec<Group>) -> Option<bool> {
@@ -32,20 +59,15 @@ pub fn scan(program: &Program, row: &Row, groups: &mut Vec<Group>) -> Option<boo
     let index = found.unwrap_or_else(|| {
         groups.push(Group {
             keys,
-            states: vec![State { count: 0, value: Null }; aggregates.len()],
+            states: vec![(0, Null); aggregates.len()],
         });
         groups.len() - 1
     });
-    for (state, aggregate) in groups[index].states.iter_mut().zip(aggregates) {
+    for ((count, value), aggregate) in groups[index].states.iter_mut().zip(aggregates) {
         let input = model.value(&aggregate.argument)?;
         if input != Null {
-            state.count += 1;
-            state.value = advance(
-                aggregate.function,
-                state.value.clone(),
-                input,
-                type_of(&aggregate.argument),
-            )?;
+            *count += u64::from(matches!(aggregate.function, Function::Count | Function::Sum));
+            *value = advance(aggregate.function, value.clone(), input, type_of(&aggregate.argument))?;
         }
     }
     Some(true)
@@ -98,6 +120,8 @@ impl Model<'_> {
             | Expression::Negate(operand)
             | Expression::In(operand, _)
             | Expression::Like(operand, ..)
+            | Expression::Call(_, operand)
+            | Expression::Lookup(operand, ..)
             | Expression::TrimPadding(operand)
             | Expression::Not(operand) => vec![self.value(operand)?],
         };
@@ -164,9 +188,41 @@ fn strict(expression: &Expression, arguments: &[Value]) -> Option<Value> {
         (Expression::TrimPadding(_), [Bytes(text)]) => {
             Bytes(str::from_utf8(text).unwrap().trim_end_matches(' ').into())
         }
+        (Expression::Call(Call::Text { function, .. }, _), [Bytes(text)]) => {
+            text_function(function, str::from_utf8(text).unwrap())?
+        }
+        (Expression::Lookup(_, pairs, _), [Integer(value)]) => {
+            pairs.iter().find(|(known, _)| known == value)?.1.clone()
+        }
         (Expression::Not(_), [Integer(value)]) => truth(*value == 0),
         _ => unreachable!("{expression:?} has the wrong types"),
     })
+}
+
+fn text_function(function: &TextFunction, text: &str) -> Option<Value> {
+    let utf8 = |bytes| str::from_utf8(bytes).unwrap();
+    let length = |text: &str| text.chars().count();
+    Some(Bytes(Vec::from(match function {
+        TextFunction::Length => return Some(Integer(length(text) as i64)),
+        TextFunction::Position(part) => {
+            return Some(Integer(
+                text.find(utf8(part)).map_or(0, |at| length(&text[..at]) as i64 + 1),
+            ));
+        }
+        TextFunction::Slice { skipped, taken } => {
+            String::from_iter(text.chars().skip(*skipped as usize).take(*taken as usize))
+        }
+        TextFunction::Suffix(count) => {
+            String::from_iter(text.chars().skip(length(text).saturating_sub(*count as usize)))
+        }
+        TextFunction::TrimStart => text.trim_start_matches(' ').into(),
+        TextFunction::Part { delimiter, skipped } if delimiter.is_empty() => text.repeat((*skipped == 0).into()),
+        TextFunction::Part { delimiter, skipped } => {
+            text.split(utf8(delimiter)).nth(*skipped as usize).unwrap_or("").into()
+        }
+        TextFunction::Lower => text.is_ascii().then(|| text.to_lowercase())?,
+        TextFunction::Upper => text.is_ascii().then(|| text.to_uppercase())?,
+    })))
 }
 
 pub fn like(text: &[u8], pattern: &[u8], encoding: Encoding) -> bool {
@@ -289,6 +345,8 @@ fn type_of(expression: &Expression) -> Type {
         Expression::Column(_, data_type) | Expression::Constant(_, data_type) | Expression::Cast(_, data_type) => {
             *data_type
         }
+        Expression::Lookup(_, _, data_type) => *data_type,
+        Expression::Call(call, _) => crate::evaluator::calls::signature(call).unwrap().1,
         Expression::Arithmetic(_, _, right) if type_of(right) == Type::Date => Type::Int4,
         Expression::Arithmetic(_, operand, _)
         | Expression::Negate(operand)

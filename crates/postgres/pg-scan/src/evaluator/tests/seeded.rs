@@ -3,11 +3,11 @@
 use test_support::{scaled, seed};
 
 use super::generator::Generator;
-use super::model;
+use super::model::{self, Group};
 use super::table::{Row, Table};
 use crate::evaluator::like::Pattern;
 use crate::evaluator::{Evaluator, ProgramError, Visible};
-use crate::outcome::{Group, HandBack, RowCounts};
+use crate::outcome::{HandBack, RowCounts};
 use crate::page::{AlignedPage, Page};
 use crate::program::{ColumnIndex, Output, Program};
 use crate::rows::{Field, Rows};
@@ -42,7 +42,7 @@ fn random_programs_agree_with_the_model() {
             if page == pages_count || generator.chance(20) {
                 // As text, NaN equals itself and -0 differs from 0.
                 assert_eq!(
-                    format!("{:?}", evaluator.take_groups()),
+                    format!("{:?}", model::take_groups(&mut evaluator)),
                     format!("{groups:?}"),
                     "{context}"
                 );
@@ -153,15 +153,17 @@ fn check_page(
     let counts = RowCounts {
         visible,
         removed_by_conditions,
-        removed_by_bloom_filters: 0,
+        ..RowCounts::default()
     };
     assert_eq!(evaluator.take_counts(), counts, "{context}");
     if let Output::Rows(projection) = &program.output {
         let (mut packed, mut unpacked, mut buffer) = (Vec::new(), Rows::new(program), AlignedPage::default());
         evaluator.rows().pack(&page, &mut packed);
         unpacked.unpack(&packed, &mut buffer).unwrap();
+        let mut copy = [0xFF; _];
+        evaluator.rows().copy_datums(&page, &mut copy);
         assert!(
-            has_rows(&generator.table, projection, evaluator.rows(), &page, &passed),
+            has_rows(&generator.table, projection, evaluator.rows(), &copy, &passed),
             "{context}"
         );
         assert!(

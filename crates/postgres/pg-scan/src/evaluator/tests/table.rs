@@ -54,6 +54,7 @@ impl Table {
             columns: self.columns.clone(),
             conditions,
             join_keys: Vec::new(),
+            bound: None,
             output,
         }
     }
