@@ -361,6 +361,8 @@ fn check_choice_by_cost(session: &Session) -> Result<()> {
     assert_eq!(scans_count(few_groups)?, 0, "the table is small");
     session.sql("BEGIN; SET LOCAL borealis.parallel_query_min_table_size = 1; SET LOCAL jit_above_cost = 100")?;
     check_evaluated(session, few_groups)?;
+    let wide = session.sql("EXPLAIN SELECT count(*) FROM many GROUP BY id % 2 HAVING sum(x) > 0")?;
+    assert!(!wide.contains("Not Used"), "{wide}");
     assert!(!session.sql(&format!("EXPLAIN ANALYZE {few_groups}"))?.contains("JIT"));
     session.sql("SET LOCAL jit = off")?;
     assert_eq!(

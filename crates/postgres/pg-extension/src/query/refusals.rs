@@ -29,7 +29,15 @@ struct Explanation {
     query: Cell<*mut Query>,
     /// Null until it is planned, and after its reasons are shown.
     statement: Cell<*mut PlannedStmt>,
-    reasons: RefCell<Vec<String>>,
+    reasons: RefCell<Vec<Reason>>,
+}
+
+#[derive(PartialEq)]
+struct Reason {
+    /// The query level, which is only compared.
+    root: *mut PlannerInfo,
+    table: String,
+    text: String,
 }
 
 impl Drop for Explanation {
@@ -95,23 +103,34 @@ pub fn is_collecting() -> bool {
 /// # Safety
 /// `relid` must be a relation of `root`.
 pub unsafe fn note(root: *mut PlannerInfo, relid: Index, work: Work, obstacle: Obstacle) {
-    let Some(explanation) = find(|explanation| is_collecting() && !explanation.query.get().is_null()) else {
-        return;
-    };
+    let Some(explanation) = collecting() else { return };
     let work = match work {
         Work::Scan => "scan of",
         Work::Condition => "a condition on",
         Work::Aggregation => "aggregation of",
         Work::Limit => "limit on",
     };
-    // SAFETY: see above. Every entry has a name, and the planner runs in a transaction.
-    let reason = unsafe {
-        let name = c_string::text((*nodes::range_table_entry(root, relid).eref).aliasname);
-        format!("{work} {name}: {}", obstacle.describe())
-    };
-    let mut reasons = explanation.reasons.borrow_mut();
+    // SAFETY: see above. The planner runs in a transaction.
+    let (table, obstacle) = unsafe { (name(root, relid), obstacle.describe()) };
+    let text = format!("{work} {table}: {obstacle}");
+    let (reason, mut reasons) = (Reason { root, table, text }, explanation.reasons.borrow_mut());
     if !reasons.contains(&reason) {
         reasons.push(reason);
+    }
+}
+
+/// Forgets the reasons against a scan of a table's rows, because its aggregation is taken over.
+///
+/// # Safety
+/// As for [`note`].
+pub unsafe fn withdraw(root: *mut PlannerInfo, relid: Index) {
+    if let Some(explanation) = collecting() {
+        // SAFETY: see above.
+        let table = unsafe { name(root, relid) };
+        explanation
+            .reasons
+            .borrow_mut()
+            .retain(|reason| reason.root != root || reason.table != table);
     }
 }
 
@@ -128,7 +147,11 @@ pub fn show(statement: *mut PlannedStmt) {
         return;
     };
     explanation.statement.take();
-    let reasons = explanation.reasons.take().into_iter().flat_map(CString::new);
+    let reasons = explanation
+        .reasons
+        .take()
+        .into_iter()
+        .flat_map(|reason| CString::new(reason.text));
     let (reasons, label) = (Vec::from_iter(reasons), c"Parallel Query Not Used".as_ptr());
     // SAFETY: the output exists as long as the explanation, and PostgreSQL copies each text.
     unsafe {
@@ -139,6 +162,15 @@ pub fn show(statement: *mut PlannedStmt) {
             pg_sys::ExplainPropertyList(label, list, explanation.output);
         }
     }
+}
+
+unsafe fn name(root: *mut PlannerInfo, relid: Index) -> String {
+    // SAFETY: the callers vouch for the relation, and every entry has a name.
+    unsafe { c_string::text((*nodes::range_table_entry(root, relid).eref).aliasname) }.to_owned()
+}
+
+fn collecting() -> Option<Rc<Explanation>> {
+    find(|explanation| is_collecting() && !explanation.query.get().is_null())
 }
 
 fn find(is_wanted: impl Fn(&Explanation) -> bool) -> Option<Rc<Explanation>> {

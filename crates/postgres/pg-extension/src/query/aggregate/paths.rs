@@ -43,8 +43,9 @@ pub unsafe fn add_paths(
         match Grouping::new(root, table, input, grouped, extra) {
             Ok(grouping) if eligibility::is_forced() => grouping.replace_each_path(),
             Ok(grouping) => grouping.replace_paths(),
-            Err(obstacle) => refusals::note(root, (*table).relid, Work::Aggregation, obstacle),
+            Err(obstacle) => return refusals::note(root, (*table).relid, Work::Aggregation, obstacle),
         }
+        refusals::withdraw(root, (*table).relid);
     }
 }
 
