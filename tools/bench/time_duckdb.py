@@ -12,7 +12,7 @@ import duckdb
 
 def measure(connection: duckdb.DuckDBPyConnection, query: str) -> tuple[float, float]:
     wall, cpu = time.perf_counter(), time.process_time()
-    connection.sql(query).execute()
+    connection.execute(query).fetchall()
     return 1e3 * (time.perf_counter() - wall), 1e3 * (time.process_time() - cpu)
 
 
