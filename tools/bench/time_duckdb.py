@@ -1,4 +1,4 @@
-"""Times queries in DuckDB for the analytical benchmarks. The arguments are the rounds, the SQL that loads the data, and the queries.
+"""Times queries in DuckDB for `bench`. The arguments are the rounds, the SQL that loads the data, and the queries.
 
 It prints JSON: for each query and round, the milliseconds of wall time and of CPU time.
 """

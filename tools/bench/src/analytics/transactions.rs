@@ -14,6 +14,8 @@ use crate::{cpu, latency};
 const DATABASE: &str = "transactions";
 /// `pgbench_accounts` is then well above the size from which the planner considers parallel query.
 const PGBENCH_SCALE: &str = "5";
+/// The point selects have so many times the rounds, of one second each. A machine's speed varies by more than their difference.
+const SELECT_ROUNDS_FACTOR: usize = 10;
 
 /// The report's section. `scan` is the query that runs beside the commits.
 pub fn measure(ours: &System, scan: &str, rounds_count: usize, seconds: u32) -> Result<String> {
@@ -26,7 +28,7 @@ pub fn measure(ours: &System, scan: &str, rounds_count: usize, seconds: u32) -> 
 
     let mut report =
         "\n## Transactions\n\n| Measurement | Off | On | On relative to off |\n|---|---:|---:|---|\n".to_owned();
-    let mut compare = |name: &str, figure: &dyn Fn(&'static str) -> Result<f64>| -> Result<()> {
+    let mut compare = |name: &str, rounds_count: usize, figure: &dyn Fn(&'static str) -> Result<f64>| -> Result<()> {
         let rounds = in_turns(rounds_count, ["off", "on"], |setting| {
             figure(setting).inspect(|value| println!("  {name}, {setting}: {value:.1}"))
         })?;
@@ -39,12 +41,16 @@ pub fn measure(ours: &System, scan: &str, rounds_count: usize, seconds: u32) -> 
             median(&on)
         )?)
     };
-    compare("`pgbench -S`, 8 clients, transactions/s", &|setting| {
-        select_only(ours, setting, seconds)
-    })?;
-    compare("Commit latency beside an uncached scan, p99, ms", &|setting| {
-        commit_p99(ours, setting, scan, seconds)
-    })?;
+    compare(
+        "`pgbench -S`, 8 clients, transactions/s",
+        SELECT_ROUNDS_FACTOR * rounds_count,
+        &|setting| select_only(ours, setting, 1),
+    )?;
+    compare(
+        "Commit latency beside an uncached scan, p99, ms",
+        rounds_count,
+        &|setting| commit_p99(ours, setting, scan, seconds),
+    )?;
     Ok(report)
 }
 

@@ -31,8 +31,8 @@ pub struct Heap {
     trusts_all_visible: bool,
     /// Whether the previous page was all-visible, which predicts the next.
     was_all_visible: bool,
-    /// The buffer of the previous page. A table that was read in order has its next page in the next buffer.
-    previous_buffer: Buffer,
+    /// The buffer in which the page after the previous one was seen.
+    next_buffer: Buffer,
 }
 
 impl Heap {
@@ -51,7 +51,7 @@ impl Heap {
                     && pg_sys::XactIsoLevel != pg_sys::XACT_SERIALIZABLE as i32
                     && !(*snapshot).takenDuringRecovery,
                 was_all_visible: true,
-                previous_buffer: pg_sys::InvalidBuffer as Buffer,
+                next_buffer: pg_sys::InvalidBuffer as Buffer,
             }
         }
     }
@@ -102,7 +102,7 @@ impl Heap {
             let result = match self.pin_or_copy(block, copy) {
                 // SAFETY: the buffer is pinned.
                 Some(buffer) => unsafe {
-                    prefetch::tuples(buffer + 1, self.fork.page(block + 1));
+                    self.look_ahead(block, buffer);
                     lock_and_release(buffer, |page| {
                         page::is_all_visible(page).then(|| evaluate(Found::Buffered { page, copy }, Visible::All))
                     })
@@ -118,7 +118,7 @@ impl Heap {
             heap_scans::read_page(self.scan, block);
             let scan = &mut *self.scan;
             let buffer = std::mem::replace(&mut scan.rs_cbuf, pg_sys::InvalidBuffer as Buffer);
-            prefetch::tuples(buffer + 1, self.fork.page(block + 1));
+            self.look_ahead(block, buffer);
             let visible = Visible::Items(&scan.rs_vistuples[..scan.rs_ntuples as usize]);
             lock_and_release(buffer, |page| {
                 self.was_all_visible = page::is_all_visible(page);
@@ -146,12 +146,11 @@ impl Heap {
         let (table, ring) = (self.descriptor().rs_base.rs_rd, self.descriptor().rs_strategy);
         let key = self.fork.page(block);
         // SAFETY: the executor runs in a transaction, which has locked the table.
-        if unsafe { buffers::pin_if_in(self.previous_buffer + 1, key, !ring.is_null()) } {
-            self.previous_buffer += 1;
+        if unsafe { buffers::pin_if_in(self.next_buffer, key, !ring.is_null()) } {
             if let Some(counts) = self.statistics() {
                 statistics::count_reads(counts, 0, 1, 1);
             }
-            return Some(self.previous_buffer);
+            return Some(self.next_buffer);
         }
         // The ring would not keep the page, so the buffers are bypassed. A dirty page is written before its buffer is unmapped.
         if !ring.is_null()
@@ -165,9 +164,17 @@ impl Heap {
         }
         let mode = pg_sys::ReadBufferMode::RBM_NORMAL;
         // SAFETY: the table is open and has this block.
-        self.previous_buffer =
-            unsafe { pg_sys::ReadBufferExtended(table, ForkNumber::MAIN_FORKNUM, block, mode, ring) };
-        Some(self.previous_buffer)
+        Some(unsafe { pg_sys::ReadBufferExtended(table, ForkNumber::MAIN_FORKNUM, block, mode, ring) })
+    }
+
+    /// Finds and prefetches the page after this one. A table that was read in order has it in the next buffer.
+    fn look_ahead(&mut self, block: u32, buffer: Buffer) {
+        let key = self.fork.page(block + 1);
+        self.next_buffer = match buffers::address_if_in(buffer + 1, key) {
+            Some(_) => buffer + 1,
+            None => buffers::index_of(key).map_or(pg_sys::InvalidBuffer as Buffer, |index| index as Buffer + 1),
+        };
+        prefetch::tuples(self.next_buffer, key);
     }
 
     fn is_buffered(&self, block: u32) -> bool {
