@@ -111,9 +111,7 @@ pub unsafe fn attributes(lists: &[*mut List], relid: Index) -> BTreeSet<i32> {
         for list in lists {
             pg_sys::pull_varattnos(list.cast(), relid, &raw mut set);
         }
-        let next = |previous: &i32| Some(pg_sys::bms_next_member(set, *previous)).filter(|member| 0 <= *member);
-        let members = std::iter::successors(next(&-1), next);
-        members
+        nodes::members(set)
             .map(|member| member + pg_sys::FirstLowInvalidHeapAttributeNumber)
             .collect()
     }

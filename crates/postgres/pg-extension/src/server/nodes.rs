@@ -108,3 +108,14 @@ pub unsafe fn range_table_entry<'a>(root: *mut PlannerInfo, relid: Index) -> &'a
         )
     }
 }
+
+/// The members of a set, in ascending order.
+///
+/// # Safety
+/// The set must be valid or null while the result is used.
+pub unsafe fn members(set: *const pg_sys::Bitmapset) -> impl Iterator<Item = i32> {
+    // SAFETY: see above.
+    let next =
+        move |previous: &i32| Some(unsafe { pg_sys::bms_next_member(set, *previous) }).filter(|member| 0 <= *member);
+    std::iter::successors(next(&-1), next)
+}

@@ -212,8 +212,7 @@ unsafe fn needed_columns(table: &RelOptInfo, needs: &Needs) -> (Vec<*mut Node>, 
             let readers = *table
                 .attr_needed
                 .add(((*column.cast::<Var>()).varattno - table.min_attr) as usize);
-            let next = |previous: &i32| Some(pg_sys::bms_next_member(readers, *previous)).filter(|member| 0 <= *member);
-            std::iter::successors(next(&0), next).any(|reader| reader != table.relid as i32)
+            nodes::members(readers).any(|reader| reader != 0 && reader != table.relid as i32)
         };
         let mut exact = target::columns(lists::pointers((*table.reltarget).exprs));
         exact.retain(|column| is_of(table, *column) && is_joined(column));

@@ -54,9 +54,7 @@ pub unsafe fn is_candidate(root: *mut PlannerInfo, table: *mut RelOptInfo) -> bo
 pub unsafe fn largest_candidate(root: *mut PlannerInfo, relation: *mut RelOptInfo) -> Option<*mut RelOptInfo> {
     // SAFETY: see above. From 16 on, a join's set also has numbers that belong to no relation.
     unsafe {
-        let next =
-            |previous: &i32| Some(pg_sys::bms_next_member((*relation).relids, *previous)).filter(|member| 0 <= *member);
-        let members = std::iter::successors(next(&-1), next).filter_map(|relid| nodes::live_relation(root, relid as _));
+        let members = nodes::members((*relation).relids).filter_map(|relid| nodes::live_relation(root, relid as _));
         let largest = match (*relation).reloptkind {
             RelOptKind::RELOPT_JOINREL if !pg_sys::is_dummy_rel(relation) => {
                 members.max_by(|&one, &other| (*one).rows.total_cmp(&(*other).rows))?

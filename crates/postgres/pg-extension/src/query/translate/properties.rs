@@ -20,12 +20,9 @@ const CONSTANT_BITS: u32 = 127;
 /// `node` must be an expression of the query that is being planned.
 pub unsafe fn require_identity(node: *mut Node, operator: Oid) -> Result<(), Obstacle> {
     // SAFETY: see above.
-    let (tree, modifier, collation, function) = unsafe {
-        let mut modifier = pg_sys::exprTypmod(node);
-        pg_sys::getBaseTypeAndTypmod(pg_sys::exprType(node), &mut modifier);
+    let (tree, collation, function) = unsafe {
         (
             Tree::new(node),
-            modifier,
             pg_sys::exprCollation(node),
             pg_sys::get_opcode(operator),
         )
@@ -40,8 +37,8 @@ pub unsafe fn require_identity(node: *mut Node, operator: Oid) -> Result<(), Obs
             return Err(Obstacle::Collation(collation));
         }
         _ if matches!(tree.kind(), Kind::Const(_)) => true,
-        (pg_sys::BPCHAROID, _) => 0 <= modifier,
-        (pg_sys::NUMERICOID, _) => 0 <= modifier || is_extract(),
+        (pg_sys::BPCHAROID, _) => has_modifier(tree),
+        (pg_sys::NUMERICOID, _) => has_modifier(tree) || is_extract(),
         (pg_sys::FLOAT4OID | pg_sys::FLOAT8OID, _) => is_extract(),
         _ => function.to_u32() != pg_sys::F_BPCHAREQ,
     };
@@ -73,15 +70,7 @@ fn magnitude_bits(tree: Tree) -> Option<u32> {
             .try_fold(0, |bits, &tree| Some(magnitude_bits(tree)?.max(bits)))
     };
     match tree.kind() {
-        Kind::Var(_) if of == Some(Type::Numeric) => {
-            // SAFETY: the tree is an expression, and a transaction is open.
-            let modifier = unsafe {
-                let mut modifier = pg_sys::exprTypmod(tree.as_ptr());
-                pg_sys::getBaseTypeAndTypmod(pg_sys::exprType(tree.as_ptr()), &mut modifier);
-                modifier
-            };
-            Some(if modifier < 0 { limit } else { DECLARED_NUMERIC_BITS })
-        }
+        Kind::Var(_) if of == Some(Type::Numeric) && has_modifier(tree) => Some(DECLARED_NUMERIC_BITS),
         Kind::Var(_) => Some(limit),
         Kind::Const(_) => Some(limit.min(CONSTANT_BITS)),
         Kind::Param(parameter) => (parameter.paramkind == ParamKind::PARAM_EXTERN).then_some(limit),
@@ -115,5 +104,15 @@ fn magnitude_bits(tree: Tree) -> Option<u32> {
             _ => None,
         },
         _ => None,
+    }
+}
+
+/// Whether the expression's type, or its domain, declares a length or a precision.
+fn has_modifier(tree: Tree) -> bool {
+    // SAFETY: the tree is an expression, and a transaction is open.
+    unsafe {
+        let mut modifier = pg_sys::exprTypmod(tree.as_ptr());
+        pg_sys::getBaseTypeAndTypmod(pg_sys::exprType(tree.as_ptr()), &mut modifier);
+        0 <= modifier
     }
 }
