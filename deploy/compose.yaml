@@ -1,4 +1,4 @@
-# Three hosts on one machine, for evaluation: see docs/start/containers.md.
+# Three hosts on one machine, for evaluation: see docs/deploy/containers.md.
 name: borealis
 
 x-host: &host

@@ -1,4 +1,4 @@
-# One StatefulSet for each zone: see docs/start/containers.md.
+# One StatefulSet for each zone: see docs/deploy/containers.md.
 #
 # Updates are OnDelete, because three rolling updates would stop a host in every zone at the same time.
 # There is no liveness probe. Borealis restarts its own daemons, and restarting a host that lacks a quorum only prolongs an outage.

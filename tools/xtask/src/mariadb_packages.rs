@@ -49,7 +49,7 @@ mv "$root.partial" "$root""#;
 pub fn install() -> Result<()> {
     if !Path::new(PLUGIN).exists() {
         steps::run(&[], "sh", &["-ec", PLUGIN_SCRIPT, PLUGIN]).with_context(|| {
-            format!("install {PLUGIN}, which needs root; docs/operate/audit-log.md has the commands")
+            format!("install {PLUGIN}, which needs root; docs/security/audit-log.md has the commands")
         })?;
     }
     let OtherSeries {

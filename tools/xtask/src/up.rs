@@ -26,7 +26,7 @@ pub fn run(options: &[&str]) -> Result<()> {
     {
         // The program would report this only after minutes, and would lack the library.
         pg_programs::find(major)
-            .with_context(|| format!("PostgreSQL {major} is not installed: see docs/operate/postgresql-versions.md"))?;
+            .with_context(|| format!("PostgreSQL {major} is not installed: see docs/manage/postgresql-versions.md"))?;
     }
     build::program()?;
     // Everything is there by now: `install` would ask the registry all the same, and wait for it without a network.

@@ -1,4 +1,4 @@
-//! One run of a server as a reader (`docs/operate/mariadb-readers.md`).
+//! One run of a server as a reader (`docs/mariadb/readers.md`).
 //!
 //! The server starts on the volume as of one position, as it would after a crash there. This process takes the writer's binlog out
 //! of the durable log, and is the server's replication source. What the server writes stays on this host. It is never promoted and

@@ -44,7 +44,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         "StorageType EnablePerformanceInsights PreferredBackupWindow DBSubnetGroupName MonitoringInterval MonitoringRoleArn
          EnableCloudwatchLogsExports EngineLifecycleSupport CACertificateIdentifier",
     )
-    .differs("With remote access, clusters [share a port](../operate/aws-networking.md#endpoints) only with `endpoint-range`. MariaDB serves version 8.0 of `aurora-mysql`, and MySQL version 8.4."),
+    .differs("With remote access, clusters [share a port](../aws/networking.md#endpoints) only with `endpoint-range`. MariaDB serves version 8.0 of `aurora-mysql`, and MySQL version 8.4."),
     Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
     Action::write(
         "ModifyDBCluster",

@@ -18,7 +18,7 @@ use crate::proxies::settings::{self, INVALID};
 use crate::proxies::{endpoints, enforcement};
 
 const SETTINGS: &str = "Idle clients stay connected, so `IdleClientTimeout` can only be AWS's default. With remote access, a proxy needs \
-    `endpoint-range`. A [setting](../operate/aws-serverless.md#rds-proxy) that nothing enforces is refused.";
+    `endpoint-range`. A [setting](../aws/clusters.md#rds-proxy) that nothing enforces is refused.";
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::write(

@@ -26,7 +26,7 @@ pub(crate) const ACTIONS: &[Action] = &[
         modify_group,
         "DBProxyName TargetGroupName ConnectionPoolConfig",
     )
-    .differs("It accepts only [values that are true of the target's pool](../operate/aws-serverless.md#rds-proxy)."),
+    .differs("It accepts only [values that are true of the target's pool](../aws/clusters.md#rds-proxy)."),
     Action::write("RegisterDBProxyTargets", register, REGISTRATION)
         .differs("The cluster must have the proxy's security groups and `ConnectionBorrowTimeout`."),
     Action::write("DeregisterDBProxyTargets", deregister, REGISTRATION).differs(SESSIONS_STAY),

@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 An action **works** as on AWS, **differs** as described, or is **refused** with `UnsupportedOperation`. A request that sets an unsupported
 parameter to anything but false, zero or an empty value is refused. A parameter that is **only recorded** has no effect here, and
 descriptions return it. A read-only key may call the actions marked with †. Actions of SNS, EC2, IAM, CloudWatch Logs
-and STS that are not listed are refused with `InvalidAction`. [The AWS API](../operate/aws-api.md) explains how to connect.
+and STS that are not listed are refused with `InvalidAction`. [The AWS API](../aws/api.md) explains how to connect.
 ";
 
 fn section(service: &Service) -> String {

@@ -13,7 +13,7 @@ const BEGINNING: &str = "\
 
 *`cargo xtask metrics` generates this page from the declarations in the code. Do not edit it by hand.*
 
-Every daemon serves its metrics in the Prometheus text format. [Monitoring](../operate/monitoring.md#metrics) explains how to scrape
+Every daemon serves its metrics in the Prometheus text format. [Monitoring](../monitoring/monitoring.md#metrics) explains how to scrape
 them, and recommends alerts.
 
 A histogram `NAME` is exposed as `NAME_bucket` (with the label `le`), `NAME_sum` and `NAME_count`.

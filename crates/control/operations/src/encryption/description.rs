@@ -125,7 +125,7 @@ async fn unencrypted_clones(layout: &Layout) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// `docs/operate/encryption.md` says where these are.
+/// `docs/security/encryption.md` says where these are.
 fn unencrypted_files(engine: EngineName) -> Vec<String> {
     let of_engine: &[&str] = match engine.dialect() {
         Dialect::Postgresql => &[
