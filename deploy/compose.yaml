@@ -2,17 +2,23 @@
 name: borealis
 
 x-host: &host
-  image: localhost/borealis
+  image: ${BOREALIS_IMAGE:-localhost/borealis:0.2.0}
   # Only the host that creates the cluster uses these options.
   command: ["--allow", "172.30.54.0/24", "--readers", "2"]
   restart: unless-stopped
   stop_grace_period: 2m
-  mem_limit: 2g
+  mem_limit: 4g
   shm_size: 1g
+  healthcheck:
+    test: ["CMD", "borealis-ready"]
+    interval: 5s
+    timeout: 20s
+    start_period: 5m
 
 x-environment: &environment
   BOREALIS_FIRST_HOST: zone-a
-  BOREALIS_JOIN_TOKEN: ${BOREALIS_JOIN_TOKEN:-}
+  BOREALIS_JOIN: zone-a,zone-b,zone-c
+  BOREALIS_JOIN_TOKEN_FILE: /run/borealis/token
 
 services:
   zone-a:
@@ -21,27 +27,24 @@ services:
     environment:
       <<: *environment
       BOREALIS_ZONE: a
-      BOREALIS_JOIN: zone-b
     ports: ["127.0.0.1:15433:5433"]
-    volumes: ["zone-a:/var/lib/borealis"]
+    volumes: ["zone-a:/var/lib/borealis", "token:/run/borealis"]
   zone-b:
     <<: *host
     hostname: zone-b
     environment:
       <<: *environment
       BOREALIS_ZONE: b
-      BOREALIS_JOIN: zone-a
     ports: ["127.0.0.1:25433:5433"]
-    volumes: ["zone-b:/var/lib/borealis"]
+    volumes: ["zone-b:/var/lib/borealis", "token:/run/borealis"]
   zone-c:
     <<: *host
     hostname: zone-c
     environment:
       <<: *environment
       BOREALIS_ZONE: c
-      BOREALIS_JOIN: zone-a
     ports: ["127.0.0.1:35433:5433"]
-    volumes: ["zone-c:/var/lib/borealis"]
+    volumes: ["zone-c:/var/lib/borealis", "token:/run/borealis"]
 
 networks:
   default:
@@ -50,6 +53,7 @@ networks:
         - subnet: 172.30.54.0/24
 
 volumes:
+  token:
   zone-a:
   zone-b:
   zone-c:

@@ -1,26 +1,89 @@
 #!/bin/sh
 # Starts this container's host, joins a cluster, or creates one. The arguments are options for creating a cluster.
+# docs/deploy/containers.md describes the variables.
+#
+# Invariant: a host that has a join token never creates a cluster. The token shows that one exists, even if no member answers.
 set -eu
 
 name=$(uname -n)
 zone=${BOREALIS_ZONE:-a}
 advertised=${BOREALIS_ADVERTISE:-$name}
+token_file=${BOREALIS_JOIN_TOKEN_FILE:-}
 
 # An interrupted --restore or --import begins again, so it needs the arguments.
 is_created() {
-    [ -e "$1" ] && ! tr -d ' \n' <"$1" | grep -qF '"key":"","stage":"unfinished"'
+    [ -e "$BOREALIS_DIR/cluster.json" ] && ! tr -d ' \n' <"$BOREALIS_DIR/cluster.json" | grep -qF '"key":"","stage":"unfinished"'
 }
 
-# With --json, the password is masked in the container's log.
-if is_created "$BOREALIS_DIR/cluster.json"; then
-    exec env -u BOREALIS_JOIN_TOKEN borealis up --foreground --json
-elif [ -n "${BOREALIS_JOIN_TOKEN:-}" ]; then
-    # This includes a first host that has lost its volume, which must not create a second cluster.
-    exec borealis join "${BOREALIS_JOIN:?must be the address of a member}" \
-        --foreground --json --listen '*' --advertise "$advertised" --zone "$zone"
-elif [ "${BOREALIS_FIRST_HOST:-$name}" = "$name" ]; then
-    exec borealis up --foreground --json --listen '*' --advertise "$advertised" --zone "$zone" "$@"
+is_first() { [ "${BOREALIS_FIRST_HOST:-$name}" = "$name" ]; }
+
+has_token() { [ -n "${BOREALIS_JOIN_TOKEN:-}" ] || [ -s "$token_file" ]; }
+
+# Repeats a command until it succeeds.
+retry() {
+    until "$@"; do sleep 2; done
+}
+
+# The exit code 3 means that the cluster is degraded, and commits.
+can_commit() { borealis status --check >/dev/null 2>&1 || [ $? = 3 ]; }
+
+# A host that has lost its volume joins under a new name. Borealis refuses the removal of the former one if a quorum needs it.
+remove_former_identities() {
+    hosts=$(borealis host list --json) || return
+    former=$(echo "$hosts" | jq -r '(.[] | select(.local)) as $own | .[] | select((.reachable or .local | not) and .address == $own.address) | .name') || return
+    for host in $former; do
+        borealis host remove --yes "$host" || return
+    done
+}
+
+write_token() {
+    (umask 077 && borealis host invite --reusable --json | jq -er .token >"$token_file.new") && mv "$token_file.new" "$token_file"
+}
+
+complete_start() {
+    retry can_commit
+    if [ -n "${BOREALIS_JOIN:-}" ] && has_token; then
+        retry remove_former_identities
+    elif [ -n "$token_file" ] && [ -w "${token_file%/*}" ]; then
+        retry write_token
+    fi
+    retry "${BOREALIS_AFTER_START:-true}"
+}
+
+# Becomes `borealis`. With --json, the password is masked in the container's log.
+run() {
+    if [ -n "${BOREALIS_JOIN:-}$token_file${BOREALIS_AFTER_START:-}" ]; then
+        # The outer subshell ends at once, so that the init process reaps the inner one.
+        (complete_start >&2 &)
+    fi
+    command=$1
+    shift
+    exec borealis "$command" --foreground --json "$@"
+}
+
+# Returns if no member would admit this host now.
+join() {
+    set -- --listen '*' --advertise "$advertised" --zone "$zone" ${token_file:+--token-file "$token_file"}
+    for member in $(echo "${BOREALIS_JOIN:?must be the address of a member}" | tr , ' '); do
+        if [ "$member" != "${advertised%%,*}" ] && borealis join "$member" --dry-run "$@" >&2; then
+            run join "$member" "$@"
+        fi
+    done
+}
+
+if is_created; then
+    run up ${BOREALIS_ADVERTISE:+--advertise "$advertised"}
+elif ! has_token && is_first; then
+    run up --listen '*' --advertise "$advertised" --zone "$zone" "$@"
+elif ! has_token && [ -z "$token_file" ]; then
+    echo "error: this host has no data and no join token" >&2
+    echo "hint:  run \`borealis host invite --reusable\` on $BOREALIS_FIRST_HOST, and set BOREALIS_JOIN_TOKEN" >&2
+    exit 1
 fi
-echo "error: this host has no data and no join token" >&2
-echo "hint:  run \`borealis host invite --reusable\` on $BOREALIS_FIRST_HOST, and set BOREALIS_JOIN_TOKEN" >&2
-exit 1
+has_token || echo "waiting for the join token of $BOREALIS_FIRST_HOST in $token_file" >&2
+retry has_token
+echo "this host has no data, and joins the cluster of its token as soon as a member answers" >&2
+while :; do
+    join
+    sleep 5
+done

@@ -1,0 +1,67 @@
+#!/bin/bash
+# Applies the chart's values and fills its Secrets, after each start of a pod. The entry point repeats it until it succeeds.
+set -euo pipefail
+shopt -s inherit_errexit
+
+account=/etc/borealis/account
+release=${POD%-*}
+
+# Sends a request about one of the release's Secrets. No secret appears in a command line.
+request() {
+    local host=$KUBERNETES_SERVICE_HOST
+    [[ $host != *:* ]] || host=[$host]
+    curl --fail --silent --show-error --max-time 10 --noproxy '*' --cacert $account/ca.crt \
+        --header @<(echo "Authorization: Bearer $(<$account/token)") "${@:2}" \
+        "https://$host:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(<$account/namespace)/secrets/$release-$1"
+}
+
+# Stores the entries that a jq filter makes of a command's output, and the certificate authority.
+store() {
+    local entries
+    entries=$("${@:3}" --json | jq --rawfile ca "$BOREALIS_DIR/tls/ca.crt" "{stringData: ($2 + {\"ca.crt\": \$ca})}")
+    echo "$entries" | request "$1" --request PATCH --header 'Content-Type: application/merge-patch+json' --data @- --output /dev/null
+}
+
+# Changes a setting and runs a command, unless the setting has this value.
+configure() {
+    local value
+    value=$(borealis config get "$1")
+    [ "$value" = "$2" ] || { borealis config set "$1" "$2" && "${@:3}"; }
+}
+
+# A key's secret is printed only once, so a key that has not reached the Secret is replaced.
+store_metrics_key() {
+    local stored keys
+    stored=$(request metrics | jq -r '.data.username // "" | @base64d')
+    keys=$(borealis key list --json)
+    case $(jq -r '.[] | select(.name == "prometheus") | .access_key_id' <<<"$keys") in
+        '') ;;
+        "$stored") return ;;
+        *) borealis key remove --yes prometheus ;;
+    esac
+    store metrics '{username: .access_key_id, password: .secret_access_key}' borealis key add prometheus --read-only
+}
+
+configure_backup() {
+    local url arguments
+    url=$(jq -r .url <<<"$CHART_BACKUP")
+    [ -n "$url" ] || return 0
+    mapfile -t arguments < <(jq -r '.arguments[]' <<<"$CHART_BACKUP")
+    borealis backup store set "$url" "${arguments[@]}"
+    borealis backup on --keep "$(jq -r .keep <<<"$CHART_BACKUP")"
+}
+
+configure allow "$CHART_ALLOW" borealis restart api
+configure api-remote on borealis restart api
+
+# A pod's readiness waits for no other service, except during the first start of the cluster.
+[ ! -s "$BOREALIS_JOIN_TOKEN_FILE" ] || touch /tmp/configured
+
+if [ "$POD" = "$BOREALIS_FIRST_HOST" ]; then
+    has_token=$(request join | jq '.data.token != null')
+    $has_token || store join '{token}' borealis host invite --reusable
+    store superuser '{username: (.url | capture("//(?<name>[^:]*)").name), password}' borealis connection-string
+    store_metrics_key
+    configure_backup
+fi
+touch /tmp/configured

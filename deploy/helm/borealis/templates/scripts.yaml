@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "borealis.metadata" (list . "-scripts") | nindent 2 }}
+data: {{- (.Files.Glob "scripts/*").AsConfig | nindent 2 }}
