@@ -55,19 +55,16 @@ pub fn install_mariadb() -> Result<()> {
     install_all(&[MARIADB])
 }
 
-/// Fails unless `borealis engine install` will find a package manager for conda-forge. Debian has none.
-pub fn require_conda() -> Result<()> {
-    if ["micromamba", "mamba", "conda"]
-        .into_iter()
-        .find_map(version_of)
-        .is_none()
-    {
-        bail!(
-            "MySQL comes from conda-forge, and none of micromamba, mamba, conda is in PATH: install micromamba, which is a single \
-             file, as https://mamba.readthedocs.io describes, or name your own mysqld in BOREALIS_MYSQLD"
-        );
+/// The environment in which `borealis engine install` finds a conda client. Debian has none, so it may be a script around a library from PyPI.
+pub fn provide_conda_client() -> Result<Vec<(&'static str, String)>> {
+    if version_of("micromamba").is_some() {
+        return Ok(Vec::new());
     }
-    Ok(())
+    install_all(&[PYTHON])?;
+    install_python_packages("tools/xtask/conda/requirements.txt")?;
+    let absolute = |path| std::path::absolute(path).map(|path| path.display().to_string());
+    let path = format!("{}/bin:{}", absolute(PYTHON_ENVIRONMENT)?, std::env::var("PATH")?);
+    Ok(vec![("PATH", path), ("CONDA_EXE", absolute("tools/xtask/conda/create.py")?)])
 }
 
 /// What the program needs on several hosts in namespaces.

@@ -14,10 +14,8 @@ pub fn run(options: &[&str]) -> Result<()> {
     let has = |pair: [&str; 2]| words.windows(2).any(|found| found == pair);
     let is_mysql = has(["--engine", "mysql"]) && has(["--engine-version", "8"]);
     let installs_mysql = is_mysql && env::var_os("BOREALIS_MYSQLD").is_none();
-    if installs_mysql {
-        dependencies::require_conda()?;
-    }
     dependencies::install_for_program()?;
+    let conda_client = installs_mysql.then(dependencies::provide_conda_client).transpose()?;
     if !is_mysql && (has(["--engine", "mysql"]) || has(["--engine", "mariadb"])) {
         dependencies::install_mariadb()?;
     }
@@ -39,8 +37,9 @@ pub fn run(options: &[&str]) -> Result<()> {
         "crates/cli/borealis",
     ];
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
-    if installs_mysql {
-        steps::built("borealis", &["engine", "install", "mysql"])?;
+    if let Some(environment) = conda_client {
+        let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
+        steps::run(&environment, &steps::program("borealis"), &["engine", "install", "mysql"])?;
     }
     steps::built("borealis", &[&["up"], options].concat())?;
     let built = fs::canonicalize(steps::program("borealis")).context("find the program that was built")?;

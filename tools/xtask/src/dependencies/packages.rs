@@ -135,7 +135,7 @@ pub const HOSTS: &[Need] = &[
 /// What Python's packages are installed with.
 pub const PYTHON: &[Need] = &[Need {
     what: "Python's virtual environments, for the AWS clients and the examples",
-    files: &["/usr/lib/python3.11/ensurepip"],
+    files: &["/usr/lib/python3.11/ensurepip", "/usr/lib/python3.13/ensurepip"],
     package: "python3-venv",
 }];
 

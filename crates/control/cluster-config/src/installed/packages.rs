@@ -21,6 +21,8 @@ const VARIABLE: &str = "BOREALIS_ENGINES";
 const OF_ALL_USERS: &str = "/opt";
 /// The package managers that take the same arguments, the quickest first.
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
+/// Their shell integrations name the program in these variables, and need not add it to `PATH`.
+const MANAGER_VARIABLES: [&str; 2] = ["MAMBA_EXE", "CONDA_EXE"];
 /// The lines of a package manager's output that begin so say how far it has come.
 const PROGRESS: [&str; 4] = ["Install:", "Total download:", "Linking ", "Executing transaction"];
 /// An error shows so many of its last lines.
@@ -70,11 +72,13 @@ pub fn names(series: Series) -> Result<Vec<String>> {
     }
 }
 
-/// The first package manager in `PATH`.
+/// The package manager that the environment names, or else the first one in `PATH`.
 pub fn manager() -> Result<PathBuf> {
     let folders = Vec::from_iter(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
-    let mut candidates = (MANAGERS.iter()).flat_map(|name| folders.iter().map(move |folder| folder.join(name)));
-    candidates
+    let in_path = (MANAGERS.iter()).flat_map(|name| folders.iter().map(move |folder| folder.join(name)));
+    let named = MANAGER_VARIABLES.iter().filter_map(env::var_os).map(PathBuf::from);
+    named
+        .chain(in_path)
         .find(|program| program.is_absolute() && program.is_file())
         .with_context(|| {
             error!(InvalidConfiguration, "none of {} is in PATH", MANAGERS.join(", ");
