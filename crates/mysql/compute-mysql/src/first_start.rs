@@ -38,9 +38,7 @@ impl ReplicationReset {
         settings: &Settings,
         now_us: u64,
     ) -> ReplicationReset {
-        // Each channel of replication has an index of its relay logs.
-        let is_index = |path: &[u8]| path.starts_with(b"relay") && path.ends_with(b".index") && !path.contains(&b'/');
-        let is_replica = directory.below(b"").any(|(path, _)| is_index(path));
+        let is_replica = directory.below(b"").any(|(path, _)| is_relay_log_index(path));
         ReplicationReset {
             binlog: (settings.binlog_name.clone()).map(|name| ForkedBinlog::new(name, directory, first_start, now_us)),
             // The settings of a clone or a restore already say whether it replicates.
@@ -86,5 +84,27 @@ impl ReplicationReset {
             )
         });
         of_binlog.chain(of_replica).collect()
+    }
+}
+
+/// Each channel of replication has an index of its relay logs. MySQL replaces it by deleting it and then renaming a copy, so a fork may
+/// have only the copy.
+fn is_relay_log_index(path: &[u8]) -> bool {
+    let path = path.strip_suffix(b"_crash_safe").unwrap_or(path);
+    path.starts_with(b"relay") && path.ends_with(b".index") && !path.contains(&b'/')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_recognized_while_its_relay_log_rotates() {
+        for path in ["relay.index", "relay-shop.index", "relay.index_crash_safe"] {
+            assert!(is_relay_log_index(path.as_bytes()), "{path}");
+        }
+        for path in ["binlog.index_crash_safe", "relay", "relay/t.index"] {
+            assert!(!is_relay_log_index(path.as_bytes()), "{path}");
+        }
     }
 }
