@@ -120,9 +120,13 @@ pub(super) fn stop_all(home: &Layout) -> Result<HostStopped> {
     let cluster = Cluster::load(home)?;
     let was_running = match processes::find(home, "agent") {
         Some(agent) => {
-            ask::<IgnoredAny>(home, AgentRequest::Down)?;
-            processes::wait_for_exit(&[agent], DAEMON_TIMEOUT);
-            true
+            let reply = ask::<IgnoredAny>(home, AgentRequest::Down);
+            let has_exited = processes::wait_for_exit(&[agent], DAEMON_TIMEOUT);
+            match reply {
+                // The agent has died before its reply.
+                Err(_) if has_exited => stop_without_agent(home, &cluster).map(|_| true)?,
+                reply => reply.map(|_| true)?,
+            }
         }
         None => stop_without_agent(home, &cluster)?,
     };
