@@ -42,6 +42,8 @@ pub fn exceed_journals(primary: &Region) -> Result<()> {
                 .join(format!("storage/storage-{number}/journal"))
         })
     };
+    // The load is several times the log that these clusters keep for a reader, so a slow one restarts.
+    harness::expect_restart(harness::INSTANCES);
     let mut files = Vec::new();
     for journal in journals() {
         files.extend(journal.read_dir()?.collect::<Result<Vec<_>, _>>()?);
