@@ -2,6 +2,7 @@
 
 mod addresses;
 mod chaos;
+mod containers;
 pub(crate) mod encryption;
 mod failures;
 mod faults;

@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 
-use rustix::process::{getegid, getgroups};
+use rustix::process::{Uid, getegid, getgroups};
 pub use rustix::thread::CapabilitySet;
 use rustix::thread::{self, CapabilitySets, LinkNameSpaceType};
 
@@ -47,12 +47,25 @@ pub fn create(user: u32, group: u32) -> io::Result<File> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
-    let namespace = write_maps(&mut holder, user);
+    let namespace = as_owner(user, || write_maps(&mut holder, user));
     let output = holder.wait_with_output()?;
     match output.status.success() {
         true => namespace,
         false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
     }
+}
+
+/// Runs `work` in a thread that has this effective user ID and keeps root's capabilities. Root in a container lacks `CAP_SYS_ADMIN`, and then
+/// only the owner of a namespace may write its maps.
+fn as_owner<T: Send>(user: u32, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    let as_owner = || {
+        let sets = thread::capabilities(None)?;
+        thread::set_thread_res_uid(Uid::ROOT, Uid::from_raw(user), Uid::ROOT)?;
+        thread::set_capabilities(None, sets)?;
+        work()
+    };
+    let outcome = std::thread::scope(|scope| scope.spawn(as_owner).join());
+    outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 fn write_maps(holder: &mut Child, user: u32) -> io::Result<File> {
