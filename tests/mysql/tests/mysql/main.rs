@@ -1,5 +1,6 @@
 //! Clusters of MySQL.
 
+mod encryption;
 mod engines;
 mod functions;
 mod hosts;
