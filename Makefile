@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down demo-hosts examples dist package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers applications metrics limits dependencies
+.PHONY: linker build up down demo-hosts examples dist package image manual release trial fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers applications metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -13,7 +13,8 @@ up: linker ; @cargo xtask up $(ARGUMENTS)
 down: ; @cargo xtask down $(ARGUMENTS)
 demo-hosts: linker ; @cargo xtask demo-hosts $(ARGUMENTS)
 examples: linker ; @cargo xtask examples $(ARGUMENTS)
-dist package: linker ; @cargo xtask $@
+dist package image manual: linker ; @cargo xtask $@
+release trial: linker ; @cargo xtask $@ $(ARGUMENTS)
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check
 test test-long: dependencies ; @cargo xtask $@ $(if $(AREA),--area $(AREA)) $(if $(TEST),--test $(TEST)) \

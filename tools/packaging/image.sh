@@ -3,7 +3,7 @@
 # The base is a fresh Debian 12 tree, so no image is pulled.
 set -euo pipefail
 folder=${1:?usage: tools/packaging/image.sh FOLDER VERSION ARCHIVE} version=$2 archive=$3
-# shellcheck source=tools/packaging/trees.sh
+# shellcheck source=/dev/null
 . "$(dirname "$0")/trees.sh"
 
 base=localhost/borealis-base
@@ -21,10 +21,10 @@ rm -rf "$context"
 mkdir "$context"
 cp -a "$folder/tree" "$context/package"
 rm -r "$context"/package/{DEBIAN,usr/lib}
-cp "$(command -v micromamba)" "$sources"/deploy/{entrypoint,ready}.sh "$context"
+cp "$(command -v micromamba)" deploy/{entrypoint,ready}.sh "$context"
 cp /etc/ssl/certs/ca-certificates.crt "$context/authorities.crt"
 image=localhost/borealis:$version
-buildah build --isolation chroot --layers --pull-never --build-arg BASE=$base --file "$sources/deploy/Containerfile" --tag "$image" \
+buildah build --isolation chroot --layers --pull-never --build-arg BASE=$base --file deploy/Containerfile --tag "$image" \
     --label org.opencontainers.image.title=Borealis --label "org.opencontainers.image.version=$version" \
     --label "org.opencontainers.image.revision=$(git rev-parse HEAD)" "$context"
 rm -rf "$context" "$archive"

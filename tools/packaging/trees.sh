@@ -1,27 +1,28 @@
-# Fresh Debian 12 trees below $folder, for the scripts beside this file.
+# Fresh Debian trees below $folder, for the scripts beside this file.
 sources=$(git rev-parse --show-toplevel)
 toolchain=$(rustc --print sysroot)
 
 step() { printf '\n==> %s\n' "$*"; }
 
-# A fresh Debian 12 in $folder/$1, as of today.
+# A fresh Debian in $folder/$1, as of today. $2 is the release, bookworm by default.
 fresh() {
-    if [ ! -e "$folder/base" ]; then
-        mkdir -p "$folder"
-        debootstrap --variant=minbase --include=ca-certificates bookworm "$folder/base.part" >"$folder/debootstrap.log"
+    local suite=${2:-bookworm}
+    if [ ! -e "$folder/base/$suite" ]; then
+        mkdir -p "$folder/base"
+        debootstrap --variant=minbase --include=ca-certificates "$suite" "$folder/base.part" >"$folder/debootstrap.log"
         cat >"$folder/base.part/etc/apt/sources.list" <<-SOURCES
-			deb http://deb.debian.org/debian bookworm main
-			deb http://deb.debian.org/debian bookworm-updates main
-			deb http://deb.debian.org/debian-security bookworm-security main
+			deb http://deb.debian.org/debian $suite main
+			deb http://deb.debian.org/debian $suite-updates main
+			deb http://deb.debian.org/debian-security $suite-security main
 		SOURCES
         # No package starts a server by itself: the network is shared with this machine.
         printf '#!/bin/sh\nexit 101\n' >"$folder/base.part/usr/sbin/policy-rc.d"
         chmod +x "$folder/base.part/usr/sbin/policy-rc.d"
         mkdir -p "$folder/base.part/mnt/sources" "$folder/base.part/mnt/rust" "$folder/base.part/mnt/packages"
-        mv "$folder/base.part" "$folder/base"
+        mv "$folder/base.part" "$folder/base/$suite"
     fi
     rm -rf "${folder:?}/$1"
-    cp -a "$folder/base" "$folder/$1"
+    cp -a "$folder/base/$suite" "$folder/$1"
 }
 
 # Runs the script on standard input in the tree $1, as a login of the user $2. Its processes end with it.

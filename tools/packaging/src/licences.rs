@@ -7,15 +7,15 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::run;
 
 /// Files beside a library's manifest that say something of its terms.
 const NAMES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];
 
-/// The libraries that the program and what travels inside it are linked with, and every text of theirs once.
-pub fn text() -> Result<String> {
+/// Cargo's description of each library that the program and its embedded libraries are linked with.
+pub fn libraries() -> Result<Vec<Value>> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.toml");
     let compiler = run(Command::new("rustc").arg("-vV"))?;
     let host = compiler.lines().find_map(|line| line.strip_prefix("host: "));
@@ -28,13 +28,22 @@ pub fn text() -> Result<String> {
     let metadata: Value = serde_json::from_str(&metadata).context("what cargo says of the libraries")?;
     let packages = metadata["packages"].as_array().context("packages")?;
     let linked = linked(&metadata)?;
+    let is_library =
+        |package: &&Value| !package["source"].is_null() && package["id"].as_str().is_some_and(|id| linked.contains(id));
+    let libraries = Vec::from_iter(packages.iter().filter(is_library).cloned());
+    ensure!(
+        !libraries.is_empty(),
+        "cargo names no library that the program is linked with"
+    );
+    Ok(libraries)
+}
+
+/// The libraries' names, and every text of theirs once.
+pub fn text(libraries: &[Value]) -> Result<String> {
     let mut list = String::new();
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for package in packages {
+    for package in libraries {
         let field = |name: &str| package[name].as_str().unwrap_or_default();
-        if package["source"].is_null() || !linked.contains(field("id")) {
-            continue;
-        }
         let name = format!("{} {}", field("name"), field("version"));
         writeln!(list, "{name}: {}", field("license"))?;
         let folder = Path::new(field("manifest_path"))
@@ -49,15 +58,32 @@ pub fn text() -> Result<String> {
             }
         }
     }
-    ensure!(
-        !list.is_empty(),
-        "cargo names no library that the program is linked with"
-    );
     let mut out = format!("borealis is linked with these libraries, each under the licence behind its name:\n\n{list}");
     for (text, of) in texts {
         write!(out, "\n---- {}\n\n{text}\n", of.join(", "))?;
     }
     Ok(out)
+}
+
+/// The bill of materials, in CycloneDX's format.
+pub fn bill(libraries: &[Value], version: &str) -> Value {
+    let component = |package: &Value| {
+        let field = |name: &str| package[name].as_str().unwrap_or_default();
+        json!({
+            "type": "library",
+            "name": field("name"),
+            "version": field("version"),
+            "purl": format!("pkg:cargo/{}@{}", field("name"), field("version").replace('+', "%2B")),
+            // Older manifests separate the alternatives with slashes.
+            "licenses": [{"expression": Vec::from_iter(field("license").split('/').map(str::trim)).join(" OR ")}],
+        })
+    };
+    json!({
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "metadata": {"component": {"type": "application", "name": "borealis", "version": version}},
+        "components": Vec::from_iter(libraries.iter().map(component)),
+    })
 }
 
 /// The identities of all that `borealis` is linked with: not what only builds or tests it.

@@ -1,4 +1,5 @@
-//! Makes the Debian package: `packaging PROGRAM FOLDER` writes `FOLDER/borealis_VERSION_ARCHITECTURE.deb`.
+//! Makes the Debian package: `packaging PROGRAM FOLDER` writes `FOLDER/borealis_VERSION_ARCHITECTURE.deb`. Beside it
+//! are a portable archive of the same files, and the program's bill of materials.
 //!
 //! | module | job |
 //! |---|---|
@@ -24,6 +25,7 @@ const FILES: &[(&str, &str)] = &[
         include_str!("../debian/borealis.service"),
     ),
     ("usr/share/doc/borealis/copyright", include_str!("../debian/copyright")),
+    ("usr/share/doc/borealis/NEWS", include_str!("../../../CHANGELOG.md")),
     ("usr/share/doc/borealis/NOTICE", include_str!("../../../NOTICE")),
 ];
 
@@ -57,15 +59,42 @@ fn make(program: &Path, folder: &Path) -> Result<PathBuf> {
         write(&tree.join(path), text.as_bytes())?;
     }
     let licences = tree.join("usr/share/doc/borealis/libraries");
-    write(&licences, licences::text()?.as_bytes())?;
+    let libraries = licences::libraries()?;
+    write(&licences, licences::text(&libraries)?.as_bytes())?;
     documents::compress(&licences)?;
+    documents::compress(&licences.with_file_name("NEWS"))?;
+    let bill = serde_json::to_vec_pretty(&licences::bill(&libraries, control::VERSION))?;
+    write(&folder.join(format!("borealis-{}.cdx.json", control::VERSION)), &bill)?;
     documents::write_all(&tree)?;
     control::write_all(&tree, &installed, &work)?;
     run(Command::new("dpkg-deb")
         .args(["--root-owner-group", "--build"])
         .args([&tree, &folder]))?;
+    make_archive(&tree, &work, &folder)?;
     let name = format!("borealis_{}_{}.deb", control::VERSION, control::architecture()?);
     Ok(folder.join(name))
+}
+
+/// Packs `bin` and `share` for any prefix, such as `/usr/local` or `~/.local`. The service is only an example there, because it names `/usr/bin`.
+fn make_archive(tree: &Path, work: &Path, folder: &Path) -> Result<()> {
+    let name = format!("borealis-{}-{}-linux-gnu", control::VERSION, std::env::consts::ARCH);
+    let top = work.join(&name);
+    let documents = top.join("share/doc/borealis");
+    write(&documents.join("LICENSE"), include_bytes!("../../../LICENSE"))?;
+    write(
+        &documents.join("borealis.service"),
+        include_bytes!("../debian/borealis.service"),
+    )?;
+    run(Command::new("cp")
+        .arg("-al")
+        .args([tree.join("usr/bin"), tree.join("usr/share"), top]))?;
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--file"]);
+    run(tar
+        .arg(folder.join(format!("{name}.tar.gz")))
+        .arg(name)
+        .current_dir(work))
+    .map(drop)
 }
 
 /// Writes a file that everybody may read, with the folders above it.

@@ -152,7 +152,7 @@ fn a_package_serves_a_user_without_rights_and_leaves_the_data_behind() -> Result
 
 /// What a shell refuses helps nobody; what the program's help teaches, its manual page teaches.
 #[test]
-fn completions_and_manual_pages_follow_the_command_line() -> Result<()> {
+fn completions_and_manual_pages_follow_the_command_line_and_the_archive_runs() -> Result<()> {
     let folder = new_directory("documents");
     make_package(&folder)?;
     let tree = folder.join("tree");
@@ -170,6 +170,12 @@ fn completions_and_manual_pages_follow_the_command_line() -> Result<()> {
     ensure!(page.contains("borealis storage replace"), "{page}");
     let hidden = pages.join("borealis-agent.1.gz");
     ensure!(!hidden.exists(), "nobody starts the agent by hand");
+    let unpack = "mkdir local; tar -xf borealis-*.tar.gz -C local --strip-components=1; local/bin/borealis --version; cat *.cdx.json";
+    let unpacked = said(Command::new("sh").args(["-ec", unpack]).current_dir(&folder))?;
+    for expected in [env!("CARGO_PKG_VERSION"), "pkg:cargo/rustls@"] {
+        ensure!(unpacked.contains(expected), "{unpacked}");
+    }
+    ensure!(!unpacked.contains("proptest"), "the bill names a library of the tests");
     fs::remove_dir_all(folder)?;
     Ok(())
 }

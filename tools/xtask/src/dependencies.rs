@@ -64,7 +64,10 @@ pub fn provide_conda_client() -> Result<Vec<(&'static str, String)>> {
     install_python_packages("tools/xtask/conda/requirements.txt")?;
     let absolute = |path| std::path::absolute(path).map(|path| path.display().to_string());
     let path = format!("{}/bin:{}", absolute(PYTHON_ENVIRONMENT)?, std::env::var("PATH")?);
-    Ok(vec![("PATH", path), ("CONDA_EXE", absolute("tools/xtask/conda/create.py")?)])
+    Ok(vec![
+        ("PATH", path),
+        ("CONDA_EXE", absolute("tools/xtask/conda/create.py")?),
+    ])
 }
 
 /// What the program needs on several hosts in namespaces.
@@ -136,7 +139,7 @@ pub fn install_for_long_tests() -> Result<()> {
 }
 
 /// What a program prints for `--version`; `None`: it is not installed.
-fn version_of(program: &str) -> Option<String> {
+pub fn version_of(program: &str) -> Option<String> {
     let output = Command::new(program).arg("--version").output().ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -203,6 +206,38 @@ fn install_from_conda(program: &str, packages: &[&str]) -> Result<()> {
     create_conda_environment(&Path::new(TOOLS_FOLDER).join(program), packages)?;
     std::fs::create_dir_all(format!("{TOOLS_FOLDER}/bin"))?;
     std::os::unix::fs::symlink(format!("../{program}/bin/{program}"), &link).with_context(|| format!("create {link}"))
+}
+
+/// The command for a tool of the release: the one in `PATH`, or else that of conda-forge's package.
+pub fn provide_tool(program: &str, package: &str) -> Result<String> {
+    install_from_conda(program, &[package])?;
+    Ok(match version_of(program) {
+        Some(_) => program.to_owned(),
+        None => format!("{TOOLS_FOLDER}/bin/{program}"),
+    })
+}
+
+/// Installs what a trial of the release needs, and returns the folder of its programs from conda-forge.
+pub fn provide_for_trial(trial: &str) -> Result<PathBuf> {
+    let (needs, packages): (&[Need], &[&str]) = match trial {
+        "quickstart" => (&[DEBOOTSTRAP], &[]),
+        "upgrade" => (&[JQ], &[]),
+        "compose" => (CONTAINERS, &["docker-compose"]),
+        "kubernetes" => (CONTAINERS, KUBERNETES),
+        _ => bail!("the trials are quickstart, upgrade, compose and kubernetes"),
+    };
+    install_with_program(&[HOSTS, IMAGE, needs])?;
+    let folder = Path::new(TOOLS_FOLDER).join(trial);
+    if !packages.is_empty() && !folder.exists() {
+        create_conda_environment(&folder, packages)?;
+    }
+    Ok(std::path::absolute(folder.join("bin"))?)
+}
+
+/// What the image is built with.
+pub fn install_for_image() -> Result<()> {
+    version_of("micromamba").context("the image's servers come from conda-forge, and `micromamba` is not on PATH")?;
+    install_all(&[IMAGE])
 }
 
 /// Where the database servers of the tests are installed. Root's servers run as other users, who may be unable to enter the checkout.

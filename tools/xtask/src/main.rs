@@ -3,7 +3,9 @@
 mod arrows;
 mod bench_redo;
 mod bindings;
+mod book;
 mod build;
+mod check;
 mod circles;
 mod dependencies;
 mod examples;
@@ -70,7 +72,13 @@ usage: cargo xtask COMMAND
   examples       build the program, then run the example applications on a temporary cluster, each with a failover
                  (--only NAME; --crash: kill the writer instead)
   dist           the fully optimized program for all versions of PostgreSQL, into target/dist
-  package        the Debian package of that program, into target/debian
+  package        the Debian package and the portable archive of that program, into target/debian
+  image          the same, and the OCI image (as root)
+  manual         the manual as a searchable site, into target/manual/book
+  release        `cargo deny`, which gets the options, then all of these and the Helm chart, with checksums and bills of materials,
+                 into target/borealis-VERSION (as root)
+  trial NAME     run the files of that release as root: quickstart (in fresh Debian 12 and 13 trees), upgrade (from the program in
+                 PREVIOUS), compose or kubernetes
   fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; it takes hours)
 
 oracle, regression, chaos and soak do the like for MariaDB if `--engine mariadb` comes first (--help behind that tells more)";
@@ -81,7 +89,7 @@ fn main() -> Result<()> {
     match words.as_slice() {
         ["dependencies"] => dependencies::install(),
         ["build"] => build::workspace(),
-        ["check"] => steps::check(),
+        ["check"] => check::all(),
         ["bindings", "--check", folders @ ..] => bindings::check(folders),
         ["bindings", folders @ ..] => bindings::generate(folders),
         ["tidy"] => tidy::check(),
@@ -139,6 +147,10 @@ fn main() -> Result<()> {
         ["examples", options @ ..] => examples::run(options),
         ["dist"] => package::build().map(|program| println!("{program}")),
         ["package"] => package::make(),
+        ["image"] => package::image(),
+        ["manual"] => book::build().map(|site| println!("{site}/index.html")),
+        ["release", options @ ..] => package::release(options),
+        ["trial", name] => package::try_release(name),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),
     }

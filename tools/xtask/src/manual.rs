@@ -85,7 +85,7 @@ pub fn check(broken: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-fn read(path: &Path) -> Result<String> {
+pub fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
@@ -104,7 +104,7 @@ fn roots() -> Result<Vec<PathBuf>> {
 }
 
 /// Collects the pages and sources below a directory, if it exists.
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
+pub fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Ok(());
     };
@@ -224,7 +224,7 @@ fn check_comments(source: &Path, text: &str, broken: &mut Vec<String>) {
 }
 
 /// Lines outside of code blocks, with their numbers.
-fn prose(text: &str) -> impl Iterator<Item = (&str, usize)> {
+pub fn prose(text: &str) -> impl Iterator<Item = (&str, usize)> {
     let mut is_code = false;
     text.lines().zip(1..).filter(move |(line, _)| {
         let is_fence = line.trim_start().starts_with("```");
@@ -234,7 +234,7 @@ fn prose(text: &str) -> impl Iterator<Item = (&str, usize)> {
 }
 
 /// Targets of a line's links into the repository.
-fn links(line: &str) -> impl Iterator<Item = &str> {
+pub fn links(line: &str) -> impl Iterator<Item = &str> {
     let targets = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     targets.filter(|target| !target.contains("://"))
 }
@@ -266,7 +266,7 @@ fn is_file_name(name: &str) -> bool {
 }
 
 /// A path without `..`.
-fn plain(path: &Path) -> PathBuf {
+pub fn plain(path: &Path) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in path.components() {
         match part {

@@ -7,8 +7,6 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{bindings, tidy};
-
 /// The crate whose JavaScript is linted and type-checked.
 pub const CONSOLE: &str = "crates/api/console";
 /// Cargo's arguments for the lints.
@@ -53,23 +51,6 @@ pub fn output_of(command: &mut Command) -> Result<String> {
     let output = output.with_context(|| format!("start {command:?}"))?;
     ensure!(output.status.success(), "{command:?} failed ({})", output.status);
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// Cheapest first: layout, formatting, lints.
-pub fn check() -> Result<()> {
-    check_layout()?;
-    run(&[], "cargo", &Vec::from_iter(CLIPPY.split(' ')))
-}
-
-/// The part of [`check`] that compiles nothing.
-pub fn check_layout() -> Result<()> {
-    tidy::check()?;
-    bindings::check(&[])?;
-    run(&[], "cargo", &["fmt", "--all", "--check"])?;
-    python(&["-m", "ruff", "format", "--check", "--quiet"])?;
-    python(&["-m", "ruff", "check", "--quiet"])?;
-    python(&["-m", "mypy"])?;
-    run(&[], "npm", &["run", "--silent", "--prefix", CONSOLE, "check"])
 }
 
 /// Writes what is made from the code in the operator's page of metrics anew.

@@ -41,7 +41,7 @@ pub fn run(options: &Options) -> Result<()> {
         dependencies::install_for_long_tests()?;
     }
     if options.is_everything() {
-        steps::check_layout()?;
+        crate::check::without_compiling()?;
     }
     let versions = Versions::provide(is_long)?;
     let mut plan = plan::make(options, &programs::build(&versions)?, &versions)?;

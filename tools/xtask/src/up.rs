@@ -39,7 +39,11 @@ pub fn run(options: &[&str]) -> Result<()> {
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
     if let Some(environment) = conda_client {
         let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
-        steps::run(&environment, &steps::program("borealis"), &["engine", "install", "mysql"])?;
+        steps::run(
+            &environment,
+            &steps::program("borealis"),
+            &["engine", "install", "mysql"],
+        )?;
     }
     steps::built("borealis", &[&["up"], options].concat())?;
     let built = fs::canonicalize(steps::program("borealis")).context("find the program that was built")?;

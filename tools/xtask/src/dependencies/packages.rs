@@ -71,6 +71,7 @@ pub const TESTS: &[Need] = &[
         package: "sqlsmith",
     },
     SHLIBDEPS,
+    JQ,
     Need {
         what: "wal2json, for the tests of logical replication",
         files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
@@ -169,13 +170,76 @@ const SHLIBDEPS: Need = Need {
     package: "dpkg-dev",
 };
 
+pub const DEBOOTSTRAP: Need = Need {
+    what: "debootstrap, which makes fresh Debian trees",
+    files: &["/usr/sbin/debootstrap"],
+    package: "debootstrap",
+};
+
+pub const JQ: Need = Need {
+    what: "jq, for the scripts of the image",
+    files: &["/usr/bin/jq"],
+    package: "jq",
+};
+
+/// What `image` needs beside.
+pub const IMAGE: &[Need] = &[
+    DEBOOTSTRAP,
+    Need {
+        what: "Buildah, which builds the image",
+        files: &["/usr/bin/buildah"],
+        package: "buildah",
+    },
+];
+
+/// What runs the image in the trials of a release.
+pub const CONTAINERS: &[Need] = &[
+    Need {
+        what: "Podman, below Compose",
+        files: &["/usr/bin/podman"],
+        package: "podman",
+    },
+    Need {
+        what: "Podman's networks",
+        files: &["/usr/lib/podman/netavark"],
+        package: "netavark",
+    },
+    Need {
+        what: "Podman's DNS server",
+        files: &["/usr/lib/podman/aardvark-dns"],
+        package: "aardvark-dns",
+    },
+    Need {
+        what: "containerd, below Kubernetes",
+        files: &["/usr/bin/containerd"],
+        package: "containerd",
+    },
+    Need {
+        what: "the pods' network",
+        files: &["/usr/lib/cni/bridge"],
+        package: "containernetworking-plugins",
+    },
+    Need {
+        what: "iptables",
+        files: &["/usr/sbin/iptables"],
+        package: "iptables",
+    },
+    JQ,
+];
+
+/// conda-forge's packages for the trial in Kubernetes.
+pub const KUBERNETES: &[&str] = &[
+    "kubernetes-server=1.34",
+    "kubernetes-node=1.34",
+    "kubernetes-client=1.34",
+    "kubernetes-helm",
+    "coredns",
+    "minio-server",
+];
+
 /// What `fresh` needs beside.
 pub const FRESH: &[Need] = &[
-    Need {
-        what: "debootstrap, which makes fresh Debian trees",
-        files: &["/usr/sbin/debootstrap"],
-        package: "debootstrap",
-    },
+    DEBOOTSTRAP,
     Need {
         what: "mkfs.ext4, which makes a disk of such a tree",
         files: &["/usr/sbin/mkfs.ext4"],
