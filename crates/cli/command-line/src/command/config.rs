@@ -14,7 +14,7 @@ use crate::owner::continue_as_owner;
 use crate::session::Session;
 
 const EXAMPLES: &str = "\
-The database engine's own settings are in DIR/postgresql.conf or DIR/mariadb.cnf. `borealis up --port` changes the port, and
+The database engine's own settings are in DIR/postgresql.conf, mariadb.cnf or mysql.cnf. `borealis up --port` changes the port, and
 `borealis reader` the number of readers. Most settings can also be changed while the directory is down.
 
 Examples:
