@@ -19,7 +19,7 @@ lacks='
         else empty end),
     (.metadata_hosts // {} | select($own.name and .[$own.name] != true and ($strict or any(.[]))) |
         "this host has no vote in the metadata store"),
-    (.instances[] | select($strict and .host == $own.name and (.state | IN("starting", "waiting-for-quorum"))) | "\(.name) is \(.state)")
+    (.instances[] | select($strict and .host == $own.name and .failure == null and (.state | IN("starting", "waiting-for-quorum"))) | "\(.name) is \(.state)")
 '
 
 check() {

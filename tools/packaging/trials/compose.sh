@@ -50,5 +50,5 @@ compose down
 compose up --detach --wait
 await is_redundant
 check_ledger
-compose exec -T zone-a borealis status
+compose exec -T zone-a borealis host list
 step "the trial has passed"

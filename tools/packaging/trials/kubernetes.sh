@@ -80,10 +80,9 @@ kubectl uncordon node-3
 check
 
 step "the first pod loses its volume"
-node=$(kubectl get pod db-0 --output 'jsonpath={.spec.nodeName}')
+add_volume "$(kubectl get pod db-0 --output 'jsonpath={.spec.nodeName}')"
 kubectl delete pvc data-db-0 --wait=false
 kubectl delete pod db-0 --grace-period 1
-add_volume "$node"
 check
 
 step "the release is removed and installed again, and all pods get new addresses"
@@ -91,5 +90,5 @@ helm uninstall db --wait --cascade foreground
 helm install db "${chart[@]}" --wait >/dev/null
 check
 borealis backup now
-borealis status
+borealis host list
 step "the trial has passed"

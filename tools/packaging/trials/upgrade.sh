@@ -90,5 +90,5 @@ on 1 global switchover eu
 has_checksum 4
 on 4 global switchover us
 check_ledger
-on 1 status
+on 1 global
 step "the trial has passed"

@@ -54,14 +54,15 @@ configure_backup() {
 configure allow "$CHART_ALLOW" borealis restart api
 configure api-remote on borealis restart api
 
-# A pod's readiness waits for no other service, except during the first start of the cluster.
+# Once the cluster has its token, no pod's readiness waits for the backup store or for Kubernetes.
 [ ! -s "$BOREALIS_JOIN_TOKEN_FILE" ] || touch /tmp/configured
 
 if [ "$POD" = "$BOREALIS_FIRST_HOST" ]; then
-    has_token=$(request join | jq '.data.token != null')
-    $has_token || store join '{token}' borealis host invite --reusable
     store superuser '{username: (.url | capture("//(?<name>[^:]*)").name), password}' borealis connection-string
     store_metrics_key
     configure_backup
+    # The token comes last, so that an installation does not succeed without its backup.
+    has_token=$(request join | jq '.data.token != null')
+    $has_token || store join '{token}' borealis host invite --reusable
 fi
 touch /tmp/configured
