@@ -21,8 +21,9 @@ use crate::kv::{Snapshot, Store};
 
 /// How long one call writes to etcd.
 const STEP_TIME: Duration = Duration::from_secs(1);
-/// The size of a transaction that fills the WAL file, which has 64 MB.
-const PADDING_BYTES: usize = 128 << 10;
+/// The size of a transaction that fills the WAL file, which has 64 MB. etcd keeps up to 6,000 entries in memory whatever their size, so
+/// repeated purges can hold that many times this size.
+const PADDING_BYTES: usize = 16 << 10;
 
 /// What the host has done so far. A new member begins again, because the leader may have sent it the old log.
 #[derive(Default, Serialize, Deserialize)]
