@@ -1,7 +1,7 @@
 //! A real S3 server on loopback, and a relay in front of it that is slow or fails.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +18,8 @@ use crate::{Cluster, Ports, SOON};
 pub const KEY: &str = "borealis-tests";
 /// Its secret.
 pub const SECRET: &str = "a/secret+of=the-tests";
+/// MinIO answers a request for this path with status 200 once it is ready.
+pub const MINIO_READINESS: &str = "/minio/health/cluster";
 
 /// The server, as long as this is there.
 pub struct Server {
@@ -25,7 +27,7 @@ pub struct Server {
     address: String,
     /// A path, and the status of its response once the server is ready.
     readiness: (&'static str, u16),
-    _ports: Ports,
+    _ports: Option<Ports>,
 }
 
 impl Server {
@@ -37,20 +39,25 @@ impl Server {
         let (ports, mut command) = (Ports::take(), Command::new(program("s3s-fs")));
         command.args(["--host", "127.0.0.1", "--port", &ports.endpoint().to_string()]);
         command.args(["--access-key", KEY, "--secret-key", SECRET]);
-        Server::spawn(command, folder, ports, ("/backups", 403))
+        Server::spawn(command, folder, loopback(&ports), Some(ports), ("/backups", 403))
             .context("start s3s-fs: `make dependencies` installs it")
     }
 
     /// The same with MinIO. Benchmarks need it, because `s3s-fs` is built without optimisation.
     pub fn start_minio(folder: &Path) -> Result<Server> {
-        let (ports, mut command) = (Ports::take(), Command::new(program("minio")));
+        let ports = Ports::take();
+        Server::spawn_minio(folder, loopback(&ports), Some(ports))
+    }
+
+    /// MinIO at an address of a private network. The caller waits until it answers [`MINIO_READINESS`].
+    pub fn start_minio_at(folder: &Path, address: SocketAddr) -> Result<Server> {
+        Server::spawn_minio(folder, address, None)
+    }
+
+    fn spawn_minio(folder: &Path, address: SocketAddr, ports: Option<Ports>) -> Result<Server> {
+        let mut command = Command::new(program("minio"));
         command
-            .args([
-                "server",
-                "--quiet",
-                "--address",
-                &format!("127.0.0.1:{}", ports.endpoint()),
-            ])
+            .args(["server", "--quiet", "--address", &address.to_string()])
             .env("HOME", folder)
             .envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)])
             .envs([
@@ -58,14 +65,20 @@ impl Server {
                 ("MINIO_BROWSER", "off"),
                 ("MINIO_CALLHOME_ENABLE", "off"),
             ]);
-        Server::spawn(command, folder, ports, ("/minio/health/cluster", 200)).context("start minio: put it on PATH")
+        Server::spawn(command, folder, address, ports, (MINIO_READINESS, 200)).context("start minio: put it on PATH")
     }
 
-    fn spawn(mut command: Command, folder: &Path, ports: Ports, readiness: (&'static str, u16)) -> Result<Server> {
+    fn spawn(
+        mut command: Command,
+        folder: &Path,
+        address: SocketAddr,
+        ports: Option<Ports>,
+        readiness: (&'static str, u16),
+    ) -> Result<Server> {
         std::fs::create_dir_all(folder.join("data/backups"))?;
         Ok(Server {
             process: command.arg(folder.join("data")).stdout(Stdio::null()).spawn()?,
-            address: format!("127.0.0.1:{}", ports.endpoint()),
+            address: address.to_string(),
             readiness,
             _ports: ports,
         })
@@ -108,6 +121,10 @@ impl Server {
             ..Access::default()
         }
     }
+}
+
+fn loopback(ports: &Ports) -> SocketAddr {
+    ([127, 0, 0, 1], ports.endpoint()).into()
 }
 
 /// The program that `cargo xtask` has installed, or else the one on `PATH`.

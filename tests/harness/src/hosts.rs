@@ -23,7 +23,7 @@ mod wan;
 
 pub use clients::{Account, Connection, PORT};
 pub use host::{DIRECTORY, DISK, Host};
-pub use isolation::{isolated, isolated_program};
+pub use isolation::{isolated, isolated_program, isolated_program_with_logs};
 pub use ledger::Ledger;
 pub use lists::Lists;
 pub use membership::Invitation;

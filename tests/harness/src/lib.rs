@@ -35,6 +35,7 @@ mod wraparound;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -84,8 +85,22 @@ pub struct Cluster {
     has_no_reader: bool,
 }
 
-/// The `borealis` program of this build.
+static CHOSEN_PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+
+/// Makes this process test another `borealis` program, such as the installed one.
+pub fn choose_program(path: &Path) -> Result<()> {
+    let path = std::fs::canonicalize(path).with_context(|| format!("find {}", path.display()))?;
+    match CHOSEN_PROGRAM.set(path) {
+        Ok(()) => Ok(()),
+        Err(path) => bail!("another program was chosen before {}", path.display()),
+    }
+}
+
+/// The `borealis` program under test: that of this build, unless another one was chosen.
 pub fn program() -> PathBuf {
+    if let Some(chosen) = CHOSEN_PROGRAM.get() {
+        return chosen.clone();
+    }
     let own = std::env::current_exe().expect("a program knows its own file");
     let folder = own.parent().expect("a file is in a folder");
     // Tests are in target/release/deps, programs in target/release.

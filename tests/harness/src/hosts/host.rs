@@ -114,6 +114,15 @@ impl Host {
         self.disk().join("borealis")
     }
 
+    /// Its `/proc`, as the scenario sees it. The process IDs in it are the host's own. `None` means that it is not running.
+    pub fn proc_folder(&self) -> Option<PathBuf> {
+        let state = self.state();
+        state
+            .init
+            .as_ref()
+            .map(|(_, pid)| format!("/proc/{pid}/root/proc").into())
+    }
+
     /// A folder on its disk whose files are kept if the scenario fails.
     pub fn log_folder(&self) -> Result<PathBuf> {
         let folder = self.disk().join("log");

@@ -32,16 +32,25 @@ pub fn isolated(scenario: impl FnOnce(&Network) -> Result<()>) -> Result<()> {
     let path = std::any::type_name_of_val(&scenario).split_once("::");
     let test = path.context("a path in a crate")?.1.trim_end_matches("::{{closure}}");
     let arguments = ["--exact", test, "--include-ignored", "--nocapture"];
-    run_again(&test.replace("::", "-"), arguments, Stdio::null())
+    run_again(&test.replace("::", "-"), None, arguments, Stdio::null())
 }
 
 /// The same for a program that is not a test. It is started again with the same arguments.
 pub fn isolated_program(name: &str, scenario: impl FnOnce(&Network) -> Result<()>) -> Result<()> {
+    isolated_program_with_logs(name, None, scenario)
+}
+
+/// The same, with the folder in which the hosts' logs are kept after a failure. That folder is removed after a success.
+pub fn isolated_program_with_logs(
+    name: &str,
+    logs: Option<&Path>,
+    scenario: impl FnOnce(&Network) -> Result<()>,
+) -> Result<()> {
     if let Some(root) = std::env::var_os(ROOT_VARIABLE) {
         return run_inside(Path::new(&root), scenario);
     }
     check_privileges()?;
-    run_again(name, std::env::args_os().skip(1), Stdio::inherit())
+    run_again(name, logs, std::env::args_os().skip(1), Stdio::inherit())
 }
 
 fn check_privileges() -> Result<()> {
@@ -60,11 +69,17 @@ fn in_namespaces(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-fn run_again(name: &str, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>, output: Stdio) -> Result<()> {
+fn run_again(
+    name: &str,
+    logs: Option<&Path>,
+    arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
+    output: Stdio,
+) -> Result<()> {
     let root = new_directory("hosts");
-    let logs = match std::env::var_os(test_support::LOGS_VARIABLE) {
-        Some(folder) => std::path::absolute(PathBuf::from(folder).join(name))?,
-        None => root.with_extension("logs"),
+    let logs = match (logs, std::env::var_os(test_support::LOGS_VARIABLE)) {
+        (Some(logs), _) => std::path::absolute(logs)?,
+        (None, Some(folder)) => std::path::absolute(PathBuf::from(folder).join(name))?,
+        (None, None) => root.with_extension("logs"),
     };
     // In a process group of its own, it survives a signal to the test's group.
     let mut cleanup = Command::new("sh")

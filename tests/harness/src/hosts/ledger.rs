@@ -22,6 +22,10 @@ pub struct Ledger {
 #[derive(Default)]
 struct Record {
     is_stopped: bool,
+    /// Each client rests this long after an insert.
+    pause: Duration,
+    /// The rows below this ID were checked and deleted.
+    first_id: u64,
     next_id: u64,
     acknowledged: BTreeSet<u64>,
     failed: BTreeSet<u64>,
@@ -32,11 +36,23 @@ struct Record {
 impl Ledger {
     /// Creates the table `ledger.entry`, and starts the clients. They spread over the hosts again whenever one is added.
     pub fn start(network: &Network, clients_count: usize) -> Result<Ledger> {
+        Ledger::start_paced(
+            network,
+            clients_count,
+            test_support::scaled(PAUSE, Duration::from_millis(2)),
+        )
+    }
+
+    /// The same with clients that rest for `pause` after each insert.
+    pub fn start_paced(network: &Network, clients_count: usize, pause: Duration) -> Result<Ledger> {
         network.sql(
             "CREATE SCHEMA IF NOT EXISTS ledger; DROP TABLE IF EXISTS ledger.entry;
              CREATE TABLE ledger.entry (id bigint PRIMARY KEY, filler text)",
         )?;
-        let record = Arc::<Mutex<Record>>::default();
+        let record = Arc::new(Mutex::new(Record {
+            pause,
+            ..Record::default()
+        }));
         let start = |number| {
             let (network, record) = (network.clone(), record.clone());
             std::thread::spawn(move || roaming::run(&network, number, &*record))
@@ -76,6 +92,20 @@ impl Ledger {
         locked(&self.record).acknowledged.clone()
     }
 
+    /// Checks the rows while the clients run, and then deletes all but the newest `kept_count`, so that the table stays small.
+    pub fn check_and_trim(&self, network: &Network, kept_count: u64) -> Result<()> {
+        let acknowledged = self.acknowledged();
+        self.check(network, &acknowledged)?;
+        let first_id = acknowledged.last().map_or(0, |last| last.saturating_sub(kept_count));
+        let mut record = locked(&self.record);
+        record.first_id = first_id;
+        record.acknowledged.retain(|id| first_id <= *id);
+        drop(record);
+        network
+            .sql(&format!("DELETE FROM ledger.entry WHERE id < {first_id}"))
+            .map(drop)
+    }
+
     /// Stops the clients, and waits for their last statements.
     pub fn stop(&mut self) -> Result<()> {
         locked(&self.record).is_stopped = true;
@@ -88,6 +118,12 @@ impl Ledger {
     /// Stops the clients, and checks that every acknowledged row exists and no row that was reported as failed does.
     pub fn settle(mut self, network: &Network) -> Result<()> {
         self.stop()?;
+        let acknowledged = self.acknowledged();
+        eprintln!("ledger: {} acknowledged, {:?}", acknowledged.len(), self.troubles());
+        self.check(network, &acknowledged)
+    }
+
+    fn check(&self, network: &Network, acknowledged: &BTreeSet<u64>) -> Result<()> {
         let mut rows = String::new();
         network.wait_for("the rows of the ledger", || {
             rows = network.sql("SELECT id FROM ledger.entry")?;
@@ -95,19 +131,14 @@ impl Ledger {
         })?;
         let present = rows.lines().map(str::parse).collect::<Result<_, _>>()?;
         let record = locked(&self.record);
-        eprintln!(
-            "ledger: {} acknowledged, {:?}",
-            record.acknowledged.len(),
-            record.troubles
-        );
-        let missing = Vec::from_iter(record.acknowledged.difference(&present).take(10));
+        let missing = Vec::from_iter(acknowledged.difference(&present).take(10));
         ensure!(missing.is_empty(), "acknowledged rows are missing: {missing:?}");
         let unexpected = Vec::from_iter(record.failed.intersection(&present).take(10));
         ensure!(
             unexpected.is_empty(),
             "rows that were reported as failed exist: {unexpected:?}"
         );
-        ensure!(!record.acknowledged.is_empty(), "no commit was acknowledged");
+        ensure!(!acknowledged.is_empty(), "no commit was acknowledged");
         Ok(())
     }
 }
@@ -128,7 +159,10 @@ impl Record {
     /// Returns the error if it has ended the connection.
     fn finish(&mut self, id: u64, outcome: Result<String>) -> Result<()> {
         let Err(error) = outcome else {
-            self.acknowledged.insert(id);
+            // The row of a client that was held up may have been deleted already.
+            if self.first_id <= id {
+                self.acknowledged.insert(id);
+            }
             return Ok(());
         };
         match Verdict::of(&error) {
@@ -154,7 +188,8 @@ impl Work for Mutex<Record> {
         let id = locked(self).begin();
         let outcome = connection.sql(&format!("INSERT INTO ledger.entry VALUES ({id}, repeat('x', 100))"));
         locked(self).finish(id, outcome)?;
-        std::thread::sleep(test_support::scaled(PAUSE, Duration::from_millis(2)));
+        let pause = locked(self).pause;
+        std::thread::sleep(pause);
         Ok(())
     }
 

@@ -102,6 +102,11 @@ impl Network {
         endpoints
     }
 
+    /// The address at which the hosts reach a server that the scenario itself has started.
+    pub fn scenario_address(&self) -> IpAddr {
+        lan::ipv4(lan::CLIENTS)
+    }
+
     /// A folder that the scenario and all hosts see under the same path.
     pub fn shared_folder(&self) -> &Path {
         &self.lan.shared_folder
