@@ -1,0 +1,1 @@
+"""A forum that keeps only its newest posts."""

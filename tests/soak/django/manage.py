@@ -1,0 +1,8 @@
+"""Django's management commands for the forum."""
+
+import os
+
+from django.core.management import execute_from_command_line
+
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "forum.settings")
+execute_from_command_line()
