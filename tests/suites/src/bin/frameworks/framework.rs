@@ -87,6 +87,9 @@ impl Framework {
                     "ALTER DATABASE test SET default_text_search_config = 'pg_catalog.english'",
                 ),
                 ("test", "CREATE SCHEMA test_schema; CREATE SCHEMA test_schema_2"),
+                ("test", "CREATE EXTENSION hstore; CREATE EXTENSION citext"),
+                // The tests name this collation, and the machine may not have its locale.
+                ("test", r#"CREATE COLLATION IF NOT EXISTS "en_US" FROM "C""#),
             ],
             (Framework::Sqlalchemy, Engine::Mysql) => &[
                 (
@@ -107,20 +110,26 @@ impl Framework {
         }
     }
 
-    /// The arguments of Python that run a chunk at the top of the source tree. `authority` is `USER:PASSWORD@HOST:PORT`.
-    pub fn arguments(self, engine: Engine, authority: &str, chunk: &str) -> Vec<String> {
+    /// The arguments of Python that run a chunk of the source `tree`. `authority` is `USER:PASSWORD@HOST:PORT`.
+    pub fn arguments(self, engine: Engine, authority: &str, tree: &Path, chunk: &str) -> Vec<String> {
+        let in_tree = |path| tree.join(path).display().to_string();
         let url = match engine {
             Engine::Postgresql => format!("postgresql+psycopg://{authority}/test"),
             Engine::Mysql => format!("mysql+mysqldb://{authority}/test?charset=utf8mb4"),
         };
         let words: &[&[&str]] = match self {
             Framework::Sqlalchemy => &[
-                &["-m", "pytest", chunk, "--dburi", &url, "--maxfail=0"],
+                &["-m", "pytest", &in_tree(chunk), "--dburi", &url, "--maxfail=0"],
                 &["-p", "pytest_outcomes", "-p", "no:cacheprovider"],
                 &["-m", SQLALCHEMY_MARKERS, "-k", SQLALCHEMY_KEYWORDS],
             ],
             Framework::Django => &[
-                &["tests/runtests.py", chunk, "--settings=django_settings", "--noinput"],
+                &[
+                    &in_tree("tests/runtests.py"),
+                    chunk,
+                    "--settings=django_settings",
+                    "--noinput",
+                ],
                 &["--parallel=1", "--verbosity=2", "--exclude-tag=selenium"],
             ],
         };

@@ -34,11 +34,10 @@ impl Packages {
         })
     }
 
-    /// Python at the top of the source tree. It inherits no variable that could redirect a driver or select other tests.
+    /// The environment's Python. It inherits no variable that could redirect a driver or select other tests.
     pub fn python(&self) -> Result<Command> {
         let mut command = Command::new(&self.python);
         command
-            .current_dir(&self.tree)
             .env_clear()
             .env("PATH", "/usr/bin:/bin")
             .env("LANG", "C.UTF-8")

@@ -1,12 +1,14 @@
-//! Runs one framework's tests on one engine. The stock server and the clusters work through the chunks at the same time.
+//! Runs one framework's tests on one engine. The servers work at the same time, and the clusters take each chunk after the stock server.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use stock_postgresql::Scratch;
 
 use crate::packages::Packages;
 use crate::results::{self, Chunk, Outcome, Results, Test};
@@ -67,15 +69,16 @@ impl<'a> Suite<'a> {
     /// Runs the chunks that have no result yet, and starts none after the deadline.
     pub fn run(&self, deadline: Option<Instant>) -> Result<()> {
         println!("{}:", self.title);
-        let sides = [&[Side::Stock], self.engine.clusters()].concat();
         let failed_count = std::thread::scope(|scope| {
-            let threads = Vec::from_iter(sides.iter().map(|&side| {
-                scope.spawn(move || {
-                    // The error is printed at once, because the other servers may continue for an hour.
-                    self.run_side(side, deadline)
-                        .inspect_err(|error| eprintln!("{}: {error:#}", side.name()))
-                })
-            }));
+            let (mut threads, mut senders) = (Vec::new(), Vec::new());
+            for &side in self.engine.clusters() {
+                let (sender, chunks) = channel();
+                senders.push(sender);
+                threads.push(scope.spawn(move || self.run_side(side, chunks, deadline, |_| ())));
+            }
+            // A cluster that has stopped with an error gets no further chunks.
+            let pass_on = move |chunk| senders.retain(|sender| sender.send(chunk).is_ok());
+            threads.push(scope.spawn(move || self.run_side(Side::Stock, &self.chunks, deadline, pass_on)));
             let ends = threads.into_iter().map(|thread| thread.join());
             ends.filter(|end| !matches!(end, Ok(Ok(())))).count()
         });
@@ -83,25 +86,38 @@ impl<'a> Suite<'a> {
         Ok(())
     }
 
-    /// A server starts only if a chunk needs it.
-    fn run_side(&self, side: Side, deadline: Option<Instant>) -> Result<()> {
-        fs::create_dir_all(self.results.folder.join(side.name()))?;
+    /// Calls `pass_on` with each chunk that has a result. The server starts only if a chunk needs it.
+    fn run_side<'c>(
+        &self,
+        side: Side,
+        chunks: impl IntoIterator<Item = &'c String>,
+        deadline: Option<Instant>,
+        mut pass_on: impl FnMut(&'c String),
+    ) -> Result<()> {
         let mut running = None;
-        for chunk in &self.chunks {
-            if self.results.load(side, chunk)?.is_some() || self.has_no_tests(chunk)? {
-                continue;
-            }
+        for chunk in chunks {
             if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
                 break;
             }
-            let server = match &running {
-                Some(server) => server,
-                None => running.insert(self.start(side)?),
-            };
-            let result = self.run_chunk(server, side, chunk).context(chunk.clone());
-            result.inspect_err(|_| server.keep())?;
+            // The other servers may continue for long, and a server with a crash in its log panics when it is dropped.
+            self.run_if_missing(&mut running, side, chunk).inspect_err(|error| {
+                eprintln!("{}: {chunk}: {error:#}", side.name());
+                running.iter().for_each(Server::keep);
+            })?;
+            pass_on(chunk);
         }
         Ok(())
+    }
+
+    fn run_if_missing(&self, running: &mut Option<Server>, side: Side, chunk: &str) -> Result<()> {
+        if self.results.load(side, chunk)?.is_some() || self.has_no_tests(chunk)? {
+            return Ok(());
+        }
+        let server = match running {
+            Some(server) => server,
+            None => running.insert(self.start(side)?),
+        };
+        self.run_chunk(server, side, chunk)
     }
 
     /// Whether the stock server's result shows that a chunk has no database tests.
@@ -111,6 +127,7 @@ impl<'a> Suite<'a> {
     }
 
     fn start(&self, side: Side) -> Result<Server> {
+        fs::create_dir_all(self.results.folder.join(side.name()))?;
         let server = Server::start(self.engine, side)?;
         for database in self.packages.framework.databases() {
             server.create_database(database)?;
@@ -136,11 +153,7 @@ impl<'a> Suite<'a> {
         if side != Side::Stock || result.errors.is_empty() {
             self.results.store(side, chunk, &result)?;
         }
-        if !result.errors.is_empty() {
-            // A server with a crash in its log panics when it is dropped, which would discard the returned error.
-            eprintln!("{}: {chunk}: {}", side.name(), result.errors.join("\n"));
-            bail!("the server is not used for further chunks");
-        }
+        ensure!(result.errors.is_empty(), "{}", result.errors.join("\n"));
         let failed = result.tests.values().filter(|test| test.outcome == Outcome::Failed);
         println!(
             "  {:<8}{chunk}: {} tests, {} failed, {} s",
@@ -160,9 +173,12 @@ impl<'a> Suite<'a> {
         let [log, outcomes] = ["log", "outcomes"].map(|extension| self.results.path(side, chunk, extension));
         results::remove_if_present(&outcomes)?;
         let output = File::create(&log).with_context(|| format!("create {}", log.display()))?;
+        // Some tests create files in the current directory, and the other servers may be running the same tests.
+        let scratch = Scratch::new(&format!("frameworks-files-{}", side.name()));
         let mut python = self.packages.python()?;
         python
-            .args(framework.arguments(self.engine, &server.authority(), chunk))
+            .args(framework.arguments(self.engine, &server.authority(), &self.packages.tree, chunk))
+            .current_dir(scratch.folder())
             .env("FRAMEWORKS_URL", server.url())
             .env("FRAMEWORKS_OUTCOMES", &outcomes)
             .stdin(Stdio::null())
