@@ -5,7 +5,7 @@
 //! steady state. The workloads delete as much as they insert, so growth means a leak.
 //!
 //! A leak cannot show in a process that keeps restarting. One host is therefore spared: it never dies, and its daemons are never
-//! killed. The last 40% of the run also spare the writer, and clients may see no error then.
+//! killed. The last 40% of the run also spare the writer, and clients must see no error then.
 //!
 //! Invariant: every process runs in the private namespaces of `harness::hosts`, which no packet can leave.
 

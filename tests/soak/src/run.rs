@@ -1,5 +1,6 @@
 //! The course of a run: the setup, the two phases of events, the final checks and the report.
 
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ use crate::workloads::Workloads;
 use crate::{command, ending, sampler};
 
 const WRITER_IDENTITY: &str = "SELECT pg_postmaster_start_time()";
+/// Clients give up a connection to a dead host after 10 s, so the last fault can cause errors for this long.
+const LATE_ERRORS: Duration = Duration::from_secs(12);
 
 struct Run<'a> {
     plan: Plan,
@@ -93,10 +96,13 @@ impl<'a> Run<'a> {
 
     fn complete(mut self) -> Result<()> {
         let mut sampler = sampler::start(&self.site, &self.workloads.meters, self.journal, &self.report.samples)?;
-        let outcome = self.run_phases(&mut sampler);
-        outcome.and(sampler.stop())?;
-        self.maintenance.remove_clone(&self.site, &self.site.spared)?;
-        self.maintenance.finish_rotation(&self.site)?;
+        let outcome = self.run_phases(&mut sampler).and(sampler.stop());
+        // The bucket and the subscriber end with the run, so a later status would report their absence instead of a failure's cause.
+        let status = self
+            .site
+            .describe()
+            .and_then(|text| Ok(self.journal.create_file("status.txt")?.write_all(text.as_bytes())?));
+        outcome.and(status)?;
         for meter in &self.workloads.meters {
             let (name, successes, errors) = (meter.name, meter.successes_count(), meter.errors_count());
             self.journal.event(format_args!(
@@ -123,8 +129,9 @@ impl<'a> Run<'a> {
             sampler,
         )?;
 
+        std::thread::sleep(LATE_ERRORS);
         self.journal
-            .event("from now on the writer must keep running, and clients may see no error")?;
+            .event("from now on the writer must keep running, and clients must see no error")?;
         self.report.one_writer_since = Some(self.journal.now());
         let (writer, errors_count) = (self.site.writer.sql(WRITER_IDENTITY)?, self.workloads.errors_count());
         let end = self.journal.now() + self.plan.length_of(Phase::OneWriter);
@@ -145,7 +152,9 @@ impl<'a> Run<'a> {
         let restarted = spared.iter().filter(|daemon| !survivors.contains(daemon));
         failures.extend(restarted.map(|(name, _)| format!("{name} of the spared host has restarted")));
         self.report.failures.extend(failures);
-        Ok(())
+
+        self.maintenance.remove_clone(&self.site, &self.site.spared)?;
+        self.maintenance.finish_rotation(&self.site).map(drop)
     }
 
     /// The names and process IDs of those that must last. Instances and the backup process follow the writer's failovers.

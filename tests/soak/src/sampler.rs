@@ -87,7 +87,11 @@ pub fn start(site: &Site, meters: &[Meter], journal: &Journal, samples: &Samples
     Ok(Worker::spawn("the sampler", PERIOD, move || {
         let (time, mut values) = (journal.now(), Values::from_iter(meters.iter().flat_map(of_workload)));
         for (name, host) in &hosts {
-            values.extend(of_daemons(name, host).with_context(|| format!("the daemons of {name}"))?);
+            let (before, daemons) = (host.proc_folder(), of_daemons(name, host));
+            // Whatever was read from a host that has died meanwhile is incomplete, and may be an error.
+            if host.proc_folder() == before {
+                values.extend(daemons.with_context(|| format!("the daemons of {name}"))?);
+            }
             values.extend(of_disk(name, host)?);
         }
         values.push(of_bucket(&bucket)?);

@@ -7,13 +7,14 @@ use chaos::random::Random;
 use harness::hosts::{DISK, Host, Network};
 
 use crate::bucket::{self, Bucket};
-use crate::command::{borealis, borealis_json};
+use crate::command::{borealis, borealis_json, output_within};
 use crate::database::Database;
 
 /// The name of every clone.
 pub const CLONE: &str = "staging";
 /// The reader with this tier is promoted only if no other one can be.
 const LAST_TIER: u8 = 15;
+const STATUS_LIMIT: Duration = Duration::from_secs(20);
 
 /// A master key, of which each host has a file on its own disk.
 pub struct MasterKey {
@@ -110,6 +111,18 @@ impl Site {
     /// Any of the three hosts, on which to run a command.
     pub fn any_host(&self, random: &mut Random) -> &Host {
         self.exposed.get(random.below(3) as usize).unwrap_or(&self.spared)
+    }
+
+    /// What `status` and `events` print on each host, whether they succeed or not.
+    pub fn describe(&self) -> Result<String> {
+        let mut text = String::new();
+        for host in self.network.hosts() {
+            for subcommand in ["status", "events"] {
+                let output = output_within(&host.borealis_command(&[subcommand]), STATUS_LIMIT)?;
+                text += &format!("== {subcommand} on {host:?}\n{}\n", stock_postgresql::text(&output));
+            }
+        }
+        Ok(text)
     }
 
     /// Waits until the last key rotation is complete, and returns the ID of the data key.
