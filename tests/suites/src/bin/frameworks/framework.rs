@@ -50,8 +50,8 @@ impl Framework {
     /// A run of the whole suite fails if fewer tests pass.
     pub fn passed_count_min(self, engine: Engine) -> usize {
         match (self, engine) {
-            (Framework::Sqlalchemy, Engine::Postgresql) => 5_000,
-            (Framework::Sqlalchemy, Engine::Mysql) => 3_000,
+            (Framework::Sqlalchemy, Engine::Postgresql) => 14_000,
+            (Framework::Sqlalchemy, Engine::Mysql) => 4_000,
             (Framework::Django, Engine::Postgresql) => 10_000,
             (Framework::Django, Engine::Mysql) => 9_000,
         }
