@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down demo-hosts examples dist package image manual release trial fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers applications metrics limits dependencies
+.PHONY: linker build up down demo-hosts examples dist package image manual release trial fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers frameworks applications metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -33,6 +33,7 @@ fuzz: ; @cargo xtask fuzz $(ARGUMENTS)
 regression: dependencies ; @cargo xtask regression $(ARGUMENTS)
 extensions: dependencies ; @cargo xtask extensions $(ARGUMENTS)
 drivers: dependencies ; @cargo xtask drivers $(ARGUMENTS)
+frameworks: dependencies ; @cargo xtask frameworks $(ARGUMENTS)
 applications: dependencies ; @cargo xtask applications
 metrics: dependencies ; @cargo xtask metrics
 limits: dependencies ; @cargo xtask limits

@@ -80,7 +80,7 @@ impl Maintenance {
             .wait_for("the clone's writer", || clone.sql("SELECT 1").map(|_| true))?;
         clone.checksums()?.require_equal("the clone", &checksums)?;
         borealis(host, &format!("cluster stop {CLONE}"))?;
-        // The removal deletes the clone's logs, which the end of the run checks for crashes.
+        // The removal deletes the clone's logs on every host, which the end of the run checks for crashes.
         for member in site.network.hosts() {
             let kept = member.disk().join(format!("clone-{}", self.journal.now().as_secs()));
             crash_check::copy_logs(&member.directory().join("clusters"), &kept).context("keep the clone's logs")?;

@@ -224,7 +224,7 @@ pub fn provide_for_trial(trial: &str) -> Result<PathBuf> {
         "upgrade" => (&[JQ], &[]),
         "compose" => (CONTAINERS, &["docker-compose"]),
         "kubernetes" => (CONTAINERS, KUBERNETES),
-        _ => bail!("the trials are quickstart, upgrade, compose and kubernetes"),
+        _ => bail!("the trials are quickstart, upgrade, compose, kubernetes and soak"),
     };
     install_with_program(&[HOSTS, IMAGE, needs])?;
     let folder = Path::new(TOOLS_FOLDER).join(trial);
@@ -232,6 +232,18 @@ pub fn provide_for_trial(trial: &str) -> Result<PathBuf> {
         create_conda_environment(&folder, packages)?;
     }
     Ok(std::path::absolute(folder.join("bin"))?)
+}
+
+/// Installs the release's Debian package, and what the soak runs beside it.
+pub fn install_for_soak(package: &Path) -> Result<()> {
+    install_with_program(&[HOSTS, SOAK])?;
+    install_minio()?;
+    apt(&["install", "-y", "-qq", "--reinstall", &package.display().to_string()])
+}
+
+/// What the suites of Django and SQLAlchemy need.
+pub fn install_for_frameworks() -> Result<()> {
+    install_with_program(&[PYTHON, MARIADB, FRAMEWORKS])
 }
 
 /// What the image is built with.

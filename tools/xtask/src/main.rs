@@ -65,6 +65,7 @@ usage: cargo xtask COMMAND
   extensions     build, then extensions that users bring, on a cluster: create, load, index, evict, restart, change, check
                  (EXTENSION …: only these; those that are packages of their own are installed first)
   applications   build, then WordPress, Django and two drivers write to MySQL through a failover, a crash and a schema change
+  frameworks     build, then the database tests of Django and SQLAlchemy on stock servers and on clusters (--help lists the options)
   drivers        build, then tenants on six drivers share few backends, through failovers and kills (--count N of each)
   up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
@@ -78,7 +79,7 @@ usage: cargo xtask COMMAND
   release        `cargo deny`, which gets the options, then all of these and the Helm chart, with checksums and bills of materials,
                  into target/borealis-VERSION (as root)
   trial NAME     run the files of that release as root: quickstart (in fresh Debian 12 and 13 trees), upgrade (from the program in
-                 PREVIOUS), compose or kubernetes
+                 PREVIOUS), compose, kubernetes or soak (which installs the package; --minutes N, --seed N)
   fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; it takes hours)
 
 oracle, regression, chaos and soak do the like for MariaDB if `--engine mariadb` comes first (--help behind that tells more)";
@@ -138,6 +139,7 @@ fn main() -> Result<()> {
         ["drivers", options @ ..] => dependencies::install_drivers()
             .and_then(|()| build::workspace())
             .and_then(|()| steps::built("drivers", options)),
+        ["frameworks", options @ ..] => dependencies::install_for_frameworks().and_then(|()| frameworks(options)),
         ["applications"] => dependencies::install_applications().and_then(|()| with_mysql("applications", &[])),
         ["up", options @ ..] => up::run(options),
         ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
@@ -150,6 +152,7 @@ fn main() -> Result<()> {
         ["image"] => package::image(),
         ["manual"] => book::build().map(|site| println!("{site}/index.html")),
         ["release", options @ ..] => package::release(options),
+        ["trial", "soak", options @ ..] => package::soak(options),
         ["trial", name] => package::try_release(name),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),
@@ -188,18 +191,28 @@ fn with_mysql(name: &str, options: &[&str]) -> Result<()> {
     )
 }
 
-/// It runs on the newest version of PostgreSQL, which has the best prefetching, unless another one is selected.
+/// The newest version of PostgreSQL has the best prefetching.
 fn bench_zones(name: &str, options: &[&str]) -> Result<()> {
     dependencies::install_for_zones_bench()?;
     if name == "connections" {
         dependencies::install_pgbouncer()?;
     }
+    with_newest_postgresql(&[], "bench", &[&[name], options].concat())
+}
+
+fn frameworks(options: &[&str]) -> Result<()> {
+    let folder = dependencies::provide_mysql()?.display().to_string();
+    with_newest_postgresql(&[(test_support::MYSQL_VARIABLE, &folder)], "frameworks", options)
+}
+
+/// Builds the workspace, and runs one of its programs on the newest version of PostgreSQL, unless another one is selected.
+fn with_newest_postgresql(variables: &[(&str, &str)], name: &str, options: &[&str]) -> Result<()> {
     let versions = majors::Versions::provide(false)?;
     let newest = versions.environment(majors::NEWEST).filter(|_| !versions.is_selected);
     let environment = newest.or(versions.environment(versions.default)).unwrap_or_default();
     build::workspace_with(versions.build_variable())?;
     let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
-    steps::run(&environment, &steps::program("bench"), &[&[name], options].concat())
+    steps::run(&[&environment, variables].concat(), &steps::program(name), options)
 }
 
 fn bench_api(options: &[&str]) -> Result<()> {

@@ -120,13 +120,25 @@ pub fn check_deployment() -> Result<()> {
     )
 }
 
-/// Runs one script of `tools/packaging/trials` on the files that [`release`] has built.
-pub fn try_release(trial: &str) -> Result<()> {
+fn built_release() -> Result<String> {
     let folder = release_folder();
     ensure!(
         Path::new(&folder).join("SHA256SUMS").exists(),
         "run `make release` first"
     );
+    Ok(folder)
+}
+
+/// Installs the package that [`release`] has built, and runs the soak on it.
+pub fn soak(options: &[&str]) -> Result<()> {
+    let package = format!("{}/borealis_{VERSION}_amd64.deb", built_release()?);
+    dependencies::install_for_soak(&std::path::absolute(package)?)?;
+    steps::package("soak", options)
+}
+
+/// Runs one script of `tools/packaging/trials` on the files that [`release`] has built.
+pub fn try_release(trial: &str) -> Result<()> {
+    let folder = built_release()?;
     let tools = dependencies::provide_for_trial(trial)?;
     let path = format!("{}:{}", tools.display(), std::env::var("PATH")?);
     let work = format!("{}/trial-{trial}", steps::target_folder());

@@ -289,16 +289,8 @@ pub const PGBOUNCER: &[Need] = &[Need {
 
 /// What `drivers` needs beside.
 pub const DRIVERS: &[Need] = &[
-    Need {
-        what: "psycopg",
-        files: &["/usr/lib/python3/dist-packages/psycopg"],
-        package: "python3-psycopg",
-    },
-    Need {
-        what: "psycopg2, below Django and SQLAlchemy",
-        files: &["/usr/lib/python3/dist-packages/psycopg2"],
-        package: "python3-psycopg2",
-    },
+    PSYCOPG,
+    PSYCOPG2,
     Need {
         what: "asyncpg",
         files: &["/usr/lib/python3/dist-packages/asyncpg"],
@@ -355,11 +347,59 @@ pub const APPLICATIONS: &[Need] = &[
     NODE,
 ];
 
+/// The applications of the soak.
+pub const SOAK: &[Need] = &[
+    Need {
+        what: "Gunicorn",
+        files: &["/usr/bin/gunicorn"],
+        package: "gunicorn",
+    },
+    Need {
+        what: "psycopg's connection pool",
+        files: &["/usr/lib/python3/dist-packages/psycopg_pool"],
+        package: "python3-psycopg-pool",
+    },
+    DJANGO,
+    PSYCOPG,
+    PSYCOPG2,
+];
+
+/// What `frameworks` builds its driver for MySQL with.
+pub const FRAMEWORKS: &[Need] = &[
+    Need {
+        what: "MariaDB's client headers",
+        files: &["/usr/include/mariadb/mysql.h"],
+        package: "libmariadb-dev",
+    },
+    Need {
+        what: "Python's headers",
+        files: &["/usr/bin/python3-config"],
+        package: "python3-dev",
+    },
+    Need {
+        what: "pkg-config",
+        files: &["/usr/bin/pkg-config"],
+        package: "pkg-config",
+    },
+];
+
 const DJANGO: Need = Need {
     what: "Django",
     files: &["/usr/lib/python3/dist-packages/django"],
     package: "python3-django",
 };
+const PSYCOPG: Need = Need {
+    what: "psycopg",
+    files: &["/usr/lib/python3/dist-packages/psycopg"],
+    package: "python3-psycopg",
+};
+
+const PSYCOPG2: Need = Need {
+    what: "psycopg2, below Django and SQLAlchemy",
+    files: &["/usr/lib/python3/dist-packages/psycopg2"],
+    package: "python3-psycopg2",
+};
+
 const NODE: Need = Need {
     what: "Node.js",
     files: &["/usr/bin/node"],

@@ -59,7 +59,7 @@ const AREAS: &[Area] = &[
     Area::new("time", "timeline"),
     Area::new(
         "tools",
-        "bench crash-check fuzz harness shipped-library stock support xtask",
+        "bench crash-check fuzz harness shipped-library soak stock support xtask",
     ),
     Area::new("upgrade", "upgrade"),
     Area::new("versions", "pg-programs"),
