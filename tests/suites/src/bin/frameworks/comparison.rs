@@ -110,7 +110,8 @@ impl Comparison {
             let error = format!("only {passed_count} tests have passed, and at least {passed_count_min} must");
             self.errors.push(error);
         }
-        if (passed_count + failed_count) * FAILED_PERCENT_MAX < failed_count * 100 {
+        // A single failure must not reject a small selection of tests.
+        if (passed_count + failed_count).max(100) * FAILED_PERCENT_MAX < failed_count * 100 {
             let error =
                 format!("{failed_count} tests fail on the stock server too, which is more than {FAILED_PERCENT_MAX}%");
             self.errors.push(error);
