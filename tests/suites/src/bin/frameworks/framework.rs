@@ -52,8 +52,8 @@ impl Framework {
         match (self, engine) {
             (Framework::Sqlalchemy, Engine::Postgresql) => 14_000,
             (Framework::Sqlalchemy, Engine::Mysql) => 4_000,
-            (Framework::Django, Engine::Postgresql) => 10_000,
-            (Framework::Django, Engine::Mysql) => 9_000,
+            (Framework::Django, Engine::Postgresql) => 9_000,
+            (Framework::Django, Engine::Mysql) => 8_000,
         }
     }
 

@@ -16,6 +16,8 @@ const USER: &str = "scott";
 const PASSWORD: &str = "tiger";
 /// The only setting that a cluster gets. The tests of two-phase commit would be skipped without it.
 const PREPARED_TRANSACTIONS: &str = "max_prepared_transactions=10";
+/// `initdb` chooses this, but the stock server of the tests replaces the file that it writes.
+const TEXT_SEARCH: &str = "default_text_search_config='pg_catalog.english'";
 const STOCK_MYSQL_SETTINGS: &str = "--innodb-flush-log-at-trx-commit=0 --sync-binlog=0";
 /// So many transactions of one session show whether it changes its backend.
 const PROBES_COUNT: usize = 10;
@@ -164,7 +166,7 @@ impl Process {
 fn stock_postgresql() -> (Address, Process) {
     let (scratch, ports) = (Scratch::new("frameworks-stock"), Ports::take());
     let port = ports.endpoint();
-    let settings = format!("listen_addresses = '127.0.0.1'\nport = {port}\n{PREPARED_TRANSACTIONS}");
+    let settings = format!("listen_addresses = '127.0.0.1'\nport = {port}\n{PREPARED_TRANSACTIONS}\n{TEXT_SEARCH}");
     let server = stock_postgresql::Server::initdb(scratch.path("data"), &["--auth-host=scram-sha-256"], &settings);
     server.start();
     server.program("psql", &["-X", "-p", &port.to_string(), "-c", &create_role()]);
