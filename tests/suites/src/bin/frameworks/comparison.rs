@@ -11,6 +11,8 @@ use crate::target::Side;
 
 /// If more of the tests fail on the stock server, the environment is broken, and equal outcomes prove little.
 const FAILED_PERCENT_MAX: usize = 2;
+/// A session moves between transactions, and Django runs all tests of a class in one transaction.
+const TESTS_PER_MOVE_MAX: u64 = 10;
 
 /// The results of one suite on one cluster. Each test is in one of the first three counts, or in one of the two lists after them.
 #[derive(Default)]
@@ -116,7 +118,7 @@ impl Comparison {
                 format!("{failed_count} tests fail on the stock server too, which is more than {FAILED_PERCENT_MAX}%");
             self.errors.push(error);
         }
-        if side == Side::Pooled && moves_count < passed_count as u64 {
+        if side == Side::Pooled && moves_count * TESTS_PER_MOVE_MAX < passed_count as u64 {
             let error = format!("sessions have moved only {moves_count} times in {passed_count} tests");
             self.errors.push(error);
         }
@@ -228,8 +230,8 @@ mod tests {
             (Side::Cluster, 100, 2, 0, 0),
             (Side::Cluster, 99, 0, 0, 1),
             (Side::Cluster, 100, 3, 0, 1),
-            (Side::Pooled, 100, 0, 99, 1),
-            (Side::Pooled, 100, 0, 100, 0),
+            (Side::Pooled, 100, 0, 9, 1),
+            (Side::Pooled, 100, 0, 10, 0),
         ] {
             let mut comparison = Comparison {
                 passed_count,
