@@ -41,7 +41,7 @@ step "the first host loses its volume"
 compose kill zone-a
 compose rm --force zone-a
 podman volume rm borealis_zone-a
-compose up --detach --wait
+compose up --detach --wait --no-recreate
 await is_redundant
 check_ledger
 
