@@ -14,11 +14,14 @@ jobs:
     runs-on: ubuntu-24.04
     # The tests of several hosts create namespaces and loop devices.
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     timeout-minutes: 355
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The package needs no newer glibc than Debian 12's. The image and the trials create namespaces and mounts.
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /var/lib/containers
     timeout-minutes: 300
     permissions:
@@ -21,6 +21,9 @@ jobs:
       BOREALIS_SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -1,7 +1,7 @@
 #!/bin/bash
 # What a newcomer meets: README's commands, `cargo install` and the Debian package, each typed on a fresh Debian 12 and timed.
 # `make fresh` runs it as root. The trees are made below FOLDER and deleted; nothing of this machine's Debian is used but apt's
-# mirrors, and nothing of its Rust but the toolchain.
+# mirrors, and nothing of its Rust but the toolchain. Node.js is copied from it.
 set -euo pipefail
 folder=${1:?usage: tools/packaging/fresh.sh FOLDER}
 . "$(dirname "$0")/trees.sh"
@@ -16,6 +16,9 @@ rust='
 
 step "README's commands, as root"
 fresh readme
+install "$(command -v node)" "$folder/readme/usr/local/bin/"
+cp -r "$(dirname "$(realpath "$(command -v npm)")")/.." "$folder/readme/opt/npm"
+ln -s /opt/npm/bin/npm-cli.js "$folder/readme/usr/local/bin/npm"
 inside readme root <<EOF
     apt-get update -qq
     apt-get install -y -qq --no-install-recommends make git >/dev/null

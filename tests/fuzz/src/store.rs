@@ -216,7 +216,7 @@ pub(crate) fn layer_gives_page(data: &[u8]) -> bool {
         let newest = u64::from(input.u16()) << 8;
         file = match kind % 4 {
             1 => input.rest().to_vec(),
-            _ => lz4_flex::compress_prepend_size(input.rest()),
+            _ => lz4_flex::block::compress_prepend_size(input.rest()),
         };
         index = index_of(&file, (0, newest));
     }
@@ -232,7 +232,7 @@ pub(crate) fn lz4_gives_page(sequences: &[u8]) -> bool {
     // The store refuses a length that so few bytes cannot have.
     let length = (2 * IMAGE.len()).min(255 * sequences.len());
     let page = page_in([&(length as u32).to_le_bytes(), sequences].concat());
-    let expected = lz4_flex::decompress(sequences, length).ok();
+    let expected = lz4_flex::block::decompress(sequences, length).ok();
     assert_eq!(page, expected.and_then(|versions| page_in(as_literals(&versions))));
     page.is_some()
 }
@@ -259,7 +259,7 @@ pub(crate) fn lz4_seeds() -> Vec<Vec<u8>> {
                 column % 5 * (1 + column / 20)
             } as u8;
         }
-        lz4_flex::compress(&version)
+        lz4_flex::block::compress(&version)
     };
     [12, 40, 150, 600].map(with_rows_of).into()
 }
@@ -364,7 +364,7 @@ fn image_version() -> Vec<u8> {
 }
 
 fn image_block() -> Vec<u8> {
-    lz4_flex::compress_prepend_size(&image_version())
+    lz4_flex::block::compress_prepend_size(&image_version())
 }
 
 /// What [`layer`] is fed to reach the page by way of a block.

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import numpy as np
 import onnxruntime
-from tokenizers import BertWordPieceTokenizer
+from tokenizers import Padding, Tokenizer, Truncation
 
+MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 BATCH_SIZE = 32
 TOKENS_MAX = 256
 THREADS_MAX = 4
@@ -21,9 +22,9 @@ THREADS_MAX = 4
 def main() -> None:
     (folder,) = Path(sys.argv[1]).glob("embeddings-*")
     texts = json.loads(Path(sys.argv[2]).read_bytes())
-    tokenizer = BertWordPieceTokenizer(str(folder / "vocab.txt"))
-    tokenizer.enable_truncation(TOKENS_MAX)
-    tokenizer.enable_padding()
+    definition = Tokenizer.from_pretrained(MODEL)
+    definition.truncation, definition.padding = Truncation(TOKENS_MAX), Padding()
+    tokenizer = definition.compile()
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = min(len(os.sched_getaffinity(0)), THREADS_MAX)
     session = onnxruntime.InferenceSession(folder / "onnx/model.onnx", options, ["CPUExecutionProvider"])

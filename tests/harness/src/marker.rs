@@ -71,7 +71,7 @@ fn block_at(bytes: &[u8]) -> Option<Vec<u8>> {
         let literals = sequence_length(token >> 4, body, &mut at)?;
         (at, produced) = (at + literals, produced + literals);
         if produced == length {
-            return lz4_flex::decompress(body.get(..at)?, length).ok();
+            return lz4_flex::block::decompress(body.get(..at)?, length).ok();
         }
         let distance = usize::from(u16::from_le_bytes(*body.get(at..)?.first_chunk()?));
         if distance == 0 || produced < distance {
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn a_marker_that_compression_hides_is_found() {
         let marker = random().repeat(20);
-        let block = lz4_flex::compress_prepend_size(marker.as_bytes());
+        let block = lz4_flex::block::compress_prepend_size(marker.as_bytes());
         let file = [&[0, 7, 0, 0, 0], &block[..], b"index"].concat();
         assert_eq!(Finder::new(&marker).find(&file), None);
         assert!(is_in_block(&Finder::new(&marker), &file));

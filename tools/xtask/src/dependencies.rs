@@ -5,7 +5,7 @@ mod packages;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use test_support::PYTHON_ENVIRONMENT;
 
 use crate::steps;
@@ -13,8 +13,9 @@ use packages::*;
 
 /// Where the programs are installed that the tests need and Debian does not have.
 const TOOLS_FOLDER: &str = "target/test-tools";
-/// The newest `s3s-fs` that the workspace's oldest Rust builds.
-const S3_SERVER_VERSION: &str = "0.13.0-alpha.3";
+const S3_SERVER_VERSION: &str = "0.17.0";
+/// The oldest major version of Node.js that runs the console's linters and the drivers. Debian's is older.
+const NODE_MAJOR: u32 = 26;
 
 /// The descriptions and packages of what is missing. Debian's extensions do not fit another build of PostgreSQL, and are left out for it.
 fn missing(needs: &[&[Need]]) -> Vec<(&'static str, String)> {
@@ -109,6 +110,7 @@ pub fn install_for_zones_bench() -> Result<()> {
 
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
+    require_node()?;
     // The S3 server is compiled while the package managers wait for the network and the disk.
     std::thread::scope(|scope| {
         let server = scope.spawn(install_s3_server);
@@ -152,10 +154,16 @@ fn install_python_packages(requirements: &str) -> Result<()> {
     steps::run(&[], &pip, &["install", "--quiet", "-r", requirements])
 }
 
+fn require_node() -> Result<()> {
+    let major = version_of("node").and_then(|text| text.strip_prefix('v')?.split('.').next()?.parse().ok());
+    ensure!(
+        major >= Some(NODE_MAJOR) && version_of("npm").is_some(),
+        "the tests need Node.js {NODE_MAJOR} or later, with npm, on PATH: see https://nodejs.org/en/download"
+    );
+    Ok(())
+}
+
 fn install_console_linters() -> Result<()> {
-    if version_of("npm").is_none() {
-        install_all(&[NPM])?;
-    }
     steps::run(
         &[],
         "npm",
@@ -314,7 +322,8 @@ pub fn install_for_bench() -> Result<()> {
 
 /// The drivers that `drivers` tries.
 pub fn install_drivers() -> Result<()> {
-    install_all(&[DRIVERS, NPM])?;
+    require_node()?;
+    install_all(&[DRIVERS])?;
     let arguments = ["install", "--silent", "--no-save", "--prefix", "target/drivers", "pg@8"];
     steps::run(&[], "npm", &arguments)
 }
@@ -322,7 +331,8 @@ pub fn install_drivers() -> Result<()> {
 /// What `applications` runs. Two of Debian's packages are only unpacked, because WordPress would start a web server.
 pub fn install_applications() -> Result<()> {
     const FOLDER: &str = "target/applications";
-    install_all(&[APPLICATIONS, MARIADB, NPM])?;
+    require_node()?;
+    install_all(&[APPLICATIONS, MARIADB])?;
     let unpack = format!(
         "mkdir -p {FOLDER} && cd {FOLDER} && apt-get -qq download wordpress percona-toolkit && for file in *.deb; do dpkg -x $file .; done"
     );
@@ -340,7 +350,7 @@ pub fn install_applications() -> Result<()> {
         "--upgrade",
         "--target",
         &format!("{FOLDER}/python"),
-        "mysql-connector-python==9.*",
+        "mysql-connector-python==26.*",
     ])
 }
 

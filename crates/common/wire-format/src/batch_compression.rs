@@ -20,7 +20,7 @@ pub(crate) fn compress(encoded: &[u8]) -> Option<Bytes> {
     if !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&encoded.len()) {
         return None;
     }
-    let block = lz4_flex::compress_prepend_size(encoded);
+    let block = lz4_flex::block::compress_prepend_size(encoded);
     (block.len() <= encoded.len() - encoded.len() / 8).then(|| [&[MARKER], &block[..]].concat().into())
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn decompress(stored: Bytes) -> Result<Bytes, CodecError> {
     if BATCH_BYTES_MAX.min(EXPANSION_MAX * block.len()) < length {
         return Err(malformed());
     }
-    let encoded = lz4_flex::decompress(block, length).ok();
+    let encoded = lz4_flex::block::decompress(block, length).ok();
     let encoded = encoded.filter(|encoded| encoded.len() == length);
     encoded.map(Bytes::from).ok_or_else(malformed)
 }
@@ -89,7 +89,7 @@ mod tests {
             );
             assert!(Batch::decode(stored.slice(..at)).is_err());
         }
-        let twice = [&[MARKER], &lz4_flex::compress_prepend_size(&stored)[..]].concat();
+        let twice = [&[MARKER], &lz4_flex::block::compress_prepend_size(&stored)[..]].concat();
         assert!(Batch::decode(twice.clone().into()).is_err() && EncodedBatch::decode(twice.into()).is_err());
     }
 }

@@ -21,14 +21,14 @@ pub(crate) struct Encoder {
 impl Encoder {
     pub(crate) fn load(kind: Kind, models: &Path) -> Result<Encoder, Error> {
         let library = runtime::installed(models).filter(|_| kind.is_installed(models));
-        runtime::load(&library.ok_or(Error::NotInstalled(kind))?)?;
+        let environment = runtime::load(&library.ok_or(Error::NotInstalled(kind))?)?;
         let (release, folder) = (kind.release(), kind.folder(models));
         let path = folder.join(release.vocabulary.path);
         let vocabulary = std::fs::read_to_string(&path).map_err(Error::reading(&path))?;
         let tokenizer = Tokenizer::new(&vocabulary, release.tokens_max).ok_or(Error::NotInstalled(kind))?;
         let cpus_count = std::thread::available_parallelism().map_or(1, usize::from);
         // Spinning threads would take CPU time from the database, and each shape of a run would keep a memory pattern.
-        let session = Session::builder()?
+        let session = Session::builder(&environment)?
             .with_intra_threads(cpus_count.min(THREADS_MAX))?
             .with_intra_op_spinning(false)?
             .with_memory_pattern(false)?

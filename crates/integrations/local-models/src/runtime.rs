@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use ort::LoadDynamicError;
+use ort::environment::Environment;
 
 use crate::catalog::{PINNED_RUNTIME, SUPPLIED_RUNTIME};
 use crate::error::{Error, with_causes};
@@ -15,15 +16,14 @@ pub(crate) fn installed(models: &Path) -> Option<PathBuf> {
 }
 
 /// The first call's outcome lasts for the life of the process, because `ort` must not be initialized again after a failure.
-pub(crate) fn load(library: &Path) -> Result<(), Error> {
-    static OUTCOME: OnceLock<Result<(), String>> = OnceLock::new();
+pub(crate) fn load(library: &Path) -> Result<Environment, Error> {
+    static OUTCOME: OnceLock<Result<Environment, String>> = OnceLock::new();
     let outcome = OUTCOME.get_or_init(|| {
-        let environment = ort::init_from(library).map_err(|error| match error {
+        let builder = ort::init_from(library).map_err(|error| match error {
             LoadDynamicError::Dlopen { error, .. } => with_causes(&error),
             other => other.to_string(),
         })?;
-        environment.with_telemetry(false).commit();
-        Ok(())
+        builder.with_telemetry(false).build().map_err(|error| error.to_string())
     });
     outcome.clone().map_err(Error::Runtime)
 }

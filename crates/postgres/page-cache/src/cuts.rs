@@ -51,7 +51,7 @@ impl<'a> Cuts<'a> {
             let lowest = if last == 0 { first } else { lowest.min(first) };
             Some(u64::from(last.max(number)) << 32 | u64::from(lowest))
         };
-        slot.fetch_update(Ordering::AcqRel, Ordering::Acquire, changed)
+        slot.try_update(Ordering::AcqRel, Ordering::Acquire, changed)
             .expect("every value is changed");
     }
 

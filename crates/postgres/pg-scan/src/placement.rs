@@ -36,7 +36,7 @@ pub fn claim(next_block: &AtomicU32, blocks_count: u32, scanned_pages: u32) -> O
         // An aligned run crosses no stripe boundary.
         (start - start % pages).saturating_add(pages).min(blocks_count)
     };
-    let start = next_block.fetch_update(Relaxed, Relaxed, |start| (start < blocks_count).then(|| end(start)));
+    let start = next_block.try_update(Relaxed, Relaxed, |start| (start < blocks_count).then(|| end(start)));
     start.ok().map(|start| start..end(start))
 }
 

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use redb::backends::FileBackend;
 use redb::{
     Database, DatabaseError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable,
     StorageError, TableDefinition, TableError, WriteTransaction,
@@ -197,7 +198,8 @@ pub(crate) fn remove_if_present(file: &Path) -> Result<(), StoreError> {
 
 fn open_error(file: &Path) -> impl FnOnce(DatabaseError) -> StoreError + '_ {
     move |error| match error {
-        DatabaseError::DatabaseAlreadyOpen => StoreError::Locked(file.to_owned()),
+        // Two readers exclude each other if one belongs to a release with redb 4.
+        DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => StoreError::Locked(file.to_owned()),
         DatabaseError::Storage(StorageError::Io(error)) => io(file)(error),
         error => StoreError::Database(error.into()),
     }
@@ -239,9 +241,10 @@ fn replace(file: &Path, content: &Snapshot) -> Result<Database, StoreError> {
     remove_if_present(&new)?;
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(OWNER_ONLY);
+    let backend = FileBackend::new(options.open(&new).map_err(io(&new))?);
     let created = Database::builder()
         .set_cache_size(CACHE_BYTES)
-        .create_file(options.open(&new).map_err(io(&new))?);
+        .create_with_backend(backend);
     let database = created.map_err(open_error(&new))?;
     initialize(&database, content)?;
     File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;

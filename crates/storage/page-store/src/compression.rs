@@ -183,13 +183,13 @@ mod tests {
     proptest! {
         #[test]
         fn whole_and_damaged_blocks_decode_as_with_the_library(content in contents(), changes: [(Index, u8); 16]) {
-            let sequences = lz4_flex::compress(&content);
+            let sequences = lz4_flex::block::compress(&content);
             prop_assert_eq!(decoded(&sequences, content.len()), Some(content.clone()));
             for (at, byte) in changes {
                 let at = at.index(sequences.len());
                 let changed = |byte| [&sequences[..at], &[byte], &sequences[at + 1..]].concat();
                 for damaged in [changed(byte), changed(0), sequences[..at].to_vec()] {
-                    prop_assert_eq!(decoded(&damaged, content.len()), lz4_flex::decompress(&damaged, content.len()).ok());
+                    prop_assert_eq!(decoded(&damaged, content.len()), lz4_flex::block::decompress(&damaged, content.len()).ok());
                 }
             }
         }

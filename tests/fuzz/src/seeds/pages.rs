@@ -89,11 +89,11 @@ pub fn gather(logs: &[(Lsn, Vec<u8>)], wal_file_bytes: u64) -> Vec<u8> {
         bytes.extend([manager, info, block.unwrap_or(NO_BLOCK), u8::from(is_empty)]);
         bytes.extend(part(&seed));
     }
-    lz4_flex::compress_prepend_size(&bytes)
+    lz4_flex::block::compress_prepend_size(&bytes)
 }
 
 fn gathered() -> Found {
-    let bytes = lz4_flex::decompress_size_prepended(GATHERED).expect("it was written by `gather`");
+    let bytes = lz4_flex::block::decompress_size_prepended(GATHERED).expect("it was written by `gather`");
     let mut input = Input::new(&bytes);
     let mut found = Found::new();
     while !input.is_empty() {

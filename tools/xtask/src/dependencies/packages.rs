@@ -154,13 +154,6 @@ pub const CONSOLE: &[Need] = &[Need {
     package: "chromium",
 }];
 
-/// Many machines have a Node.js that is not Debian's, so this is needed only if `npm` is not on the path.
-pub const NPM: &[Need] = &[Need {
-    what: "npm, for the console's linter and type checker and for drivers",
-    files: &["/usr/bin/npm"],
-    package: "npm",
-}];
-
 /// What `package` needs beside.
 pub const PACKAGE: &[Need] = &[SHLIBDEPS];
 
@@ -302,7 +295,6 @@ pub const DRIVERS: &[Need] = &[
         package: "python3-sqlalchemy",
     },
     DJANGO,
-    NODE,
     Need {
         what: "JDBC",
         files: &["/usr/share/java/postgresql.jar"],
@@ -344,7 +336,6 @@ pub const APPLICATIONS: &[Need] = &[
         package: "libdbd-mysql-perl",
     },
     DJANGO,
-    NODE,
 ];
 
 /// The applications of the soak.
@@ -400,11 +391,6 @@ const PSYCOPG2: Need = Need {
     package: "python3-psycopg2",
 };
 
-const NODE: Need = Need {
-    what: "Node.js",
-    files: &["/usr/bin/node"],
-    package: "nodejs",
-};
 const JAVA: Need = Need {
     what: "Java's compiler",
     files: &["/usr/bin/javac"],

@@ -55,7 +55,7 @@ pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: 
     let mut server = std::pin::pin!(http::serve(listener, LIMITS, service));
     loop {
         tokio::select! {
-            never = &mut server => return never,
+            never = &mut server => match never {},
             Some(reply) = requested.recv() => {
                 let text = exposition(&[table, PROCESS], |scrape| {
                     process::look_up(scrape);

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
+use redb::{BackendError, Database, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
 
 use super::descriptors::descriptor;
 use super::{folder, with_server};
@@ -190,24 +190,24 @@ impl KilledFile {
 }
 
 impl StorageBackend for KilledFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.file.read_exact_at(out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|file| file.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(|file| file.set_len(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.change(|_| Ok(()))
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.change(|_| Ok(()))?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(|file| file.write_all_at(data, offset))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(|file| file.write_all_at(data, offset))?)
     }
 }
 
