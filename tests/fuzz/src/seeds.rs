@@ -39,7 +39,11 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "wire-messages" => messages::all_messages(),
         "wire-batch" => vec![
             unsealed(values::batch().bytes()),
-            [&[2], &lz4_flex::block::compress_prepend_size(values::batch().bytes())[..]].concat(),
+            [
+                &[2],
+                &lz4_flex::block::compress_prepend_size(values::batch().bytes())[..],
+            ]
+            .concat(),
         ],
         "wire-broker" => messages::broker(),
         "scan-context" => crate::scan::context_seeds(),

@@ -102,10 +102,9 @@ pub fn program() -> PathBuf {
         return chosen.clone();
     }
     let own = std::env::current_exe().expect("a program knows its own file");
-    let folder = own.parent().expect("a file is in a folder");
-    // Tests are in target/release/deps, programs in target/release.
-    let above = folder.parent().filter(|_| folder.ends_with("deps"));
-    above.unwrap_or(folder).join("borealis")
+    // Programs are in target/release, and tests in target/release/build/PACKAGE/HASH/out.
+    let build_folder = own.ancestors().nth(4).filter(|folder| folder.ends_with("build"));
+    build_folder.unwrap_or(&own).with_file_name("borealis")
 }
 
 /// The argument that gives a cluster the major version under test, if this command creates an empty one of PostgreSQL.

@@ -77,7 +77,7 @@ impl ClusterState {
         let entries = bytes
             .strip_prefix(&MAGIC)
             .and_then(|bytes| bytes.get(..bytes.len().checked_sub(4)?));
-        for entry in entries.context("a file of origins")?.chunks_exact(16) {
+        for entry in entries.context("a file of origins")?.as_chunks::<16>().0 {
             let origin = u16::from_le_bytes([entry[0], entry[1]]);
             let position = entry[8..].try_into().map(u64::from_le_bytes)?;
             self.origins.insert(origin, Lsn::from_raw(position));
@@ -138,7 +138,7 @@ impl ClusterState {
         if !bytes.len().is_multiple_of(PAGE_BYTES) {
             bail!("{} is cut inside a page", path.display());
         }
-        for (block, bytes) in (first_block..).zip(bytes.chunks_exact(PAGE_BYTES)) {
+        for (block, bytes) in (first_block..).zip(bytes.as_chunks::<PAGE_BYTES>().0) {
             let page = Page::from_bytes(bytes).context("a chunk is as long as a page")?;
             if !page.is_zeroed() || fork.relation.is_status_array() {
                 self.pages.insert(fork.page(block), page);

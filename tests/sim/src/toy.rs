@@ -149,8 +149,8 @@ impl Record {
 /// The records that made a page, oldest first.
 pub(crate) fn listed(bytes: &[u8]) -> Vec<Position> {
     let count = usize::from(u16::from_le_bytes([bytes[0], bytes[1]]));
-    let names = bytes[2..].chunks_exact(NAME_BYTES);
-    names.take(count).map(name_in).collect()
+    let (names, _) = bytes[2..].as_chunks::<NAME_BYTES>();
+    names.iter().take(count).map(|name| name_in(name)).collect()
 }
 
 fn name_bytes(name: Position) -> [u8; NAME_BYTES] {

@@ -152,9 +152,9 @@ impl EarlyReleaseModel {
                 Phase::Working => {
                     steps.extend([Step::Commit(number), Step::Abort(number)]);
                     if session.steps_count < self.steps_count {
-                        for table in 0..TABLES_COUNT {
+                        for (table, is_locked) in state.is_locked.iter().enumerate() {
                             steps.push(Step::Read(number, table));
-                            steps.extend((!state.is_locked[table]).then_some(Step::Write(number, table)));
+                            steps.extend((!is_locked).then_some(Step::Write(number, table)));
                         }
                         steps.extend([Step::Reply(number), Step::Suspend(number)]);
                         steps.extend(session.has_written().then_some(Step::ReplyProvisionally(number)));

@@ -259,7 +259,7 @@ fn readers_follow_the_cpu_through_a_failover_and_the_death_of_the_agent() -> Res
     let operator = Operator(|arguments: &[&str]| cluster.borealis(arguments));
     let mut wires = [Wire::open(&url)?, Wire::open(&url)?];
     // A tenth of one CPU.
-    let target = (10 / std::thread::available_parallelism()?.get()).max(1);
+    let target = (10 / std::thread::available_parallelism()?).max(1);
     operator.run(&format!("reader autoscale 0-2 --cpu {target} --scale-out-cooldown 0"))?;
     let compute =
         |wire: &mut Wire| value(wire, "SELECT count(*) FROM (SELECT generate_series(1, 500000)) numbers").map(drop);

@@ -38,7 +38,7 @@ impl Engine for Toy {
             let what = "254".to_owned();
             return Err(EngineError::Malformed { end, what });
         }
-        for pair in record.chunks_exact(2) {
+        for pair in record.as_chunks::<2>().0 {
             touches.push(match pair {
                 [TRUNCATE, from] => Touch::Truncate {
                     fork: FORK,
@@ -48,14 +48,13 @@ impl Engine for Toy {
                     key: FORK.page(u32::from(*block)),
                     from_nothing: false,
                 },
-                _ => unreachable!("chunks of two"),
             });
         }
         Ok(())
     }
 
     fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
-        for pair in record.chunks_exact(2) {
+        for pair in record.as_chunks::<2>().0 {
             if u32::from(pair[0]) == key.block {
                 if pair[1] == UNSUPPORTED {
                     return Err(EngineError::Unsupported {
@@ -77,7 +76,7 @@ impl Engine for Toy {
         if DIVIDED_BYTES_MAX < record.len() {
             return None;
         }
-        let pairs = record.chunks_exact(2).enumerate();
+        let pairs = record.as_chunks::<2>().0.iter().enumerate();
         let mut own = pairs.filter(|(_, pair)| u32::from(pair[0]) == key.block);
         let (index, pair) = own.next().filter(|_| own.next().is_none())?;
         Some(Excerpt {

@@ -22,7 +22,6 @@ pub mod services;
 mod sockets;
 mod sts;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -50,7 +49,7 @@ async fn serve(
     home: Layout,
     operations: Box<dyn Service + Send + Sync>,
     metrics_address: Option<SocketAddr>,
-) -> Result<Infallible> {
+) -> Result<!> {
     // Nothing would notice that a background thread has ended. The agent restarts the process instead.
     telemetry::end_on_panic();
     let region = AgentConfig::load(&home)?.api_region;
@@ -65,7 +64,7 @@ async fn serve(
     sockets.address.store(&host.home)?;
     tracing::info!(url = sockets.address.url, "api.listen");
     connections::start(&host.home, sockets, router(&host)?)?;
-    Ok(telemetry::metrics::serve(metrics_address, metrics::API, |_| {}).await)
+    telemetry::metrics::serve(metrics_address, metrics::API, |_| {}).await
 }
 
 fn router(host: &Arc<Host>) -> Result<Router> {

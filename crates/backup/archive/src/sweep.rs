@@ -58,7 +58,8 @@ pub(crate) fn look(
     let of_increments = catalog.increments().iter().flat_map(Increment::objects);
     let mut named: BTreeSet<String> = of_increments.chain(under_way).map(ObjectName::text).collect();
     // A lost manifest or plan may be put back, so the objects that it may name are kept.
-    let mut uncertain = vec![manifest.first..=catalog.unread_numbers().max().unwrap_or(0)];
+    let unread = manifest.first..=catalog.unread_numbers().max().unwrap_or(0);
+    let mut uncertain = vec![unread];
     let mut kept = catalog.unread.first().cloned().map(Obstacle::Unreadable);
     for snapshot in &manifest.snapshots {
         match objects::tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))? {

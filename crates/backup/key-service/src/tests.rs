@@ -87,7 +87,7 @@ fn a_name_cannot_select_another_host_or_path() {
 fn a_key_file_may_be_binary_hexadecimal_or_base64() {
     let (folder, keys, access) = (Folder::new(), key_set(), KeyAccess::default());
     // A binary key may end with the byte of a line end.
-    let secret = Vec::from_iter((225..=255).chain([b'\n']));
+    let secret = Vec::from_iter((225..=255).chain(*b"\n"));
     let envelope = KeyEnvelope::wrap(&MasterKey::File(folder.write(&secret)), &access, &keys).unwrap();
     let open = |content: &[u8]| envelope.open_with(&MasterKey::File(folder.write(content)), &access);
     let hex = String::from_iter(secret.iter().map(|byte| format!("{byte:02x}")));

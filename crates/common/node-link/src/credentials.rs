@@ -30,7 +30,7 @@ impl Secret {
         if digits.len() != 64 {
             return Err(malformed());
         }
-        for (byte, pair) in secret.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in secret.iter_mut().zip(digits.as_chunks::<2>().0) {
             let pair = std::str::from_utf8(pair).map_err(|_| malformed())?;
             *byte = u8::from_str_radix(pair, 16).map_err(|_| malformed())?;
         }

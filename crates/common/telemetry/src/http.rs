@@ -3,7 +3,6 @@
 //! The server accepts any `hyper` service. The metrics endpoint is one, and a `tower` service such as an `axum` router can be
 //! adapted with `hyper_util::service::TowerToHyperService`. Each connection serves one request.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +31,9 @@ pub struct Limits {
 }
 
 /// Accepts connections until the future is dropped, and serves each in a task of its own.
-pub async fn serve<S, B>(listener: TcpListener, limits: Limits, service: S) -> Infallible
+pub async fn serve<S, B>(listener: TcpListener, limits: Limits, service: S) -> !
 where
-    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible, Future: Send> + Clone + Send + 'static,
+    S: Service<Request<Incoming>, Response = Response<B>, Error = !, Future: Send> + Clone + Send + 'static,
     B: Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(limits.connections_max));
@@ -56,7 +55,7 @@ where
 pub(crate) async fn serve_connection<T, S, B>(stream: T, limits: Limits, service: S) -> io::Result<()>
 where
     T: AsyncRead + AsyncWrite + Unpin,
-    S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>,
+    S: Service<Request<Incoming>, Response = Response<B>, Error = !>,
     B: Body<Error: std::error::Error + Send + Sync> + 'static,
 {
     let connection = http1::Builder::new()

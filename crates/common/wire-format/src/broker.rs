@@ -135,8 +135,8 @@ impl ForkSize {
             self.blocks,
         ];
         let mut bytes = [0; FORK_SIZE_BYTES];
-        for (four, number) in bytes.chunks_exact_mut(4).zip(numbers) {
-            four.copy_from_slice(&number.to_le_bytes());
+        for (four, number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+            *four = number.to_le_bytes();
         }
         bytes
     }

@@ -2,7 +2,6 @@
 //!
 //! A reign calls [`Database`] in the order of its functions, and then the [`Server`] that it got. A reader gets a [`Standby`].
 
-use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -292,11 +291,11 @@ pub trait Standby {
 }
 
 /// The [`Standby`] of an engine without readers. It has no values.
-pub struct NoStandby<S>(Infallible, PhantomData<S>);
+pub struct NoStandby<S>(!, PhantomData<S>);
 
 impl<S> Standby for NoStandby<S> {
     type Server = S;
-    type Promotion = Infallible;
+    type Promotion = !;
 
     fn changes(&self, _: &Records, _: &mut Catalog) -> Result<Vec<CatalogEntry>, Ended> {
         match self.0 {}
@@ -326,15 +325,15 @@ impl<S> Standby for NoStandby<S> {
         match self.0 {}
     }
 
-    fn first_flush(&self, _: &RecoveredVolume) -> Result<(Infallible, FlushParts), Ended> {
+    fn first_flush(&self, _: &RecoveredVolume) -> Result<(!, FlushParts), Ended> {
         match self.0 {}
     }
 
-    async fn promote(&self, _: &Infallible, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
+    async fn promote(&self, _: &!, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
         match self.0 {}
     }
 
-    fn into_server(self, _: Infallible, _: SharedCatalog) -> S {
+    fn into_server(self, _: !, _: SharedCatalog) -> S {
         match self.0 {}
     }
 

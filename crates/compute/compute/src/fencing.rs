@@ -85,7 +85,7 @@ pub async fn fence<T>(
 }
 
 /// Connects to the protection groups that the reads need.
-async fn wake_groups(shipping: &mut Shipping, source: &PageSource) -> Result<std::convert::Infallible, Ended> {
+async fn wake_groups(shipping: &mut Shipping, source: &PageSource) -> Result<!, Ended> {
     let (mut ticks, mut changes) = (tokio::time::interval(TICK), shipping.copies.changes);
     loop {
         shipping.go_on(&mut ticks).await?;

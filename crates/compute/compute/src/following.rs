@@ -6,7 +6,6 @@
 
 use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -169,7 +168,7 @@ async fn follow<D: Database>(
     subscription: &Subscription<'_>,
     standby: &OnceCell<D::Standby>,
     status: &SharedStatus,
-) -> Result<Infallible, Ended> {
+) -> Result<!, Ended> {
     status.borrow_mut().activity = "waiting for the writer".to_owned();
     let point = subscription.starting_point().await;
     let (view, reader) = (subscription.view(), subscription.state_at(point.at()));
@@ -215,7 +214,7 @@ async fn follow<D: Database>(
 }
 
 /// What the server and the writer have to say to each other.
-async fn pass_on(subscription: &Subscription<'_>, standby: &impl Standby) -> Result<Infallible, Ended> {
+async fn pass_on(subscription: &Subscription<'_>, standby: &impl Standby) -> Result<!, Ended> {
     loop {
         tokio::select! {
             progress = standby.progress() => subscription.replay.note_progress(progress, standby.awaited()),
@@ -228,7 +227,7 @@ async fn watch_over(
     subscription: &Subscription<'_>,
     standby: &impl Standby,
     status: &SharedStatus,
-) -> Result<Infallible, Ended> {
+) -> Result<!, Ended> {
     let replay = &subscription.replay;
     loop {
         sleep(TICK).await;
@@ -274,7 +273,7 @@ struct Supply<'a, S> {
 }
 
 impl<S: Standby> Supply<'_, S> {
-    async fn run(&mut self) -> Result<Infallible, Ended> {
+    async fn run(&mut self) -> Result<!, Ended> {
         loop {
             match self.subscription.next(self.given).await {
                 Next::Fed(stretch) => self.give(stretch).await?,

@@ -27,7 +27,7 @@ impl<D: Database> Process<'_, D> {
         }
     }
 
-    async fn hold_without_server(&self) -> Result<std::convert::Infallible, Ended> {
+    async fn hold_without_server(&self) -> Result<!, Ended> {
         self.choose_volume(|| Ok(())).await?;
         let (opened, copies, mut holding) = self.open_as_primary(|| Ok(())).await?;
         // Empty ones: they want no other group.

@@ -10,7 +10,6 @@ mod writer_clock;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -143,7 +142,7 @@ impl Subscription<'_> {
     }
 
     /// Listens to whichever instance is the writer, for ever. While the control process is away, its last answer stands.
-    pub(crate) async fn run(&self, writer_named: &mut Signal) -> Infallible {
+    pub(crate) async fn run(&self, writer_named: &mut Signal) -> ! {
         loop {
             self.is_fed.set(false);
             tokio::select! {
@@ -157,7 +156,7 @@ impl Subscription<'_> {
         }
     }
 
-    async fn follow_writers(&self) -> Infallible {
+    async fn follow_writers(&self) -> ! {
         let mut writer = None;
         loop {
             match self.named_writer().await {

@@ -2,7 +2,6 @@
 
 use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::LazyLock;
@@ -98,7 +97,7 @@ impl Peers {
         }
     }
 
-    async fn ask(&self, host: &str, socket: &Path, has_answered: &mut bool) -> Result<Infallible> {
+    async fn ask(&self, host: &str, socket: &Path, has_answered: &mut bool) -> Result<!> {
         let mut stream = BufReader::new(UnixStream::connect(socket).await?);
         let envelope = Envelope {
             cluster: None,

@@ -1,6 +1,5 @@
 //! Starts an instance process again with the major version of its volume.
 
-use std::convert::Infallible;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -10,7 +9,7 @@ use cluster_records::layout::Layout;
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 
 /// The process keeps its ID, so the agent sees no exit and begins no failover.
-pub(crate) fn start_again(layout: &Layout) -> Result<Infallible> {
+pub(crate) fn start_again(layout: &Layout) -> Result<!> {
     ask::<()>(layout, AgentRequest::FollowEngineVersion).context("follow the engine version of the volume")?;
     crash_point("upgrade-version-recorded");
     tracing::info!("instance.restart: the volume has another engine version");

@@ -17,7 +17,6 @@ mod site;
 mod statuses;
 mod writers;
 
-use std::convert::Infallible;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -41,7 +40,7 @@ use daemon_clients::daemon::Kind;
 pub const REPLACED: u8 = 3;
 
 /// Starts the API process, given the address for its metrics. The caller provides it, because the API depends on this crate.
-pub type ServeApi = Box<dyn FnOnce(Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Result<Infallible>>>>>;
+pub type ServeApi = Box<dyn FnOnce(Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Result<!>>>>>;
 
 /// What evaluates queries in a storage node. The caller provides it, so that the control plane does not depend on an evaluator.
 pub type Scanners = Vec<Arc<dyn storage_node::Scanner>>;

@@ -2,7 +2,6 @@
 //!
 //! `global.json` decides whether the cluster is a member. The holder of this region's epoch then pushes every change.
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -73,7 +72,7 @@ async fn follow(socket: PathBuf, known: watch::Sender<Option<Regions>>) {
     }
 }
 
-async fn read_views(socket: &Path, known: &watch::Sender<Option<Regions>>) -> Result<Infallible> {
+async fn read_views(socket: &Path, known: &watch::Sender<Option<Regions>>) -> Result<!> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
     local_requests::send(&mut stream, &Request::Watch, SILENCE_TIMEOUT).await?;
     loop {

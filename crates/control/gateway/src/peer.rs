@@ -4,7 +4,6 @@
 //! therefore not mistaken for a dead host.
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -132,7 +131,7 @@ impl Peer {
         Ok((tunnel, Instant::now()))
     }
 
-    async fn monitor(&self) -> io::Result<Infallible> {
+    async fn monitor(&self) -> io::Result<!> {
         use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
         let (mut last_reason, mut has_timed_out) = (String::new(), false);
         loop {
@@ -162,7 +161,7 @@ impl Peer {
     }
 
     /// `has_timed_out` says that the previous connection has just done so.
-    async fn send_heartbeats(&self, connected_at: &mut Option<Instant>, has_timed_out: bool) -> io::Result<Infallible> {
+    async fn send_heartbeats(&self, connected_at: &mut Option<Instant>, has_timed_out: bool) -> io::Result<!> {
         let dialed_at = Instant::now();
         let mut stream = self.link.dial(&self.name, &Service::Heartbeat).await?;
         // If the next one succeeds without a retransmission, the link has lost only some packets.

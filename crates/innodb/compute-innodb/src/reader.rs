@@ -14,7 +14,6 @@ mod source;
 mod start;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::convert::Infallible;
 use std::io;
 use std::marker::PhantomData;
 use std::path::PathBuf;
@@ -312,7 +311,7 @@ impl<R: Replica> Reader<R> {
 
 impl Shared {
     /// Starts replication when the server is ready, and notices when it stops.
-    async fn replicate<R: Replica>(&self, password: String) -> io::Result<Infallible> {
+    async fn replicate<R: Replica>(&self, password: String) -> io::Result<!> {
         let states = self.process.borrow().states();
         while states.next().await? != State::Ready {}
         // The port stays taken, so that the server cannot reconnect to another program.
@@ -349,7 +348,7 @@ impl Shared {
 }
 
 /// Keeps the names of the data directory up to date, and answers every sync at once.
-async fn discard(mut changes: Changes<impl Flushes>) -> io::Result<Infallible> {
+async fn discard(mut changes: Changes<impl Flushes>) -> io::Result<!> {
     loop {
         // The library reads answers only while it waits for one, so an answer may find no room at first.
         let _ = timeout(STALL_TIME, changes.hear()).await;
@@ -360,7 +359,7 @@ async fn discard(mut changes: Changes<impl Flushes>) -> io::Result<Infallible> {
 
 impl<R: Replica> Standby for Reader<R> {
     type Server = R::Server;
-    type Promotion = Infallible;
+    type Promotion = !;
 
     /// The catalog stays as it is at the held position.
     fn changes(&self, _: &Records, _: &mut Catalog) -> Result<Vec<CatalogEntry>, Ended> {
@@ -436,15 +435,15 @@ impl<R: Replica> Standby for Reader<R> {
         Ok(())
     }
 
-    fn first_flush(&self, _: &RecoveredVolume) -> Result<(Infallible, FlushParts), Ended> {
+    fn first_flush(&self, _: &RecoveredVolume) -> Result<(!, FlushParts), Ended> {
         Err(Ended::Broken("a reader's pages are not those of the volume".to_owned()))
     }
 
-    async fn promote(&self, never: &Infallible, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
+    async fn promote(&self, never: &!, _: SharedCatalog, _: Rc<PageSource>) -> Result<(), Ended> {
         match *never {}
     }
 
-    fn into_server(self, never: Infallible, _: SharedCatalog) -> R::Server {
+    fn into_server(self, never: !, _: SharedCatalog) -> R::Server {
         match never {}
     }
 

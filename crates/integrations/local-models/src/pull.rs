@@ -34,7 +34,9 @@ pub fn pull(
     let staging = Staging::lock(models, progress)?;
     let supplied = models.join(SUPPLIED_RUNTIME);
     if let Some(library) = library {
-        staging.replace(&supplied, &|sink| read(library, sink), |staged| runtime::load(staged).map(drop))?;
+        staging.replace(&supplied, &|sink| read(library, sink), |staged| {
+            runtime::load(staged).map(drop)
+        })?;
     }
     let (release, folder) = (kind.release(), kind.folder(models));
     for file in [&release.vocabulary, &release.weights] {

@@ -108,7 +108,7 @@ impl<'a> IndexTuple<'a> {
         }
         let mut next = gone.next();
         let mut left = TupleIds::default();
-        for (at, id) in self.tuple_ids()?.chunks_exact(TUPLE_ID_BYTES).enumerate() {
+        for (at, id) in self.tuple_ids()?.as_chunks::<TUPLE_ID_BYTES>().0.iter().enumerate() {
             if next == Some(at as u16) {
                 next = gone.next();
             } else {

@@ -1,6 +1,5 @@
 //! The memory in which the proxy takes a backend's steps for a detached session.
 
-use std::convert::Infallible;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 
@@ -28,7 +27,7 @@ impl<S> PrivateChannel<S> {
             socket,
             attempts: left.attempts,
         };
-        let Ok(()) = detached_session.unpack::<Infallible>(&[], |at, bytes| {
+        let Ok(()) = detached_session.unpack::<!>(&[], |at, bytes| {
             channel.tail(at)[..bytes.len()].copy_from_slice(bytes);
             Ok(())
         });
@@ -46,7 +45,7 @@ impl<S> PrivateChannel<S> {
             ..conversation
         }
         .write_head(head.expect("the memory begins with the heads"));
-        let Ok(detached_session) = DetachedSession::pack::<Infallible>(|at, bytes| {
+        let Ok(detached_session) = DetachedSession::pack::<!>(|at, bytes| {
             bytes.copy_from_slice(&self.tail(at)[..bytes.len()]);
             Ok(())
         });

@@ -6,7 +6,6 @@ mod hosts;
 mod world;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use proptest::prelude::*;
@@ -286,11 +285,11 @@ proptest! {
                 buffer.copy_from_slice(&heads);
             }
             read.push(at..at + buffer.len());
-            Ok::<_, Infallible>(())
+            Ok::<_, !>(())
         });
         let Ok(()) = detached_session.unpack(&[], |at, bytes| {
             written.push(at..at + bytes.len());
-            Ok::<_, Infallible>(())
+            Ok::<_, !>(())
         });
         prop_assert!(read.iter().all(|part| part.end <= SHARED_STATE_BYTES));
         prop_assert_eq!(read, written);

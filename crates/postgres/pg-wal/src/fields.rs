@@ -115,15 +115,13 @@ impl<'a> Fields<'a> {
 
 /// The 32-bit numbers in `bytes`.
 pub(crate) fn u32s(bytes: &[u8]) -> impl DoubleEndedIterator<Item = u32> + ExactSizeIterator + Clone + '_ {
-    bytes
-        .chunks_exact(4)
-        .map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]))
+    bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes)
 }
 
 /// The relations in `bytes`, an array of `RelFileNode`.
 pub(crate) fn relations(bytes: &[u8]) -> impl Iterator<Item = RelationKey> + '_ {
     let number = |four: &[u8]| u32::from_le_bytes([four[0], four[1], four[2], four[3]]);
-    bytes.chunks_exact(12).map(move |twelve| RelationKey {
+    bytes.as_chunks::<12>().0.iter().map(move |twelve| RelationKey {
         tablespace: number(&twelve[0..4]),
         database: number(&twelve[4..8]),
         relation: number(&twelve[8..12]),

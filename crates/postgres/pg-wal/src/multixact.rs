@@ -42,12 +42,11 @@ impl<'a> MultixactCreation<'a> {
     /// Its members in the order of their offsets.
     pub fn members(&self) -> impl ExactSizeIterator<Item = MultixactMember> + Clone + 'a {
         let number = |four: &[u8]| u32::from_le_bytes([four[0], four[1], four[2], four[3]]);
-        self.members
-            .chunks_exact(MEMBER_BYTES)
-            .map(move |member| MultixactMember {
-                transaction: number(&member[..4]),
-                status: number(&member[4..]),
-            })
+        let (members, _) = self.members.as_chunks::<MEMBER_BYTES>();
+        members.iter().map(move |member| MultixactMember {
+            transaction: number(&member[..4]),
+            status: number(&member[4..]),
+        })
     }
 
     /// Where the members of the next multixact begin. The counter wraps around, and what `RecordNewMultiXact` writes

@@ -12,7 +12,6 @@ mod roles;
 mod routing;
 
 use std::borrow::Borrow;
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -296,7 +295,7 @@ impl Endpoint {
         let (instance, declined) = declined.map(|routed| (routed.instance, routed.backend)).unzip();
         let route_request = RouteRequest {
             startup,
-            pool_key: Some(&pool_key).filter(|_| startup.begins_session() && !startup.is_replication()),
+            pool_key: (startup.begins_session() && !startup.is_replication()).then_some(&pool_key),
             may_be_superuser: true,
             since: began.into(),
             instance,
@@ -345,7 +344,7 @@ impl Endpoint {
             if let Some((place, introduction)) = encrypted {
                 login = self.slot_when_introduced(&routed.instance, place, introduction).await?;
             }
-            std::future::pending::<io::Result<Infallible>>().await
+            std::future::pending::<io::Result<!>>().await
         };
         let (client, wanted) = tokio::select! {
             Err(error) = finding_slot => return Err(error.into()),

@@ -80,7 +80,7 @@ impl Startup {
     /// `None` if it is too short for a code.
     pub(crate) fn of(message: Vec<u8>) -> Option<Startup> {
         Some(Startup {
-            code: Some(u32::from_be_bytes(*message.get(4..)?.first_chunk()?)).filter(|_| message[0] != HANDSHAKE),
+            code: (*message.first()? != HANDSHAKE).then_some(u32::from_be_bytes(*message.get(4..)?.first_chunk()?)),
             message: message.into(),
             is_returning: false,
             origin: None,

@@ -73,7 +73,7 @@ impl PageStore {
                 tail.index(&mut indexed, &[arrived], journaled.offset + 1, None);
             }
         }
-        let covered = Some(horizon).filter(|_| through == handed_over);
+        let covered = (through == handed_over).then_some(horizon);
         tail.index(&mut indexed, &[], through, covered);
         Ok(true)
     }

@@ -161,8 +161,8 @@ pub(super) fn program(number: u8) -> Program {
     let stored = |(data_type, alignment, datum): (Type, u8, &[u8])| Column {
         fixed_bytes: (!matches!(data_type, Type::Text | Type::Numeric)).then_some(datum.len() as u16),
         alignment,
-        missing: Some(value_of(data_type))
-            .filter(|_| !datum.contains(&b'k'))
+        missing: (!datum.contains(&b'k'))
+            .then_some(value_of(data_type))
             .or(Some(Value::Null)),
     };
     let bound = Bound {

@@ -23,7 +23,7 @@ pub struct Program {
 impl Program {
     /// `None` if this message of Cargo announces no test program.
     fn of(message: &Value) -> Option<Program> {
-        let target = Some(&message["target"]).filter(|_| message["profile"]["test"] == true)?;
+        let target = (message["profile"]["test"] == true).then_some(&message["target"])?;
         let directory = Path::new(message["manifest_path"].as_str()?).parent()?;
         Some(Program {
             package: directory.file_name()?.to_str()?.to_owned(),

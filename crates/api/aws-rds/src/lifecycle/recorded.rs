@@ -87,7 +87,7 @@ fn configure(input: Input<'_>, engine: EngineName, recorded: &mut Recorded) -> R
     }
     if let Some(name) = input.text("CACertificateIdentifier").filter(|name| !name.is_empty()) {
         let is_of_aws = certificates::OF_AWS.contains(&name);
-        certificates::check(Some(name).filter(|_| !is_of_aws))?;
+        certificates::check((!is_of_aws).then_some(name))?;
         recorded.certificate = is_of_aws.then(|| name.to_owned());
     }
     let remarks = [

@@ -77,8 +77,8 @@ fn messages_of_any_length_arrive_whole_and_in_their_order() {
             7,
         ];
         let parts: Vec<Bytes> = (0..).zip(lengths).map(|(at, length)| vec![at; length].into()).collect();
-        for frame in parts.chunks_exact(2) {
-            assert!(link.post_frame([frame[0].clone(), frame[1].clone()]));
+        for frame in parts.as_chunks::<2>().0 {
+            assert!(link.post_frame(frame.clone()));
         }
         let expected = parts.concat();
         let mut arrived = vec![0; expected.len()];

@@ -2,7 +2,6 @@
 //!
 //! The endpoint has no authentication, so any local process can read the metrics.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -45,9 +44,9 @@ pub fn address(text: &str) -> Result<SocketAddr, AddressError> {
 ///
 /// `look_up` runs in the task that polls this future, so it may read state that belongs to that thread. If the address is in
 /// use, binding is retried, because a daemon must not fail for lack of monitoring.
-pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: impl Fn(&mut Scrape)) -> Infallible {
+pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: impl Fn(&mut Scrape)) -> ! {
     let Some(address) = address else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     let listener = listen(address).await;
     let (scrapes, mut requested): (Scrapes, _) = mpsc::channel(LIMITS.connections_max);
@@ -55,7 +54,7 @@ pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: 
     let mut server = std::pin::pin!(http::serve(listener, LIMITS, service));
     loop {
         tokio::select! {
-            never = &mut server => match never {},
+            never = &mut server => never,
             Some(reply) = requested.recv() => {
                 let text = exposition(&[table, PROCESS], |scrape| {
                     process::look_up(scrape);
@@ -83,7 +82,7 @@ async fn listen(address: SocketAddr) -> TcpListener {
     }
 }
 
-async fn respond(request: Request<hyper::body::Incoming>, scrapes: Scrapes) -> Result<Response<String>, Infallible> {
+async fn respond(request: Request<hyper::body::Incoming>, scrapes: Scrapes) -> Result<Response<String>, !> {
     let (status, body) = if request.uri().authority().is_some() {
         (
             StatusCode::BAD_REQUEST,
@@ -291,7 +290,7 @@ mod tests {
                 assert!(text.contains("test_questions 2\n"), "{text}");
             };
             tokio::select! {
-                never = serving => match never {},
+                never = serving => never,
                 () = asking => {}
             }
         });

@@ -4,7 +4,6 @@
 //! - It reads only a source of the term to which its own volume belongs.
 //! - A group is in the descriptor before a flush or a catalog entry names it.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 
 use global_state::report::State;
@@ -72,7 +71,7 @@ impl<'a, D: Database> Receiver<'a, D> {
     }
 
     /// Repairs the volume and feeds the readers without appending anything.
-    pub(super) async fn maintain(&mut self) -> Result<Infallible, Ended> {
+    pub(super) async fn maintain(&mut self) -> Result<!, Ended> {
         loop {
             self.step().await?;
         }

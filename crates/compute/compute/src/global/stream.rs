@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -140,7 +139,7 @@ impl Shared {
         }
     }
 
-    async fn converse(&self, node: &str, address: &str) -> io::Result<Infallible> {
+    async fn converse(&self, node: &str, address: &str) -> io::Result<!> {
         let caller = self.caller.borrow().clone();
         let connecting = timeout(CONNECT_TIMEOUT, caller.connect(node, Some(address)));
         let (mut reader, mut writer) = connecting.await??.into_split();
@@ -167,7 +166,7 @@ impl Shared {
         }
     }
 
-    async fn read_updates(&self, node: &str, mut reader: Reader, mut buffer: BytesMut) -> io::Result<Infallible> {
+    async fn read_updates(&self, node: &str, mut reader: Reader, mut buffer: BytesMut) -> io::Result<!> {
         let mut decompressor = Decompressor::default();
         loop {
             STREAM_RECEIVED_BYTES.add(buffer.len() as u64);
@@ -222,7 +221,7 @@ impl Shared {
     }
 }
 
-async fn write_commands(mut writer: Writer, mut queue: mpsc::Receiver<Command>) -> io::Result<Infallible> {
+async fn write_commands(mut writer: Writer, mut queue: mpsc::Receiver<Command>) -> io::Result<!> {
     let mut commands = Vec::new();
     while 0 < queue.recv_many(&mut commands, COMMANDS_MAX).await {
         let frames = Vec::from_iter(commands.drain(..).map(|command| encode_fed(&command)));

@@ -1,6 +1,5 @@
 //! Both sides of the socket `DIR/run/NAME.global`.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -23,7 +22,7 @@ const CONNECTIONS_MAX: usize = 512;
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps a reader's view current until the connection to the epoch holder fails.
-pub(crate) async fn watch(socket: &Path, topology: &Topology) -> io::Result<Infallible> {
+pub(crate) async fn watch(socket: &Path, topology: &Topology) -> io::Result<!> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
     local_requests::send(&mut stream, &Request::Watch, MESSAGE_TIMEOUT).await?;
     loop {

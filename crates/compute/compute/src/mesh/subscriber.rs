@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -91,7 +90,7 @@ impl Mesh {
         }
     }
 
-    async fn listen(&self, member: &str, region: &str, reconnect: &Notify) -> io::Result<Infallible> {
+    async fn listen(&self, member: &str, region: &str, reconnect: &Notify) -> io::Result<!> {
         let own = self.hello()?;
         let (events, mut requests) = tokio::io::split(self.dial(member, region, own.shared.id.clone()).await?);
         let mut events = BufReader::new(events);

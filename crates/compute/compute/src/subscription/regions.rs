@@ -1,6 +1,5 @@
 //! What a reader knows about the global database of its cluster.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -14,7 +13,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 impl Subscription<'_> {
     /// Copies the view of whichever instance holds the epoch. The last view stays while there is none.
-    pub(super) async fn follow_regions(&self) -> Infallible {
+    pub(super) async fn follow_regions(&self) -> ! {
         let (instance, mut writers) = (self.instance, self.writer.subscribe());
         loop {
             let holder = writers

@@ -5,7 +5,6 @@
 //! - What it learns about a group holds only for the log known at that time, and is forgotten when a writer is heard.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -114,7 +113,7 @@ impl Subscription<'_> {
     }
 
     /// Finds the ends of the groups that reads wait for, whenever no writer is heard.
-    pub(super) async fn wake_groups_without_writer(&self) -> Infallible {
+    pub(super) async fn wake_groups_without_writer(&self) -> ! {
         loop {
             sleep(PATIENCE).await;
             let mut links = ReadLinks::new(&self.instance.caller);

@@ -3,7 +3,6 @@
 //! Invariant: a metadata store that does not answer ends no server.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -38,12 +37,7 @@ pub(super) async fn run(member: &Member, status: &SharedStatus, has_started: &Ce
     }
 }
 
-async fn follow_server(
-    member: &Member,
-    status: &SharedStatus,
-    has_started: &Cell<bool>,
-    isolated: &Notify,
-) -> Infallible {
+async fn follow_server(member: &Member, status: &SharedStatus, has_started: &Cell<bool>, isolated: &Notify) -> ! {
     while !has_started.get() || !member.server.is_ready().await.unwrap_or(false) {
         note_quorum(member, status);
         sleep(SERVER_POLL).await;
@@ -80,7 +74,7 @@ fn note_quorum(member: &Member, status: &SharedStatus) {
 }
 
 /// While this writer leads, its server leads the comparison, and its status names the tables at risk.
-async fn lead(member: &Member, status: &SharedStatus) -> Infallible {
+async fn lead(member: &Member, status: &SharedStatus) -> ! {
     let (mut examined, mut due_at) = (None, Instant::now());
     loop {
         if !member.is_leading.get() {

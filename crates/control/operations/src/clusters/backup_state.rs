@@ -257,8 +257,8 @@ impl BackupState {
     fn lazy_source(&self) -> Option<&BackupSource> {
         // A storage node stores lazily fetched blocks as they are.
         let needs_encryption = self.master_key().is_some() && self.restore.plan.keys().contains(&None);
-        Some(&self.choice.source)
-            .filter(|_| !self.choice.fetch_first && !needs_encryption && self.restore.has_large_objects())
+        (!self.choice.fetch_first && !needs_encryption && self.restore.has_large_objects())
+            .then_some(&self.choice.source)
     }
 
     /// From now on the directory gives no epoch that the backup's page versions have. It comes before the new volume takes its first.

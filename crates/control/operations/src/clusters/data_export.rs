@@ -1,6 +1,5 @@
 //! Writes a cluster as a data directory of stock PostgreSQL, from the storage nodes and as of the end of its log.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -101,7 +100,7 @@ async fn write(
 }
 
 /// A pin ends with its writer and after a time limit, so each one is replaced early. Without any, the retention period still applies.
-async fn hold_gc_horizon(layout: &Layout) -> Infallible {
+async fn hold_gc_horizon(layout: &Layout) -> ! {
     let take = async || {
         let cluster = Cluster::load(layout)?;
         anyhow::Ok(Pin::take(&layout.feed_socket(&cluster.writer().context("there is no writer")?.name)).await?)

@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_statement_that_spans_the_start_or_a_crash_needs_a_renewal() {
-        let follows = |before: &[_], after: &[_], crashes| {
+        let follows = |before: &[_], after: &[_], crashes: bool| {
             let mut state = BinlogState::default();
             before.iter().for_each(|statement| state.note(*statement));
             let mut follower = Follower::new(state, Splitter::default());
@@ -157,7 +157,7 @@ mod tests {
                 state
             });
             states
-                .chain(Some(next_run).filter(|_| crashes))
+                .chain(crashes.then_some(next_run))
                 .all(|state| follower.change(state).is_ok())
         };
         assert!(follows(&[Began, Ended(1)], &[Began, Ended(2)], true));

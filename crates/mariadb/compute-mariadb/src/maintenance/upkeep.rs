@@ -1,6 +1,5 @@
 //! Periodic work on whichever server the instance runs: saving the list of cached pages, and applying the binlog retention period.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -22,7 +21,7 @@ const SAVE_LIST: &str = "IF @@innodb_buffer_pool_dump_at_shutdown AND NOT @@inno
                          THEN SET GLOBAL innodb_buffer_pool_dump_now = ON; END IF";
 
 /// Looks after the servers of the instance with this folder, until it is dropped.
-pub(crate) async fn run(folder: &Path) -> Infallible {
+pub(crate) async fn run(folder: &Path) -> ! {
     let mut saved_at_pages = 0;
     loop {
         tokio::time::sleep(INTERVAL).await;

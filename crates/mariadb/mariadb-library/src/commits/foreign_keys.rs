@@ -59,7 +59,7 @@ fn refresh(changes_count: u64) {
     match look_up() {
         Ok(linked) => {
             let mut state = locked(&STATE);
-            state.linked = Some(linked).filter(|_| state.changes_count == changes_count);
+            state.linked = (state.changes_count == changes_count).then_some(linked);
         }
         Err(error) if maintenance::is_open() => {
             calls::complain(format_args!("the foreign keys were not read: {error}"))

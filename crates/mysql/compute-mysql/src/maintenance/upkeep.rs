@@ -1,6 +1,5 @@
 //! Periodic work on the writer: it restores the built-in procedures, ends grace periods, and applies the binlog retention period.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -22,7 +21,7 @@ const DEFAULT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 pub(crate) static STARTED: Notify = Notify::const_new();
 
 /// Looks after the servers of the instance with this folder, until it is dropped.
-pub(crate) async fn run(folder: &Path) -> Infallible {
+pub(crate) async fn run(folder: &Path) -> ! {
     let (mut pause, mut is_new) = (INTERVAL, false);
     loop {
         is_new |= tokio::select! {

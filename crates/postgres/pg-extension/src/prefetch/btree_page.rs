@@ -84,6 +84,7 @@ impl<'a> BtreePage<'a> {
             let count = usize::from(u16_at(tuple, 4) & POSTING_COUNT_MASK);
             tuple.get(block_of(tuple) as usize..)?.get(..count * TID_BYTES)
         });
-        tids.unwrap_or_default().chunks_exact(TID_BYTES).map(block_of)
+        let (tids, _) = tids.unwrap_or_default().as_chunks::<TID_BYTES>();
+        tids.iter().map(|tid| block_of(tid))
     }
 }

@@ -27,10 +27,15 @@ pub struct Cluster {
     stopping: Arc<AtomicBool>,
 }
 
-/// The library that the program ships: cargo makes it together with the archive that this test depends on.
-fn library() -> PathBuf {
-    let test = std::env::current_exe().expect("we run");
-    test.with_file_name(format!("libborealis_postgresql_{}.so", stock_postgresql::major()))
+/// The library that the program ships for the version under test.
+fn library() -> &'static [u8] {
+    match stock_postgresql::major().to_string().as_str() {
+        "15" => shipped_library::bytes!(borealis_postgresql_15),
+        "16" => shipped_library::bytes!(borealis_postgresql_16),
+        "17" => shipped_library::bytes!(borealis_postgresql_17),
+        "18" => shipped_library::bytes!(borealis_postgresql_18),
+        other => panic!("there is no library for PostgreSQL {other}"),
+    }
 }
 
 impl Cluster {
@@ -39,7 +44,7 @@ impl Cluster {
         let dir = PathBuf::from(format!("/tmp/ext-{name}-{}", std::process::id()));
         fs::create_dir_all(dir.join("lib")).expect("/tmp is writable");
         run(Command::new("chown").arg("-R").arg("postgres").arg(&dir));
-        fs::copy(library(), dir.join("lib/borealis.so")).expect("the library was built");
+        fs::write(dir.join("lib/borealis.so"), library()).expect("/tmp is writable");
         run(command("initdb")
             .arg("-D")
             .arg(dir.join("data"))

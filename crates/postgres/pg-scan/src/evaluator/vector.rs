@@ -213,7 +213,7 @@ impl Vector {
 
     #[inline]
     pub fn fill(&mut self, mut scalar_at: impl FnMut(usize) -> Scalar) {
-        let Ok(()) = self.try_fill(|position| Ok::<_, std::convert::Infallible>(scalar_at(position)));
+        let Ok(()) = self.try_fill(|position| Ok::<_, !>(scalar_at(position)));
     }
 
     /// Makes each value NULL for which an argument is.

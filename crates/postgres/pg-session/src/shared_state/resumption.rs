@@ -107,7 +107,7 @@ impl<B: Channel> SharedState<B> {
             };
             self.catching = match request.awaits_ready {
                 true => Some(Catching::OwesSync),
-                false => Some(Catching::UntilSync).filter(|_| !has_come_through),
+                false => (!has_come_through).then_some(Catching::UntilSync),
             };
         }
         if !has_come_through {

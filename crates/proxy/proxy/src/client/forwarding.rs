@@ -172,8 +172,9 @@ impl Endpoint {
 
     /// Returns if a successor of the instance commits, and the instance's proxy does not reach it, as behind a broken link.
     async fn misses_failover(&self, instance: &Instance, mut contact: watch::Receiver<Contact>) -> Option<()> {
-        let mut topology =
-            Some(self.peers.network.topology.clone()).filter(|_| foreign_region(&instance.name).is_none())?;
+        let mut topology = foreign_region(&instance.name)
+            .is_none()
+            .then(|| self.peers.network.topology.clone())?;
         let has_successor = |topology: &Topology| {
             let latest = topology.latest_writer.as_ref();
             topology.reaches_working_writer && latest.is_some_and(|(_, writer)| writer.name != instance.name)

@@ -1,6 +1,5 @@
 //! `/ready` and `/writer`, the HTTP checks for load balancers.
 
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,7 @@ pub(crate) async fn serve(
         );
         let mut response = Response::new(format!("{text}\n"));
         *response.status_mut() = status;
-        std::future::ready(Ok::<_, Infallible>(response))
+        std::future::ready(Ok::<_, !>(response))
     });
     let listeners = listen(&access, port).await.into_iter();
     let servers: JoinSet<_> = listeners

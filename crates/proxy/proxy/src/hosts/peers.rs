@@ -3,7 +3,6 @@
 //! A host of another region is a peer only while it has the writer or shares a tunnel with this one. Its silence never cuts this host off.
 
 use std::collections::{BTreeSet, HashMap};
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -428,7 +427,7 @@ impl Peers {
         }
     }
 
-    async fn keep_in_touch(&self, host: &str) -> io::Result<Infallible> {
+    async fn keep_in_touch(&self, host: &str) -> io::Result<!> {
         let mut link = timeout(HEARTBEAT_TIMEOUT, self.dial(host, Purpose::Heartbeats)).await??;
         loop {
             link.queue(&self.heartbeat());

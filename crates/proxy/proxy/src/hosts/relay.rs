@@ -1,7 +1,6 @@
 //! The instance's side of a tunnel: copies between it and the local socket that stands for the client, and adds checkpoints.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex};
@@ -181,7 +180,7 @@ impl Relay {
     }
 
     /// Relays until the tunnel fails. [`Relay::finish`] loses nothing after this was cancelled.
-    pub(crate) async fn run(&mut self) -> io::Result<Infallible> {
+    pub(crate) async fn run(&mut self) -> io::Result<!> {
         loop {
             if self.input.is_empty() && std::mem::take(&mut self.owes_end) {
                 self.socket.shutdown().await?;

@@ -73,7 +73,7 @@ type Slices = u8;
 
 /// The lowest of these slices, and those that follow it without a gap.
 fn first_run(slices: Slices) -> Slices {
-    let lowest = slices & slices.wrapping_neg();
+    let lowest = slices.isolate_lowest_one();
     slices & !slices.wrapping_add(lowest)
 }
 

@@ -31,12 +31,12 @@ impl Model {
                 if *end > read_point || !path.sees(Position::new(position.epoch, *end)) {
                     continue;
                 }
-                for pair in bytes.chunks_exact(2) {
+                for pair in bytes.as_chunks::<2>().0 {
                     if pair[0] == TRUNCATE && u32::from(pair[1]) <= block {
                         page = Page::zeroed();
                     }
                 }
-                if bytes.chunks_exact(2).any(|pair| u32::from(pair[0]) == block) {
+                if bytes.as_chunks::<2>().0.iter().any(|pair| u32::from(pair[0]) == block) {
                     Toy.apply(bytes, *end, FORK.page(block), &mut page)
                         .expect("a record of the toy engine");
                 }

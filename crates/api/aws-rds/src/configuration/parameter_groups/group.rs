@@ -122,7 +122,7 @@ impl Group {
     pub(super) fn empty(series: Series) -> Group {
         Group {
             engine: series.engine(),
-            version: Some(series.version()).filter(|_| series != implied_series(series.engine())),
+            version: (series != implied_series(series.engine())).then(|| series.version()),
             ..Group::default()
         }
     }

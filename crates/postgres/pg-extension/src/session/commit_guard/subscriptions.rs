@@ -26,7 +26,7 @@ const LOG_DATA: u8 = b'w';
 /// Then two positions and a time, and the type of what they are about (`WalSndPrepareWrite` in walsender.c).
 const TYPE_AT: usize = 1 + 3 * size_of::<u64>();
 /// `LOGICAL_REP_MSG_COMMIT_PREPARED` and `LOGICAL_REP_MSG_ROLLBACK_PREPARED` in logicalproto.h.
-const ENDS_PREPARED: [u8; 2] = [b'K', b'r'];
+const ENDS_PREPARED: [u8; 2] = *b"Kr";
 /// What `walrcv_receive` returns when nothing will come any more.
 const END_OF_STREAM: c_int = -1;
 

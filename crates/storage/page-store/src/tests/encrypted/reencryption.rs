@@ -137,7 +137,7 @@ fn layers_stay_shared_where_the_keys_permit() {
         )
     };
     assign_all(&world.store, 0, 0);
-    let [backtrack, clone] = [b'b', b'c'].map(|volume| add_segment(&world.store, volume));
+    let [backtrack, clone] = b"bc".map(|volume| add_segment(&world.store, volume));
     assert!(
         world
             .store
