@@ -84,7 +84,7 @@ fn check_arrows(name: &str, manifest: &str, crates: &Crates, broken: &mut Vec<St
             ));
         }
     }
-    let forbids = manifest.contains("[lints]\nworkspace = true");
+    let forbids = manifest.contains("[lints]\nworkspace = true") || manifest.contains("unsafe_code = \"forbid\"");
     if !forbids && !UNSAFE_CRATES.contains(&name) {
         broken.push(format!(
             "{name} does not take the workspace's lints, which forbid unsafe code"
