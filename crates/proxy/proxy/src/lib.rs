@@ -1,10 +1,12 @@
 //! The cluster endpoint: a stable address in front of the current writer.
 //!
-//! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
-//! one. What passes is not looked at beyond the first messages, so handshake and authentication are between the client and PostgreSQL. A client that is
-//! authenticated is attached to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
-//! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
-//! proxy. Clients of MariaDB survive their server, too, but are not pooled (`client/mysql.rs`).
+//! A client that connects while no writer answers is held until one does. The proxy reads only the first messages, so the TLS
+//! handshake and the authentication are between the client and the server. An authenticated client's socket is attached to its
+//! backend, and its traffic then bypasses the proxy. When that backend ends, or other clients wait for it, the client gets another
+//! one. A client with TLS 1.2 stays with its backend, and is disconnected when that ends. Sessions of MariaDB and MySQL survive
+//! their server too, but are not pooled (`client/mysql.rs`).
+//!
+//! While the control process is down, the proxy uses the last known writer, even across its own restart.
 //!
 //! A client whose instance is on another host, or in another region, is forwarded to the proxy there (`hosts.rs`).
 

@@ -99,7 +99,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.small_flushes_max",
-        "Flushes below 32 KiB in flight. Between hosts, the default follows the round trip.",
+        "Flushes below 32 KiB in flight. Between hosts, the default follows the round trip unless `limits.follow_round_trip` is `false`.",
         "Commits are grouped into the next flush.",
     ),
     (
@@ -154,7 +154,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.hedge_ms",
-        "Time for one segment to return a page. Between hosts, the default follows the round trip.",
+        "Time for one segment to return a page. Between hosts, the default follows the round trip unless `limits.follow_round_trip` is `false`.",
         "The read is also sent to a second segment (1 s later if the first is fetching from a backup).",
     ),
     (
