@@ -133,7 +133,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
     cluster.wait_for("the reason", SOON, |cluster| {
         Ok(cluster.borealis(&["encryption"])?.contains("a share link keeps"))
     })?;
-    ensure!(!find(&marker, shelf.path("server"))?.is_empty());
+    ensure!(!find(&marker, shelf.path("server/data/backups"))?.is_empty());
     std::fs::remove_dir_all(shelf.path("server/data/backups/shop/shares"))?;
     wait_for_reencryption(&cluster)?;
     for _ in 0..2 {
@@ -147,7 +147,8 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
             &partner,
         ])?;
     }
-    ensure!(find(&marker, shelf.path("server"))?.is_empty());
+    // The rest of the folder has the objects that MinIO has deleted and not yet purged.
+    ensure!(find(&marker, shelf.path("server/data/backups"))?.is_empty());
     ensure!(find(&own, shelf.path("server/data/backups/partner"))?.is_empty());
 
     std::fs::write(

@@ -120,13 +120,14 @@ const EVALUATED_QUERIES: &[&str] = &[
     "SELECT count(*), sum(x * key) FROM (SELECT id % 30000 AS key, sum(x) AS x FROM many GROUP BY 1) groups",
 ];
 
+/// All rows that fail in a query give the same message, because parallel workers may reach any of them first.
 const FAILING_QUERIES: &[&str] = &[
     "SELECT sum(10 / i2) FROM t",
     "SELECT count(i8 * 2) FROM t",
     "SELECT count(DISTINCT 10 / i2) FROM t",
     "SELECT i4, 1 / (count(*) - 1) FROM t GROUP BY i4 ORDER BY count(*) DESC LIMIT 1",
     "SELECT 1 / (id - 2000) FROM t ORDER BY id LIMIT 1",
-    "SELECT sum((j ->> 'absent')::int), sum(s::int) FROM t",
+    "SELECT sum((j ->> 'absent')::int), sum(s::int) FILTER (WHERE s = 'AB') FROM t",
     "SELECT avg(f8 * 1e160) FROM t",
     "SELECT count(*) FROM t GROUP BY (i4 * 20)::int2",
     "SELECT count(*) FROM t WHERE id = (SELECT id FROM t)",

@@ -23,7 +23,7 @@ use crate::system::now_us;
 /// Between two looks at the disks. A window has some 32 steps to give.
 const DISKS_PAUSE: Duration = Duration::from_secs(2);
 
-/// The value of an upgraded volume's catalog that [`log_start`] reads: eight bytes, little-endian.
+/// The value of an upgraded volume's catalog that `log_start` reads: eight bytes, little-endian.
 pub const LOG_START: &str = "upgraded-log-start";
 
 /// Where the log of the volume's major version begins. Nothing holds the GC horizon below it.

@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `block` | the blocks of 512 bytes, and how LSNs count them |
-//! | [`file`] | the header of a file, and the log that a server starts on |
+//! | [`file`](mod@file) | the header of a file, and the log that a server starts on |
 //! | [`page`] | the checksums of a page |
 //! | `tail` | from blocks to complete mini-transactions |
 //! | `record`, `record_type` | their records |

@@ -210,7 +210,7 @@ pub fn connection_id(socket: c_int) -> Option<u32> {
     Some(Client::of(socket)?.connection_id)
 }
 
-/// This thread has crashed. The first use of [`OWN`] allocates memory, which might wait for a lock that the thread holds.
+/// This thread has crashed. The first use of `OWN` allocates memory, which might wait for a lock that the thread holds.
 pub fn note_crash() {
     if let Some(client) = HAS_OWN.get().then(Client::own).flatten()
         && let Ok(State::Followed(session)) = client.state.try_lock().as_deref_mut()
