@@ -137,7 +137,10 @@ fn seeding_continues_after_faults_on_both_sides() -> Result<()> {
         set_rate(&eu, "64MiB")?;
         eu.wait_until_caught_up(&us)?;
         ledger.stop()?;
-        assert_eq!(logged(&eu, "transfer.begin")?, beginnings);
+        // Without a retention period, a catch-up may follow the seeding.
+        let mut seedings = logged(&eu, "transfer.begin")?;
+        seedings.retain(|line| line.contains("after=0/0 "));
+        assert_eq!(seedings, beginnings);
         // The pages now come from the segment that has missed a part.
         eu.wait_for("the repair", || Ok(eu.status()?["health"]["state"] == "healthy"))?;
         eu.borealis(&["stop", "storage-1"])?;

@@ -83,11 +83,11 @@ impl Postmaster {
     ///
     /// A killed postmaster leaves backends that still answer their clients, so "gone" means the whole tree.
     pub fn kill_all(&mut self, limit: Duration) -> io::Result<()> {
-        kill_until_gone("PostgreSQL", limit, || {
-            self.collect()?;
-            reap_orphans();
-            descendants(std::process::id())
-        })
+        kill_until_gone("PostgreSQL", limit, || descendants(std::process::id()))?;
+        // Zombies do not count as descendants, so they are collected after the last process has ended.
+        self.collect()?;
+        reap_orphans();
+        Ok(())
     }
 
     /// Collects the postmaster if it has ended.
@@ -166,6 +166,10 @@ mod tests {
             std::thread::sleep(REAP_INTERVAL);
         }
         postmaster.kill_all(LIMIT).unwrap();
-        assert!(descendants(std::process::id()).unwrap().is_empty());
+        assert_eq!(
+            wait(WaitOptions::NOHANG).err(),
+            Some(Errno::CHILD),
+            "a child or a zombie is left"
+        );
     }
 }
