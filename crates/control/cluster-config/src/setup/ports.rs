@@ -3,6 +3,8 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::{self, net::UnixDatagram};
 
 use anyhow::{Context, Result};
 use cluster_records::layout::{Cluster, Layout, Ports};
@@ -30,6 +32,29 @@ fn usual_ports(local_port_range: &str) -> Ports {
 /// A port for one more daemon of the cluster, that nothing listens on; which one is left to chance, for another cluster may be
 /// choosing, too. Kept in the configuration from then on.
 pub fn next(cluster: &Cluster) -> Result<u16> {
+    choose(cluster, Some)
+}
+
+/// A port that [`reserve`] gives to no other process until this is dropped.
+pub struct Reserved {
+    /// The port.
+    pub port: u16,
+    _lock: UnixDatagram,
+}
+
+/// A port that is not kept in the configuration, and on which a server will listen only later or only at times.
+pub fn reserve(cluster: &Cluster) -> Result<Reserved> {
+    choose(cluster, try_reserve)
+}
+
+/// Like a port, an abstract socket's name belongs to the network namespace, and is released when its process ends.
+fn try_reserve(port: u16) -> Option<Reserved> {
+    let name = unix::net::SocketAddr::from_abstract_name(format!("borealis-port-{port}")).ok()?;
+    let lock = UnixDatagram::bind_addr(&name).ok()?;
+    Some(Reserved { port, _lock: lock })
+}
+
+fn choose<T>(cluster: &Cluster, take: impl Fn(u16) -> Option<T>) -> Result<T> {
     let usual = || usual_ports(&fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default());
     let Ports { first, last } = cluster.ports.unwrap_or_else(usual);
     let (taken, network) = (of_all(cluster)?, network_of(cluster)?);
@@ -40,7 +65,8 @@ pub fn next(cluster: &Cluster) -> Result<u16> {
     let candidates = (0..count).map(|step| u32::from(first) + (start + step) % count);
     candidates
         .filter_map(|port| u16::try_from(port).ok())
-        .find(|port| !taken.contains(port) && is_free(&network, *port))
+        .filter(|port| !taken.contains(port) && is_free(&network, *port))
+        .find_map(take)
         .with_context(|| {
             control_api::error!(LimitExceeded, "no port from {first} to {last} is free on 127.0.0.1"; "`borealis up --ports FIRST-LAST` names others")
         })
@@ -177,6 +203,13 @@ pub(super) fn of(cluster: &Cluster) -> Vec<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_has_one_reservation_at_a_time() {
+        // No cluster chooses this port.
+        let reserved = try_reserve(1).unwrap();
+        assert!(try_reserve(reserved.port).is_none());
+    }
 
     #[test]
     fn daemons_listen_below_the_ports_of_outgoing_connections() {

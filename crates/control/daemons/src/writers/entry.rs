@@ -123,7 +123,7 @@ async fn recover(member: &Member, group: &Group) -> Result<Assignment> {
 
 async fn prepare_start(member: &Member, credential: Credential, donor: Option<Donor>) -> Result<()> {
     let layout = &member.effects.layout;
-    let (mut cluster, hosts) = (Cluster::load(layout)?, Hosts::load(layout)?);
+    let (cluster, hosts) = (Cluster::load(layout)?, Hosts::load(layout)?);
     member.spans_hosts.set(hosts.is_some());
     let host = match hosts.and_then(|mut hosts| hosts.members.remove(&hosts.own)) {
         None => Ipv4Addr::LOCALHOST.into(),
@@ -135,13 +135,15 @@ async fn prepare_start(member: &Member, credential: Credential, donor: Option<Do
             best.with_context(|| format!("{} has no address", own.address))?
         }
     };
-    // This copy of the cluster then has the first port, so the second one differs.
-    cluster.port = ports::next(&cluster)?;
+    // The writers of one host choose at the same time, and Galera listens on the second port only during a transfer.
+    member.ports.take();
+    let (own, transfer) = (ports::reserve(&cluster)?, ports::reserve(&cluster)?);
     let address = Address {
         host,
-        port: cluster.port,
-        transfer_port: ports::next(&cluster)?,
+        port: own.port,
+        transfer_port: transfer.port,
     };
+    member.ports.set(Some([own, transfer]));
     member.start.send_replace(Some(Start {
         name: member.writer.name.clone(),
         address,

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cluster_config::setup::ports::Reserved;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::{events, writer_slots};
 use compute::config::Instance;
@@ -32,6 +33,8 @@ pub(super) struct Member {
     pub(super) changed_at: Cell<Instant>,
     /// Whether there were several hosts when the server's address was chosen.
     pub(super) spans_hosts: Cell<bool>,
+    /// The ports of that address.
+    pub(super) ports: Cell<Option<[Reserved; 2]>>,
     /// Whether it had served longest when the group was last seen.
     pub(super) is_leading: Cell<bool>,
     pub(super) report_difference: ReportDifference,
@@ -65,6 +68,7 @@ impl Member {
             }),
             changed_at: Cell::new(Instant::now()),
             spans_hosts: Cell::new(false),
+            ports: Cell::new(None),
             is_leading: Cell::new(false),
             report_difference,
         }

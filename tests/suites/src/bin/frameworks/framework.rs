@@ -10,7 +10,7 @@ use crate::target::Engine;
 /// GeoDjango needs another backend, and `runtests.py` itself leaves out the other two.
 const DJANGO_OMITTED: [&str; 3] = ["gis_tests", "import_error_package", "test_runner_apps"];
 /// These count Python's function calls and memory, or run a type checker.
-const SQLALCHEMY_OMITTED: [&str; 3] = ["test/aaa_profiling", "test/ext/mypy", "test/typing"];
+const SQLALCHEMY_OMITTED: [&str; 2] = ["test/aaa_profiling", "test/typing"];
 /// SQLAlchemy's own selection of the tests that depend on the database.
 const SQLALCHEMY_MARKERS: &str = "backend and not memory_intensive";
 /// These cases name a host without a port, so they would connect to port 5432, which is not the server under test.
@@ -36,8 +36,8 @@ impl Framework {
         match self {
             Framework::Sqlalchemy => Release {
                 name: "SQLAlchemy",
-                version: "2.0.59",
-                sha256: "9dd42e979a9ca2a71cf827b9bda61a8322ab4e3be28ec68a6166a9c839064784",
+                version: "2.1.11",
+                sha256: "79243305a8c49248c7b133913920b325192efb249f4cda80b5402c0bcb817a51",
             },
             Framework::Django => Release {
                 name: "Django",
