@@ -53,7 +53,7 @@ impl Framework {
             (Framework::Sqlalchemy, Engine::Postgresql) => 14_000,
             (Framework::Sqlalchemy, Engine::Mysql) => 4_000,
             (Framework::Django, Engine::Postgresql) => 9_000,
-            (Framework::Django, Engine::Mysql) => 8_000,
+            (Framework::Django, Engine::Mysql) => 8_500,
         }
     }
 
