@@ -11,6 +11,8 @@ use crate::target::Engine;
 const DJANGO_OMITTED: [&str; 3] = ["gis_tests", "import_error_package", "test_runner_apps"];
 /// These count Python's function calls and memory, or run a type checker.
 const SQLALCHEMY_OMITTED: [&str; 2] = ["test/aaa_profiling", "test/typing"];
+/// The end of the names of SQLAlchemy's files whose syntax is too new for Debian's Python.
+const SQLALCHEMY_NEWER_SYNTAX: &str = "_py314.py";
 /// SQLAlchemy's own selection of the tests that depend on the database.
 const SQLALCHEMY_MARKERS: &str = "backend and not memory_intensive";
 /// These cases name a host without a port, so they would connect to port 5432, which is not the server under test.
@@ -50,8 +52,8 @@ impl Framework {
     /// A run of the whole suite fails if fewer tests pass.
     pub fn passed_count_min(self, engine: Engine) -> usize {
         match (self, engine) {
-            (Framework::Sqlalchemy, Engine::Postgresql) => 14_000,
-            (Framework::Sqlalchemy, Engine::Mysql) => 4_000,
+            (Framework::Sqlalchemy, Engine::Postgresql) => 15_000,
+            (Framework::Sqlalchemy, Engine::Mysql) => 4_500,
             (Framework::Django, Engine::Postgresql) => 9_000,
             (Framework::Django, Engine::Mysql) => 8_500,
         }
@@ -151,7 +153,7 @@ fn test_files(tree: &Path, folder: &str) -> Result<Vec<String>> {
         let path = format!("{folder}/{name}");
         if tree.join(&path).is_dir() && !SQLALCHEMY_OMITTED.contains(&path.as_str()) {
             files.extend(test_files(tree, &path)?);
-        } else if name.starts_with("test_") && name.ends_with(".py") {
+        } else if name.starts_with("test_") && name.ends_with(".py") && !name.ends_with(SQLALCHEMY_NEWER_SYNTAX) {
             files.push(path);
         }
     }
