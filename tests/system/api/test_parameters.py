@@ -96,7 +96,9 @@ def test_the_catalog_describes_the_installed_engine(borealis, rds):
     assert borealis.psql("main", "SHOW server_version").startswith(version["EngineVersion"])
     assert rds.describe_db_engine_versions(EngineVersion="14.1")["DBEngineVersions"] == []
     options = rds.describe_orderable_db_instance_options(Engine="aurora-mysql", DBInstanceClass="db.r6g.large")
-    assert len(options["OrderableDBInstanceOptions"]) == 1
+    installed = rds.describe_db_engine_versions(Engine="aurora-mysql")["DBEngineVersions"]
+    orderable = [option["EngineVersion"] for option in options["OrderableDBInstanceOptions"]]
+    assert orderable and orderable == [one["EngineVersion"] for one in installed]
     pages = rds.get_paginator("describe_engine_default_cluster_parameters").paginate(DBParameterGroupFamily=POSTGRESQL)
     defaults = {one["ParameterName"]: one for one in pages.search("EngineDefaults.Parameters")}
     assert (defaults["work_mem"]["ParameterValue"], defaults["work_mem"]["ApplyType"]) == ("4096", "dynamic")
