@@ -147,7 +147,8 @@ fn nothing_that_depends_on_an_early_commit_leaves_before_it_is_durable() -> Resu
         &cluster,
         "instance_early_commit_waits_total",
         waits_count + 3 + probes.len(),
-    )?;
+    )
+    .with_context(|| format!("{:?}", sql(&cluster, "SHOW PROCESSLIST")))?;
     let effects =
         format!("SELECT n, (SELECT COUNT(*) FROM d.scratch), @@max_connect_errors, LOAD_FILE('{file}') FROM d.other");
     assert_eq!(sql(&cluster, &effects)?, "7\t0\t100\tNULL");
