@@ -22,8 +22,8 @@ const DUPLICATE: u16 = 1062;
 /// A statement that is running on a thread of its own.
 type Running = JoinHandle<Result<Result<Vec<String>, u16>>>;
 
-/// If InnoDB's periodic sync met the paused nodes, the next prepare would wait behind it, and no commit would be released.
-const NO_PERIODIC_SYNC: &str = "innodb_flush_log_at_timeout=2700";
+/// While the nodes are paused, InnoDB's periodic sync would block the next prepare, and its statistics the opening of tables.
+const NO_BACKGROUND_SYNCS: &[&str] = &["innodb_flush_log_at_timeout=2700", "innodb_stats_auto_recalc=OFF"];
 
 fn with_tables(name: &str, settings: &[&str], arguments: &[&str]) -> Result<Cluster> {
     let cluster = up(name, settings, arguments)?;
@@ -98,7 +98,7 @@ fn order_nodes(cluster: &Cluster, order: &str) -> Result<()> {
 
 #[test]
 fn nothing_that_depends_on_an_early_commit_leaves_before_it_is_durable() -> Result<()> {
-    let cluster = with_tables("m-early-paths", &[NO_PERIODIC_SYNC], &[])?;
+    let cluster = with_tables("m-early-paths", NO_BACKGROUND_SYNCS, &[])?;
     // This release has the foreign keys looked up. Its waiter is provisional, so that no reply waits.
     commit_contended(&cluster, PROVISIONAL)?;
     wait_for_metric(&cluster, "instance_early_commits_total", 1)?;
@@ -176,7 +176,7 @@ fn kill_session(cluster: &Cluster, condition: &str) -> Result<()> {
 
 #[test]
 fn with_a_binlog_locks_are_released_early_only_where_that_is_covered_and_gains() -> Result<()> {
-    let cluster = with_tables("m-early-rules", &[NO_PERIODIC_SYNC], &["--readers", "1"])?;
+    let cluster = with_tables("m-early-rules", NO_BACKGROUND_SYNCS, &["--readers", "1"])?;
     let plugins = cluster.directory().with_file_name("plugins");
     std::fs::create_dir(&plugins)?;
     std::fs::copy("/usr/lib/mysql/plugin/server_audit.so", plugins.join("unknown.so"))?;
@@ -239,7 +239,7 @@ fn with_a_binlog_locks_are_released_early_only_where_that_is_covered_and_gains()
 #[test]
 fn a_commit_is_invisible_until_it_is_durable_and_any_next_server_finishes_it() -> Result<()> {
     // InnoDB then writes the record of the commit itself only with the next transaction.
-    let cluster = with_tables("m-early-prepared", &[NO_PERIODIC_SYNC], &[])?;
+    let cluster = with_tables("m-early-prepared", NO_BACKGROUND_SYNCS, &[])?;
     let committer = connect(&cluster, "SELECT n FROM other")?;
     order_nodes(&cluster, "pause")?;
     let commit = start(committer, "UPDATE other SET n = 8");
