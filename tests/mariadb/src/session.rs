@@ -65,6 +65,8 @@ impl Session {
             .args(["--max-allowed-packet=1G", "--skip-print-query-on-error"])
             .args([format!("--port={}", address.port), format!("--user={}", address.user)])
             .env("MYSQL_PWD", &address.password)
+            // The client takes its character set from the locale.
+            .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::piped())
             .stderr(saying.try_clone()?)
             .stdout(saying)
