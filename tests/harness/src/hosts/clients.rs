@@ -85,6 +85,8 @@ impl Account {
             .args(["--user", &self.user, "--host", &endpoint.ip().to_string()])
             .arg(format!("--port={}", endpoint.port()))
             .env("MYSQL_PWD", &self.password)
+            // The client takes its character set from the locale.
+            .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::piped())
             .stderr(writer.try_clone()?)
             .stdout(writer)
