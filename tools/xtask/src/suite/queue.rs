@@ -146,7 +146,11 @@ mod tests {
         assert_eq!(seen, expected);
         assert!(conclude(&outcomes[..1], 0, "", true).is_err());
         assert!(conclude(&outcomes[4..], 0, "", true).is_ok());
-        assert!(conclude(&outcomes[4..], 0, "", false).is_err());
+        let refusal = conclude(&outcomes[4..], 0, "", false).unwrap_err().to_string();
+        assert!(
+            refusal.ends_with("\nskips: it needs root\nunavailable: it needs PostgreSQL 18"),
+            "{refusal}"
+        );
         Ok(fs::remove_dir_all(queue.settings.logs)?)
     }
 

@@ -104,7 +104,7 @@ impl Outcome {
 
 /// Prints the failures, each with `command` completed to repeat it, and the totals. Fails if any test did.
 pub fn conclude(outcomes: &[Outcome], long_only_count: usize, command: &str, allows_skips: bool) -> Result<()> {
-    let (mut total, mut has_skips) = (Counts::default(), false);
+    let (mut total, mut skips) = (Counts::default(), Vec::new());
     for outcome in outcomes {
         if let Some(failure) = &outcome.failure {
             println!("\n==> {} failed ({failure})", outcome.name);
@@ -118,7 +118,7 @@ pub fn conclude(outcomes: &[Outcome], long_only_count: usize, command: &str, all
         }
         for reason in outcome.skip_reasons() {
             println!("skipped in {}: {reason}", outcome.name);
-            has_skips = true;
+            skips.push(format!("{}: {reason:.400}", outcome.name));
         }
         let counts = outcome.counts();
         total.passed += counts.passed;
@@ -135,8 +135,9 @@ pub fn conclude(outcomes: &[Outcome], long_only_count: usize, command: &str, all
     let reasons = Vec::from_iter(failed.map(|one| format!("{}: {:.400}", one.name, first_error(&one.output))));
     ensure!(reasons.is_empty(), "these jobs failed:\n{}", reasons.join("\n"));
     ensure!(
-        allows_skips || !has_skips,
-        "some tests could not run on this machine, and CI is set"
+        allows_skips || skips.is_empty(),
+        "CI is set, and these tests could not run on this machine:\n{}",
+        skips.join("\n")
     );
     Ok(())
 }
