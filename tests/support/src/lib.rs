@@ -24,6 +24,8 @@ pub const UPGRADE_SOURCE_VARIABLE: &str = "BOREALIS_TEST_UPGRADE_SOURCE";
 pub const MYSQL_VARIABLE: &str = "BOREALIS_TEST_MYSQL_BIN";
 /// The virtual environment with the AWS clients and the linters for Python, relative to the top of the checkout.
 pub const PYTHON_ENVIRONMENT: &str = "target/python";
+/// The folder of the plugins that Debian packages apart from MariaDB's server, relative to the top of the checkout.
+pub const MARIADB_PLUGINS: &str = "target/mariadb-plugins";
 /// Precedes the reason in the output of a test that could not run.
 pub const SKIP_MARKER: &str = "test skipped: ";
 /// Precedes each crash or restart that a test has not declared. The test runner then fails the test.

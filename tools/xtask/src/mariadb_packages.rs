@@ -3,14 +3,19 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use test_support::MARIADB_PLUGINS;
 
 use crate::steps;
 
-const PLUGIN: &str = "/usr/lib/mysql/plugin/server_audit.so";
-/// Only this file is extracted, because its package would start a server.
-const PLUGIN_SCRIPT: &str = r#"folder=$(mktemp -d); trap 'rm -r "$folder"' EXIT; cd "$folder"
-apt-get download -qq mariadb-server || { apt-get update -qq; apt-get download -qq mariadb-server; }
-dpkg --fsys-tarfile mariadb-server_*.deb | tar -x -C / ".$0""#;
+const AUDIT_PLUGIN: &str = "/usr/lib/mysql/plugin/server_audit.so";
+/// The packages are only unpacked, because they would start a server. A server loads only the storage engines of its own release.
+const PLUGINS_SCRIPT: &str = r#"plugins=$(realpath -m "$0"); release=$(dpkg-query -W -f '${Version}' mariadb-server-core)
+[ ! -e "$plugins/$release" ] || exit 0
+folder=$(mktemp -d); trap 'rm -r "$folder"' EXIT; cd "$folder"
+download() { apt-get download -qq -oAPT::Sandbox::User=root "mariadb-server=$release" "mariadb-plugin-spider=$release"; }
+download || { apt-get update -qq; download; }
+for package in *.deb; do dpkg -x "$package" .; done
+rm -rf "$plugins"; mkdir -p "$plugins"; cp usr/lib/mysql/plugin/*.so "$plugins"; touch "$plugins/$release""#;
 
 /// The series of another release of Debian.
 struct OtherSeries {
@@ -45,11 +50,13 @@ for program in sbin/mariadbd bin/mariadb bin/mariadb-check bin/mariadb-upgrade b
 done
 mv "$root.partial" "$root""#;
 
-/// Unpacks the audit plugin, and the series that the system does not have, unless they are there.
+/// Unpacks the plugins, and the series that the system does not have, unless they are there.
 pub fn install() -> Result<()> {
-    if !Path::new(PLUGIN).exists() {
-        steps::run(&[], "sh", &["-ec", PLUGIN_SCRIPT, PLUGIN]).with_context(|| {
-            format!("install {PLUGIN}, which needs root; docs/security/audit-log.md has the commands")
+    steps::run(&[], "sh", &["-ec", PLUGINS_SCRIPT, MARIADB_PLUGINS])
+        .context("unpack MariaDB's plugins; if Debian has replaced their release, upgrade mariadb-server-core")?;
+    if !Path::new(AUDIT_PLUGIN).exists() {
+        std::fs::copy(format!("{MARIADB_PLUGINS}/server_audit.so"), AUDIT_PLUGIN).with_context(|| {
+            format!("install {AUDIT_PLUGIN}, which needs root; docs/security/audit-log.md has the commands")
         })?;
     }
     let OtherSeries {

@@ -1,11 +1,11 @@
 //! MariaDB starts after statements and settings that keep a stock server from starting.
 
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use harness::{SOON, endpoint};
 use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
+use test_support::MARIADB_PLUGINS;
 
 #[test]
 fn it_starts_without_its_commit_coordinator_and_without_a_system_table() -> Result<()> {
@@ -42,32 +42,19 @@ fn it_starts_without_its_commit_coordinator_and_without_a_system_table() -> Resu
     Ok(())
 }
 
-/// Unpacks Debian's plugins without installing them, which would start a server. Returns whether that worked.
-fn unpack_plugins(folder: &Path) -> Result<bool> {
-    std::fs::create_dir(folder)?;
-    let script =
-        "apt-get download -qq mariadb-plugin-spider mariadb-server && for file in *.deb; do dpkg -x \"$file\" .; done";
-    Ok(Command::new("sh")
-        .args(["-ec", script])
-        .current_dir(folder)
-        .output()?
-        .status
-        .success())
-}
-
 #[test]
 fn plugins_prevent_neither_a_start_nor_the_new_password_of_a_clone() -> Result<()> {
     let cluster = up("m-plugins", &[SMALLEST_POOL], &[])?;
-    let folder = cluster.directory().with_file_name("packages");
-    if !unpack_plugins(&folder)? {
-        test_support::skip("mariadb-plugin-spider cannot be downloaded");
-        return Ok(());
+    // The server's user may be unable to enter the checkout.
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let folder = cluster.directory().with_file_name("plugins");
+    std::fs::create_dir(&folder)?;
+    for plugin in ["ha_spider.so", "simple_password_check.so"] {
+        std::fs::copy(checkout.join(MARIADB_PLUGINS).join(plugin), folder.join(plugin))
+            .with_context(|| format!("copy {plugin}, which `make dependencies` unpacks"))?;
     }
     std::fs::write(folder.join("init.sql"), "SET GLOBAL max_connections = 77;\n")?;
-    let settings = format!(
-        "plugin_dir = {0}/usr/lib/mysql/plugin\ninit_file = {0}/init.sql\n",
-        folder.display()
-    );
+    let settings = format!("plugin_dir = {0}\ninit_file = {0}/init.sql\n", folder.display());
     std::fs::write(cluster.directory().join("mariadb.cnf"), settings)?;
     replace_writer(&cluster, &["kill", "writer"])?;
     sql(
