@@ -3,8 +3,10 @@
 //! The first folder with a version wins: those in [`VARIABLE`], Debian's, the active conda environment's, and those in `PATH`.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::{env, io};
 
 pub use pg_version::Major;
@@ -14,6 +16,9 @@ pub const VARIABLE: &str = "BOREALIS_POSTGRESQL_BIN";
 
 /// The folder of each major version's programs.
 pub type Folders = BTreeMap<Major, PathBuf>;
+
+/// A file's device and inode, and the seconds and nanoseconds of its last change.
+type FileVersion = (u64, u64, i64, i64);
 
 /// Where Debian's packages install the programs.
 pub fn debian_folder(major: Major) -> PathBuf {
@@ -40,8 +45,9 @@ pub fn discover() -> Folders {
         .filter(|folder| folder.is_absolute());
     // A link to the server leads to the folder with the other programs.
     let resolve = |folder: PathBuf| Some(folder.join("postgres").canonicalize().ok()?.parent()?.to_owned());
-    let mut folders = by_major(searched.filter_map(resolve).collect());
     let debian = Major::ALL.map(|major| (major, debian_folder(major)));
+    let is_other = |folder: &PathBuf| debian.iter().all(|(_, known)| known != folder);
+    let mut folders = by_major(searched.filter_map(resolve).filter(is_other).collect());
     folders.extend(debian.into_iter().filter(|(_, folder)| has_server(folder)));
     folders.extend(named());
     folders
@@ -92,8 +98,19 @@ pub fn release(banner: &str) -> Option<(Major, u32)> {
 }
 
 /// The version of the server in a folder, if that runs and is supported.
+///
+/// A run takes about 10 ms, and one command asks many times. The answer is therefore kept until the server's file changes.
 pub fn major_in(folder: &Path) -> Option<Major> {
-    Some(release(&banner(folder).ok()?)?.0)
+    static KNOWN: Mutex<BTreeMap<PathBuf, (FileVersion, Major)>> = Mutex::new(BTreeMap::new());
+    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let file = folder.join("postgres").metadata().ok()?;
+    let version = (file.dev(), file.ino(), file.ctime(), file.ctime_nsec());
+    if let Some((_, major)) = known().get(folder).filter(|(seen, _)| *seen == version) {
+        return Some(*major);
+    }
+    let (major, _) = release(&banner(folder).ok()?)?;
+    known().insert(folder.to_owned(), (version, major));
+    Some(major)
 }
 
 fn by_major(folders: Vec<PathBuf>) -> Folders {
@@ -110,7 +127,39 @@ fn paths_in(variable: &str) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    #[test]
+    fn a_server_that_has_answered_is_run_again_only_after_it_was_replaced() -> io::Result<()> {
+        let folder = env::temp_dir().join(format!("borealis-programs-{}", std::process::id()));
+        fs::create_dir(&folder)?;
+        // A script that this process wrote could still be open in another test's child, and would then not start.
+        let install = |banner: &str| {
+            let script = format!("#!/bin/sh\necho >>\"$0.runs\"; echo '{banner}'");
+            let command = r#"printf '%s\n' "$0" >new; chmod +x new; mv new postgres"#;
+            let mut shell = Command::new("sh");
+            assert!(
+                shell
+                    .args(["-ec", command, &script])
+                    .current_dir(&folder)
+                    .status()?
+                    .success()
+            );
+            io::Result::Ok(())
+        };
+        for (banner, major, runs_count) in [
+            ("postgres (PostgreSQL) 15.20", Some(Major::V15), 1),
+            ("postgres (PostgreSQL) 18.2", Some(Major::V18), 2),
+            ("a library is missing", None, 4),
+        ] {
+            install(banner)?;
+            assert_eq!([major_in(&folder), major_in(&folder)], [major; 2]);
+            assert_eq!(fs::read(folder.join("postgres.runs"))?.len(), runs_count);
+        }
+        fs::remove_dir_all(folder)
+    }
 
     #[test]
     fn only_releases_of_supported_versions_are_recognized() {

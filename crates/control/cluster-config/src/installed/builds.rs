@@ -39,14 +39,15 @@ pub(super) fn remedy(major: Option<Major>) -> String {
 
 /// Refuses a mistake in the variable, which would otherwise select another installation silently.
 pub(super) fn check_listed() -> Result<()> {
-    for folder in pg_programs::listed() {
-        require_program(&folder, "postgres", None)?;
-        let (banner, [oldest, .., newest]) = (banner(&folder)?, Major::ALL);
-        require!(pg_programs::release(&banner).is_some(), Unsupported,
-            "{}/postgres reports {banner:?}, and Borealis supports the releases of PostgreSQL {oldest} to {newest}", folder.display();
-            "{}", remedy(None));
-    }
-    Ok(())
+    let Some(folder) = (pg_programs::listed().into_iter()).find(|folder| pg_programs::major_in(folder).is_none())
+    else {
+        return Ok(());
+    };
+    require_program(&folder, "postgres", None)?;
+    let (banner, [oldest, .., newest]) = (banner(&folder)?, Major::ALL);
+    fail!(Unsupported,
+        "{}/postgres reports {banner:?}, and Borealis supports the releases of PostgreSQL {oldest} to {newest}", folder.display();
+        "{}", remedy(None));
 }
 
 /// Fails unless the folder has a supported build of this version, which is not older than the `wanted` minor release.
