@@ -26,12 +26,8 @@ const DELAY: Duration = Duration::from_micros(500);
 const MEMORY_MB: u32 = 256;
 const TABLE: &str = "CREATE TABLE inserted (id bigserial PRIMARY KEY, what text)";
 const INSERT: &str = "INSERT INTO inserted (what) VALUES (repeat('x', 100))";
-/// What is timed: its title, its statement and the number of clients.
-const WORKLOADS: [(&str, &str, &str); 3] = [
-    ("Commit, 1 client", INSERT, "1"),
-    ("Commit, 8 clients", INSERT, "8"),
-    ("`SELECT 1`, 1 client", "SELECT 1", "1"),
-];
+/// The title of each measurement of commits, and its number of clients.
+const WORKLOADS: [(&str, &str); 2] = [("Commit, 1 client", "1"), ("Commit, 8 clients", "8")];
 /// The pause of a client between two attempts to commit during a failover.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -66,7 +62,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             .find(|host| **host != writer)
             .context("another host")?;
         let (direct, forwarded) = (ours.latencies(&writer, sizes)?, ours.latencies(other, sizes)?);
-        let tls = tls::estimate(&ours.hosts, || ours.latency(&writer, INSERT, "8", sizes).map(drop))?;
+        let tls = tls::estimate(&ours.hosts, || ours.latency(&writer, "8", sizes).map(drop))?;
         let our_losses = ours.host_losses()?;
 
         let theirs = Deployment::start(network, |hosts| Patroni::start(hosts, MEMORY_MB).map(System::Patroni))?;
@@ -81,7 +77,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             patroni::DESCRIPTION,
             sizes.seconds
         );
-        for (index, (title, ..)) in WORKLOADS.iter().enumerate() {
+        for (index, (title, _)) in WORKLOADS.iter().enumerate() {
             let (ours, theirs, forwarded) = (direct[index], baseline[index], forwarded[index]);
             writeln!(
                 text,
@@ -153,17 +149,17 @@ impl<'a> Deployment<'a> {
     }
 
     fn latencies(&self, host: &Host, sizes: &Sizes) -> Result<Vec<f64>> {
-        let measure = |(title, statement, clients): (&str, &str, &str)| {
-            let median = self.latency(host, statement, clients, sizes)?;
+        let measure = |(title, clients): (&str, &str)| {
+            let median = self.latency(host, clients, sizes)?;
             println!("{title} at {host:?}: {median:.2} ms");
             Ok(median)
         };
         WORKLOADS.into_iter().map(measure).collect()
     }
 
-    fn latency(&self, host: &Host, statement: &str, clients: &str, sizes: &Sizes) -> Result<f64> {
+    fn latency(&self, host: &Host, clients: &str, sizes: &Sizes) -> Result<f64> {
         let script = self.network.shared_folder().join("script.sql");
-        std::fs::write(&script, statement)?;
+        std::fs::write(&script, INSERT)?;
         let (seconds, script, url) = (sizes.seconds.to_string(), script.to_string_lossy(), self.url(host)?);
         let options = ["-n", "-M", "prepared", "-c", clients, "-T", &seconds, "-f", &script];
         latency::median_of(|logging| pgbench(&[&options, logging, &[&url]].concat()))
