@@ -212,11 +212,8 @@ impl Layout {
 
     fn load_additional(&self, folder: PathBuf) -> Result<Option<(Layout, Cluster)>> {
         let plain = Layout::new(folder);
-        let cluster = match Cluster::load(&plain) {
-            Ok(cluster) => cluster,
-            // It is being made or removed.
-            Err(_) if !plain.cluster_file().exists() => return Ok(None),
-            Err(error) => return Err(error),
+        let Some(cluster) = Cluster::load_if_present(&plain)? else {
+            return Ok(None);
         };
         let Some(further) = &cluster.further else {
             fail!(
@@ -282,5 +279,41 @@ impl Layout {
         }
         numbers.sort_unstable();
         Ok(numbers.iter().map(|number| folder.join(number.to_string())).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn clusters_are_listed_while_one_is_created_and_removed() -> Result<()> {
+        let home = Layout::new(std::env::temp_dir().join(format!("borealis-listing-{}", std::process::id())));
+        let additional = Additional::unfinished("shop", "key".to_owned(), "an empty cluster");
+        let shop = home.of_additional(home.directory().join("clusters/1"), &additional);
+        let (present, absent) = (shop.cluster_file(), shop.directory().join("absent"));
+        let mut cluster =
+            json!({"format_version": 6, "cluster": "", "port": 1, "storage": [], "instances": [], "stopped": []});
+        fs::create_dir_all(shop.directory())?;
+        fs::write(home.cluster_file(), cluster.to_string())?;
+        cluster["further"] = serde_json::to_value(additional)?;
+        fs::write(&present, cluster.to_string())?;
+        std::thread::scope(|scope| {
+            let changes = scope.spawn(|| {
+                (0..20_000).try_for_each(|_| fs::rename(&present, &absent).and_then(|()| fs::rename(&absent, &present)))
+            });
+            while !changes.is_finished() {
+                home.clusters()?;
+            }
+            anyhow::Ok(changes.join().expect("the thread does not panic")?)
+        })?;
+        assert_eq!(home.clusters()?.len(), 2);
+        fs::write(&present, "{")?;
+        home.clusters().expect_err("a damaged file is reported");
+        Ok(fs::remove_dir_all(home.directory())?)
     }
 }

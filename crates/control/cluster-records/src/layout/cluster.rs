@@ -273,13 +273,19 @@ impl Selection {
 impl Cluster {
     /// Reads it; an error that says what to do if there is none, or one of another build.
     pub fn load(layout: &Layout) -> Result<Cluster> {
+        let Some(cluster) = Cluster::load_if_present(layout)? else {
+            fail!(NotFound, "there is no cluster in {}", layout.directory().display();
+                "`borealis up` creates one; --dir names another directory");
+        };
+        Ok(cluster)
+    }
+
+    /// Returns `None` if the folder has no cluster file, as while its cluster is being created or removed.
+    pub(super) fn load_if_present(layout: &Layout) -> Result<Option<Cluster>> {
         let path = layout.cluster_file();
         let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                fail!(NotFound, "there is no cluster in {}", layout.directory().display();
-                "`borealis up` creates one; --dir names another directory")
-            }
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(layout.of_somebody_else().into()),
             Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
         };
@@ -296,7 +302,7 @@ impl Cluster {
         let cluster = serde_json::from_str(&text)
             .with_context(|| error!(InvalidConfiguration, "{} cannot be understood", path.display()))?;
         let layout = Some(layout.clone());
-        Ok(Cluster { layout, ..cluster })
+        Ok(Some(Cluster { layout, ..cluster }))
     }
 
     /// Writes it.
