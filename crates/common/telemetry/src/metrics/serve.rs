@@ -119,7 +119,7 @@ async fn scrape(scrapes: &Scrapes) -> Option<String> {
 mod tests {
     use proptest::prelude::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpSocket, TcpStream};
 
     use super::*;
     use crate::http::HEADER_BYTES_MAX;
@@ -249,50 +249,46 @@ mod tests {
         text
     }
 
-    #[test]
-    fn what_is_asked_is_answered_and_whoever_only_holds_a_place_keeps_nobody_out() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        runtime.block_on(async {
-            let free = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let address = free.local_addr().expect("its address");
-            let looked_up = std::cell::Cell::new(0);
-            let look_up = |scrape: &mut Scrape| {
-                looked_up.set(looked_up.get() + 1);
-                scrape.set(&QUESTIONS, &[], looked_up.get());
-            };
-            let serving = serve(Some(address), TEST, look_up);
-            let asking = async {
-                // Taken for now: it is tried again.
-                tokio::time::sleep(Duration::from_millis(50)).await;
-                drop(free);
-                while TcpStream::connect(address).await.is_err() {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                let text = answer(address, b"GET /metrics HTTP/1.1\r\n\r\n").await;
-                assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
-                let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
-                assert!(head.contains(&format!("Content-Length: {}", body.len())), "{head}");
-                assert!(
-                    body.contains("test_questions 1\n") && body.contains("process_threads "),
-                    "{body}"
-                );
-                let text = answer(address, b"GET /else HTTP/1.1\r\n\r\n").await;
-                assert!(text.starts_with("HTTP/1.1 404 "), "{text}");
-                // Seven that say nothing, and one that is served; the ninth has no place.
-                let mut silent = Vec::new();
-                for _ in 1..LIMITS.connections_max {
-                    silent.push(TcpStream::connect(address).await.expect("it listens"));
-                }
-                let text = answer(address, b"GET /metrics HTTP/1.1\r\n\r\n").await;
-                assert!(text.contains("test_questions 2\n"), "{text}");
-            };
-            tokio::select! {
-                never = serving => never,
-                () = asking => {}
+    #[tokio::test]
+    async fn metrics_are_served_once_the_address_is_free_and_beside_silent_clients() {
+        // This socket does not listen. A child that another test forks may keep it open, and must accept no connection.
+        let occupant = TcpSocket::new_v4().expect("a socket");
+        occupant.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let address = occupant.local_addr().expect("its address");
+        let looked_up = std::cell::Cell::new(0);
+        let look_up = |scrape: &mut Scrape| {
+            looked_up.set(looked_up.get() + 1);
+            scrape.set(&QUESTIONS, &[], looked_up.get());
+        };
+        let serving = serve(Some(address), TEST, look_up);
+        let asking = async {
+            drop(occupant);
+            while TcpStream::connect(address).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
-        });
+            let text = answer(address, b"GET /metrics HTTP/1.1\r\n\r\n").await;
+            assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
+            let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
+            assert!(head.contains(&format!("Content-Length: {}", body.len())), "{head}");
+            assert!(
+                body.contains("test_questions 1\n") && body.contains("process_threads "),
+                "{body}"
+            );
+            let text = answer(address, b"GET /else HTTP/1.1\r\n\r\n").await;
+            assert!(text.starts_with("HTTP/1.1 404 "), "{text}");
+            // Silent clients take all connections but one.
+            let mut silent = Vec::new();
+            for _ in 1..LIMITS.connections_max {
+                silent.push(TcpStream::connect(address).await.expect("it listens"));
+            }
+            let text = answer(address, b"GET /metrics HTTP/1.1\r\n\r\n").await;
+            assert!(text.contains("test_questions 2\n"), "{text}");
+        };
+        tokio::select! {
+            // The server tries to bind while the address is in use.
+            biased;
+            never = serving => never,
+            () = asking => {}
+        }
     }
 }
