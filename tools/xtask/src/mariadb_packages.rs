@@ -55,7 +55,9 @@ pub fn install() -> Result<()> {
     steps::run(&[], "sh", &["-ec", PLUGINS_SCRIPT, MARIADB_PLUGINS])
         .context("unpack MariaDB's plugins; if Debian has replaced their release, upgrade mariadb-server-core")?;
     if !Path::new(AUDIT_PLUGIN).exists() {
-        std::fs::copy(format!("{MARIADB_PLUGINS}/server_audit.so"), AUDIT_PLUGIN).with_context(|| {
+        // `-D` creates the plugin directory, which the core packages may lack.
+        let source = format!("{MARIADB_PLUGINS}/server_audit.so");
+        steps::run(&[], "install", &["-D", "--mode=644", &source, AUDIT_PLUGIN]).with_context(|| {
             format!("install {AUDIT_PLUGIN}, which needs root; docs/security/audit-log.md has the commands")
         })?;
     }
