@@ -19,7 +19,8 @@ pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(50);
 const POLL_DIVISOR: u32 = 10;
 /// Shorter pauses would take the CPU from the replica.
 const POLL_PAUSE_MIN: Duration = Duration::from_micros(200);
-const SESSION_CLOSED: &str = "ERROR 1927 ";
+/// The renewal of a MariaDB reader ends a running query, and closes a session that cannot move to another reader in time.
+const RENEWAL_ERRORS: [&str; 2] = ["ERROR 1213 ", "ERROR 1927 "];
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub fn create_table(system: &System) -> Result<()> {
@@ -39,12 +40,13 @@ struct Replica {
 }
 
 impl Replica {
-    /// Borealis closes a session that cannot move to another MariaDB reader in time. That wait counts as lag.
+    /// The time that a renewal takes counts as lag.
     fn read(&mut self) -> Result<u64> {
         let began = Instant::now();
+        let is_renewal = |error: String| RENEWAL_ERRORS.iter().any(|code| error.starts_with(code));
         loop {
             match read(&mut self.session) {
-                Err(error) if error.to_string().starts_with(SESSION_CLOSED) && began.elapsed() < CATCH_UP_TIMEOUT => {
+                Err(error) if is_renewal(error.to_string()) && began.elapsed() < CATCH_UP_TIMEOUT => {
                     eprintln!("The session with the replica connects again after {error}");
                     self.session = self.target.connect()?;
                 }

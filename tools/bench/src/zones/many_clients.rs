@@ -17,9 +17,10 @@ pub const MARIADB_SETTINGS: [(&str, &dyn Display); 3] = [
     ("thread_handling", &"pool-of-threads"),
     ("thread_pool_size", &64),
 ];
-const LOGINS_A_SECOND: u32 = 100;
+/// Logins are not measured. Borealis starts a PostgreSQL process for each, and a slow CPU does not manage 100 a second.
+const LOGINS_A_SECOND: u32 = 30;
 /// Every client has ended a transaction after the warm-up, unless the system is slower than this.
-const WARM_UP_TRANSACTIONS_A_SECOND: u32 = 250;
+const WARM_UP_TRANSACTIONS_A_SECOND: u32 = 150;
 const SPARE_SECONDS: u32 = 8;
 
 /// sysbench gives its threads only 30 s to start, so they log in during their first event.
