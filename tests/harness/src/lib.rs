@@ -73,6 +73,12 @@ const WRITE_QUORUM_LOST_WITH: [&str; 3] = ["storage-1", "storage-2", "storage-3"
 /// A setting for tests whose sequential scans have to read every page through the buffers and the page cache.
 pub const STOCK_SCANS: &str = "aurora_parallel_query=off";
 
+/// A statement that commits a little more than so much WAL. It takes its full size in journals and on links, which compress.
+pub fn incompressible_wal(bytes_count: usize) -> String {
+    let noise = format!("string_agg(sha512(int4send(n)), '') FROM generate_series(1, {bytes_count} / 64) n");
+    format!("SELECT pg_logical_emit_message(true, 'filling', (SELECT {noise}))")
+}
+
 /// A running cluster in a directory of its own.
 pub struct Cluster {
     directory: PathBuf,

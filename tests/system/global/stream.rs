@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use harness::exposition::Exposition;
 use harness::hosts::{self, Ledger};
+use harness::incompressible_wal;
 use harness::regions::{Region, Regions, State};
 use serde_json::Value;
 
@@ -217,9 +218,12 @@ fn an_unreachable_region_neither_fills_the_journals_nor_interrupts_another_one()
         let load = Load::start(&us, &eu)?;
         let limit = storage_metric(&us, "storage_journal_limit_bytes")?["storage-1"];
         // Each round then waits in the journals for a second or more.
-        regions.limit(&us, &eu, 1_000_000)?;
+        regions.limit(&us, &eu, 8_000_000)?;
         for _ in 0..2 * limit / 10_000_000 {
-            us.sql("SELECT pg_logical_emit_message(true, '', repeat('x', 8000000)); UPDATE filler SET id = -id")?;
+            us.sql(&format!(
+                "{}; UPDATE filler SET id = -id",
+                incompressible_wal(8_000_000)
+            ))?;
             load.expect_flow()?;
         }
         us.wait_for("journals within their limit", || {

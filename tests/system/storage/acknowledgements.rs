@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use harness::{Cluster, SOON, storage_node};
+use harness::{Cluster, SOON, incompressible_wal, storage_node};
 use units::Position;
 use wire_format::frame::{FRAME_BYTES_MAX, decode_response, take_frame};
 use wire_format::{Batch, Response};
@@ -342,13 +342,6 @@ fn trace(cluster: &Cluster, pid: u64, work: impl FnOnce() -> Result<()>) -> Resu
     Ok((durable, left.map(|line| format!("{line}\n")).collect()))
 }
 
-/// Commits a little more than so much log, which cannot be compressed.
-fn commit_log(cluster: &Cluster, bytes_count: usize) -> Result<()> {
-    let noise = format!("string_agg(sha512(int4send(n)), '') FROM generate_series(1, {bytes_count} / 64) n");
-    let message = format!("SELECT pg_logical_emit_message(true, 'filling', (SELECT {noise}))");
-    cluster.sql(&message).map(drop)
-}
-
 #[test]
 fn a_storage_node_acknowledges_only_what_it_synced() -> Result<()> {
     // The log of a vacuum could fill the journal's file before the trace begins.
@@ -360,7 +353,7 @@ fn a_storage_node_acknowledges_only_what_it_synced() -> Result<()> {
     cluster.pgbench(&["-i", "-q", "-s", "1"])?;
     cluster.borealis(&["stop", "storage-1"])?;
     cluster.borealis(&["start", "storage-1"])?;
-    commit_log(&cluster, JOURNAL_FILE_BYTES - ROOM_BYTES)?;
+    cluster.sql(&incompressible_wal(JOURNAL_FILE_BYTES - ROOM_BYTES))?;
     let pid = cluster.status_with("the pid of storage-1", |status| {
         storage_node(status, "storage-1").ok()?["pid"].as_u64()
     })?;
@@ -368,7 +361,7 @@ fn a_storage_node_acknowledges_only_what_it_synced() -> Result<()> {
     std::thread::sleep(Duration::from_secs(1));
     let (durable, trace) = trace(&cluster, pid, || {
         cluster.pgbench(&["-n", "-c", "1", "-t", "150"])?;
-        commit_log(&cluster, ROOM_BYTES)?;
+        cluster.sql(&incompressible_wal(ROOM_BYTES))?;
         cluster.pgbench(&["-n", "-c", "4", "-t", "100"])?;
         Ok(())
     })?;

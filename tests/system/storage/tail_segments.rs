@@ -8,6 +8,9 @@ const TAILS: [&str; 3] = ["storage-2", "storage-4", "storage-6"];
 
 /// Journal that a node keeps for copies that are away.
 const JOURNAL_BYTES: u64 = 16 << 20;
+/// These 60,000 rows take more than three times that in a journal, which stores the log compressed.
+const INCOMPRESSIBLE_ROWS: &str =
+    "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(0, 15 * 60000 - 1) n GROUP BY n / 15";
 
 /// A number that `status` has of each storage node, in their order.
 fn numbers(cluster: &Cluster, what: &str) -> Result<Vec<u64>> {
@@ -81,8 +84,7 @@ fn a_volume_with_tails_survives_what_six_full_copies_do() -> Result<()> {
 
     // A full copy is away for longer than journals reach back. Tails keep what it lacks, and let it go when it has it.
     cluster.borealis(&["stop", "storage-1"])?;
-    cluster.sql("CREATE TABLE big (id int, filler text)")?;
-    cluster.sql("INSERT INTO big SELECT i, repeat(md5(i::text), 30) FROM generate_series(1, 60000) i")?;
+    cluster.sql(&format!("CREATE TABLE big AS {INCOMPRESSIBLE_ROWS}"))?;
     cluster.wait_for("tails to keep log in layers", SOON, |cluster| {
         let status = cluster.status()?;
         Ok(status["storage"][1]["layer_bytes"]
