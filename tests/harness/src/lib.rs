@@ -79,6 +79,13 @@ pub fn incompressible_wal(bytes_count: usize) -> String {
     format!("SELECT pg_logical_emit_message(true, 'filling', (SELECT {noise}))")
 }
 
+/// A query for so many rows, each with one `bytea` of 1 KiB that cannot be compressed.
+pub fn incompressible_rows(rows_count: u64) -> String {
+    format!(
+        "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(0, 16 * {rows_count} - 1) n GROUP BY n / 16"
+    )
+}
+
 /// A running cluster in a directory of its own.
 pub struct Cluster {
     directory: PathBuf,

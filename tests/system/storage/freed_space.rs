@@ -4,13 +4,13 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON};
+use harness::{Cluster, SOON, incompressible_rows};
 
 use crate::control::{client, json};
 
 /// Each table has this much, and cannot be compressed.
 const TABLE_BYTES: u64 = 20_000_000;
-const ROWS: &str = "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(1, 320000) AS n GROUP BY n / 16";
+const ROWS_COUNT: u64 = TABLE_BYTES / 1000;
 const FULL_SEGMENTS_COUNT: u64 = 3;
 
 /// What `borealis storage` says about `main`, in tables.
@@ -72,7 +72,8 @@ fn dropped_and_truncated_tables_free_their_layers() -> Result<()> {
     let mut cluster = Cluster::prepare("freed", &[])?;
     cluster.start_with(&["--retention", "0"])?;
     cluster.sql(&format!(
-        "CREATE TABLE dropped AS {ROWS}; CREATE TABLE kept AS SELECT 7; CREATE TABLE truncated AS TABLE dropped"
+        "CREATE TABLE dropped AS {}; CREATE TABLE kept AS SELECT 7; CREATE TABLE truncated AS TABLE dropped",
+        incompressible_rows(ROWS_COUNT)
     ))?;
     // A shutdown writes the memtables to layers.
     cluster.borealis(&["down"])?;
@@ -91,7 +92,10 @@ fn dropped_and_truncated_tables_free_their_layers() -> Result<()> {
 #[test]
 fn postgresql_frees_dropped_truncated_and_rewritten_tables_after_their_last_clone() -> Result<()> {
     let create = [
-        &format!("CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE dropped AS {ROWS}"),
+        &format!(
+            "CREATE SCHEMA s; CREATE TABLE s.kept AS SELECT 7 n; CREATE TABLE dropped AS {}",
+            incompressible_rows(ROWS_COUNT)
+        ),
         "CREATE DATABASE other TEMPLATE postgres",
         "CREATE TABLE s.truncated AS TABLE dropped; CREATE TABLE rewritten AS TABLE dropped",
     ];

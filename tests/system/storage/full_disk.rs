@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use harness::ext4::Ext4Disk;
-use harness::{Cluster, SOON};
+use harness::{Cluster, SOON, incompressible_rows};
 use serde_json::Value;
 
 const DISK_MEGABYTES: u64 = 5000;
@@ -64,8 +64,8 @@ fn fill_restart_and_drop(engine: &str, column: &str, rows: &str, message: &str) 
 
 #[test]
 fn postgresql_survives_a_table_that_fills_the_disk() -> Result<()> {
-    let rows = "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(1, 128000) AS n GROUP BY n / 16";
-    fill_restart_and_drop("postgresql", "bytea", rows, "No space left on the storage nodes")
+    let rows = incompressible_rows(8000);
+    fill_restart_and_drop("postgresql", "bytea", &rows, "No space left on the storage nodes")
 }
 
 #[test]

@@ -1,16 +1,13 @@
 //! A volume of three full segments and three tails: what each kind survives without, and what a tail costs.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS};
+use harness::{Cluster, Ledger, Load, SOON, STOCK_SCANS, incompressible_rows};
 
 /// One in each zone, like the full ones.
 const TAILS: [&str; 3] = ["storage-2", "storage-4", "storage-6"];
 
 /// Journal that a node keeps for copies that are away.
 const JOURNAL_BYTES: u64 = 16 << 20;
-/// These 60,000 rows take more than three times that in a journal, which stores the log compressed.
-const INCOMPRESSIBLE_ROWS: &str =
-    "SELECT string_agg(sha512(int4send(n)), '') FROM generate_series(0, 15 * 60000 - 1) n GROUP BY n / 15";
 
 /// A number that `status` has of each storage node, in their order.
 fn numbers(cluster: &Cluster, what: &str) -> Result<Vec<u64>> {
@@ -84,7 +81,7 @@ fn a_volume_with_tails_survives_what_six_full_copies_do() -> Result<()> {
 
     // A full copy is away for longer than journals reach back. Tails keep what it lacks, and let it go when it has it.
     cluster.borealis(&["stop", "storage-1"])?;
-    cluster.sql(&format!("CREATE TABLE big AS {INCOMPRESSIBLE_ROWS}"))?;
+    cluster.sql(&format!("CREATE TABLE big AS {}", incompressible_rows(60_000)))?;
     cluster.wait_for("tails to keep log in layers", SOON, |cluster| {
         let status = cluster.status()?;
         Ok(status["storage"][1]["layer_bytes"]
