@@ -221,7 +221,14 @@ fn roll_back(cluster: &Cluster, query: &str) -> Result<()> {
     let statements = format!("SELECT format('ROLLBACK PREPARED %L', gid) FROM ({query}) selected");
     for statement in cluster.sql(&statements)?.lines() {
         eprintln!("{statement}");
-        cluster.sql(statement)?;
+        // A prepared transaction is listed while its worker still waits for the quorum, and is busy until then.
+        let is_busy = |error: &anyhow::Error| error.to_string().contains("is busy");
+        let mut outcome = Ok(String::new());
+        cluster.wait_for("the worker to leave its transaction", SOON, |cluster| {
+            outcome = cluster.sql(statement);
+            Ok(!outcome.as_ref().is_err_and(is_busy))
+        })?;
+        outcome?;
     }
     Ok(())
 }
