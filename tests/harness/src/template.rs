@@ -13,7 +13,13 @@ use serde_json::Value;
 use crate::{Cluster, checked};
 
 /// Options of `up` that take effect only when it creates a cluster. Each combination has its own template.
-const CREATION_OPTIONS: [&str; 4] = ["--engine", "--group-size", "--stripe-size", "--segments"];
+const CREATION_OPTIONS: [&str; 5] = [
+    "--engine",
+    "--engine-version",
+    "--group-size",
+    "--stripe-size",
+    "--segments",
+];
 /// Options of `up` that have the same effect on a copy as on a new cluster.
 const START_OPTIONS: [&str; 5] = ["--readers", "--retention", "--heat", "--cache-disk", "--replace-after"];
 
@@ -69,10 +75,13 @@ impl Cluster {
 /// The template for these creation options, created if it is missing.
 fn provide(templates: &Path, options: &[&str]) -> Result<PathBuf> {
     let template = templates.join(format!("cluster-{}{}", crate::postgresql_major(), options.concat()));
-    let lock = File::create(template.with_extension("lock"))?;
+    let lock = File::create(template.with_added_extension("lock"))?;
     lock.lock().context("wait for the test that creates the template")?;
     if !template.exists() {
         let mut cluster = Cluster::prepare("template", &[])?.without_reader();
+        if let Some(server) = options.contains(&"mysql").then(test_support::mysql_server).flatten() {
+            cluster.set_variable("BOREALIS_MYSQLD", &server);
+        }
         cluster.run_up(options)?;
         cluster.borealis(&["down"])?;
         crash_check::check(&cluster.directory)?;
@@ -80,7 +89,7 @@ fn provide(templates: &Path, options: &[&str]) -> Result<PathBuf> {
         fs::remove_dir_all(cluster.directory.join("log"))?;
         fs::rename(
             cluster.directory.join("bin/borealis"),
-            template.with_extension("program"),
+            template.with_added_extension("program"),
         )?;
         fs::rename(&cluster.directory, &template)?;
     }

@@ -25,6 +25,10 @@ const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innod
 /// Starts a cluster with this `mysqld` and these settings.
 pub fn up(name: &str, server: &str, settings: &[(&str, &str)]) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(name, &[])?;
+    // Only this setting changes how a cluster is created.
+    if settings.iter().all(|(name, _)| *name != "lower_case_table_names") {
+        cluster.copy_template(&ENGINE)?;
+    }
     cluster.set_variable(SERVER_VARIABLE, server);
     for (name, value) in settings {
         cluster.set_variable(&format!("BOREALIS_MYSQL_{}", name.to_ascii_uppercase()), value);
