@@ -83,6 +83,7 @@ fn the_check_fails_if_postgresql_does_not_wait_before_a_reply() -> Result<()> {
 }
 
 #[test]
+#[ignore = "repeats the check of the checker on another engine"]
 fn the_check_fails_if_mariadb_does_not_wait_before_a_reply() -> Result<()> {
     hosts::isolated(|network| check_fails_without_the_wait(network, "mariadb"))
 }

@@ -136,6 +136,7 @@ fn a_service_with_mariadb_and_a_stopped_clone_stays_in_the_foreground() -> Resul
 }
 
 #[test]
+#[ignore = "repeats the upgrade of one host six times"]
 fn three_hosts_upgrade_borealis_and_postgresql_without_dropping_a_client() -> Result<()> {
     hosts::isolated(|network| {
         let hosts = network.add_three_hosts()?;

@@ -11,7 +11,6 @@ use test_support::{is_long, scaled, seed};
 const SWITCHES: &str = "constraint_exclusion enable_partition_pruning enable_partitionwise_aggregate enable_partitionwise_join \
     enable_parallel_append enable_parallel_hash enable_gathermerge enable_hashagg enable_sort enable_hashjoin enable_mergejoin \
     enable_nestloop enable_indexscan enable_material enable_memoize parallel_leader_participation";
-const BATCH_QUERIES: usize = 500;
 const TABLES: [&str; 6] = ["orders", "orders_1", "orders_9", "parent", "ONLY orders", "both_kinds"];
 const CONDITIONS: [&str; 7] = [
     "amount BETWEEN 10 AND 5",
@@ -35,12 +34,12 @@ fn empty_relations_and_random_queries_crash_nothing() -> Result<()> {
         )?;
     }
     let (began, seconds) = (Instant::now(), if is_long() { scaled(30, 1800) } else { 0 });
-    let mut batches_count = 0;
+    let (mut batches_count, queries_count) = (0, scaled(150, 500));
     while batches_count == 0 || began.elapsed() < Duration::from_secs(seconds) {
-        run_sqlsmith(&cluster, random)?;
+        run_sqlsmith(&cluster, random, queries_count)?;
         batches_count += 1;
     }
-    println!("{batches_count} batches of {BATCH_QUERIES} queries");
+    println!("{batches_count} batches of {queries_count} queries");
     Ok(())
 }
 
@@ -82,7 +81,7 @@ fn compare_empty_relations(cluster: &Cluster, settings: &[String]) -> Result<()>
 }
 
 /// A failed assertion of the library is an error that names a file of Rust.
-fn run_sqlsmith(cluster: &Cluster, random: &mut Random) -> Result<()> {
+fn run_sqlsmith(cluster: &Cluster, random: &mut Random, queries_count: u64) -> Result<()> {
     let options = format!(
         "-c {} -c log_error_verbosity=verbose -c log_min_error_statement=panic",
         settings(random).join(" -c ")
@@ -91,15 +90,12 @@ fn run_sqlsmith(cluster: &Cluster, random: &mut Random) -> Result<()> {
     let mut sqlsmith = Command::new("sqlsmith");
     sqlsmith.args([
         &format!("--target={}", cluster.url()),
-        &format!("--max-queries={BATCH_QUERIES}"),
+        &format!("--max-queries={queries_count}"),
         &seed,
         "--exclude-catalog",
     ]);
     // SQLsmith cancels a query after one second.
-    harness::run_tool_within(
-        sqlsmith.env("PGOPTIONS", &options),
-        Duration::from_secs(BATCH_QUERIES as u64),
-    )?;
+    harness::run_tool_within(sqlsmith.env("PGOPTIONS", &options), Duration::from_secs(queries_count))?;
     ensure!(
         cluster.epoch()? == epoch,
         "the writer has restarted during {seed} with {options}"

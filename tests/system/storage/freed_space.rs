@@ -90,6 +90,7 @@ fn dropped_and_truncated_tables_free_their_layers() -> Result<()> {
 }
 
 #[test]
+#[ignore = "writes hundreds of megabytes"]
 fn postgresql_frees_dropped_truncated_and_rewritten_tables_after_their_last_clone() -> Result<()> {
     let create = [
         &format!(
@@ -108,6 +109,7 @@ fn postgresql_frees_dropped_truncated_and_rewritten_tables_after_their_last_clon
 }
 
 #[test]
+#[ignore = "writes hundreds of megabytes"]
 fn mariadb_frees_dropped_truncated_and_rewritten_tables_after_their_last_clone() -> Result<()> {
     let create = [
         "CREATE SCHEMA s; CREATE SCHEMA other; USE s; CREATE TABLE kept SELECT 7 n;

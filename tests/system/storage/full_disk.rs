@@ -69,6 +69,7 @@ fn postgresql_survives_a_table_that_fills_the_disk() -> Result<()> {
 }
 
 #[test]
+#[ignore = "repeats the filling of a disk on another engine"]
 fn mariadb_survives_a_table_that_fills_the_disk() -> Result<()> {
     fill_restart_and_drop(
         "mariadb",

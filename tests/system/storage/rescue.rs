@@ -95,6 +95,7 @@ fn check(cluster: &Cluster, ledger: Ledger, sums: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "repeats the automatic replacement with commands"]
 fn a_lost_zone_and_one_more_node_are_replaced_by_hand() -> Result<()> {
     let (cluster, ledger, sums) = loaded("rescue", &[])?;
     lose(&cluster, [wipe; 3])?;

@@ -244,6 +244,7 @@ fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() 
 }
 
 #[test]
+#[ignore = "repeats the previous test ten times"]
 fn ten_backtracks_that_are_killed_have_each_happened_once_or_not_at_all() -> Result<()> {
     kill_amid_backtracks(test_support::scaled(4, 10))
 }

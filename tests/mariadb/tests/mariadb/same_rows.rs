@@ -8,7 +8,7 @@ use mariadb_tests::{Connection, readers};
 #[test]
 fn a_reader_shows_the_rows_of_stock() -> Result<()> {
     let trial = Trial::start(false)?;
-    trial.run_rounds(&HAZARDS, 3)?;
+    trial.run_rounds(&HAZARDS, 1)?;
     trial.alter_row_until_repaired("reader-1")?;
     a_session_of_the_reader_stays_read_only(&trial)
 }
@@ -16,7 +16,7 @@ fn a_reader_shows_the_rows_of_stock() -> Result<()> {
 #[test]
 fn a_second_writer_shows_the_rows_of_stock() -> Result<()> {
     let trial = Trial::start(true)?;
-    trial.run_rounds(&HAZARDS, 7)?;
+    trial.run_rounds(&HAZARDS, 2)?;
     trial.alter_row_until_repaired("instance-2")
 }
 

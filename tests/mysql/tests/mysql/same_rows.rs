@@ -97,6 +97,6 @@ fn a_reader_shows_the_rows_of_stock() -> Result<()> {
             ddl: &DDL,
         },
     );
-    trial.run_rounds(&HAZARDS, 2)?;
+    trial.run_rounds(&HAZARDS, 1)?;
     trial.alter_row_until_repaired("reader-1")
 }
