@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{Arg, Command};
 
-use crate::release;
+use crate::first_release;
 
 /// One command of `commands.txt`, in which each command is followed by its indented arguments.
 struct Released<'a> {
@@ -93,7 +93,7 @@ fn check(mut program: Command, recorded: &str) -> Vec<String> {
 fn released_commands_and_flags_are_accepted() -> Result<()> {
     // The program adds its version at run time.
     let program = command_line::definition().version("0");
-    let found = check(program, &release::recorded("commands.txt")?);
+    let found = check(program, &first_release::recorded("commands.txt")?);
     assert!(found.is_empty(), "{found:#?}");
     Ok(())
 }

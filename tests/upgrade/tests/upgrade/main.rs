@@ -3,7 +3,7 @@
 //! `tests/upgrade/record-release.sh` recorded the files in `releases/` with the program of that release.
 
 mod commands;
+mod first_release;
 mod migration;
 mod output;
-mod release;
 mod stored_data;

@@ -9,7 +9,7 @@ use cluster_records::crash_points::MIGRATION;
 use harness::{Cluster, random_below};
 use test_support::scaled;
 
-use crate::release;
+use crate::first_release;
 
 const SIGKILL: i32 = 9;
 /// Each limit applies to one `up`. The migration comes early in `up`, and its duration depends on the machine.
@@ -32,14 +32,14 @@ fn crash_at(cluster: &Cluster, point: &str) -> Result<()> {
 
 fn check_recovery(cluster: &mut Cluster) -> Result<()> {
     cluster.start()?;
-    release::check_contents(cluster)
+    first_release::check_contents(cluster)
 }
 
 #[test]
 fn the_next_start_completes_a_migration_that_was_killed_at_any_step() -> Result<()> {
     for point in MIGRATION {
         println!("killing `up` at {point}");
-        let mut cluster = release::unpack("migration")?;
+        let mut cluster = first_release::unpack("migration")?;
         crash_at(&cluster, point)?;
         check_recovery(&mut cluster)?;
     }
@@ -49,7 +49,7 @@ fn the_next_start_completes_a_migration_that_was_killed_at_any_step() -> Result<
 #[test]
 fn a_migration_survives_kills_at_random_times() -> Result<()> {
     for _ in 0..scaled(1, 20) {
-        let mut cluster = release::unpack("migration-kills")?;
+        let mut cluster = first_release::unpack("migration-kills")?;
         for delay in KILL_DELAYS_MAX.map(random_below) {
             println!("killing `up` and its daemons after {delay:?}");
             let mut up = cluster.borealis_command(&["up"]).stdout(Stdio::null()).spawn()?;

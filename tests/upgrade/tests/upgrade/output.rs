@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use harness::{Cluster, SOON, Session, exposition};
 use serde_json::{Value, json};
 
-use crate::release;
+use crate::first_release;
 
 /// The commands that had `--json`. The recorded output of `storage list` is `json/storage-list.json`.
 const JSON_COMMANDS: [&[&str]; 6] = [
@@ -70,9 +70,9 @@ fn metrics(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
 #[test]
 fn released_json_fields_and_metrics_exist() -> Result<()> {
     // This is the state in which the output was recorded. A copied directory does not inherit the backup.
-    let mut cluster = release::unpack("output")?;
+    let mut cluster = first_release::unpack("output")?;
     cluster.start()?;
-    cluster.borealis(&["backup", "to", &format!("{}/new", release::repository(&cluster))])?;
+    cluster.borealis(&["backup", "to", &format!("{}/new", first_release::repository(&cluster))])?;
     cluster.borealis(&["backup", "now"])?;
     cluster.borealis(&["snapshot", "create", "kept"])?;
     cluster.available("reader-1", "reader")?;
@@ -80,10 +80,10 @@ fn released_json_fields_and_metrics_exist() -> Result<()> {
     pinned.sql("CREATE TEMPORARY TABLE pinned ()")?;
 
     for command in JSON_COMMANDS {
-        let released = serde_json::from_str(&release::recorded(&format!("json/{}.json", command.join("-")))?)?;
+        let released = serde_json::from_str(&first_release::recorded(&format!("json/{}.json", command.join("-")))?)?;
         // Some fields are null until a daemon has reported for the first time.
         cluster.wait_for(&format!("the released fields of {command:?}"), SOON, |cluster| {
-            let missing = missing_fields(&released, &release::json(cluster, command)?);
+            let missing = missing_fields(&released, &first_release::json(cluster, command)?);
             ensure!(missing.is_empty(), "missing: {missing:?}");
             Ok(true)
         })?;
@@ -91,7 +91,7 @@ fn released_json_fields_and_metrics_exist() -> Result<()> {
 
     let present = metrics(&cluster)?;
     let present = BTreeSet::from_iter(present.iter().map(|(name, kind)| format!("{name} {kind}")));
-    let released = release::recorded("metrics.txt")?;
+    let released = first_release::recorded("metrics.txt")?;
     let missing = Vec::from_iter(released.lines().filter(|metric| !present.contains(*metric)));
     assert!(missing.is_empty(), "missing metrics: {missing:?}");
     Ok(())

@@ -3,18 +3,18 @@
 use anyhow::Result;
 use harness::Cluster;
 
-use crate::release::{self, MAIN_ROWS, ROWS, SNAPSHOT_ROWS};
+use crate::first_release::{self, MAIN_ROWS, ROWS, SNAPSHOT_ROWS};
 
 #[test]
 fn a_stored_directory_opens_and_accepts_writes() -> Result<()> {
-    let mut cluster = release::unpack("upgrade")?;
+    let mut cluster = first_release::unpack("upgrade")?;
     cluster.start()?;
-    release::check_contents(&cluster)?;
+    first_release::check_contents(&cluster)?;
     cluster.borealis(&["backtrack", "--list"])?;
 
     let clusters = ["main", "staging"];
     for name in clusters {
-        release::sql_on(
+        first_release::sql_on(
             &cluster,
             name,
             &format!("CREATE TABLE upgraded AS SELECT '{name}' AS name"),
@@ -23,22 +23,22 @@ fn a_stored_directory_opens_and_accepts_writes() -> Result<()> {
     // The second start reads what the migration wrote.
     cluster.borealis(&["down"])?;
     cluster.start()?;
-    release::check_contents(&cluster)?;
+    first_release::check_contents(&cluster)?;
     for name in clusters {
-        assert_eq!(release::sql_on(&cluster, name, "TABLE upgraded")?, name);
+        assert_eq!(first_release::sql_on(&cluster, name, "TABLE upgraded")?, name);
     }
     Ok(())
 }
 
 #[test]
 fn a_stored_backup_and_its_snapshot_are_restored() -> Result<()> {
-    let stored = release::unpack("repository")?;
-    let repository = release::repository(&stored);
+    let stored = first_release::unpack("repository")?;
+    let repository = first_release::repository(&stored);
     let mut cluster = Cluster::prepare("restored", &[])?.without_reader();
     cluster.start_with(&["--restore", &repository])?;
     assert_eq!(cluster.sql(ROWS)?, MAIN_ROWS);
 
     cluster.borealis(&["restore", "earlier", "--from", &repository, "--snapshot", "kept"])?;
-    assert_eq!(release::sql_on(&cluster, "earlier", ROWS)?, SNAPSHOT_ROWS);
+    assert_eq!(first_release::sql_on(&cluster, "earlier", ROWS)?, SNAPSHOT_ROWS);
     Ok(())
 }
