@@ -1,68 +1,82 @@
 #!/usr/bin/env bash
 # Records what a release stored and which interfaces it offered, for the tests in this package.
 #
-# Usage, as root: record-release.sh PATH/TO/borealis releases/COMMIT
+# Usage, as root and after `make build`: BOREALIS_MYSQLD=PATH/TO/mysqld record-release.sh PATH/TO/borealis releases/COMMIT
 #
-# The passwords and keys in the archive belong to this throwaway cluster and protect nothing.
+# The release runs on the hosts of `demo-hosts`, whose paths and addresses are the same in the tests. The passwords and keys in the
+# archives belong to these throwaway clusters and protect nothing.
 set -euo pipefail
+: "${BOREALIS_MYSQLD:?must name the server of MySQL 8.4}"
+here=$(realpath "$(dirname "$0")")
+demo=$here/../../target/release/demo-hosts
 program=$(realpath "$1")
 output=$(realpath -m "$2")
 work=$(mktemp -d /tmp/borealis-release-XXXXXX)
-chmod 755 "$work"
-trap '"$program" down --dir "$work/cluster" >/dev/null 2>&1; rm -rf "$work"' EXIT
-mkdir -p "$output/json"
-install -d -o postgres -g postgres "$work/repository"
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/bin"
+ln -s "$program" "$work/bin/borealis"
 
-borealis() { "$program" --dir "$work/cluster" "$@"; }
-sql() { borealis --cluster "$1" psql -- -qXAt -v ON_ERROR_STOP=1 -c "$2"; }
+demo_runs() { "$demo" client true 2>/dev/null; }
+on() { "$demo" on "$1" env PATH="$work/bin:$here/bin:$PATH" LC_ALL=C.UTF-8 "${@:2}"; }
 
 # Prints one line for a command, and one for each of its flags and positional arguments. Continues with its subcommands.
 commands() {
     local help subcommand
     help=$("$program" "$@" --help)
     echo "borealis $*" | sed 's/ $//'
-    sed -nE -e 's/^  (-[a-zA-Z]), (--[a-z-]+( <[^>]+>)?).*/\1\n\2/p' -e 's/^      (--[a-z-]+( <[^>]+>)?).*/\1/p' \
-        -e '/^Arguments:/,/^$/s/^  ([<[][A-Z]+[]>]).*/\1/p' <<<"$help" | sed 's/^/    /'
-    for subcommand in $(sed -nE '/^Commands:/,/^$/s/^  ([a-z-]+).*/\1/p' <<<"$help"); do
+    sed -nE -e 's/^  (-[a-zA-Z]), (--[a-z-]+( <[^>]+>)?).*/\1\3\n\2/p' -e 's/^      (--[a-z-]+( <[^>]+>)?).*/\1/p' \
+        -e '/^Arguments:/,/^$/s/^  ([<[][A-Z_=|-]+[]>]).*/\1/p' <<<"$help" | sed 's/^/    /'
+    sed -nE '/^Usage:.*COMMAND/,/^[A-Za-z ]*[Oo]ptions:/s/^  ([a-z][a-z-]*)  .*/\1/p' <<<"$help" | while read -r subcommand; do
         [ "$subcommand" = help ] || commands "$@" "$subcommand"
     done
 }
+
+# Stops the hosts with these numbers, and archives their disks in the installation's folder as machine-1, machine-2 and so on.
+store() {
+    local installation=$1 host number=0 stops=()
+    for host in "${@:2}"; do on "$host" metric-types; done | LC_ALL=C sort -u >"$output/$installation/metrics.txt"
+    for host in "${@:2}"; do
+        on "$host" borealis down &
+        stops+=($!)
+    done
+    for stop in "${stops[@]}"; do wait "$stop"; done
+    for host in "${@:2}"; do
+        number=$((number + 1))
+        mkdir -p "$work/$installation/machine-$number"
+        # `up` installs the programs again. Spare journal files hold no live data.
+        on "$host" tar -C /run/disk -c --sparse --acls --warning=no-file-ignored \
+            --exclude={./log,'./borealis/'{bin,lib,log,'clusters/*/log'}'/*','journal/spare-*'} . |
+            tar -C "$work/$installation/machine-$number" -x --acls
+    done
+    (cd "$work/$installation" && tar -c --sparse --acls --sort=name machine-*) |
+        zstd -q -f -15 --long=29 -o "$output/$installation/stored.tar.zst"
+}
+
+if demo_runs; then echo "stop the running demo-hosts first" >&2 && exit 1; fi
+rm -rf "$output"/{one-host,three-hosts}
+mkdir -p "$output"/{one-host/{clusters,snapshots},three-hosts/clusters}
 commands >"$output/commands.txt"
 
-# A writer, a reader and a custom endpoint. The long retention period keeps the abandoned timeline.
-borealis up --port 14000 --ports 14001-14099 --readers 1 --retention 72h
-borealis endpoint add reports reader-1
-sql main "CREATE TABLE items (id int PRIMARY KEY, label text NOT NULL);
-          INSERT INTO items SELECT n, 'item ' || n FROM generate_series(1, 1000) n"
-
-# A backtrack undoes a DELETE.
-lsn=$(sql main 'SELECT pg_current_wal_flush_lsn()')
-sql main 'DELETE FROM items WHERE id > 10'
-borealis backtrack --to "$lsn"
-
-# The snapshot has 1,000 rows, the clone 1,100 and the main cluster 1,200.
-borealis backup to "file://$work/repository"
-borealis backup now
-borealis snapshot create kept
-borealis clone staging
-sql staging "INSERT INTO items SELECT n, 'staging ' || n FROM generate_series(1001, 1100) n"
-sql main "INSERT INTO items SELECT n, 'main ' || n FROM generate_series(1001, 1200) n"
-borealis backup now
-
-# A session with a temporary table is pinned, so that `clients` has an entry to show.
-borealis psql -- -qX -c 'CREATE TEMPORARY TABLE pinned ()' -c 'SELECT pg_sleep(10)' >/dev/null &
-sleep 5
-for command in status 'storage list' 'cluster list' backup 'snapshot list' clients; do
-    # shellcheck disable=SC2086
-    borealis $command --json | sed -E 's#(://[a-z]+:)[0-9a-f]+@#\1PASSWORD@#' >"$output/json/${command/ /-}.json"
+"$demo" start --empty >/dev/null &
+hosts=$!
+trap 'kill "$hosts"; rm -rf "$work"' EXIT
+until demo_runs; do
+    kill -0 "$hosts"
+    sleep 1
 done
-for address in $(sed -nE 's/.*"metrics": "([^"]+)".*/\1/p' "$output/json/status.json"); do
-    curl -sf "http://$address/metrics"
-done | sed -n 's/^# TYPE //p' | LC_ALL=C sort -u >"$output/metrics.txt"
-wait
-borealis down
 
-# `up` installs the programs again and rebuilds the instances' directories. Spare journal files hold no live data.
-rm -rf "$work"/cluster/{bin,lib,log,instances}/* "$work"/cluster/clusters/*/{log,instances}/* \
-    "$work"/cluster/storage/*/journal/spare-*
-tar -C "$work" --sort=name -c cluster repository | zstd -q -f --ultra -22 --long=26 -o "$output/stored.tar.zst"
+"$demo" add a
+on 4 "$here/recording/one-host.sh" "$output/one-host"
+store one-host 4
+
+on 1 borealis up --engine-version 15 --listen 192.0.2.1 --zone a --allow 192.0.2.0/24 --readers 2
+token=$(on 1 borealis host invite --reusable --json | jq -r .token)
+on 2 borealis join 192.0.2.1:5480 --token "$token" --listen 192.0.2.2 --zone b
+on 3 borealis join 192.0.2.1:5480 --token "$token" --listen 192.0.2.3 --zone c
+on 1 "$here/recording/three-hosts.sh" "$output/three-hosts"
+store three-hosts 1 2 3
+
+# The hosts fail here if their logs show a crash.
+trap 'rm -rf "$work"' EXIT
+"$demo" stop
+wait "$hosts"
