@@ -1,9 +1,9 @@
-//! Every command, flag and positional argument of the last release is still accepted. Hidden aliases count.
+//! Every command, flag and positional argument of each release is still accepted. Hidden aliases count.
 
 use anyhow::Result;
 use clap::{Arg, Command};
 
-use crate::first_release;
+use crate::recording::{RELEASE_0_1_0, RELEASE_0_2_0};
 
 /// One command of `commands.txt`, in which each command is followed by its indented arguments.
 struct Released<'a> {
@@ -93,8 +93,10 @@ fn check(mut program: Command, recorded: &str) -> Vec<String> {
 fn released_commands_and_flags_are_accepted() -> Result<()> {
     // The program adds its version at run time.
     let program = command_line::definition().version("0");
-    let found = check(program, &first_release::recorded("commands.txt")?);
-    assert!(found.is_empty(), "{found:#?}");
+    for release in [RELEASE_0_1_0, RELEASE_0_2_0] {
+        let found = check(program.clone(), &release.text("commands.txt")?);
+        assert!(found.is_empty(), "{release:?}: {found:#?}");
+    }
     Ok(())
 }
 

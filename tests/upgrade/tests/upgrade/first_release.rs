@@ -1,17 +1,13 @@
-//! The recorded files of the last release, and the contents that its stored cluster must have.
+//! The stored cluster of release 0.1.0, and the contents that it must have.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, SOON};
-use ruzstd::decoding::StreamingDecoder;
 use serde_json::Value;
 
-/// The commit of the last release.
-const RELEASE: &str = "c52e007";
+use crate::recording::RELEASE_0_1_0;
+
 /// The port of the recorded cluster endpoint. All other recorded ports are among the next 99.
 const RECORDED_PORT: u64 = 14_000;
 
@@ -24,29 +20,10 @@ pub const SNAPSHOT_ROWS: &str = "item|1000|500500";
 pub const MAIN_ROWS: &str = "item|1000|500500\nmain|200|220100";
 const CLONE_ROWS: &str = "item|1000|500500\nstaging|100|105050";
 
-fn path(name: &str) -> PathBuf {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases");
-    releases.join(RELEASE).join(name)
-}
-
-/// The text of a recorded file.
-pub fn recorded(name: &str) -> Result<String> {
-    fs::read_to_string(path(name)).with_context(|| format!("read the recorded {name}"))
-}
-
 /// Unpacks the stored cluster, which is stopped, and its backup repository.
 pub fn unpack(name: &str) -> Result<Cluster> {
     let cluster = Cluster::prepare(name, &[])?;
-    let mut archive = StreamingDecoder::new(BufReader::new(File::open(path("stored.tar.zst"))?))?;
-    let parent = cluster
-        .directory()
-        .parent()
-        .context("a cluster has a parent directory")?;
-    let mut tar = Command::new("tar");
-    let mut tar = tar.args(["-xf", "-", "-C"]).arg(parent).stdin(Stdio::piped()).spawn()?;
-    let copied = io::copy(&mut archive, &mut tar.stdin.take().context("a pipe to tar")?);
-    ensure!(tar.wait()?.success(), "tar cannot unpack the stored cluster");
-    copied.context("decompress the stored cluster")?;
+    RELEASE_0_1_0.unpack("stored.tar.zst", &cluster.directory().with_file_name(""))?;
 
     // Tests run concurrently, so each moves the recorded ports into its own block.
     for name in ["cluster.json", "clusters/1/cluster.json"] {

@@ -1,7 +1,7 @@
-//! `up` is killed during the migration to the present directory format, and the next `up` opens everything.
+//! `up` is killed during the migration from 0.1.0 to the present directory format, and the next `up` opens everything.
 
 use std::os::unix::process::ExitStatusExt;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -20,8 +20,8 @@ const KILL_DELAYS_MAX: [Duration; 4] = [
     Duration::from_millis(1500),
 ];
 
-fn crash_at(cluster: &Cluster, point: &str) -> Result<()> {
-    let mut up = cluster.borealis_command(&["up"]);
+/// Runs `up`, which must kill itself at this step.
+pub fn crash_at(mut up: Command, point: &str) -> Result<()> {
     let output = up.env("BOREALIS_TEST_CRASH_AT", point).output()?;
     ensure!(
         output.status.signal() == Some(SIGKILL),
@@ -40,7 +40,7 @@ fn the_next_start_completes_a_migration_that_was_killed_at_any_step() -> Result<
     for point in MIGRATION {
         println!("killing `up` at {point}");
         let mut cluster = first_release::unpack("migration")?;
-        crash_at(&cluster, point)?;
+        crash_at(cluster.borealis_command(&["up"]), point)?;
         check_recovery(&mut cluster)?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Every JSON field and every metric of the last release still exists, with the same type.
+//! Every JSON field and every metric of release 0.1.0 still exists, with the same type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use harness::{Cluster, SOON, Session, exposition};
 use serde_json::{Value, json};
 
 use crate::first_release;
+use crate::recording::RELEASE_0_1_0;
 
 /// The commands that had `--json`. The recorded output of `storage list` is `json/storage-list.json`.
 const JSON_COMMANDS: [&[&str]; 6] = [
@@ -43,7 +44,7 @@ fn fields(path: &str, value: &Value) -> Fields {
 }
 
 /// The released fields that are absent or have another type. A field that was null may have any type.
-fn missing_fields(released: &Value, present: &Value) -> Vec<String> {
+pub fn missing_fields(released: &Value, present: &Value) -> Vec<String> {
     let present = fields("", present);
     let is_present = |path: &str, kind: &str| {
         let mut candidates = present.iter().filter(|field| field.0 == path);
@@ -80,7 +81,7 @@ fn released_json_fields_and_metrics_exist() -> Result<()> {
     pinned.sql("CREATE TEMPORARY TABLE pinned ()")?;
 
     for command in JSON_COMMANDS {
-        let released = serde_json::from_str(&first_release::recorded(&format!("json/{}.json", command.join("-")))?)?;
+        let released = serde_json::from_str(&RELEASE_0_1_0.text(&format!("json/{}.json", command.join("-")))?)?;
         // Some fields are null until a daemon has reported for the first time.
         cluster.wait_for(&format!("the released fields of {command:?}"), SOON, |cluster| {
             let missing = missing_fields(&released, &first_release::json(cluster, command)?);
@@ -91,7 +92,7 @@ fn released_json_fields_and_metrics_exist() -> Result<()> {
 
     let present = metrics(&cluster)?;
     let present = BTreeSet::from_iter(present.iter().map(|(name, kind)| format!("{name} {kind}")));
-    let released = first_release::recorded("metrics.txt")?;
+    let released = RELEASE_0_1_0.text("metrics.txt")?;
     let missing = Vec::from_iter(released.lines().filter(|metric| !present.contains(*metric)));
     assert!(missing.is_empty(), "missing metrics: {missing:?}");
     Ok(())

@@ -1,4 +1,4 @@
-//! The directory and the backup repository of the last release open with this build.
+//! The directory and the backup repository of release 0.1.0 open with this build.
 
 use anyhow::Result;
 use harness::Cluster;
