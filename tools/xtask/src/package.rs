@@ -10,7 +10,8 @@ use crate::{book, build, dependencies, steps};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHART: &str = "deploy/helm/borealis";
 /// The shell scripts that ShellCheck reads.
-const SCRIPTS: &str = "deploy/*.sh deploy/helm/*/scripts/*.sh tools/packaging/image.sh tools/packaging/trials/*.sh";
+const SCRIPTS: &str = "deploy/*.sh deploy/helm/*/scripts/*.sh tools/packaging/image.sh tools/packaging/trials/*.sh \
+    tests/upgrade/*.sh tests/upgrade/recording/*.sh tests/upgrade/bin/*";
 
 /// Builds the program of the package and the image, and returns its path.
 pub fn build() -> Result<String> {
